@@ -6,17 +6,21 @@ import (
 	"ticketing.example/shard"
 )
 
-// adoptions are the key sets that come back after a crash and wait for other shards, each with
-// the later requests about its token. Decided now, those would be told that it holds nothing.
+// adoptions has the key sets that are being adopted, each with the requests about its token that have arrived
+// meanwhile.
+//
+// After a crash, an extension with a pre-crash token makes that token the holder again (shard/pause.go). For a
+// key set this adoption takes time, because it needs the shards of all its keys. A request that ran meanwhile
+// would wrongly be told that the token holds nothing, so it waits here.
 type adoptions map[holdID][]message
 
-// holdID names a hold. The token is not enough: after a crash a client can claim any key with it.
+// holdID identifies a hold. The token is not enough: after a crash a client can claim any key with it.
 type holdID struct {
 	token uint64
 	keys  string
 }
 
-// postpone keeps a request until its set has come back, and reports whether it had to.
+// postpone queues m if its set is being adopted, and reports whether it did.
 func (a adoptions) postpone(m *message) bool {
 	later, ok := a[holdID{m.Token, string(m.Keys)}]
 	if ok {
@@ -27,7 +31,7 @@ func (a adoptions) postpone(m *message) bool {
 	return ok
 }
 
-// finish takes the answer to an adoption, and returns the requests that waited for it.
+// finish ends the adoption that answer is for, and returns the requests that waited for it.
 func (a adoptions) finish(answer *message) []message {
 	id := holdID{answer.Token, string(answer.Keys)}
 	defer delete(a, id)

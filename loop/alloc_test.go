@@ -120,7 +120,7 @@ func TestSteadyStateAllocatesNothing(t *testing.T) {
 	}
 }
 
-// A client that has many requests under way allocates nothing either, among very many that
+// A client that has many requests in flight allocates nothing either, among very many that
 // have one: bytebufferpool drops buffers that are larger than most.
 func TestFewLargeOutputsAllocateNothing(t *testing.T) {
 	if invariants.Race {

@@ -7,7 +7,7 @@ import (
 	"ticketing.example/codec"
 )
 
-// fillLane takes all places, and has n new clients of a leader with one loop wait for one.
+// fillLane takes all permits, and has n new clients of a leader with one loop wait for one.
 func fillLane(t *testing.T, srv *Server, n int) (waiting []*peer) {
 	t.Helper()
 	for srv.budgets.Releases.TryTake() {
@@ -78,7 +78,7 @@ func TestSessionsThatWaitedForTheDiskGoOnOldestFirst(t *testing.T) {
 	second.want(codec.OpTimeout)
 }
 
-// In a busy turn, settle leaves a session for a later one.
+// In a busy turn, the flush of a session is left for a later one.
 func TestAdmittedHeirOutlivesItsTimeForHellos(t *testing.T) {
 	l, _ := twoLoops(t)
 	heir := &session{state: open, surplus: true, pause: untilReplaced, tenant: newTenant(2), identity: &identity{}}

@@ -7,43 +7,54 @@ import (
 	"ticketing.example/shard"
 )
 
-// A request that must wait for another loop, or for the log of a cluster, takes a place in the budget
-// of acquires or of releases (§7). Without a place its session waits in the line of a share: the request
-// and all input behind it stay unserved until its turn (§4.3). Sessions without a team have one
-// share, the whole release lane. They wait only while it is full, and their acquires are refused instead.
+// This file limits the requests in flight, and divides those limits among users.
 //
-// With ACCESS_FILE, the budgets of acquires and releases in flight are divided among teams. A team
-// takes a place while it has fewer than are left below the budget's ceiling. So one team gets half,
-// n busy teams get 1/(n+1) each, and there is room for one more. A team's first place may come from
-// a reserve above the ceiling.
+// A request is in flight while it waits for another loop, or for the log of a cluster. Until its first answer
+// it holds a permit from one of two server-wide budgets (shard.Budgets, §7). One is for acquires. The other,
+// the release lane, is for releases, extensions, cancels and inspects, so that acquires cannot block those.
+//
+// A request that gets no permit pauses its session (its client connection): the request and all later input
+// wait, and TCP applies backpressure (§4.3). The session joins the queue of its userBudget. When permits
+// return, each loop resumes the budgets round robin, and the sessions of each in FIFO order. Only users and
+// the HTTP API wait with an acquire, and only with ACCESS_FILE; other clients' acquires are refused as busy.
+//
+// With ACCESS_FILE, one user must not be able to exhaust a budget for the others. So each tenant (usually one
+// user) counts the permits that it holds, and gets another only while that count is less than the number still
+// free under the budget's ceiling (budgetLevels). A single busy tenant thus gets half, and n busy tenants get
+// 1/(n+1) each. Nothing is set aside for idle tenants, yet there is always room for one more. A tenant's first
+// permit may come from a reserve above the ceiling. A permit counts against its tenant until the request is
+// answered, even if the session has closed; otherwise reconnecting would reset the count.
 
-// tenant is a user, or all clients of AUTH_SECRET, or the HTTP API of one node. A reload keeps it.
+// tenant is a party with budgets of its own: a user, all clients of AUTH_SECRET together, or the HTTP API of
+// one node. It survives a reload of ACCESS_FILE.
 type tenant struct {
 	budgets  [permitKinds]userBudget
-	getsBusy bool // AUTH_SECRET: its acquires are refused, as without ACCESS_FILE
+	getsBusy bool // set for AUTH_SECRET: its acquires use the server-wide budget directly, and are refused at its limit
 	clients  tenantClients
 }
 
-// userBudget is a team's part of one budget, or the release lane.
+// userBudget is a tenant's part of one server-wide budget. Sessions without a tenant have a single one,
+// Server.releaseLane, which spans the whole budget of releases.
 type userBudget struct {
 	kind    permitKind
-	perPass int           // how many sessions a loop resumes in one pass
-	used    atomic.Int32  // the lane does not count: so it always reaches the reserve, which is the whole budget
-	waiting atomic.Int32  // sessions, on all loops
-	queues  []budgetQueue // by loop; only that loop touches its own
+	perPass int           // how many sessions a loop resumes in one pass of the poller
+	used    atomic.Int32  // permits held. It stays 0 for releaseLane, whose level is thus the reserve: the whole budget
+	waiting atomic.Int32  // the number of queued sessions, on all loops
+	queues  []budgetQueue // indexed by loop; each loop accesses only its own
 }
 
+// budgetQueue has the sessions of one loop that wait for a permit of one userBudget.
 type budgetQueue struct {
 	sessions queue.Queue[*session]
-	listed   bool // in the loop's shareTurns.due
+	listed   bool // the budget is in that loop's scheduler.due
 }
 
-// budgetScheduler is a loop's side of all shares.
+// budgetScheduler is a loop's round robin over the budgets for which its sessions wait.
 type budgetScheduler struct {
-	due       queue.Queue[*userBudget] // with sessions that wait here, the one that has waited longest first
-	served    []*userBudget            // in this pass
-	current   *userBudget              // whose session is being resumed
-	allowance int                      // places that this session may take ahead of those that wait
+	due       queue.Queue[*userBudget] // budgets with waiting sessions, the least recently served first
+	served    []*userBudget            // budgets served in this pass, which go to the back of due
+	current   *userBudget              // the budget whose session is being resumed
+	allowance int                      // permits that this session may still take ahead of waiting sessions
 }
 
 func newTenant(loops int) *tenant {
@@ -60,7 +71,7 @@ func newReleaseLane(loops int) *userBudget {
 
 func (l *loop) setTenant(s *session, t *tenant) { s.tenant, l.slots[s.id.Slot].tenant = t, t }
 
-// level is the use of the budget below which the team may take a place.
+// level returns the server-wide use below which this budget may take another permit.
 func (budget *userBudget) level() int {
 	if used := int(budget.used.Load()); used > 0 {
 		return budgetLevels[budget.kind].ceiling - used
@@ -75,7 +86,8 @@ func (l *loop) hasRoom(budget *userBudget) bool {
 	return l.srv.budgets.Releases.Used() < budget.level()
 }
 
-// takePermit takes a place for a request of s, or makes s wait for its turn.
+// takePermit takes a permit for the request m, or queues s and returns false. A tenant's session does not
+// overtake the tenant's waiting sessions, unless it has just been resumed.
 func (l *loop) takePermit(s *session, m *message, p permitKind) bool {
 	budget, scheduler := l.srv.releaseLane, &l.scheduler
 	if s.tenant != nil {
@@ -102,6 +114,7 @@ func (l *loop) takePermit(s *session, m *message, p permitKind) bool {
 	return true
 }
 
+// queueForPermit pauses the input of s, and appends s to the budget's queue.
 func (l *loop) queueForPermit(s *session, budget *userBudget) {
 	q := &budget.queues[l.idx]
 	s.pause = untilPermit
@@ -113,8 +126,8 @@ func (l *loop) queueForPermit(s *session, budget *userBudget) {
 	}
 }
 
-// awaitRoom has the loop woken when a share has room. It announces the wait and then looks again;
-// wakeForPermits looks at the announcement after places were freed. So one of the two sees the other.
+// awaitRoom arranges for the loop to be woken when a budget has room. It sets the flags and then checks for
+// room, while wakeForPermits reads the flags after permits were returned. So no wake-up is lost.
 func (l *loop) awaitRoom(budget *userBudget) {
 	l.awaitsPermits.Store(true)
 	l.srv.permitsAwaited.Store(true)
@@ -123,8 +136,8 @@ func (l *loop) awaitRoom(budget *userBudget) {
 	}
 }
 
-// wakeForPermits wakes the loops whose sessions wait for a place. Usually no session waits,
-// and this costs one load.
+// wakeForPermits wakes the loops whose sessions wait for a permit. Usually there are none, and it costs one
+// atomic load.
 func (srv *Server) wakeForPermits() {
 	if !srv.permitsAwaited.Load() {
 		return
@@ -142,9 +155,9 @@ func (srv *Server) freeReleasePermits(n int) {
 	srv.wakeForPermits()
 }
 
-// returnTenantPermit takes the place of an answered request from its team. The session may be gone: its
-// slot is kept until now, or a team could shed its count by reconnecting. So if the slot has
-// another session by now, the request counted against no team.
+// returnTenantPermit subtracts the permit of an answered request from its tenant's count. The session may have
+// closed, so its slot, which names the tenant, is not reused until the last such permit is back. Hence, if the
+// slot has a new generation, the request counted against no tenant.
 func (l *loop) returnTenantPermit(id shard.Session, p permitKind) {
 	sl := &l.slots[id.Slot]
 	if sl.gen != id.Gen || p == acquirePermit && sl.tenant.getsBusy {
@@ -156,8 +169,8 @@ func (l *loop) returnTenantPermit(id shard.Session, p permitKind) {
 	}
 }
 
-// serveBudgets gives each share that is waited for one turn. A pass hands out few of a team's places, so that
-// other loops get theirs too.
+// serveBudgets serves each budget with waiting sessions once. It resumes only a few sessions of a tenant, so
+// that the tenant's sessions on other loops get permits too.
 func (l *loop) serveBudgets() {
 	scheduler := &l.scheduler
 	waiting := scheduler.due.Len()
@@ -175,6 +188,7 @@ func (l *loop) serveBudgets() {
 	scheduler.served = scheduler.served[:0]
 }
 
+// relist puts a budget at the back of the round robin if sessions still wait for it.
 func (l *loop) relist(budget *userBudget) {
 	q := &budget.queues[l.idx]
 	if q.listed = q.sessions.Len() > 0; q.listed {
@@ -183,7 +197,7 @@ func (l *loop) relist(budget *userBudget) {
 	}
 }
 
-// serveBudget resumes up to a number of sessions, and reports whether there was room for any.
+// serveBudget resumes up to most sessions while the budget has room, and reports whether it resumed any.
 func (l *loop) serveBudget(budget *userBudget, most int) bool {
 	q, resumed := &budget.queues[l.idx].sessions, 0
 	for resumed < most && q.Len() > 0 && ((*q.At(0)).state != open || l.hasRoom(budget)) && !l.thread.Load().broken {
@@ -198,9 +212,10 @@ func (l *loop) serveBudget(budget *userBudget, most int) bool {
 	return resumed > 0
 }
 
-// resumeForPermit settles s ahead of the others, because the room that is left decides who is next.
+// resumeForPermit resumes s now instead of at the end of the turn, because the room that s leaves decides
+// whether the next session is resumed.
 func (l *loop) resumeForPermit(s *session, budget *userBudget) {
-	defer l.recoverPanic() // here, or sh would never be listed again
+	defer l.recoverPanic() // recover here, or the budget would never be listed again
 	l.scheduler.current, l.scheduler.allowance, l.current = budget, permitsPerResume, s
 	l.endPause(s)
 	l.flushSession(s)

@@ -93,7 +93,7 @@ func TestClientsWithoutAUserStillGetBusy(t *testing.T) {
 	wantNoPermits(t, srv)
 }
 
-// Some of the connections have places when they are reset, and the others wait for their turn.
+// Some of the connections hold permits when they are reset, and the others wait for one.
 func TestResetConnectionsReturnTheirPermitsAndSlots(t *testing.T) {
 	srv, log := startLeader(t, 3, twoUsers(t, ""))
 	defer log.confirmAll()
@@ -213,7 +213,7 @@ func TestOnlyTheHTTPAPICanNameAUser(t *testing.T) {
 	}
 }
 
-// A client of AUTH_SECRET owes no team its acquires, so its slot is free before they are answered.
+// Acquires with AUTH_SECRET count against no tenant, so the slot is free before they are answered.
 func TestLateAnswerDoesNotCountForTheNextUserOfASlot(t *testing.T) {
 	srv, log := startLeader(t, 1, twoUsers(t, ""))
 	defer log.confirmAll()
@@ -228,7 +228,7 @@ func TestLateAnswerDoesNotCountForTheNextUserOfASlot(t *testing.T) {
 	wantNoPermits(t, srv)
 }
 
-// The places return on one loop, and the session waits on another. The count survives a reload.
+// The permits return on one loop, and the session waits on another. The count survives a reload.
 func TestAcquireAboveItsBudgetWaitsForAnotherLoop(t *testing.T) {
 	srv, log := startLeader(t, 2, twoUsers(t, ""))
 	defer log.confirmAll()

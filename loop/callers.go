@@ -7,10 +7,12 @@ import (
 	"ticketing.example/internal/access"
 )
 
-// The HTTP API sends the requests of all users over one connection. It names the user in a hello
-// with the id access.UserHello, ahead of the hello with the holder's name (E12.6). Each user gets a
-// connection number of its own, an alias. So a shard keeps a number alone, as for any holder.
+// The HTTP API sends the requests of all users over one connection, yet operators should see which user holds
+// a lock. So the API first names the user in a hello frame with the reserved id access.UserHello, and then
+// sends the ordinary hello with the holder's name (E12.6). Each user gets a connection number of its own, an
+// alias. The shard stores only that number, as for any other holder.
 
+// alias is the real connection and the user that an alias number stands for.
 type alias struct {
 	connection uint32
 	user       string
@@ -18,11 +20,12 @@ type alias struct {
 
 // callers are the users that a connection of the HTTP API has named.
 type callers struct {
-	aliases map[string]uint32
-	next    uint32 // for the next ordinary hello; 0: it has no user
+	aliases map[string]uint32 // alias numbers by user name
+	next    uint32            // the alias for the next ordinary hello; 0 if no user was named
 }
 
-// attributeToUser takes a hello of the HTTP API, and reports whether it only names a user.
+// attributeToUser handles a hello of the HTTP API. It returns true if the hello only names a user, and so must
+// not replace the session's client.
 func (l *loop) attributeToUser(s *session, hello replica.Client) bool {
 	if hello.ID() != string(access.UserHello[:]) {
 		if s.callers != nil {

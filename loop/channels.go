@@ -10,36 +10,46 @@ import (
 	"ticketing.example/shard"
 )
 
-// A channel is a series of connections of one client (E8). A new connection is served only when
-// its predecessor is closed and all its requests are in the mailboxes of their shards. A thread
-// posts its messages before it runs a task, so one task on the predecessor's loop ensures that.
+// Two TCP connections have no order between them. A request that a client gave up on one connection could
+// therefore execute after a request on its replacement: a delayed acquire after its own cancel, for example.
+// Channels prevent that (E8).
+//
+// A channel is a series of connections of one client. Each connection names the channel and an increasing
+// generation in its second hello, the frame that asks for level 2 of the protocol extensions. Before the
+// server answers that hello or serves any later frame, it closes the channel's earlier connections. A
+// connection whose successor has already arrived is closed itself.
+//
+// The invariant: when a connection is served, every request that was dispatched for its predecessors has been
+// executed, or is in the mailbox of its shard's loop. Mailboxes are FIFO, so an old request executes before
+// all new ones, or never. A thread posts its outboxes before it runs a task, so one more task on the
+// predecessor's loop, after the close, establishes the invariant.
 
-// channelID names a channel among those of all clients.
+// channelID identifies a channel among those of all clients.
 type channelID struct {
-	client string // its id
+	client string // the client id
 	number uint32
 }
 
-// channelEntry is the place of a session of level 2 in its channel.
+// channelEntry is a session's membership in its channel. Only sessions at level 2 have one.
 type channelEntry struct {
 	channel    channelID
 	session    shard.Session
 	generation uint32
 
-	// Only the session's loop touches these.
-	served     bool          // the predecessors are gone
-	refArrival lease.Instant // when the attempt arrived that was the least delayed lately; 0: none has
-	refClock   uint32        // the client's clock in that attempt
+	// Only the session's loop accesses these fields.
+	served     bool          // the predecessors are closed, and the second hello is answered
+	refArrival lease.Instant // when the least delayed recent attempt arrived; 0 if none has (delayMillis)
+	refClock   uint32        // the client's clock in that attempt, in milliseconds
 }
 
-// channels has the sessions of each channel, oldest first; nearly always one. Its methods are
-// for any goroutine. Of requests, only a connection's second hello calls one.
+// channels lists the sessions of each channel, oldest first; nearly always there is one. It is safe for
+// concurrent use. On the request path, only a connection's second hello takes the mutex.
 type channels struct {
 	mu      sync.Mutex
 	entries map[channelID][]*channelEntry
 }
 
-// join returns the predecessors of t, or false if t itself has a successor.
+// join adds t to its channel and returns its predecessors. It fails if the channel has a later generation.
 func (c *channels) join(t *channelEntry) (predecessors []*channelEntry, ok bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -64,7 +74,8 @@ func (c *channels) leave(t *channelEntry) {
 	}
 }
 
-// handleHello2 answers a request for level 2, or returns false if it has to wait.
+// handleHello2 answers the second hello. It returns false if predecessors must be closed first; the hello is
+// then parsed and handled again.
 func (l *loop) handleHello2(s *session, m *message) bool {
 	if s.channelEntry == nil {
 		number, generation, _ := codec.ParseHello2(m.Keys)
@@ -91,7 +102,8 @@ func (l *loop) handleHello2(s *session, m *message) bool {
 	return l.answerNow(s, m, codec.StatusWelcome2)
 }
 
-// closePredecessors closes the predecessors of s, and then goes on with its input. Any loop may call it.
+// closePredecessors closes each predecessor of s on its own loop, and then resumes the input of s, which
+// belongs to l. Any loop may call it.
 func (l *loop) closePredecessors(predecessors []*channelEntry, s *session) {
 	if len(predecessors) == 0 {
 		l.do(func() {
@@ -111,10 +123,13 @@ func (l *loop) closePredecessors(predecessors []*channelEntry, s *session) {
 	})
 }
 
-// clockSampleTTL is how long a reading of a client's clock is used. Clocks drift by less than a millisecond in that time.
+// clockSampleTTL is how long a reading of a client's clock is used. Clocks drift by less than a millisecond in
+// that time.
 const clockSampleTTL = 10 * time.Second
 
-// delayMillis estimates how long an attempt with that reading of the client's clock has been in buffers (E10.3).
+// delayMillis estimates how long an attempt has spent in socket buffers, from the client's clock reading sent.
+// The reference is the least delayed recent attempt. A repeated attempt is credited with that time, so that it
+// keeps its position in the queue (E10.3).
 func (t *channelEntry) delayMillis(now lease.Instant, sent uint32) uint32 {
 	passed := now.Sub(t.refArrival)
 	delay := passed.Milliseconds() - int64(int32(sent-t.refClock))

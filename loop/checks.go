@@ -5,10 +5,10 @@ import (
 	"ticketing.example/shard"
 )
 
-// The checks of debug builds: what replies rely on. Each is called under "if invariants.Debug".
+// This file has the assertions of debug builds. Each function is called under "if invariants.Debug".
 
-// checkCounts checks what the end of a session relies on. Its last frame waits until asked is 0,
-// and says that nothing unanswered was executed.
+// checkCounts checks the counters that closing a session relies on. Its last frame waits until inFlight is 0,
+// because it may tell the client that no unanswered request was executed.
 func (s *session) checkCounts() {
 	invariants.Assert(s.inFlight >= 0, "a request gets one answer")
 	invariants.Assert(0 <= s.awaitingDisk && s.awaitingDisk <= s.inFlight, "the requests that wait for the disk are among those that were asked")
@@ -37,12 +37,12 @@ func (l *loop) checkAnswer(m *message) {
 	invariants.Assert(m.outcome != shard.Granted || m.Token != 0, "a grant has a token")
 }
 
-// checkUnwithheld checks an answer that does not wait for the log.
+// checkUnwithheld checks an answer that is delivered without waiting for a commit.
 func (l *loop) checkUnwithheld(m *message) {
 	invariants.Assert(!l.member.withholds() || m.outcome == shard.Undone, "in a cluster, every decision waits for its confirmation")
 }
 
-// checkShardMail checks the second rule of shard.Mail.
+// checkShardMail checks the order that shard.Mail requires for messages between shards.
 func (l *loop) checkShardMail() {
 	invariants.Assert(len(l.shard.Changes()) == 0 && (!l.member.withholds() || len(l.shard.Records()) == 0),
 		"mail leaves after the records and changes that were made before it")

@@ -17,41 +17,40 @@ import (
 
 // Config is the configuration of a Server. New checks it with Validate.
 type Config struct {
-	ListenAddr      string          // host:port of the client protocol; port 0 takes any free one
+	ListenAddr      string          // host:port for clients; port 0 picks a free one
 	Loops           int             // event loops and shards, 1..256
 	MaxConnections  int             // client connections, 1..8192 (§7)
 	MaxWaiters      int             // waiters per key, 1..16384 (§7)
-	MaxTotalWaiters int             // waiters in all, 1..65536 (§7)
+	MaxTotalWaiters int             // waiters of all keys, 1..65536 (§7)
 	MaxKeys         int             // active keys, 1..16777216 (§7)
-	MaxHold         time.Duration   // how long extensions may hold a key in all, 0..87600h in whole seconds; 0: there are none (§4.6)
-	DrainTimeout    time.Duration   // longest drain, 0..5m; 0 does not wait
+	MaxHold         time.Duration   // longest total hold time with lease extensions, 0..87600h in whole seconds; 0 disables them (§4.6)
+	DrainTimeout    time.Duration   // how long a shutdown waits for sessions, 0..5m
 	Secrets         *auth.Secrets   // nil: no authentication
 	Access          *access.Policy  // nil: no users and no quotas. Its secrets replace Secrets
-	TLS             *tls.Config     // nil: no TLS; with a certificate, and authorities if clients must show one (§8.7)
+	TLS             *tls.Config     // nil: no TLS. It needs a certificate, and CAs for mutual TLS (§8.7)
 	Logger          *slog.Logger    // nil: silent
-	Processors      *procs.Governor // has more processors while there is work outside the loops; may be nil
+	Processors      *procs.Governor // raises GOMAXPROCS while there is work outside the loops; may be nil
 	Replica         replica.Log     // the replicated log of a cluster; nil: a single node
-	State           *statedir.Dir   // of a single node, for its next start; nil: nothing is kept
+	State           *statedir.Dir   // a single node's state directory; nil: nothing is persisted
 	V3Addr          string          // host:port of protocol 3; empty: it is not served
-	ClusterName     string          // for the fingerprint of protocol 3
+	ClusterName     string          // part of the cluster fingerprint in protocol 3
 	LegacyClients   bool            // read a first acquire that is legal in both formats as a 0.3 client's (§1.11)
-	FirstToken      uint64          // of a single node, unless its state has issued it; 0: the nanoseconds since 1970
+	FirstToken      uint64          // a single node's first token, unless its stored counter is higher; 0: Unix time in nanoseconds
 	Observer        Observer        // may be nil
 
-	MaxThreads int           // that run the loops, 1..Loops; 0: Loops
+	MaxThreads int           // the most threads that run the loops, 1..Loops; 0: Loops
 	MinThreads int           // 1..MaxThreads; 0: MaxThreads. Between the two, the number follows the load
-	MoveEvery  time.Duration // for tests: change the number at random so often; 0: never
+	MoveEvery  time.Duration // for tests: the interval at which the number of threads changes at random; 0: never
 }
 
-// Observer takes the notable holds and waits of a server.
+// Observer receives the notable holds and waits of a server, for its history.
 type Observer interface {
-	// Observe is called by a loop, never twice at a time for the same one, and must not block.
-	// at is n.At as a time of day.
+	// Observe is called on the given loop's thread, so never concurrently for one loop, and must not block. at
+	// is n.At as wall-clock time.
 	Observe(loop int, at time.Time, n shard.Note)
 }
 
-// Defaults returns the settings of a server that is given none, with one loop and any free
-// port of this machine.
+// Defaults returns the default settings, with one loop and a free loopback port.
 func Defaults() Config {
 	return Config{
 		ListenAddr: "127.0.0.1:0", Loops: 1, MaxConnections: 1024, MaxWaiters: 2048, MaxTotalWaiters: 16384, MaxKeys: 1 << 20,

@@ -18,18 +18,18 @@ import (
 
 // Connection is a client's connection as operators see it.
 type Connection struct {
-	Number  uint32 // of this life of the server; never 0
+	Number  uint32 // identifies the connection within this process; never 0
 	Addr    netip.AddrPort
-	Name    string         // in the client's certificate; empty without one
-	Client  replica.Client // of its first hello; empty without one
-	User    string         // of ACCESS_FILE; empty without one
+	Name    string         // the common name of the client's certificate; empty without one
+	Client  replica.Client // the id and name from the client's first hello; empty without one
+	User    string         // the user in ACCESS_FILE; empty without one
 	Started time.Time
-	Ended   time.Time // zero while it lives
+	Ended   time.Time // zero while the connection is open
 
-	secret *auth.Secrets // the one that was accepted; nil: none was needed
+	secret *auth.Secrets // the secret that was accepted; nil if none was needed
 }
 
-// Label names a client that gave no name; empty for the zero Connection.
+// Label describes the connection, for a client that gave no name. It is empty for the zero Connection.
 func (c *Connection) Label() string {
 	switch {
 	case c.Number == 0:
@@ -40,29 +40,30 @@ func (c *Connection) Label() string {
 	return c.Addr.String()
 }
 
-// connections names the connections that may hold a lock: those that live, and those that
-// ended while a lease of theirs could still last. So a shard keeps a number alone. Its
-// methods are for any goroutine; of requests, only a connection's first hello calls one.
+// connections is the registry that shows operators who holds a lock. A shard stores only a connection's
+// number, and this type has the details. A lock outlives its connection, so a closed connection is remembered
+// while one of its leases could still run. It is safe for concurrent use. On the request path, only a
+// connection's first hello and the HTTP API's first mention of a user take the mutex.
 type connections struct {
 	mu        sync.Mutex
-	last      uint32
+	last      uint32 // the last number assigned
 	byNumber  map[uint32]Connection
-	byClient  map[string][]uint32 // by client id, oldest first: its live connections, or else the one that ended last
-	ended     []uint32            // in this order
-	recent    []uint32            // likewise, users' connections that were granted no key
-	aliases   map[uint32]alias    // by numbers that no connection has (callers.go)
-	aliasesOf map[uint32][]uint32 // by the number of their connection
+	byClient  map[string][]uint32 // each client id's open connections, oldest first, or else the one that closed last
+	ended     []uint32            // closed connections that were granted a key, oldest first
+	recent    []uint32            // closed connections of users that were granted none, oldest first
+	aliases   map[uint32]alias    // numbers that stand for users of the HTTP API (callers.go)
+	aliasesOf map[uint32][]uint32 // each connection's alias numbers
 }
 
-// maxEnded is how many ended connections are known. Of a holder beyond them, operators see
-// the owner number alone.
+// maxEnded is how many closed connections are remembered. For an older holder, operators see only the owner
+// id.
 const maxEnded = 16384
 
-// maxRecent is how many ended connections of users are known although they hold nothing. The
-// history looks up the user of a timeout a moment later, when a command has already exited.
+// maxRecent is how many closed connections of users are remembered although they hold nothing. The history
+// looks up the user of a timeout a moment later, when the client may already have exited.
 const maxRecent = 1024
 
-// add gives s its number.
+// add registers s and assigns its number.
 func (c *connections) add(s *session, started time.Time) {
 	var name string
 	if s.tls != nil {
@@ -87,7 +88,8 @@ func (c *connections) nextNumber() uint32 {
 	return c.last
 }
 
-// end takes note that s has ended. If s was granted no key, it is forgotten, or soon if it has a user.
+// end records that s has closed. If s was never granted a key, it is forgotten at once or, if it has a user,
+// after maxRecent others.
 func (c *connections) end(s *session, now time.Time, longestHold time.Duration) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -130,6 +132,7 @@ func (c *connections) unlist(id string, number uint32) {
 	}
 }
 
+// identify records the client id of s. It replaces a closed connection that still stood for that client.
 func (c *connections) identify(s *session) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -159,8 +162,8 @@ func (c *connections) setSecret(s *session, secret *auth.Secrets) {
 	c.byNumber[s.number] = one
 }
 
-// resolveHolder returns the connection that stands for a holder now, as its client may have reconnected,
-// and the holder's user, if that is known.
+// resolveHolder returns a holder's current connection number and, if known, its user. granted is the
+// connection that got the lock; the client may have reconnected since.
 func (c *connections) resolveHolder(granted uint32, client replica.Client) (number uint32, user string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -192,11 +195,11 @@ func (c *connections) findLocked(number uint32) (Connection, bool) {
 	return one, known
 }
 
-// Connection returns the connection with a number: one that lives, or one that ended while
-// it may still hold a lock. For the number in a shard.Note of the HTTP API, User is the caller's.
+// Connection looks up an open connection, or a closed one that may still hold a lock. For a number that stands
+// for a caller of the HTTP API, User is that caller.
 func (srv *Server) Connection(number uint32) (Connection, bool) { return srv.connections.find(number) }
 
-// wallTime is the time of day of an instant; zero for 0.
+// wallTime converts an instant to wall-clock time, and 0 to the zero time.
 func (srv *Server) wallTime(t lease.Instant) time.Time {
 	if t == 0 {
 		return time.Time{}
@@ -212,21 +215,21 @@ func (srv *Server) longestHold() time.Duration {
 // LiveConnection is a connection with the numbers that show whether its client hangs.
 type LiveConnection struct {
 	Connection
-	Awaits  int      // attempts that wait
-	Awaited []string // their keys, the first few
+	Awaits  int      // the number of its queued attempts
+	Awaited []string // the keys of the first few
 	Unread  int      // bytes of replies that the client has not acknowledged
 
-	OldSecret bool // its secret is not the first of its file, or no longer there
+	OldSecret bool // the connection's secret is not the first in the secret file, or no longer in it
 }
 
 const (
-	connectionsPerTurn = 256 // connections that a loop looks at in a turn: a system call each
+	connectionsPerTurn = 256 // each connection costs a system call
 	awaitedShown       = 5   // keys in LiveConnection.Awaited
 )
 
-// Connections returns all connections that are served.
+// Connections returns all open connections. The loops are queried in batches, and serve requests between them.
 func (srv *Server) Connections(ctx context.Context) (all []LiveConnection, err error) {
-	at := map[uint32]int{} // by number: in all
+	at := map[uint32]int{} // index in all, by connection number
 	for _, l := range srv.loops {
 		for from, more := 0, true; more; from += connectionsPerTurn {
 			var chunk []LiveConnection
@@ -246,7 +249,7 @@ func (srv *Server) Connections(ctx context.Context) (all []LiveConnection, err e
 				return nil, err
 			}
 			for _, one := range chunk {
-				if known, ok := srv.connections.find(one.Number); ok { // else it has just ended
+				if known, ok := srv.connections.find(one.Number); ok { // else it has just closed
 					one.Connection, one.OldSecret = known, srv.usesOldSecret(&known)
 					at[one.Number] = len(all)
 					all = append(all, one)
@@ -267,8 +270,8 @@ func (srv *Server) Connections(ctx context.Context) (all []LiveConnection, err e
 	return all, nil
 }
 
-// EndConnection closes a connection for an operator, and reports whether it was there. Its
-// client leaves all queues, and keeps the locks that it has.
+// EndConnection closes a connection for an operator, and reports whether it was open. Its client leaves all
+// queues, and keeps the locks that it holds.
 func (srv *Server) EndConnection(ctx context.Context, number uint32) (found bool, err error) {
 	for _, l := range srv.loops {
 		here := make(chan bool, 1)

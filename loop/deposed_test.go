@@ -114,7 +114,7 @@ func (p *peer) wantLeader(addr string) {
 	}
 }
 
-// When the lead is lost, a session gets L if one of its requests may have been executed,
+// When leadership is lost, a session gets L if one of its requests may have been executed,
 // and else M.
 func TestDeposed(t *testing.T) {
 	t.Parallel()
@@ -280,7 +280,7 @@ func (e *deposing) turn() {
 	e.log.await(e.l, e.turns)
 }
 
-// finish looks that nothing is left of the lead.
+// finish checks that nothing is left of the epoch.
 func (e *deposing) finish() {
 	e.t.Helper()
 	wantNothingLeft(e.t, e.srv)
@@ -371,7 +371,7 @@ func TestLostAndHalfClosed(t *testing.T) {
 	p.wantNotice(codec.OpLeader, elsewhere)
 }
 
-// The lead is lost while sessions with undecided requests end by an error or the drain.
+// Leadership is lost while sessions with undecided requests end by an error or the drain.
 func TestDeposedWhileFailing(t *testing.T) {
 	eachSize(t, func(t *testing.T, loops int) {
 		for _, proposed := range []bool{false, true} {
@@ -436,7 +436,7 @@ func TestDeposedWaitsForEveryLoop(t *testing.T) {
 	e.finish()
 }
 
-// A session that waits for the release lane when the lead is lost ends, and the lane is
+// A session that waits for the release lane when leadership is lost closes, and the lane is
 // free again.
 func TestDeposedWithFullLane(t *testing.T) {
 	eachSize(t, func(t *testing.T, loops int) {
@@ -513,7 +513,7 @@ func TestDeposedOneLoopAfterAnother(t *testing.T) {
 	e.finish()
 }
 
-// A lead after another starts from the replicated state alone: its keys with
+// A later epoch starts from the replicated state alone: its keys with
 // their full leases, its counter, and none of what was never committed.
 func TestLeadAgain(t *testing.T) {
 	eachSize(t, func(t *testing.T, loops int) {

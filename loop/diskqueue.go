@@ -10,30 +10,35 @@ import (
 	"ticketing.example/shard"
 )
 
-// diskQueue is a loop's side of the state directory. The shard decides at once, and the answer
-// waits until the keeper has written what a crash must not lose: the change of a hold that is
-// stored by key, or a pause that covers the lease of a grant.
+// diskQueue has a loop's answers that wait for a write to a single node's state directory.
+//
+// After a crash, the server pauses for the longest lease that it has written down; such leases are covered. A
+// hold with a longer lease is stored with its key (persister.go). The shard executes every request at once,
+// but the answer waits here until the persister has written what a crash must not lose: the change of a stored
+// hold, or a pause that covers a grant's lease. Later answers about the same hold wait behind it, and all
+// others pass. If the write fails, the waiting grants and extensions are undone.
 type diskQueue struct {
-	submitted uint64            // changes given to the keeper, in all
-	answers   []queuedAnswer    // in the order of their decisions
-	orderKeys map[orderKey]bool // that have one of those answers
+	submitted uint64            // the number of changes given to the persister so far
+	answers   []queuedAnswer    // the waiting answers, in the order of their decisions
+	orderKeys map[orderKey]bool // the order keys of those answers
 }
 
 // queuedAnswer is an answer that waits for the disk, or behind one that does.
 type queuedAnswer struct {
 	message
 	change shard.Change
-	number uint64 // of the change, as submitted counts; 0: it has none
+	number uint64 // the change's number, as counted by submitted; 0 if there is no change
 }
 
-// orderKey names answers that must keep their order (E8.4). Token 0 stands for the grants of the
-// keys, and for the probes and cancels that must not overtake those.
+// orderKey groups the answers that must keep their order: those about one token and its keys, on one session
+// (E8.4). Token 0 stands for the grants of the keys, and for the cancels and probes (releases of token 0) that
+// must not overtake them.
 type orderKey struct {
 	session shard.Session
 	holdID
 }
 
-// orderToken returns the token in the line of an answer, or false if it needs no order.
+// orderToken returns the token in an answer's orderKey, or false if the answer needs no order.
 func (m *message) orderToken() (uint64, bool) {
 	switch m.outcome {
 	case shard.Granted, shard.Cancelled:
@@ -58,19 +63,20 @@ func (st *diskQueue) add(u *queuedAnswer) {
 	st.answers, st.orderKeys[orderKey{u.session, holdID{token, string(u.Keys)}}] = append(st.answers, *u), true
 }
 
-// extend has the shard extend a lease. One that the pause after a crash would not cover is stored.
+// extend extends a lease on the shard. If the pause after a crash would not cover it, the hold is stored.
 func (l *loop) extend(x *shard.Extension) shard.Outcome {
 	k := l.srv.persister
 	x.Store = k != nil && !(k.granting.Load() && k.covers(x.Seconds))
 	x.Unstorable = x.Store && k.failing.Load()
 	o := l.shard.ExtendWith(l.now, x)
 	if o == shard.Extended && x.Store && x.Seconds <= codec.MaxLease && !x.Keep {
-		k.requestCover(x.Seconds) // so that the next one need not wait
+		k.requestCover(x.Seconds) // so that the next extension need not wait
 	}
 	return o
 }
 
-// admitLongerLease is admitAcquire for a lease that the pause after a crash would not cover yet.
+// admitLongerLease handles an acquire whose lease is not covered yet, and requests the write. It returns false
+// if it has answered the acquire as busy, or has paused s until the write.
 func (l *loop) admitLongerLease(s *session, m *message) bool {
 	switch {
 	case !l.srv.persister.requestCover(m.Seconds):
@@ -78,24 +84,24 @@ func (l *loop) admitLongerLease(s *session, m *message) bool {
 		l.reply(s, m, codec.StatusBusy)
 	case s.channelEntry == nil:
 		s.pause = untilWritten
-	default: // at level 2 only the grant waits
+	default: // at level 2 of the protocol extensions only the grant waits, not the session
 		return true
 	}
 	return false
 }
 
-// mayAwaitDisk is a cheap test that nearly every answer fails.
+// mayAwaitDisk is a cheap check that spares nearly every answer the call of awaitDisk.
 func (l *loop) mayAwaitDisk(m *message) bool {
 	return l.srv.persister != nil && (len(l.diskQueue.answers)+len(l.shard.Changes()) != 0 || l.isUncovered(m))
 }
 
-// isUncovered reports whether m is a grant with a longer lease than the pause after a crash would be.
+// isUncovered reports whether m is a grant whose lease would outlast the pause after a crash.
 func (l *loop) isUncovered(m *message) bool {
 	return m.outcome == shard.Granted && !l.srv.persister.covers(m.Seconds)
 }
 
-// awaitDisk keeps an answer if it has to wait, and reports whether it did. A request gets the
-// interim answer Pending. That returns its place, so a slow disk holds up no other request.
+// awaitDisk queues an answer if it has to wait, and reports whether it did. The session's loop gets the
+// interim answer Pending, which returns the request's permit, so a slow disk holds up no other request.
 func (l *loop) awaitDisk(m *message) bool {
 	u := queuedAnswer{message: *m}
 	if m.kind == fromClient && (m.outcome == shard.Extended || m.outcome == shard.Released && !l.srv.persister.failing.Load()) {
@@ -126,8 +132,8 @@ func (l *loop) submitChanges() {
 	}
 }
 
-// revertExtensions refuses the extensions that the disk does not cover. One that shortens a lease stands,
-// because a write that seems to have failed may yet store it.
+// revertExtensions refuses and undoes the extensions that a failed write has not stored. One that shortens a
+// lease stands, because a write that seems to have failed may yet store it.
 func (l *loop) revertExtensions(all []queuedAnswer) {
 	covered := map[holdID]lease.Instant{}
 	for i := range all {
@@ -145,9 +151,9 @@ func (l *loop) revertExtensions(all []queuedAnswer) {
 	}
 }
 
-// handleWritten goes on with what waited for the disk: the answers to the changes up to a
-// number, and sessions with a longer lease than any before. After a failure no answer
-// waits any longer, and extensions and grants are taken back.
+// handleWritten runs after each write, which included this loop's changes up to number upTo. It delivers the
+// answers that are now safe, and resumes the sessions that waited for a longer lease to be covered. After a
+// failure no answer waits any longer: extensions are reverted, and uncovered grants released.
 func (l *loop) handleWritten(upTo uint64, failed bool) {
 	all := l.diskQueue.answers
 	l.diskQueue.answers, l.diskQueue.orderKeys = nil, nil
@@ -171,7 +177,7 @@ func (l *loop) handleWritten(upTo uint64, failed bool) {
 		}
 	}
 	l.answerWaiters()
-	for _, sl := range slices.Backward(l.slots) { // the last that is touched is settled first
+	for _, sl := range slices.Backward(l.slots) { // backwards, because the session marked last is flushed first
 		if s := sl.session; s != nil && s.pause == untilWritten && s.state == open {
 			l.endPause(s)
 		}

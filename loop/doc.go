@@ -1,37 +1,39 @@
 // Package loop is the server: it accepts connections, speaks the protocol with
 // clients and drives the shards. Its system calls are in internal/socket.
 //
-// A Server has N loops, and loop i has shard i. A thread, one goroutine on one epoll, runs one
-// or more loops. Only it touches their sessions, timers and shards, so they need no lock.
-// Loops of different threads send each other messages through mailboxes.
+// A Server has N event loops, and loop i owns shard i, the lock state of the keys that hash to it. A session
+// is one client connection, and belongs to one loop. A thread, one goroutine on one epoll, runs one or more
+// loops. Only that thread accesses their sessions, timers and shards, so they need no mutex. Loops on
+// different threads exchange messages through mailboxes.
 //
-// A loop works in turns: it reads the clock, handles one event, and sends the
-// results. The path of a request, in reading order:
+// A loop works in turns: it reads the clock, handles one event, and sends the results. A pass of the poller
+// handles all events that are ready, one turn each. The path of a request, in reading order:
 //
 //	thread.go    an event wakes the thread: handleEvent
-//	loop.go      its loop handles it, and finishes the turn
-//	input.go     the input of a client is read and parsed: handleInput, takeFrames
-//	requests.go  ask and answer: the one path of every request, in any protocol
-//	serve.go     between them, the loop of the key has its shard decide
-//	mailbox.go   takes the request to another loop, and its answer back
-//	flush.go    the end of the turn for each session that it changed
-//	output.go    the reply is appended to the output of the session, and written
+//	loop.go      the event's loop handles it, and finishes the turn
+//	input.go     the client's input is read and parsed: handleInput, consumeFrames
+//	requests.go  dispatch and answer: the one path of every request, in any protocol
+//	serve.go     between the two, the key's loop executes the request on its shard
+//	mailbox.go   carries the request to another loop, and its answer back
+//	flush.go     the end of the turn for each session that it changed
+//	output.go    the reply is appended to the session's output, and written
 //
-// Calls go down this list. Any function may mark a session (touch, enter, endPause,
-// endSession), and settle does the rest. Only settle calls back: for input that had to wait, and for
-// the waiters and the unsent grants of a session that ends.
+// Calls go down this list. Any function may mark a session as dirty (markDirty, enter, endPause, endSession),
+// and flushSession does the rest. Only flushSession calls back up: for input that had to wait, and for the
+// waiters and unsent grants of a closing session.
 //
-// session.go has the states of a session and the reasons why its input waits, and ends.go the
-// table of all ways in which one ends. accept.go, tlshandshake.go, greeting.go and hello.go make
-// sessions of connections, tls.go stands between the socket and the frames. budgets.go queues
-// sessions for a place in the budgets, limits.go has all constants with their reasons. users.go,
-// surplus.go and callers.go apply ACCESS_FILE.
+// session.go has the states of a session and the reasons why its input waits, and ends.go the table of all
+// ways in which it closes. accept.go, tlshandshake.go, greeting.go and hello.go turn connections into
+// sessions, and tls.go sits between the socket and the frames. channels.go orders a client's successive
+// connections. budgets.go limits the requests in flight and divides them among users, and limits.go has the
+// constants with their reasons. users.go, surplus.go and callers.go apply ACCESS_FILE.
 //
-// Cluster mode is the type member (member.go, leadership.go). On a single node it is
-// nil and does nothing. In the same way the type keeper (persister.go, diskqueue.go, restart.go) is nil on a server
-// without STATE_DIR.
+// Cluster mode is the type member (member.go, leadership.go), which is nil on a single node. Likewise the type
+// persister (persister.go, diskqueue.go, restart.go) is nil on a server without STATE_DIR.
 //
-// The package never decides who holds a key (package shard), never reads the bytes of
-// a frame itself (package codec) and never serves HTTP (internal/admin). Package
-// internal/node calls it.
+// The package never decides who holds a key (package shard), never decodes a frame itself (package codec) and
+// never serves HTTP (internal/admin). Package internal/node calls it.
+//
+// Citations such as §3.7 refer to docs/reference/protocol.md, and those such as E8 to
+// docs/reference/protocol-extensions.md.
 package loop

@@ -8,49 +8,52 @@ import (
 	"ticketing.example/codec"
 )
 
-// EndReason says why a session ended. It labels ticketing_connections_closed_total.
+// This file says how a session (a client connection) closes. For most reasons the server first sends the
+// answers that are due and then a last frame, which tells the client why.
+
+// EndReason says why a session closed. It labels ticketing_connections_closed_total.
 type EndReason uint8
 
-// All ways in which a session can end; endings has the rest about each.
+// The reasons for which a session closes. The table endings says what each one sends and logs.
 const (
 	EndClient           EndReason = iota // the client closed, between frames
-	EndReset                             // the connection broke: RST, keep-alive, an error of a write
-	EndBadOp                             // §1.4
-	EndNoExtensions                      // a client asked to extend a lease, or whether it can; MAX_HOLD is 0 (§4.6)
-	EndBadRequest                        // §1.6
-	EndBadLease                          // §2
-	EndBadKey                            // §2
-	EndLineTooLong                       // §1.5, §8.4
-	EndAuthFailed                        // §8.3
+	EndReset                             // the connection broke: RST, failed keep-alive, or a write error
+	EndBadOp                             // unknown request type (§1.4)
+	EndNoExtensions                      // the client tried to extend a lease, or queried MAX_HOLD, while MAX_HOLD is 0 (§4.6)
+	EndBadRequest                        // a malformed frame, or EOF or a timeout inside one (§1.6)
+	EndBadLease                          // a lease out of range (§2)
+	EndBadKey                            // an invalid key (§2), or one that the user may not use (E12.2)
+	EndLineTooLong                       // a frame or digest line is too long (§1.5, §8.4)
+	EndAuthFailed                        // a wrong or malformed digest (§8.3)
 	EndNotActive                         // the server shuts down (§6.5)
 	EndHandshakeTimeout                  // no handshake within 10 s (§8.5)
 	EndSlowReader                        // the client does not read its replies (§7)
 	EndPlaintext                         // the client does not speak TLS on a TLS port
 	EndTLS                               // the TLS handshake failed, or a record was wrong
-	EndPanic                             // a defect of this program
-	EndMoved                             // another node leads (§9)
-	EndNoLeader                          // no node is known to lead (§9)
-	EndLeadershipLost                    // requests may have been executed by a leader that lost the lead (§9)
-	EndOperator                          // an operator ended it
-	EndReasons                           // how many there are
+	EndPanic                             // a bug in the server
+	EndMoved                             // another node is the leader (§9)
+	EndNoLeader                          // no leader is known (§9)
+	EndLeadershipLost                    // this node lost leadership, and unanswered requests may have been executed (§9)
+	EndOperator                          // an operator closed it, or revoked its access
+	EndReasons                           // the number of reasons
 )
 
-// Last frames that are none of an op's. The other last frames are E, M and L.
+// Pseudo-ops for a session that closes without a last frame. The real last frames are E (error), M (moved:
+// nothing unanswered was executed) and L (the leader's address: unanswered requests may have been executed).
 const (
 	noFrame  codec.Op = 0 // the connection is closed at once
 	tlsAlert codec.Op = 1 // crypto/tls has sent an alert
 )
 
-// unlogged is the level of ends that logEnd does not log: clients that leave, and ends
-// that another line reports.
+// unlogged is the level of the reasons that logEnd skips: normal disconnects, and those logged elsewhere.
 const unlogged slog.Level = -128
 
-// endings are all ways in which a session can end.
+// endings says how a session closes for each reason.
 var endings = [EndReasons]struct {
-	label  string       // in metrics
+	label  string       // the metric label
 	last   codec.Op     // the last frame that the client gets
-	reason codec.Reason // of an E
-	level  slog.Level   // of the line in the log
+	reason codec.Reason // the reason in an E frame
+	level  slog.Level   // the log level
 	undone bool         // the last frame says that nothing unanswered was executed
 }{
 	EndClient:           {"client", noFrame, 0, unlogged, false},
@@ -77,7 +80,7 @@ var endings = [EndReasons]struct {
 // String returns the label of the reason in metrics.
 func (r EndReason) String() string { return endings[r].label }
 
-// endFor is the end of a session whose client sent an illegal frame.
+// endFor returns the EndReason for a frame that the parser rejected with r.
 func endFor(r codec.Reason) EndReason {
 	for end := range EndReasons {
 		if endings[end].last == codec.OpError && endings[end].reason == r {
@@ -87,9 +90,8 @@ func endFor(r codec.Reason) EndReason {
 	return EndBadRequest
 }
 
-// endSession begins the end of s. With a last frame the client gets the answers
-// that are due first; without one the connection is closed at once. Only the
-// first reason counts.
+// endSession starts to close s. If the reason has a last frame, the client first gets the answers that are
+// due; otherwise the connection closes at once. Only the first reason is recorded.
 func (l *loop) endSession(s *session, why EndReason) {
 	if s.state < ending {
 		s.endReason = why
@@ -106,7 +108,7 @@ func (l *loop) endSession(s *session, why EndReason) {
 	}
 }
 
-// logEnd writes why the server ends s, never what the client sent.
+// logEnd logs why the server closes s. It never logs what the client sent.
 func (l *loop) logEnd(s *session) {
 	level := endings[s.endReason].level
 	if level == unlogged || !l.srv.log.Enabled(context.Background(), level) {

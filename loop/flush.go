@@ -6,14 +6,15 @@ import (
 	"ticketing.example/internal/socket"
 )
 
-// flushSession does the next step for a session that this turn changed: it sends the
-// output, goes on with input that had to wait, and takes an end one step further.
+// flushSession runs at the end of a turn for each session that the turn has marked as dirty. It writes the
+// output, resumes input that had to wait, and moves a closing session to its next state (session.go). Other
+// code only marks sessions, so the replies of one turn leave in one write.
 func (l *loop) flushSession(s *session) {
 	if s.state >= halfClosed {
 		l.removeWaiters(s)
 	}
 	switch {
-	case s.state == halfClosed && s.inFlight == 0 && s.doubt == noDoubt: // in doubt: an end with a last frame follows
+	case s.state == halfClosed && s.inFlight == 0 && s.doubt == noDoubt: // a session in doubt must get a last frame instead (leadership.go)
 		l.enter(s, flushing)
 	case s.state == ending && s.inFlight == 0 && (!s.dismissed || s.parked == 0):
 		l.appendLastFrame(s)
@@ -33,14 +34,14 @@ func (l *loop) flushSession(s *session) {
 	l.watch(s)
 }
 
-// delaysOutput reports whether the replies of s wait for answers from other loops,
-// which come within microseconds, so that all leave in one write. The log of a
-// cluster and the disk take longer: nothing waits for them.
+// delaysOutput reports whether the replies of s should wait for answers from other loops, which arrive within
+// microseconds, so that all leave in one write. Replies never wait for a commit or the disk, which take
+// longer.
 func (l *loop) delaysOutput(s *session) bool {
 	return s.inFlight > s.awaitingDisk && s.state < flushing && !s.isFull() && s.pause != untilPermit && !l.member.withholds()
 }
 
-// isFlushed reports whether the kernel has all that s is to be sent.
+// isFlushed reports whether the kernel has taken all output of s.
 func (s *session) isFlushed() bool {
 	if s.tls != nil {
 		return s.tls.Ended()
@@ -48,14 +49,14 @@ func (s *session) isFlushed() bool {
 	return s.out.frames == nil
 }
 
-// appendLastFrame completes the output with the last frame that the end has.
+// appendLastFrame completes the output with the frame for s.endReason, if that can be determined yet.
 func (l *loop) appendLastFrame(s *session) {
 	if invariants.Debug {
 		s.checkLastFrame()
 	}
 	var frame [codec.MaxFrame + 1]byte
 	switch {
-	case s.parser.FailsPerRequest(): // it has none
+	case s.parser.FailsPerRequest(): // protocol 3 has no last frame
 	case !l.member.resolveLastFrame(s):
 		return
 	case endings[s.endReason].last == codec.OpError:
@@ -68,7 +69,8 @@ func (l *loop) appendLastFrame(s *session) {
 	l.enter(s, flushing)
 }
 
-// afterFlush closes a session whose client has closed too; others may still send.
+// afterFlush closes the session if the client has closed too. Otherwise the client may still be sending, and
+// the session lingers.
 func (l *loop) afterFlush(s *session) {
 	if s.endReason == EndClient {
 		l.enter(s, closed)
@@ -77,9 +79,8 @@ func (l *loop) afterFlush(s *session) {
 	}
 }
 
-// remove closes the descriptor of s. Grants that the client never got are released,
-// so that their keys do not stay locked. No other function closes the descriptor of
-// a session, and after it the loop has no way to write to it.
+// remove closes the descriptor of s and frees its resources. Grants that the client never got are released, so
+// that their keys do not stay locked. No other function of a running loop closes a session's descriptor.
 func (l *loop) remove(s *session) {
 	if s.fd < 0 {
 		return
@@ -96,7 +97,7 @@ func (l *loop) remove(s *session) {
 		s.out.unsentGrants(l.releaseGrant)
 		l.freeOutput(&s.out)
 	}
-	if t := s.channelEntry; t != nil { // as a task, because requests of s may still be in our outboxes
+	if t := s.channelEntry; t != nil { // leave in a task, because requests of s may still be in this loop's outboxes (channels.go)
 		l.do(func() { l.srv.channels.leave(t) })
 	}
 	if s.user != nil {
@@ -108,9 +109,9 @@ func (l *loop) remove(s *session) {
 	l.srv.connectionGone()
 }
 
-// interest returns the events that the poller is to report for the socket of s. A socket is readable
-// while input waits in it, and for ever after the client's last byte. So while s
-// takes no input the poller reports changes only (edge-triggered).
+// interest returns the events that the poller should report for s. A socket is readable while it has unread
+// input, and forever after EOF. So while s takes no input, the poller reports only changes (edge-triggered),
+// or the loop would spin.
 func (s *session) interest() socket.Interest {
 	switch {
 	case s.state == lingering:
@@ -122,7 +123,7 @@ func (s *session) interest() socket.Interest {
 	return socket.ForInput
 }
 
-// watch tells the poller the interest of s.
+// watch updates the poller if the interest of s has changed.
 func (l *loop) watch(s *session) {
 	next := s.interest()
 	if next == s.watched || s.state == closed {
@@ -134,7 +135,7 @@ func (l *loop) watch(s *session) {
 	}
 }
 
-// handleDeadline acts on the timer of s. Its meaning follows from the state.
+// handleDeadline handles the expiry of s.timer, whose meaning depends on the state.
 func (l *loop) handleDeadline(s *session) {
 	switch s.state {
 	case authenticating:
@@ -146,7 +147,7 @@ func (l *loop) handleDeadline(s *session) {
 			l.endSession(s, EndBadRequest)
 		}
 	case ending:
-		if s.inFlight == 0 { // else an answer could make the last frame untrue (§6.4)
+		if s.inFlight == 0 { // else a late answer could make the last frame untrue (§6.4)
 			l.appendLastFrame(s)
 		}
 		if s.state == ending && l.now >= s.since.Add(closingTimeout) {
@@ -157,7 +158,7 @@ func (l *loop) handleDeadline(s *session) {
 	}
 }
 
-// expire ends the waits and leases that are over, and acts on deadlines of sessions.
+// expire handles the loop's alarm: the shard's timeouts and expiries, and then the session timers.
 func (l *loop) expire() {
 	l.shard.Advance(l.now)
 	for {

@@ -11,17 +11,17 @@ import (
 	"ticketing.example/shard"
 )
 
-// operatorReleases are the releases that operators have asked for and that are not answered.
+// operatorReleases routes the outcomes of forced releases from the loops back to the waiting calls of FreeAll.
+// Each call has a number, which its messages carry as their ID.
 type operatorReleases struct {
 	mu      sync.Mutex
 	last    uint64
 	waiting map[uint64]chan shard.Outcome
 }
 
-// Free releases a key for an operator, with all other keys of its set, if the token holds it. It reports false when the
-// token does not; then nothing has changed. The next waiter gets the key. In a cluster it
-// returns when the log has committed the release. After the error of ctx, and after
-// ErrUnknown, the release may still happen, or have happened.
+// Free releases a key for an operator, with all other keys of its set, and the next waiter gets it. If the
+// token does not hold the key, Free changes nothing and returns false. In a cluster it returns once the
+// release is committed. After the error of ctx, and after ErrUnknown, the release may or may not take effect.
 func (srv *Server) Free(ctx context.Context, key string, token uint64) (freed bool, err error) {
 	lock, _, _, err := srv.Lock(ctx, key, 0)
 	if err != nil || !codec.CheckKey(key) {
@@ -34,7 +34,8 @@ func (srv *Server) Free(ctx context.Context, key string, token uint64) (freed bo
 	return n == 1, err
 }
 
-// noteFreed records a key that was locked for unknown holders. It had no hold for the shard to note.
+// noteFreed adds to the history that an operator freed a key which only the pause after a crash had locked.
+// The shard makes no note, because the key had no known hold.
 func (srv *Server) noteFreed(key []byte) {
 	if srv.cfg.Observer != nil {
 		dst, _ := srv.shardOf(key)
@@ -46,7 +47,7 @@ func (srv *Server) noteFreed(key []byte) {
 // freesPerTurn is how many holds the loops free in one turn: about a millisecond.
 const freesPerTurn = 1024
 
-// FreeAll is Free for each of some holds, named by Token and by Key or Set. It returns how many it has freed.
+// FreeAll is Free for several holds, each named by Token and by Key or Set. It returns how many it has freed.
 func (srv *Server) FreeAll(ctx context.Context, holds []Lock) (freed int, err error) {
 	if err := srv.persister.allowGrants(); err != nil {
 		return 0, err
@@ -75,7 +76,7 @@ func (srv *Server) FreeAll(ctx context.Context, holds []Lock) (freed int, err er
 	case outcomes[shard.Undone] > 0:
 		return 0, replica.ErrNotLeader
 	case freed > 0 && srv.persister != nil:
-		_ = srv.persister.write() // or a crash would bring a stored hold back; the keeper's own attempt logs a failure
+		_ = srv.persister.write() // or a crash would bring a stored hold back; the persister's own write logs a failure
 	}
 	return freed, nil
 }
@@ -104,7 +105,7 @@ func (srv *Server) freeOnLoops(ctx context.Context, number uint64, holds []Lock)
 	return nil
 }
 
-// ErrUnknown says that a change was begun, and that its outcome is not known.
+// ErrUnknown says that a change was started, and that its outcome is unknown.
 var ErrUnknown = errors.New("this node lost leadership, and the change may have been made")
 
 func (f *operatorReleases) begin(answers int) (number uint64, answer <-chan shard.Outcome) {
@@ -125,7 +126,7 @@ func (f *operatorReleases) end(number uint64) {
 	delete(f.waiting, number)
 }
 
-// answer gives the outcome to its operator, if that one still waits.
+// answer delivers the outcome of m to its call, if that still waits.
 func (f *operatorReleases) answer(m *message) {
 	f.mu.Lock()
 	defer f.mu.Unlock()

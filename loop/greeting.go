@@ -10,12 +10,14 @@ import (
 	"ticketing.example/codec"
 )
 
-// greet begins the handshake of s: in both protocols the server speaks first (§8.1).
+// greet starts the authentication handshake of s. In both protocols the server speaks first, with a nonce if
+// it needs a secret, and the client answers with a digest of the secret and the nonce (§8). Protocol 3 calls
+// that answer a proof.
 func (l *loop) greet(s *session) {
 	var text [auth.V3HelloSize]byte
 	switch {
 	case s.parser.Protocol == codec.Protocol3:
-		_, _ = rand.Read(s.nonce[:]) // it never fails
+		_, _ = rand.Read(s.nonce[:]) // crypto/rand never fails
 		l.sendHandshake(s, l.srv.v3Node().AppendHello(text[:0], s.nonce))
 	case l.srv.secrets.Load() != nil && !s.trusted:
 		nonce, _ := auth.NewNonce(rand.Reader)
@@ -31,7 +33,7 @@ func (l *loop) greet(s *session) {
 	l.setDeadline(s, s.accepted.Add(auth.Timeout))
 }
 
-// consumeProof judges the proof of a client of protocol 3 and returns its length.
+// consumeProof verifies the proof of a protocol 3 client, and returns the number of bytes consumed.
 func (l *loop) consumeProof(s *session, b []byte) int {
 	node := l.srv.v3Node()
 	n, outcome := l.authenticate(s, func(secrets *auth.Secrets) (int, auth.Verdict) { return node.Step(b, s.nonce, secrets) })
@@ -59,7 +61,8 @@ func (srv *Server) v3Node() *auth.V3Node {
 	return &node
 }
 
-// firstDialect is that of a client that has sent a digest (§1.11).
+// firstDialect returns the initial dialect of a client that has sent a digest. It may be a third-party client
+// up to version 0.3, whose acquires have another format; its first acquire decides (§1.11).
 func (srv *Server) firstDialect() codec.Dialect {
 	if srv.cfg.LegacyClients {
 		return codec.Undecided
@@ -67,8 +70,8 @@ func (srv *Server) firstDialect() codec.Dialect {
 	return codec.PreferStandard
 }
 
-// hintLegacy logs that the first acquire of s may be that of a 0.3 client. Read in the standard
-// format, the key of such a client begins with the end of its owner: often a NUL.
+// hintLegacy logs a warning if the first acquire of s may come from a 0.3 client. Read in the standard format,
+// such a client's key begins with the end of its owner id, which is often a NUL.
 func (l *loop) hintLegacy(s *session, first *codec.Command) {
 	if s.parser.Dialect == codec.Wide || first.WaitMillis == 0 && first.Keys[0] == 0 {
 		l.srv.logLimited(&l.srv.legacyLog, slog.LevelWarn, "this looks like a 0.3 client; set LEGACY_CLIENTS=true, or its acquires "+
@@ -76,7 +79,8 @@ func (l *loop) hintLegacy(s *session, first *codec.Command) {
 	}
 }
 
-// consumeDigest judges the client's line (§8.2) and returns its length.
+// consumeDigest verifies the client's digest line (§8.2). It returns the line's length, or 0 if the line is
+// incomplete or rejected.
 func (l *loop) consumeDigest(s *session, b []byte) int {
 	h := auth.Handshake{Nonce: [auth.NonceSize]byte(s.nonce[:])}
 	switch n, outcome := l.authenticate(s, func(secrets *auth.Secrets) (int, auth.Verdict) { return h.Step(b, secrets) }); {
@@ -85,7 +89,7 @@ func (l *loop) consumeDigest(s *session, b []byte) int {
 		l.enter(s, open)
 		l.member.announceLeader(s)
 		return n
-	case outcome == auth.Denied || speaksTLS(s, b): // a line of TLS may never end
+	case outcome == auth.Denied || speaksTLS(s, b): // TLS bytes may never contain a newline
 		l.endSession(s, EndAuthFailed)
 	case outcome == auth.TooLong:
 		l.endSession(s, EndLineTooLong)
@@ -96,8 +100,9 @@ func (l *loop) consumeDigest(s *session, b []byte) int {
 	return 0
 }
 
-// skipDigest returns the length of the digest of the empty secret, if b begins with
-// it (§8.6). While b may become that digest, nothing is taken.
+// skipDigest handles the first bytes on a server without a secret, where a client may still send the digest of
+// the empty secret (§8.6). It returns that digest's length if b begins with it, and otherwise 0. While b is a
+// prefix of the digest, the session stays fresh.
 func (l *loop) skipDigest(s *session, b []byte) int {
 	if len(b) < len(auth.OpenResponse) && strings.HasPrefix(auth.OpenResponse, string(b)) {
 		return 0

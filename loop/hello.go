@@ -6,7 +6,9 @@ import (
 	"ticketing.example/codec"
 )
 
-// handleHello answers a hello, or the question for MAX_HOLD.
+// handleHello answers a hello or a query for MAX_HOLD. A hello is the frame with which a client opts in to the
+// protocol extensions, and states its client id and holder name (E1). Both replies carry MAX_HOLD, in seconds,
+// in the ID field.
 func (l *loop) handleHello(s *session, m *message) bool {
 	if m.Verb == codec.VerbMaxHold {
 		m.ID = uint64(l.srv.cfg.MaxHold / time.Second)
@@ -16,7 +18,7 @@ func (l *loop) handleHello(s *session, m *message) bool {
 	return l.welcome(s, m)
 }
 
-// identify takes the client id and the name of a hello.
+// identify applies the client id and name of a hello to s. A later hello may change the name.
 func (l *loop) identify(s *session, hello []byte) {
 	client := s.clientOf(hello)
 	if s.trusted && l.attributeToUser(s, client) {
@@ -28,13 +30,15 @@ func (l *loop) identify(s *session, hello []byte) {
 	}
 }
 
-// register makes s known by the id of its first hello.
+// register indexes s by the client id of its first hello: for operators, and for its user's limit on
+// connections (surplus.go).
 func (l *loop) register(s *session) {
 	if l.srv.connections.identify(s); s.user != nil {
 		s.tenant.clients.add(s)
 	}
 }
 
+// welcome appends the reply to a hello.
 func (l *loop) welcome(s *session, m *message) bool {
 	m.ID = uint64(l.srv.cfg.MaxHold / time.Second)
 	return l.answerNow(s, m, codec.StatusWelcome)

@@ -137,7 +137,7 @@ func (p *peer) next() codec.Reply {
 
 func (p *peer) read() (codec.Reply, error) {
 	var r codec.Reply
-	if p.r.Buffered() == 0 { // patience is for one reply: a whole test can take longer
+	if p.r.Buffered() == 0 { // replyTimeout is for one reply: a whole test can take longer
 		_ = p.SetReadDeadline(time.Now().Add(replyTimeout))
 	}
 	for want := 1; ; want++ {

@@ -20,32 +20,36 @@ var ErrStopped = errors.New("the server has stopped")
 var errLoad = errors.New("a loop could not take over its keys")
 
 const (
-	// lostLeaderTimeout is how long a session that is due an L waits for the address of
-	// the new leader. An election nearly always takes less.
+	// lostLeaderTimeout is how long a session whose requests are in doubt waits for the new leader's address,
+	// which its last frame L carries. An election nearly always takes less.
 	lostLeaderTimeout = 2 * time.Second
 
-	// movedTimeout is how long a session waits for that address before it gets
-	// E no_leader. When the lead is handed over, the new leader is known within
-	// milliseconds.
+	// movedTimeout is how long a session waits for that address for a redirect (M), before it gets the error
+	// no_leader. After a leadership transfer, the new leader is known within milliseconds.
 	movedTimeout = 150 * time.Millisecond
 
-	// loadsPerTurn is how many holds a new leader's loop loads in one turn: below a millisecond.
+	// loadsPerTurn is how many holds a new leader's loop loads in one turn: less than a millisecond.
 	loadsPerTurn = 1024
 
-	// redirectsPerTurn is how many sessions a former leader's loop ends in one turn.
+	// redirectsPerTurn is how many sessions a former leader's loop closes in one turn.
 	redirectsPerTurn = 32
 )
 
-// leadership is shared by the loops of a node.
+// leadership is the state that a node's loops share while the node becomes the leader (Lead) or steps down
+// (Depose). The cluster numbers each period of leadership with an epoch.
+//
+// Stepping down must tell each client truthfully whether its unanswered requests may have been executed. A
+// session's requests can be on any shard, so this has two phases. First each loop reports the answers that it
+// has withheld, and empties its shard (stepDown). Once a loop has heard from all loops, it redirects its
+// sessions (handleSteppedDown).
 type leadership struct {
-	changing     sync.Mutex    // one change of the lead at a time
-	epoch        atomic.Uint64 // of our lead; 0 when another node leads, or none
-	deposed      chan struct{} // closed when every loop has given up the former lead; nil: there was none
-	steppingDown atomic.Int32  // loops that have not yet
+	changing     sync.Mutex    // serializes Lead and Depose
+	epoch        atomic.Uint64 // the current epoch; 0 unless this node is the leader
+	deposed      chan struct{} // closed when every loop has stepped down; nil before the first Depose
+	steppingDown atomic.Int32  // the number of loops that are still stepping down
 }
 
-// doubt says whether unanswered requests of a session may have been executed, after
-// the lead was lost.
+// doubt says whether a session's unanswered requests may have been executed before leadership was lost.
 type doubt uint8
 
 const (
@@ -61,11 +65,10 @@ func doubtOf(o shard.Outcome) doubt {
 	return undone
 }
 
-// Lead makes this node serve: each loop takes over the keys of its shard, with
-// leases from now, and then all of them take requests. It returns when they do.
-// Turns of the epoch may be submitted before it returns. It waits until the loops
-// have given up the lead before. After an error, too, the lead has to be deposed.
-// state is not used after it returned.
+// Lead makes this node serve as the leader. It waits until the loops have stepped down from the previous
+// epoch, loads the replicated holds into the shards, and returns when all loops take requests. Turns of the
+// epoch may be submitted before it returns. The caller must call Depose even after an error. Lead does not
+// retain state.
 func (srv *Server) Lead(epoch uint64, state replica.State) error {
 	srv.leadership.changing.Lock()
 	defer srv.leadership.changing.Unlock()
@@ -89,10 +92,11 @@ func (srv *Server) Lead(epoch uint64, state replica.State) error {
 		pausedUntil = srv.clock().Add(state.Pause)
 	}
 	srv.pausedUntil.Store(int64(pausedUntil))
-	// Every shard decides before another sends it mail, and has all its keys before any loop asks it.
+	// Three steps, each on all loops: a shard must be active before another sends it mail, and must have all
+	// its keys before any loop sends it a request.
 	err := srv.onEveryLoop(func(l *loop) {
 		l.member.begin(epoch)
-		l.shard.Pause(pausedUntil, math.MaxInt64) // any known hold may have had an unknown successor
+		l.shard.Pause(pausedUntil, math.MaxInt64) // after a recovery, any known hold may have an unknown successor
 	})
 	for from := 0; err == nil && slices.ContainsFunc(parts, func(p []shard.Restored) bool { return len(p) > from }); from += loadsPerTurn {
 		err = srv.onEveryLoop(func(l *loop) {
@@ -106,7 +110,7 @@ func (srv *Server) Lead(epoch uint64, state replica.State) error {
 	return srv.onEveryLoop(func(l *loop) { l.member.epoch = epoch })
 }
 
-// load takes holds over into our shard. Their leases go on from the beginning of this leadership.
+// load restores holds into this loop's shard. Their leases continue from the start of this epoch.
 func (m *member) load(holds []shard.Restored) {
 	l := m.loop
 	for i := range holds {
@@ -116,11 +120,11 @@ func (m *member) load(holds []shard.Restored) {
 	m.submit()
 }
 
-// begin makes our shard, which is empty, decide.
+// begin activates this loop's empty shard for an epoch.
 func (m *member) begin(epoch uint64) {
 	l := m.loop
 	m.deciding, m.decidesSince, m.leader = epoch, l.now, ""
-	for i := range l.slots { // sessions of the lead before: this node cannot name itself as the leader
+	for i := range l.slots { // closing sessions wait for another leader's address, which will not come now
 		if s := l.slots[i].session; s != nil && s.state == ending {
 			if s.doubt == maybeDone {
 				l.enter(s, closed)
@@ -131,10 +135,9 @@ func (m *member) begin(epoch uint64) {
 	m.markEndingDirty()
 }
 
-// Depose ends the lead of an epoch: requests that are not confirmed get no answer,
-// the shards are emptied, and every session ends with the address of the leader. It
-// returns before that has happened, but waits for a Lead under way. An epoch that is
-// over is ignored.
+// Depose ends the leadership of an epoch: unconfirmed answers are never sent, the shards are emptied, and the
+// sessions are redirected to the new leader. It does not wait for that, only for a Lead in progress. An epoch
+// that is over is ignored.
 func (srv *Server) Depose(epoch uint64, d replica.Deposed) {
 	srv.leadership.changing.Lock()
 	defer srv.leadership.changing.Unlock()
@@ -150,16 +153,14 @@ func (srv *Server) Depose(epoch uint64, d replica.Deposed) {
 	}
 }
 
-// Follow names the client address of the leader, when that is another node; empty
-// when none is known.
+// Follow sets the leader's client address while another node is the leader. It is empty if none is known.
 func (srv *Server) Follow(leader string) {
 	for _, l := range srv.loops {
 		l.do(func() { l.member.follow(leader) })
 	}
 }
 
-// Leading returns the epoch that this node leads with; 0 if it does not lead, or is
-// not a node of a cluster.
+// Leading returns the current epoch, or 0 on a follower or a single node.
 func (srv *Server) Leading() uint64 { return srv.leadership.epoch.Load() }
 
 // onEveryLoop runs f on every loop and returns when all have done it.
@@ -167,7 +168,7 @@ func (srv *Server) onEveryLoop(f func(*loop)) error {
 	done := make(chan error, len(srv.loops))
 	for _, l := range srv.loops {
 		if !l.do(func() {
-			err := errLoad // unless f returns
+			err := errLoad // the result if f panics
 			defer func() { done <- err }()
 			f(l)
 			err = nil
@@ -187,18 +188,16 @@ func (srv *Server) onEveryLoop(f func(*loop)) error {
 	return all
 }
 
-// stepDown is the first half of losing the lead, on each loop. Withheld answers go to
-// their sessions as MaybeDone if the log may still commit them, and else as
-// Undone. Then the shard is emptied, and every loop gets a message. Requests that arrive
-// later are answered Undone.
+// stepDown is the first phase of losing leadership, on each loop. Withheld answers go to their sessions as
+// MaybeDone if the log may still commit them, and otherwise as Undone. Then the shard is emptied, and every
+// loop is notified. Requests that arrive later are answered Undone.
 //
-// Mailboxes keep the order. So when a loop knows that all have given up, it has
-// received every MaybeDone.
+// Mailboxes are FIFO, so a loop that has been notified by all loops has received every MaybeDone.
 func (m *member) stepDown(d replica.Deposed) {
 	m.postConfirmed()
 	l := m.loop
 	l.answerWaiters()
-	l.shard.DismissAll(codec.TagFailsPerRequest) // a last frame speaks for the other waiters
+	l.shard.DismissAll(codec.TagFailsPerRequest) // the other waiters are answered by their session's last frame
 	l.answerWaiters()
 	m.epoch, m.deciding, m.leader, m.leaderSlot, m.steppingDown = 0, 0, d.Leader, l.srv.leaderSlot(), true
 	var proposed uint64
@@ -220,13 +219,13 @@ func (m *member) stepDown(d replica.Deposed) {
 	}
 }
 
-// postUnconfirmed sends answers that the log has not confirmed. maybe says whether it
-// may still commit them.
+// postUnconfirmed sends unconfirmed answers as MaybeDone or Undone. maybe says whether the log may still
+// commit their turn.
 func (m *member) postUnconfirmed(answers *batch, maybe bool) {
 	for b := answers; b != nil; b = b.next {
 		for i := range b.msgs {
 			switch answer := &b.msgs[i]; {
-			case answer.outcome == shard.Parked: // the end of the wait follows
+			case answer.outcome == shard.Parked: // the outcome of the wait follows
 			case maybe && slices.Contains([]shard.Outcome{shard.Granted, shard.Released, shard.Extended, shard.Cancelled}, answer.outcome):
 				answer.outcome = shard.MaybeDone
 			default:
@@ -237,9 +236,8 @@ func (m *member) postUnconfirmed(answers *batch, maybe bool) {
 	m.post(answers)
 }
 
-// handleSteppedDown is the second half: another loop, or this one, has given up its
-// shard. When all have, it is known of each session whether a request of it may have
-// been executed, and those end whose protocol has no errors per request.
+// handleSteppedDown is the second phase: it counts the loops that have stepped down, this one included. After
+// the last, each session's doubt is final, and the sessions are redirected.
 func (m *member) handleSteppedDown() {
 	l := m.loop
 	if m.steppedDown++; m.steppedDown < len(l.srv.loops) {
@@ -250,7 +248,8 @@ func (m *member) handleSteppedDown() {
 	m.redirectSessions(0)
 }
 
-// redirectSessions sends the sessions from a slot on to the next leader, a piece in each turn.
+// redirectSessions redirects the sessions in the slots from the given one on, a batch in each turn. A session
+// of protocol 3, which has an error reply per request, stays open; the others close.
 func (m *member) redirectSessions(from int) {
 	l := m.loop
 	to := min(from+redirectsPerTurn, len(l.slots))
@@ -274,7 +273,7 @@ func (m *member) redirectSessions(from int) {
 	}
 }
 
-// follow stores the address of the leader, and names the leader to every client.
+// follow stores the leader's address, and announces a change to every client.
 func (m *member) follow(leader string) {
 	if slot := m.loop.srv.leaderSlot(); leader != m.leader || slot != m.leaderSlot {
 		m.leader, m.leaderSlot = leader, slot
@@ -294,7 +293,7 @@ func (srv *Server) leaderSlot() uint8 {
 	return codec.NoSlot
 }
 
-// markEndingDirty has the sessions looked at that may wait for news of the lead.
+// markEndingDirty marks the closing sessions as dirty, since they may be waiting for the leader's address.
 func (m *member) markEndingDirty() {
 	for i := range m.loop.slots {
 		if s := m.loop.slots[i].session; s != nil && s.state == ending {
@@ -303,14 +302,14 @@ func (m *member) markEndingDirty() {
 	}
 }
 
-// resolveLastFrame reports whether the last frame of an ending session is known, and sets
-// s.end accordingly. After the lead was lost that depends on all shards, and on the
-// address of the new leader, which is waited for.
+// resolveLastFrame reports whether the last frame of a closing session can be sent now, and updates
+// s.endReason to match. After a loss of leadership the frame depends on the outcomes from all shards, and on
+// the new leader's address, for which the session waits a limited time.
 func (m *member) resolveLastFrame(s *session) bool {
 	if m == nil || !endings[s.endReason].undone && s.endReason != EndLeadershipLost {
 		return true
 	}
-	if m.steppingDown || m.deciding != 0 && s.doubt != noDoubt && s.since > m.decidesSince { // the session ended during this lead, and another loop has already given it up
+	if m.steppingDown || m.deciding != 0 && s.doubt != noDoubt && s.since > m.decidesSince { // the session began to close in this epoch, and another loop has already stepped down
 		return false
 	}
 	if s.doubt == maybeDone {
@@ -332,6 +331,6 @@ func (m *member) resolveLastFrame(s *session) bool {
 		s.endReason = EndNoLeader
 		return true
 	}
-	l.enter(s, closed) // without the address an L says nothing
+	l.enter(s, closed) // an L frame is useless without the address
 	return false
 }

@@ -6,9 +6,12 @@ import (
 	"github.com/valyala/bytebufferpool"
 )
 
-// The ledger of an output says where its frames end and which of them are grants, in any
-// protocol. It is bytes, so that it shares the pool of the frames. An item is size(2) kind(1),
-// and for a grant also token(8) keysLen(2) keys.
+// The output of a session is a buffer of encoded frames. Its ledger records the length of each frame, and
+// which frames are grants, independently of the protocol. The loop needs that to count the replies that are
+// unsent after a partial write, and to release the grants that a closed connection never received (§3.10).
+//
+// The ledger is encoded as bytes, so that it can use the same buffer pool as the frames. An item is size(2)
+// kind(1), followed for a grant by token(8) keysLen(2) keys.
 
 type itemKind uint8
 
@@ -19,7 +22,7 @@ const (
 )
 
 type ledgerItem struct {
-	size  int // of the frame
+	size  int // the frame's length in bytes
 	kind  itemKind
 	token uint64
 	keys  []byte
@@ -35,6 +38,7 @@ func addGrantItem(ledger *bytebufferpool.ByteBuffer, size int, token uint64, key
 	ledger.B = append(ledger.B, keys...)
 }
 
+// cutItem decodes the first item of a ledger.
 func cutItem(ledger []byte) (it ledgerItem, rest []byte) {
 	it, rest = ledgerItem{size: int(binary.LittleEndian.Uint16(ledger)), kind: itemKind(ledger[2])}, ledger[3:]
 	if it.kind == grantItem {
@@ -44,7 +48,7 @@ func cutItem(ledger []byte) (it ledgerItem, rest []byte) {
 	return it, rest
 }
 
-// unsentGrants calls f for each grant that the client cannot have read whole.
+// unsentGrants calls f for each grant whose frame has not been written completely.
 func (o *output) unsentGrants(f func(keys []byte, token uint64)) {
 	if o.ledger == nil {
 		return

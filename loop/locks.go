@@ -10,26 +10,29 @@ import (
 	"ticketing.example/shard"
 )
 
+// This file answers the admin API's queries about locks. Only a loop's own thread may read its shard, so each
+// query runs there as a task, and copies its results out.
+
 // Lock is a held key as operators see it.
 type Lock struct {
-	Key          []byte // valid during the call that gives it
+	Key          []byte // valid only during the callback of Locks
 	Token        uint64
 	Owner        uint64
-	OwnerLost    bool      // the hold came back after a crash, without its owner
-	Connection   uint32    // the holder's number, for Server.Connection; 0: not known
-	Granted      time.Time // zero: held by an unknown client, in the pause after a crash
-	Ends         time.Time
+	OwnerLost    bool      // the hold was adopted after a crash, which lost its owner
+	Connection   uint32    // the holder's number, for Server.Connection; 0 if unknown
+	Granted      time.Time // zero for an unknown holder, in the pause after a crash
+	Ends         time.Time // when the lease expires
 	Waiters      int
-	WaitingSince time.Time // the first of the queue; zero if there is none
-	GaveUp       time.Time // without a queue: when a client last gave up; zero: none has
+	WaitingSince time.Time // when the first waiter arrived; zero without waiters
+	GaveUp       time.Time // without waiters: when a client last gave up waiting; zero if none has
 
-	Name     string   // that the holder gave itself
-	User     string   // of ACCESS_FILE, also over HTTP; empty: none, or not known after a failover
+	Name     string   // the name that the holder gave itself
+	User     string   // the holder's user in ACCESS_FILE, also over HTTP; empty if none, or unknown after a failover
 	Set      []string // all keys, if the key belongs to a set
-	Limit    int      // of a shared key, where codec.LimitShared stands for readers; else 0
-	Holders  int      // of a shared key; else 0
-	Kept     bool     // the holder has finished, and lets the lease run out
-	Reserved bool     // by a set that waits for another key: there is no token, and the times are those of its wait
+	Limit    int      // the holder limit of a shared key, codec.LimitShared for readers; else 0
+	Holders  int      // the number of holders of a shared key; else 0
+	Kept     bool     // the holder has finished its work, and lets the lease expire
+	Reserved bool     // a set has reserved the key and waits for another; Token is 0, and the times describe that wait
 }
 
 // Waiting is an attempt in a queue as operators see it.
@@ -37,14 +40,14 @@ type Waiting struct {
 	Owner      uint64
 	Connection uint32
 	Since      time.Time
-	Ends       time.Time
+	Ends       time.Time // when the wait times out
 	Name       string
 	Limit      int    // above 1 for a shared hold
-	User       string // as in Lock
+	User       string // see Lock.User
 }
 
-// Locks calls f for every held key, once for each holder, on the goroutine of the caller. Each loop is asked for
-// one piece at a time and serves requests between the pieces.
+// Locks calls f, on the caller's goroutine, once for each holder of each key. The loops are queried in batches
+// and serve requests between them, so the result is not a consistent snapshot.
 func (srv *Server) Locks(ctx context.Context, f func(*Lock)) error {
 	var chunk []shard.Hold
 	var keys []byte
@@ -72,7 +75,7 @@ func (srv *Server) Locks(ctx context.Context, f func(*Lock)) error {
 	return nil
 }
 
-// Waiters is Locks for the attempts in all queues.
+// Waiters is like Locks, for the attempts in all queues.
 func (srv *Server) Waiters(ctx context.Context, f func(key string, w *Waiting)) error {
 	for _, l := range srv.loops {
 		for from, begun := uint32(0), false; !begun || from != 0; begun = true {
@@ -97,13 +100,14 @@ func (srv *Server) waitingOf(w *shard.Waiting) Waiting {
 	return Waiting{w.Owner, w.Connection, srv.wallTime(w.Since), srv.wallTime(w.Deadline), w.Name, w.Limit, ""}
 }
 
-// resolve fills in the user, and the connection that an HTTP user's number stands for. It takes a mutex, so no loop calls it.
+// resolve fills in the waiter's user, and replaces an HTTP user's alias number (callers.go) with the real
+// connection. It takes a mutex, so no loop calls it.
 func (srv *Server) resolve(w *Waiting) *Waiting {
 	w.Connection, w.User = srv.connections.resolveHolder(w.Connection, "")
 	return w
 }
 
-// Lock returns a held key and the first of its waiters, up to a number of them.
+// Lock returns a held key, and at most the given number of its waiters, in queue order.
 func (srv *Server) Lock(ctx context.Context, key string, waiters int) (lock Lock, queue []Waiting, held bool, err error) {
 	dst, hash := srv.shardOf([]byte(key))
 	l := srv.loops[dst]
@@ -127,7 +131,7 @@ func (srv *Server) Lock(ctx context.Context, key string, waiters int) (lock Lock
 	return srv.lockOf(&seen.hold), seen.queue, true, nil
 }
 
-// Holders returns the oldest holders of a key, up to a number of them.
+// Holders returns the holders of a key, oldest first, and stops after most of them.
 func (srv *Server) Holders(ctx context.Context, key string, most int) ([]Lock, error) {
 	dst, hash := srv.shardOf([]byte(key))
 	l := srv.loops[dst]
@@ -161,7 +165,7 @@ func (srv *Server) lockOf(h *shard.Hold) Lock {
 	return lock
 }
 
-// runOnLeader is runOn, but fails if this node does not lead: only the leader knows the locks.
+// runOnLeader is like runOn, but fails on a follower, whose shards are empty.
 func (srv *Server) runOnLeader(ctx context.Context, l *loop, f func()) error {
 	leads := make(chan bool, 1)
 	err := srv.runOn(ctx, l, func() {
@@ -176,8 +180,8 @@ func (srv *Server) runOnLeader(ctx context.Context, l *loop, f func()) error {
 	return err
 }
 
-// runOn has l run f and returns when it has. After an error f may still run; then nothing
-// that it writes to may be read.
+// runOn runs f on l and waits for it. After an error f may still run, so the caller must not read anything
+// that f writes.
 func (srv *Server) runOn(ctx context.Context, l *loop, f func()) error {
 	done := make(chan struct{})
 	if !l.do(func() {

@@ -25,7 +25,7 @@ func locksOf(t testing.TB, srv *Server) map[string]Lock {
 func TestLocksNameTheirHolders(t *testing.T) {
 	srv := startServer(t, func(c *Config) { c.Loops, c.ListenAddr = 3, "0.0.0.0:0" }) // an IPv6 socket, which takes IPv4 too
 	dead, waiter := dial(t, srv), dial(t, srv)
-	const keys = 3 * shard.ListPiece // several pieces
+	const keys = 3 * shard.ListPiece // several batches
 	for n := range keys {
 		dead.acquire(uint64(n), 0, 250, fmt.Sprint("key-", n))
 		dead.want(codec.OpGranted)
@@ -188,7 +188,7 @@ func TestFreeInACluster(t *testing.T) {
 		quiesce(srv)
 		wantNothingLeft(t, srv)
 
-		// If the lead is lost before the log confirms the release, its outcome is unknown.
+		// If leadership is lost before the log confirms the release, its outcome is unknown.
 		p.acquire(1, 0, 250, "k")
 		r.await(srv.loops[dst], 3)
 		r.confirm(srv.loops[dst])
@@ -252,7 +252,7 @@ func TestConnectionsAreSeenAndEnded(t *testing.T) {
 	holder.want(codec.OpGranted)
 }
 
-// A loop lists its connections in pieces, and leaves none out.
+// A loop lists its connections in batches, and leaves none out.
 func TestManyConnectionsAreSeen(t *testing.T) {
 	srv := startServer(t, func(c *Config) { c.Loops = 1 })
 	for range connectionsPerTurn + 1 {

@@ -8,11 +8,11 @@ import (
 	"ticketing.example/lease"
 )
 
-// logLimit allows one line a second about one kind of event, so that neither many
-// loops nor many clients fill the log. Any goroutine may use it.
+// logLimit rate-limits the log to one line per second about one kind of event, so that neither many loops nor
+// many clients flood it. It is safe for concurrent use.
 type logLimit struct {
-	next    atomic.Int64  // the instant from which on a line may be written
-	skipped atomic.Uint64 // events without a line since the last line
+	next    atomic.Int64  // the lease.Instant from which the next line may be written
+	skipped atomic.Uint64 // events suppressed since the last line
 }
 
 // allow reports whether an event gets a line, and how many events the line is for.
@@ -25,7 +25,7 @@ func (k *logLimit) allow(now lease.Instant) (times uint64, ok bool) {
 	return k.skipped.Swap(0) + 1, true
 }
 
-// logLimited writes a line about an event of that kind if it is allowed.
+// logLimited logs an event unless kind's rate limit suppresses it.
 func (srv *Server) logLimited(kind *logLimit, level slog.Level, text string, args ...any) {
 	if times, ok := kind.allow(srv.clock()); ok {
 		srv.log.Log(context.Background(), level, text, append(args, "times", times)...)

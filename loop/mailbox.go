@@ -10,47 +10,48 @@ import (
 	"ticketing.example/shard"
 )
 
-// messageKind says what a message is about. A shard answers the tasks up to operatorRelease.
+// messageKind says what a message is about. A shard answers the kinds up to operatorRelease.
 type messageKind uint8
 
 const (
-	fromClient      messageKind = iota // a request, as its Verb says
-	findToken                          // a release that has failed: does its token hold one of the keys?
-	operatorRelease                    // a release for an operator (locks.go)
-	waitResult                         // the outcome of an attempt that was parked
+	fromClient      messageKind = iota // a client's request; its Verb says which
+	findToken                          // after a failed release: does its token hold one of the keys?
+	operatorRelease                    // a release for an operator (free.go)
+	waitResult                         // the outcome of an attempt that was queued
 	diskResult                         // the outcome of a request that waited for the disk (diskqueue.go)
-	removeWaiters                      // to a shard: the session has ended, remove its waiters (§3.7)
-	dismissWaiters                     // the same, and answer each with Undone
-	grantUnsent                        // to a shard: release this grant, whose client never got it (§3.10)
-	loopSteppedDown                    // to a loop: the shard of another loop is empty, because the lead was lost
+	removeWaiters                      // tells a shard to remove the waiters of a closed session (§3.7)
+	dismissWaiters                     // like removeWaiters, but answer each with Undone
+	grantUnsent                        // tells a shard to release a grant that its client never got (§3.10)
+	loopSteppedDown                    // the sender has emptied its shard, because leadership was lost
 )
 
-// permitKind is what a request in flight has taken of the budgets (§7). Its first answer returns it.
+// permitKind says from which budget a request in flight has a permit (budgets.go). The request's first answer
+// returns the permit.
 type permitKind uint8
 
 const (
 	noPermit permitKind = iota
 	acquirePermit
 	releasePermit
-	permitKinds
+	permitKinds // the number of kinds
 )
 
-// message is a request on its way to the shard of its first key, and the answer on its
-// way back. A grant fills in the Token. In a batch, Keys are in its arena.
+// message is a request on its way to the shard of its first key, or the answer on its way back. A grant fills
+// in Token. In a batch, Keys points into the batch's arena.
 type message struct {
 	codec.Command
 	client     replica.Client
 	session    shard.Session
-	hash       uint64 // of the first key
-	connection uint32 // its number
+	hash       uint64 // the first key's hash
+	connection uint32 // the connection's number, for operators
 	kind       messageKind
 	permit     permitKind
-	outcome    shard.Outcome // 0: a request that is not decided
+	outcome    shard.Outcome // 0 in a request, and set in an answer
 }
 
 func (m *message) key() []byte { return m.Keys[:m.FirstKey] }
 
-// set returns the keys of a request if there are several, and else nil.
+// set returns the keys of a request if there are several, and otherwise nil.
 func (m *message) set() []byte {
 	if len(m.Keys) == int(m.FirstKey) {
 		return nil
@@ -58,26 +59,25 @@ func (m *message) set() []byte {
 	return m.Keys
 }
 
-// batch is the messages that one loop sends another loop at a time.
+// batch is the messages that one loop sends to another at a time.
 type batch struct {
-	next      *batch // in a mailbox, or in a turn that is withheld
-	to        *loop  // withheld: the loop that gets it
+	next      *batch // links the batches in a mailbox, or those of a pendingTurn
+	to        *loop  // the destination of withheld answers (member.go)
 	msgs      []message
 	arena     []byte
 	shardMail []shard.Mail
-	task      func() // in a mailbox of tasks: all there is
+	task      func() // set only in loop.tasks, where the batch has nothing else
 }
 
-// batches are used again, so that messages allocate nothing in steady state.
+// batches is a pool, so that messages allocate nothing in steady state.
 var batches = sync.Pool{New: func() any { return new(batch) }}
 
-// maxRetainedMessages is how large a batch may be to be used again: the memory of a burst
-// is not kept.
+// maxRetainedMessages is the largest batch that returns to the pool, so that the memory of a burst is freed.
 const maxRetainedMessages = 4096
 
 func newBatch() *batch { return batches.Get().(*batch) }
 
-// free gives the batch back. Its keys are gone then.
+// free returns the batch to the pool, which invalidates the Keys of its messages.
 func (b *batch) free() {
 	if cap(b.msgs) > maxRetainedMessages {
 		return
@@ -93,10 +93,18 @@ func (b *batch) add(m *message) {
 	b.msgs[len(b.msgs)-1].Keys = b.arena[at:]
 }
 
-// mailbox is where a loop receives batches. Any goroutine may push.
+// mailbox is a loop's lock-free inbox. Any goroutine may push, and only the loop's thread takes.
+//
+// A request arrives on its session's loop, but must be executed by the loop that owns its key. Waking another
+// thread costs far more than a request, so a loop gathers its messages in one outbox per destination, and
+// pushes each outbox as one batch; for other threads, once per pass of the poller.
+//
+// Messages from one loop to another stay in order. The order of a connection's requests (§4.4), the removal of
+// a closed session's waiters and stepping down all rely on that. So a loop calls another loop of its thread
+// directly only if no earlier message to it is pending (localLoop).
 type mailbox struct{ head atomic.Pointer[batch] }
 
-// push reports whether the mailbox was empty: only then the loop must be woken.
+// push adds b, and reports whether the mailbox was empty: only then must the loop be woken.
 func (m *mailbox) push(b *batch) (first bool) {
 	for {
 		old := m.head.Load()
@@ -109,7 +117,7 @@ func (m *mailbox) push(b *batch) (first bool) {
 
 func (m *mailbox) empty() bool { return m.head.Load() == nil }
 
-// takeAll returns all batches, the one that was pushed first at the front.
+// takeAll empties the mailbox, and returns its batches as a list, oldest first.
 func (m *mailbox) takeAll() *batch {
 	var list *batch
 	for b := m.head.Swap(nil); b != nil; {
@@ -120,7 +128,7 @@ func (m *mailbox) takeAll() *batch {
 	return list
 }
 
-// send gives b to a loop. One of our thread takes it in this turn.
+// send pushes b to another loop's mailbox. A loop on the same thread handles it in this turn.
 func (l *loop) send(to *loop, b *batch) {
 	first := to.mail.push(b)
 	if t := l.thread.Load(); t.runs[to.idx] {
@@ -130,8 +138,8 @@ func (l *loop) send(to *loop, b *batch) {
 	}
 }
 
-// localLoop returns a loop if l may call it instead of sending it a message, and else nil. That
-// needs the same thread, and no earlier message that the call would overtake.
+// localLoop returns loop dst if l may call it directly, and nil if l must send a message. A direct call needs
+// the same thread, and no earlier message that it would overtake.
 func (l *loop) localLoop(dst int) *loop {
 	if dst == l.idx {
 		return l
@@ -159,7 +167,7 @@ func (l *loop) outbox(dst int) *batch {
 	return b
 }
 
-// postOutboxes sends the messages that have gathered: all, or those for loops of our thread.
+// postOutboxes sends the gathered messages: all of them, or only those for loops on this thread.
 func (l *loop) postOutboxes(all bool) {
 	left := l.outgoing[:0]
 	for _, dst := range l.outgoing {
@@ -173,7 +181,8 @@ func (l *loop) postOutboxes(all bool) {
 	l.outgoing = left
 }
 
-// postShardMail sends the mail of our shard now, ahead of the outboxes and of all replies (shard.Mail).
+// postShardMail sends the shard's mail about key sets now, ahead of the outboxes and of all replies, as
+// shard.Mail requires.
 func (l *loop) postShardMail() {
 	for mail := l.shard.TakeMail(); len(mail) > 0; {
 		if invariants.Debug {

@@ -13,53 +13,54 @@ import (
 	"ticketing.example/shard"
 )
 
-// member is the part of a loop in a cluster. On a single node it is nil, and its
-// methods do nothing. To understand a single node, skip this type.
+// member is the cluster state of one loop. On a single node it is nil, and its methods do nothing.
 //
-// A decision of the leader's shard is valid only when the log has committed it. So the
-// answers are withheld on the shard's loop, and go to their sessions when their turn is
-// confirmed. leadership.go handles the answers of a lead that is lost before that.
+// The leader's shard executes a request at once, but the decision is valid only when the replicated log has
+// committed it. So the shard's loop withholds the answer. At the end of each turn (one pass of the loop) it
+// submits that turn's records to the log. When the log confirms the turn, the leases start and the answers go
+// to their sessions. leadership.go handles the answers that are still withheld when leadership is lost.
 type member struct {
 	loop *loop
 
-	epoch      uint64       // of the lead under which requests are taken; 0: this node does not lead
-	deciding   uint64       // of the lead under which the shard decides; set before epoch, on every loop first
-	leader     string       // client address of the leader, when that is another node; empty: not known
-	leaderSlot uint8        // the same for protocol 3
-	gate       replica.Gate // nil: the log takes no extended records
+	epoch      uint64       // the leadership epoch in which requests are taken; 0 unless this node is the leader
+	deciding   uint64       // the epoch in which the shard is active; set on all loops before any sets epoch
+	leader     string       // the client address of the leader, if that is another node; empty if unknown
+	leaderSlot uint8        // the leader's position in the address list of a protocol 3 client
+	gate       replica.Gate // says whether all members support the newer records; nil means no
 
 	decidesSince lease.Instant // when deciding was set
 
-	// Withheld.
-	answers    []*batch                 // of this turn, by loop; nil when there are none
-	needsProof bool                     // of this turn: an answer needs proof that this node leads
-	seq        uint64                   // of the turn submitted last
+	// Withheld answers.
+	answers    []*batch                 // this turn's answers, indexed by their session's loop; nil where there are none
+	needsProof bool                     // an answer of this turn reveals state without a record, so leadership must be confirmed
+	seq        uint64                   // the number of the last submitted turn
 	turns      queue.Queue[pendingTurn] // submitted and not confirmed
-	spare      [][]byte                 // memory for records
+	spare      [][]byte                 // record buffers for reuse
 
-	// After the lead was lost.
-	steppingDown bool          // this loop has given up its shard, and not all others have
-	steppedDown  int           // loops that have given up theirs
-	lostUntil    lease.Instant // the end of waits.lost
+	// Stepping down (leadership.go).
+	steppingDown bool          // this loop has stepped down, and has not yet heard that all others have
+	steppedDown  int           // the number of loops that it has heard from
+	lostUntil    lease.Instant // when timeouts.lost runs out
 	timeouts     leaderTimeouts
 
-	// Any goroutine.
+	// Any goroutine may access these fields.
 	confirmed        atomic.Uint64 // turns up to this one are confirmed
-	confirmedChanged atomic.Bool   // confirmed has changed since the loop looked at it
+	confirmedChanged atomic.Bool   // confirmed has changed since the loop last read it
 }
 
-// leaderTimeouts says how long an M and an L wait for the address of the leader.
+// leaderTimeouts says how long a closing session waits for the leader's address: movedTimeout and
+// lostLeaderTimeout, except in tests.
 type leaderTimeouts struct{ moved, lost time.Duration }
 
-// pendingTurn is a turn whose answers are withheld.
+// pendingTurn is a turn that is submitted and not yet confirmed.
 type pendingTurn struct {
 	seq     uint64
-	grants  uint64 // of the shard, at the end of the turn
+	grants  uint64 // Shard.Grants at the end of the turn
 	answers *batch // linked by next
-	records []byte // the log's until the turn is confirmed
+	records []byte // owned by the log until the turn is confirmed
 }
 
-// keptRecordBuffers is how many buffers of records a loop keeps for use again.
+// keptRecordBuffers is how many record buffers a loop keeps for reuse.
 const keptRecordBuffers = 64
 
 func newMember(l *loop) *member {
@@ -70,10 +71,10 @@ func newMember(l *loop) *member {
 	return &member{loop: l, gate: gate, leaderSlot: codec.NoSlot, answers: make([]*batch, l.srv.cfg.Loops), lostUntil: lease.Never, timeouts: leaderTimeouts{movedTimeout, lostLeaderTimeout}}
 }
 
-// leads reports whether requests are taken.
+// leads reports whether the loop takes requests from clients.
 func (m *member) leads() bool { return m == nil || m.epoch != 0 }
 
-// decides reports whether the shard decides. It begins before requests are taken.
+// decides reports whether the shard is active. On a new leader that is true before leads is.
 func (m *member) decides() bool { return m == nil || m.deciding != 0 }
 
 // withholds reports whether answers wait for the log.
@@ -84,7 +85,7 @@ func (m *member) hasExtendedRecords() bool {
 	return m == nil || m.gate != nil && m.gate.ExtendedRecords()
 }
 
-// mixesLimits reports whether a grant beside another limit can be recorded.
+// mixesLimits reports whether semaphore holders with different limits can be recorded.
 func (m *member) mixesLimits() bool {
 	if m == nil {
 		return true
@@ -93,8 +94,7 @@ func (m *member) mixesLimits() bool {
 	return ok && gate.MixedLimits()
 }
 
-// withhold keeps an answer of our shard until the log confirms it, and reports
-// whether it did.
+// withhold keeps an answer of this loop's shard until the log confirms its turn, and reports whether it did.
 func (m *member) withhold(answer *message) bool {
 	if m == nil || m.deciding == 0 {
 		return false
@@ -123,8 +123,8 @@ func (m *member) takeAnswers() (all *batch) {
 	return all
 }
 
-// submit gives the decisions of this turn to the log. Only then do other shards hear of
-// them, so that their records come later in the log.
+// submit gives the decisions of this turn to the log. Only then does it send the shard's mail, so that the
+// records which that mail causes on other shards come later in the log.
 func (m *member) submit() {
 	if m != nil {
 		m.submitTurn()
@@ -154,9 +154,9 @@ func (m *member) submitTurn() {
 	l.srv.cfg.Replica.Submit(replica.Turn{Loop: l.idx, Seq: t.seq, Epoch: m.deciding, Records: t.records, Read: proof})
 }
 
-// Confirm says that the turns of a loop up to seq are committed, and where they
-// asked for it, that this node led after they were submitted. It is cheap, and any
-// goroutine may call it.
+// Confirm reports that the turns of a loop up to seq are committed and, for those that needed proof of
+// leadership, that this node was still the leader after they were submitted. It is cheap, and any goroutine
+// may call it.
 func (srv *Server) Confirm(loop int, seq uint64) {
 	l := srv.loops[loop]
 	for {
@@ -177,9 +177,9 @@ func (srv *Server) Confirm(loop int, seq uint64) {
 	}
 }
 
-// postConfirmed starts the leases that were confirmed and sends the answers to their
-// sessions. The clock is read again: the turn may have begun before the commit, and
-// a lease that starts before it ends early.
+// postConfirmed starts the leases of the confirmed turns, and sends their answers to the sessions. It reads
+// the clock again: this turn may have begun before the commit, and a lease that started then would expire
+// early.
 func (m *member) postConfirmed() {
 	if m == nil || !m.confirmedChanged.Load() {
 		return
@@ -217,8 +217,8 @@ func (m *member) post(answers *batch) {
 	}
 }
 
-// announceLeader sends a client of a follower the address of the leader, so that the
-// client connects there before its first request (§9).
+// announceLeader sends the leader's address to a follower's client, so that the client can connect there
+// before its first request (§9.1).
 func (m *member) announceLeader(s *session) {
 	if m == nil || m.epoch != 0 || m.steppingDown || m.leader == "" || !s.isOpen() {
 		return
@@ -227,10 +227,9 @@ func (m *member) announceLeader(s *session) {
 	m.loop.sendNotice(s, s.parser.AppendLeader(frame[:0], m.leader, m.leaderSlot))
 }
 
-// failNode ends the node after a panic, and reports whether this is a node of a
-// cluster. The shard may be changed by half, with or without a record of it. The
-// other nodes have a sound copy, so this node ends as in a crash:
-// the loop stops, nothing more is submitted or sent, and Serve returns.
+// failNode stops a cluster node after a panic, and returns false on a single node. The shard may be half
+// updated, with or without a record. The other nodes have a sound copy, so this node exits as in a crash: the
+// loop stops, nothing more is submitted or sent, and Serve returns.
 func (m *member) failNode(panicked any, stack string) bool {
 	if m == nil {
 		return false

@@ -6,17 +6,17 @@ import (
 	"time"
 )
 
-// A server in steady state allocates nothing, so the garbage collector has no
-// reason to run, and the garbage of a burst of connections or keys would
-// stay resident for minutes. After a burst the memory is given back on purpose.
+// A server in steady state allocates nothing, so the garbage collector has no reason to run, and the garbage
+// of a burst of connections or keys would stay resident for minutes. So after a burst the server forces a
+// collection, and returns the memory to the operating system.
 const (
-	churnThreshold     = 512             // sessions begun and ended that make it worth while
-	keysThreshold      = 16384           // keys gone from one shard that make it worth while
-	reclaimQuietPeriod = time.Second     // the burst must have been over for this long
-	reclaimMaxDelay    = 5 * time.Second // at most this often while it goes on
+	churnThreshold     = 512             // this many connections opened or closed count as a burst
+	keysThreshold      = 16384           // this many keys removed from one shard count as a burst
+	reclaimQuietPeriod = time.Second     // the collection waits until no connection has opened or closed for this long
+	reclaimMaxDelay    = 5 * time.Second // the longest that the collection waits for such a period
 )
 
-// countChurn counts a connection that came or went.
+// countChurn counts a connection that has opened or closed.
 func (srv *Server) countChurn() {
 	if srv.churn.Add(1) >= churnThreshold {
 		srv.requestReclaim()
@@ -30,8 +30,8 @@ func (srv *Server) requestReclaim() {
 	}
 }
 
-// watchMemory follows the number of keys of l and asks for tidying when many have
-// gone.
+// watchMemory requests a collection when the shard's keys have fallen to less than half of their peak, and by
+// at least keysThreshold.
 func (l *loop) watchMemory() {
 	keys := l.shard.Keys()
 	if keys > l.peakKeys {
@@ -46,7 +46,7 @@ func (l *loop) watchMemory() {
 	l.peakKeys = keys
 }
 
-// reclaimMemory gives memory back after bursts until ctx is done.
+// reclaimMemory runs the requested collections until ctx is done.
 func (srv *Server) reclaimMemory(ctx context.Context) {
 	for {
 		select {

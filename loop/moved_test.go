@@ -8,7 +8,7 @@ import (
 )
 
 // A client that sends a request while no leader is known gets M if the leader becomes known
-// within movedTimeout, as when the lead is handed over. After that time it gets E no_leader.
+// within movedTimeout, as in a leadership transfer. After that time it gets E no_leader.
 func TestAskedWithoutLeader(t *testing.T) {
 	eachSize(t, func(t *testing.T, loops int) {
 		srv, _ := startMember(t, loops, nil)
@@ -45,7 +45,7 @@ func TestAskedWithoutLeader(t *testing.T) {
 	})
 }
 
-// A waiter at a leader that hands the lead over gets M, although the new leader becomes
+// A waiter at a leader that transfers leadership gets M, although the new leader becomes
 // known a moment later.
 func TestWaiterHearsOfTheNextLeader(t *testing.T) {
 	e := newDeposing(t, 1)

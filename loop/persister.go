@@ -13,45 +13,48 @@ import (
 	"ticketing.example/shard"
 )
 
-// persister keeps a single node's state directory right for a crash at any moment: no
-// token and no lease is granted that the next start would not know of. Tokens and the
-// longest short lease are on the disk ahead of time, so that requests do not wait for it. Only
-// an acquire with a longer lease than any of the last minutes does, and a request about a hold
-// that is stored with its key (diskqueue.go).
+// persister writes a single node's state directory, so that a crash at any moment is safe: the next start must
+// neither reuse a token, nor grant a key that a client still holds.
 //
-// Without STATE_DIR the keeper is nil, and its methods do nothing.
+// Writing each grant would be too slow, so two bounds are written ahead of time. One is a block of reserved
+// tokens. The other is the longest lease in use: after a crash, the server pauses for that long and grants
+// nothing (shard/pause.go). A lease is covered if it is no longer than that pause. So requests do not wait for
+// the disk, with two exceptions (diskqueue.go): an acquire whose lease is not covered yet, and a request about
+// a hold that is stored with its key, because an extension made its lease longer than the pause.
+//
+// Without STATE_DIR the persister is nil, and its methods do nothing.
 type persister struct {
 	srv *Server
 	dir *statedir.Dir
 
 	dirUnused   bool   // no earlier server has granted a key with this directory
-	startTokens uint64 // the last token when this server started
+	startTokens uint64 // the token counter when this server started
 
-	coveredLease atomic.Uint32         // lease in seconds that acquires may ask for; while granting, the disk knows of it
-	wantedLease  atomic.Uint32         // the longest lease that was asked for; at least longest
-	failing      atomic.Bool           // the disk does not take the state, or is slow
-	lastErr      atomic.Pointer[error] // of the last write, for operators
-	work         chan struct{}         // has an item when there is something to write
+	coveredLease atomic.Uint32         // the longest lease, in seconds, that acquires may have; covered by the disk while granting is set
+	wantedLease  atomic.Uint32         // the longest lease that was asked for; at least coveredLease
+	failing      atomic.Bool           // the last write failed, or the current one has exceeded diskTimeout
+	lastErr      atomic.Pointer[error] // the result of the last write, for operators
+	work         chan struct{}         // signals that there is something to write
 
-	// granting is false for most of the pause after a crash. No token is reserved then, so the disk
-	// need not cover the leases of waiters, and another crash only has the rest of the pause.
+	// granting is false for most of the pause after a crash. No token is reserved then, so the disk need not
+	// cover the leases of waiters, and a second crash costs only the rest of the pause.
 	granting atomic.Bool
 
 	inbox struct {
-		sync.Mutex // never held for I/O
+		sync.Mutex // never held during I/O
 		changes    []shard.Change
-		counts     [MaxLoops]uint64 // by loop: changes in all
+		counts     [MaxLoops]uint64 // the number of changes that each loop has submitted
 	}
 
-	writeMu      diskLock             // for a write, and the fields below
+	writeMu      diskLock             // held during a write; guards the fields below
 	mustGrant    bool                 // the pause is nearly over, or an operator cuts it short
-	writeTime    time.Duration        // the last write
-	recentLeases [leaseHistory]uint32 // the longest lease at each of the last looks, the newest first
-	formerWanted uint32               // wanted before the last look: acquires that it admitted may still be in flight
+	writeTime    time.Duration        // the duration of the last write
+	recentLeases [leaseHistory]uint32 // the longest lease at each of the last checks, newest first
+	formerWanted uint32               // wantedLease before the last check: acquires that it admitted may still be in flight
 }
 
-// diskLock is a mutex that is held across writes. It waits on a channel, because virtual time stands
-// while a goroutine waits for a sync.Mutex.
+// diskLock is a mutex that is held across writes. It blocks on a channel, because the virtual time of tests
+// does not advance while a goroutine waits for a sync.Mutex.
 type diskLock struct {
 	init sync.Once
 	held chan struct{}
@@ -69,11 +72,12 @@ const (
 	// they last for more than an hour.
 	tokenBlock = 1 << 32
 
-	// checkInterval is how often the keeper writes unasked. That reserves tokens, shortens the pause, lets
-	// stored leases run on, repairs a file that was removed, and finds a full disk before a client does.
+	// checkInterval is how often the persister writes without a request. That reserves tokens, shortens the
+	// pause, updates the time left of stored leases, restores a removed file, and finds a full disk before a
+	// client does.
 	checkInterval = time.Minute
 
-	// leaseHistory is how many of those looks outlast every short lease.
+	// leaseHistory is how many checks together outlast the longest lease of an acquire.
 	leaseHistory = 5
 
 	// diskTimeout is how long a request waits for one write. Clients allow a request 5 s.
@@ -90,7 +94,7 @@ func newPersister(srv *Server, dir *statedir.Dir) *persister {
 	return &persister{srv: srv, dir: dir, work: make(chan struct{}, 1)}
 }
 
-// start replaces the state of the last server, before the first key is granted.
+// start replaces the previous server's state on disk, before the first key is granted.
 func (k *persister) start() error {
 	if k == nil {
 		return nil
@@ -102,7 +106,7 @@ func (k *persister) start() error {
 	return k.write()
 }
 
-// run writes what is needed until ctx is done.
+// run writes the state whenever that is needed, until ctx is done.
 func (k *persister) run(ctx context.Context) {
 	if k == nil {
 		return
@@ -130,14 +134,15 @@ func (k *persister) run(ctx context.Context) {
 			select {
 			case <-ctx.Done():
 			case <-time.After(rewriteInterval):
-				k.wake() // until it works, longer leases are refused
+				k.wake() // retry: longer leases are refused until a write succeeds
 			}
 		}
 	}
 }
 
-// nextCountdown returns when to write the rest of the pause again: at each whole second, as the
-// disk has it. A slow disk is mostly left to the holders that come back, until grants must be prepared.
+// nextCountdown returns the delay until the remaining pause is written again. That is normally the next whole
+// second, the disk's resolution. A slow disk is written less often, which leaves it free for the extensions of
+// pre-crash holders.
 func (k *persister) nextCountdown() time.Duration {
 	k.writeMu.Lock()
 	defer k.writeMu.Unlock()
@@ -148,7 +153,8 @@ func (k *persister) nextCountdown() time.Duration {
 // grantPrepTime is how long before the end of the pause the disk is prepared for grants.
 func (k *persister) grantPrepTime() time.Duration { return 2 * (rewriteInterval + k.writeTime) }
 
-// lowerCoveredLease lowers the longest lease to that of the last minutes. It is false if the server stops.
+// lowerCoveredLease lowers the covered lease to the longest one of the last minutes, which shortens the pause
+// after a crash. It returns false if the server is stopping.
 func (k *persister) lowerCoveredLease(ctx context.Context) bool {
 	wanted := k.wantedLease.Load()
 	var newest uint32
@@ -179,15 +185,16 @@ func (k *persister) allowGrants() error {
 	return k.write()
 }
 
-// write saves what the next start has to know if this server crashes from now on. Then the
-// loops may grant the tokens and leases in it.
+// write saves what the next start must know if this server crashes from now on. After that, the loops may
+// grant the tokens and leases that it covers. A write that exceeds diskTimeout is reported to the loops as
+// failed, but is still waited for.
 func (k *persister) write() error {
 	k.writeMu.Lock()
 	defer k.writeMu.Unlock()
 	if k.srv.isStopped() {
-		return ErrStopped // the saved locks must stay
+		return ErrStopped // a write would replace the locks that saveLocks has saved
 	}
-	now := k.srv.clock() // before the changes, or a lease could seem expired whose extension is in the next write
+	now := k.srv.clock() // read first, or a lease could seem expired whose extension is in the next write
 	changes, counts := k.takeChanges()
 	longest, begun := k.wantedLease.Load(), time.Now()
 	plan := statedir.Plan{Tokens: k.srv.budgets.Tokens.Last() + tokenBlock, Pause: k.srv.pauseLeft()}
@@ -218,7 +225,7 @@ func (k *persister) write() error {
 	return err
 }
 
-// logFallback says when the directory has lost its database, or got it back.
+// logFallback logs when the directory falls back from its database to a text file, or returns to it.
 func (k *persister) logFallback(before error) {
 	switch why := k.dir.Fallback(); {
 	case why != nil && before == nil:
@@ -229,7 +236,7 @@ func (k *persister) logFallback(before error) {
 	}
 }
 
-// submit takes the changes of a loop's stored holds.
+// submit queues the changes of a loop's stored holds for the next write.
 func (k *persister) submit(loop int, changes []shard.Change) {
 	k.inbox.Lock()
 	defer k.inbox.Unlock()
@@ -238,7 +245,7 @@ func (k *persister) submit(loop int, changes []shard.Change) {
 	k.wake()
 }
 
-// takeChanges returns the changes since the last write, and how many each loop has submitted in all.
+// takeChanges returns the changes since the last write, and each loop's total count of changes.
 func (k *persister) takeChanges() ([]statedir.Lease, [MaxLoops]uint64) {
 	k.inbox.Lock()
 	changes, counts := k.inbox.changes, k.inbox.counts
@@ -251,13 +258,13 @@ func (k *persister) takeChanges() ([]statedir.Lease, [MaxLoops]uint64) {
 	return leases, counts
 }
 
-// covers reports whether the disk knows of leases of that length.
+// covers reports whether the pause after a crash would outlast a lease of that length.
 func (k *persister) covers(leaseSeconds uint32) bool {
 	return k == nil || leaseSeconds <= k.coveredLease.Load()
 }
 
-// requestCover has the disk know of leases of that length. It reports whether that can be
-// waited for.
+// requestCover asks for a write that covers a lease of that length. It returns false if the disk is failing,
+// so that the caller should not wait.
 func (k *persister) requestCover(leaseSeconds uint32) bool {
 	for old := k.wantedLease.Load(); leaseSeconds > old; old = k.wantedLease.Load() {
 		if k.wantedLease.CompareAndSwap(old, leaseSeconds) {
@@ -268,7 +275,7 @@ func (k *persister) requestCover(leaseSeconds uint32) bool {
 	return !k.failing.Load()
 }
 
-// errorText says why the state cannot be written; empty if it can.
+// errorText says why the state cannot be written, or is empty if it can.
 func (k *persister) errorText() string {
 	if k != nil {
 		if err := k.lastErr.Load(); err != nil && *err != nil {
@@ -285,7 +292,7 @@ func (k *persister) wake() {
 	}
 }
 
-// report tells the loops how a write went.
+// report tells the loops the result of a write, and up to which of their changes it went.
 func (k *persister) report(counts *[MaxLoops]uint64, err error) {
 	failed := err != nil
 	k.lastErr.Store(&err)

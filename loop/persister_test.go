@@ -125,7 +125,7 @@ func TestPlannedRestart(t *testing.T) {
 }
 
 // After a crash no key is granted for as long as the longest lease of that life. Then
-// the waiters get their turn. The tokens of before release nothing.
+// the waiters are granted. The tokens of before release nothing.
 func TestCrash(t *testing.T) {
 	path := stateDir(t)
 	var old uint64
@@ -241,7 +241,7 @@ func TestLeaseAskedForDuringAWrite(t *testing.T) {
 // diskTimeout. When it works again, all is as before.
 func TestDiskHangs(t *testing.T) {
 	t.Parallel()
-	for range 3 { // the machine may stand still, too
+	for range 3 { // the machine may stall, too
 		if !diskHangs(t) {
 			return
 		}

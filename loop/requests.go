@@ -10,23 +10,25 @@ import (
 	"ticketing.example/shard"
 )
 
-// The path of a request does not depend on its protocol. The usual grant or release begins
-// and ends in ask: on a single node, with the key's loop on the same thread, ask executes
-// it and appends the reply. Any other takes three steps: the session's loop asks, the loop
-// of the first key serves (serve.go), and the session's loop answers. Between threads,
-// messages carry the request and the answer (mailbox.go).
+// The path of a request does not depend on its protocol. In general it has three steps: the session's loop
+// checks and forwards it (dispatch), the loop that owns its first key executes it (serve.go), and the
+// session's loop appends the reply (answer). Between threads, messages carry the request and the answer
+// (mailbox.go).
+//
+// The usual grant or release takes a fast path: on a single node, if the key's loop runs on the same thread,
+// dispatch executes the request and appends the reply itself.
 
-// request is a frame of a client, and where its key belongs.
+// request is a parsed frame of a client, with its destination.
 type request struct {
 	message
-	size int // of the frame
+	size int // the frame's length in bytes
 	dst  int // the loop whose shard has the first key
 }
 
 // shardOf returns the loop whose shard has a key, and the hash of the key in that shard.
 //
-// The loop is chosen by xxhash, which is the same in every process. The hash in the
-// table has a seed of this process, so that no client can choose keys that collide.
+// The loop is chosen by xxhash, which is the same in every process. The hash for the shard's table has a
+// random seed, so that no client can choose keys that collide.
 func (srv *Server) shardOf(key []byte) (dst int, hash uint64) {
 	if n := uint64(len(srv.loops)); n > 1 {
 		dst = int((xxhash.Sum64(key) >> 32) * n >> 32)
@@ -39,7 +41,7 @@ type locator struct{ srv *Server }
 
 func (l locator) Locate(key []byte) (int, uint64) { return l.srv.shardOf(key) }
 
-// address makes m a message about a key or a key set, and returns the loop that it is for.
+// address sets the key or key set of m and its hash, and returns the loop that owns the first key.
 func (srv *Server) address(m *message, keys []byte) (dst int) {
 	first, _ := codec.CutKey(keys)
 	m.Keys, m.FirstKey = keys, uint8(len(first))
@@ -47,7 +49,7 @@ func (srv *Server) address(m *message, keys []byte) (dst int) {
 	return dst
 }
 
-// dispatch takes a request of s to the shard of its key. It returns false when the
+// dispatch checks a request of s, and answers it or forwards it to its key's shard. It returns false if the
 // request has to wait; s.pause then has the reason.
 func (l *loop) dispatch(s *session, r *request) bool {
 	if invariants.Debug {
@@ -60,7 +62,7 @@ func (l *loop) dispatch(s *session, r *request) bool {
 	m := &r.message
 	m.kind, m.outcome, m.permit, m.session, m.connection, m.client = fromClient, 0, noPermit, s.id, s.holderNumber, s.client
 	target := l.localLoop(r.dst)
-	atOnce := target != nil && !l.member.withholds() && m.set() == nil // answered before anything else happens: never in flight
+	atOnce := target != nil && !l.member.withholds() && m.set() == nil // the request executes right here, so it needs no in-flight permit
 	switch {
 	case m.Verb == codec.VerbInvalid:
 		return l.answerNow(s, m, m.Fault)
@@ -81,7 +83,7 @@ func (l *loop) dispatch(s *session, r *request) bool {
 	case !atOnce && !l.takePermit(s, m, releasePermit):
 		return false
 	}
-	if atOnce { // the usual outcomes are replied to here: no other answer has to go first
+	if atOnce { // fast path: reply directly if nothing else has to be sent or stored first
 		if target.execute(m); (m.outcome == shard.Granted || m.outcome == shard.Released) && !target.shard.HasWork() && !target.mayAwaitDisk(m) {
 			return l.answerNow(s, m, statuses[m.outcome])
 		}
@@ -96,7 +98,8 @@ func (l *loop) dispatch(s *session, r *request) bool {
 	return true
 }
 
-// admitAcquire applies the disk's limit and the budget. An acquire that is not admitted has been answered, or s is paused.
+// admitAcquire checks that the state directory covers an acquire's lease, and that the budget of acquires in
+// flight has room. If it returns false, the acquire has been answered as busy, or s is paused.
 func (l *loop) admitAcquire(s *session, m *message, atOnce bool) bool {
 	if !l.srv.persister.covers(m.Seconds) && !l.admitLongerLease(s, m) {
 		return false
@@ -118,7 +121,8 @@ func (l *loop) admitAcquire(s *session, m *message, atOnce bool) bool {
 	return true
 }
 
-// redirect is ask on a node that does not lead.
+// redirect refuses a request on a node that is not the leader. Unless the protocol has an error reply per
+// request, the session closes with the leader's address.
 func (l *loop) redirect(s *session, m *message) bool {
 	if s.parser.FailsPerRequest() {
 		return l.answerNow(s, m, l.notExecuted(s))
@@ -127,13 +131,13 @@ func (l *loop) redirect(s *session, m *message) bool {
 	return true
 }
 
-// answerNow answers a request that no shard has to decide.
+// answerNow appends the reply to a request. It returns true, as the result for dispatch.
 func (l *loop) answerNow(s *session, m *message, status codec.Status) bool {
 	l.reply(s, m, status)
 	return true
 }
 
-// toShard takes m to a shard: a neighbour serves it now, another loop gets a message.
+// toShard passes m to the shard of loop dst, by a direct call if possible and otherwise as a message.
 func (l *loop) toShard(dst int, m *message) {
 	if target := l.localLoop(dst); target != nil {
 		target.serve(m)
@@ -142,7 +146,7 @@ func (l *loop) toShard(dst int, m *message) {
 	}
 }
 
-// statuses has the reply to each outcome. All that it leaves out are StatusBusy.
+// statuses maps outcomes to replies. Those not listed map to the zero value, StatusBusy.
 var statuses = [256]codec.Status{
 	shard.Granted: codec.StatusGranted, shard.TimedOut: codec.StatusTimedOut, shard.Unavailable: codec.StatusUnavailable,
 	shard.Released: codec.StatusReleased, shard.Extended: codec.StatusExtended, shard.Cancelled: codec.StatusCancelled,
@@ -151,9 +155,8 @@ var statuses = [256]codec.Status{
 	shard.AboveMaxHold: codec.StatusAboveMaxHold, shard.NotStored: codec.StatusNotStored,
 }
 
-// answer gives a session the outcome of its request or of its wait. If the session
-// can get no reply any more, a grant is released, so that the key does not stay
-// locked.
+// answer delivers the outcome of a request or a wait to its session, on the session's loop. If the session can
+// get no more replies, a grant is released, so that the key does not stay locked.
 func (l *loop) answer(m *message) {
 	if m.kind == operatorRelease {
 		l.srv.operatorReleases.answer(m)
@@ -175,11 +178,11 @@ func (l *loop) answer(m *message) {
 	if invariants.Debug {
 		defer s.checkCounts()
 	}
-	if m.kind != waitResult { // that changes nothing but the output
+	if m.kind != waitResult { // a wait's outcome only adds a reply, which marks s as dirty anyway
 		l.markDirty(s)
 	}
 	switch {
-	case m.outcome == shard.Pending:
+	case m.outcome == shard.Pending: // the final answer waits for the disk (diskqueue.go)
 		s.awaitingDisk++
 		return
 	case m.kind == waitResult:
@@ -202,7 +205,7 @@ func (l *loop) answer(m *message) {
 	}
 }
 
-// notExecuted says why this node does not execute a request of s.
+// notExecuted returns the status that says why this node did not execute a request of s.
 func (l *loop) notExecuted(s *session) codec.Status {
 	switch {
 	case s.endReason == EndNotActive:
@@ -213,7 +216,7 @@ func (l *loop) notExecuted(s *session) codec.Status {
 	return codec.StatusNoLeader
 }
 
-// returnPermits gives the budgets the places of the requests that were answered.
+// returnPermits returns the permits of answered requests to the server-wide budgets, all at once.
 func (l *loop) returnPermits() {
 	if n := l.freedPermits[acquirePermit]; n > 0 {
 		l.srv.budgets.Acquires.Give(n)
@@ -231,8 +234,8 @@ func (l *loop) releaseGrant(keys []byte, token uint64) {
 	l.toShard(l.srv.address(&m, keys), &m)
 }
 
-// removeWaiters takes the waiters of s out of every queue (§3.7). In a shutdown each gets
-// a reply, unless a last frame speaks for all.
+// removeWaiters removes the waiters of s from the queues of all shards (§3.7). In a shutdown each waiter of a
+// protocol 3 session gets a reply; for other sessions the last frame answers them all.
 func (l *loop) removeWaiters(s *session) {
 	if !s.mayHaveWaiters {
 		return

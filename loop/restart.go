@@ -12,12 +12,15 @@ import (
 	"ticketing.example/shard"
 )
 
-// restore takes over what the server before this one has left: its locks, each with
-// its whole lease from firstInstant, its tokens, and after a crash the pause. The loops
-// do not run yet.
+// This file carries a single node's state across a restart. A clean shutdown saves all locks. After a crash
+// only the long leases are on disk, so the server pauses: it grants no key until all other leases must have
+// expired. persister.go keeps the state directory up to date while the server runs.
+
+// restore loads the previous server's state, before the loops run: the token counter, the saved locks, whose
+// leases start anew, and after a crash the pause in which no key is granted.
 func (srv *Server) restore(dir *statedir.Dir) error {
-	// Tokens of an earlier life that is not known must not release locks of this one, so this
-	// one begins at the nanoseconds since 1970. No server grants a billion keys a second.
+	// A token of an earlier run must not release a lock of this one, even without saved state. So tokens start
+	// at the Unix time in nanoseconds; no server grants a billion keys per second.
 	tokens := uint64(min(max(0, time.Now().UnixNano()), math.MaxInt64/2))
 	if srv.cfg.FirstToken != 0 {
 		tokens = srv.cfg.FirstToken - 1
@@ -27,12 +30,12 @@ func (srv *Server) restore(dir *statedir.Dir) error {
 		return nil
 	}
 	srv.persister = newPersister(srv, dir)
-	plan, found, err := dir.Read(func(statedir.Lock) {}) // no lock of a damaged file is loaded
+	plan, found, err := dir.Read(func(statedir.Lock) {}) // validate first, so that no lock of a damaged file is loaded
 	if err != nil {
 		return err
 	}
 	if found {
-		tokens = max(tokens, plan.Tokens+1) // one that is not the token of any client (Shard.Pause)
+		tokens = max(tokens, plan.Tokens+1) // a token that no client has, as Shard.Pause requires
 		srv.budgets.Tokens.Reset(tokens)
 	}
 	srv.persister.dirUnused, srv.persister.startTokens = !found || plan.Unused, tokens
@@ -64,12 +67,12 @@ func (srv *Server) restore(dir *statedir.Dir) error {
 	return err
 }
 
-// pauseLeft is how long no key is granted from now on.
+// pauseLeft returns the rest of the pause after a crash, or 0.
 func (srv *Server) pauseLeft() time.Duration {
 	return max(0, lease.Instant(srv.pausedUntil.Load()).Sub(srv.clock()))
 }
 
-// PausedUntil returns when the pause after a crash ends; zero: there is none.
+// PausedUntil returns when the pause after a crash ends, or the zero time if there is none.
 func (srv *Server) PausedUntil() time.Time {
 	if srv.pauseLeft() == 0 {
 		return time.Time{}
@@ -77,8 +80,8 @@ func (srv *Server) PausedUntil() time.Time {
 	return srv.start.Add(time.Duration(srv.pausedUntil.Load()))
 }
 
-// Resume ends the pause after a crash, although clients may still hold locks of the
-// time before. It reports whether there was a pause.
+// Resume ends the pause after a crash, although clients may still hold locks from before it. It reports
+// whether there was a pause.
 func (srv *Server) Resume() (bool, error) {
 	if srv.pauseLeft() == 0 {
 		return false, nil
@@ -94,7 +97,8 @@ func (srv *Server) Resume() (bool, error) {
 	return true, err
 }
 
-// saveLocks writes all locks for the next start. The loops have stopped.
+// saveLocks writes all locks at a clean shutdown, so that the next start needs no new pause. The loops must
+// have stopped.
 func (k *persister) saveLocks() error {
 	if k == nil {
 		return nil
@@ -123,8 +127,8 @@ func (k *persister) saveLocks() error {
 	return err
 }
 
-// releaseUnsent releases the grants of clients that the end of the drain has cut off before they
-// got them (§3.10), and does the releases that are still on their way. The loops have stopped.
+// releaseUnsent releases the grants that the drain cut off before their clients got them (§3.10), and executes
+// the releases that are still in mailboxes. The loops must have stopped.
 func (srv *Server) releaseUnsent() {
 	free := func(keys []byte, token uint64) {
 		m := message{Command: codec.Command{Token: token}}
@@ -152,7 +156,7 @@ func (srv *Server) releaseUnsent() {
 			}
 		}
 	}
-	for _, l := range srv.loops { // a release may have given the key to a client that waited
+	for _, l := range srv.loops { // a release may have granted the key to a waiter
 		for i := 0; i < len(l.shard.Events()); i++ {
 			if e := &l.shard.Events()[i]; e.Kind == shard.Granted {
 				free(l.shard.EventKey(e), e.Token)
@@ -161,7 +165,7 @@ func (srv *Server) releaseUnsent() {
 	}
 }
 
-// locks yields every held lock, and counts them.
+// locks yields every held lock, and counts them in *n.
 func (srv *Server) locks(n *int) iter.Seq[statedir.Lock] {
 	return func(yield func(statedir.Lock) bool) {
 		now, more := srv.clock(), true

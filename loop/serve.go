@@ -8,7 +8,8 @@ import (
 	"ticketing.example/shard"
 )
 
-// serve has our shard carry out m, and sends the answer on its way.
+// serve executes m on this loop's shard, and sends the results. It is the middle step of a request, between
+// dispatch and answer (requests.go), and runs on the loop that owns the request's first key.
 func (l *loop) serve(m *message) {
 	switch {
 	case !l.member.decides():
@@ -35,10 +36,10 @@ func (l *loop) serve(m *message) {
 	l.sendResults(m)
 }
 
-// sendResults sends the answer to m, if it has one, and whatever else it has caused.
+// sendResults sends the answer to m, if it has one, and the shard's other results.
 func (l *loop) sendResults(m *message) {
 	if m.outcome == shard.NotHeld || m.outcome == shard.Cancelled {
-		l.answerWaiters() // what was decided before leaves first (§4.5)
+		l.answerWaiters() // these replies must not overtake a grant that was decided earlier (§4.5)
 	}
 	if m.outcome != 0 && m.outcome != shard.Pending {
 		l.toSession(m)
@@ -48,7 +49,7 @@ func (l *loop) sendResults(m *message) {
 	}
 }
 
-// execute sets the outcome of a client's request.
+// execute runs a client's request on the shard, and sets m.outcome.
 func (l *loop) execute(m *message) {
 	if m.Verb == codec.VerbRelease {
 		switch {
@@ -61,7 +62,7 @@ func (l *loop) execute(m *message) {
 		}
 		return
 	}
-	var a shard.Attempt // a literal would be built and then copied
+	var a shard.Attempt // field by field: a composite literal would be built and then copied
 	a.Key, a.Set, a.Hash, a.Owner, a.Tag, a.Limit = m.key(), m.set(), m.hash, m.ID, m.Tag, m.Limit
 	a.Session, a.Connection, a.Client = m.session, m.connection, m.client
 	switch {
@@ -87,7 +88,8 @@ func (l *loop) execute(m *message) {
 	}
 }
 
-// hintOtherLimit logs why a semaphore that seems to have room lets an attempt wait.
+// hintOtherLimit logs a warning if an attempt on a semaphore is blocked because the holders have another
+// limit.
 func (l *loop) hintOtherLimit(a *shard.Attempt) {
 	other := l.shard.BlockingLimit(a)
 	if other == 0 {
@@ -103,8 +105,9 @@ func (l *loop) release(m *message, how shard.Ending) bool {
 	return l.shard.ReleaseSet(l.now, m.key(), m.hash, m.set(), m.Token, how)
 }
 
-// findToken asks the shards of a failed release, one after the other, whether its token holds
-// one of the keys. Each takes its key off the message.
+// findToken determines why a release failed: its token holds none of the keys (NotHeld), or holds one but was
+// granted for a different set (OtherKeys). The message visits the shard of each key, and each shard removes
+// its own key from it.
 func (l *loop) findToken(m *message) {
 	for !l.shard.Holds(l.now, m.key(), m.hash, m.Token) {
 		if m.set() == nil {
@@ -120,8 +123,7 @@ func (l *loop) findToken(m *message) {
 	m.outcome = shard.OtherKeys
 }
 
-// toSession takes an outcome to the loop of its session. The log of a cluster, or the state
-// directory, may have to confirm it first.
+// toSession passes an answer to its session's loop, unless it must first wait for the disk.
 func (l *loop) toSession(m *message) {
 	if l.mayAwaitDisk(m) && l.awaitDisk(m) {
 		return
@@ -129,6 +131,7 @@ func (l *loop) toSession(m *message) {
 	l.deliver(m)
 }
 
+// deliver is toSession after the disk. In a cluster the answer still waits for its commit (withhold).
 func (l *loop) deliver(m *message) {
 	if l.member.withhold(m) {
 		return
@@ -143,11 +146,11 @@ func (l *loop) deliver(m *message) {
 	}
 }
 
-// answerWaiters passes on what the last commands of the shard have caused: answers to other
-// requests than their own, changes for the disk, and mail for other shards.
+// answerWaiters passes on the side effects of the shard's last commands: outcomes for other requests, changes
+// for the disk, and mail for other shards.
 func (l *loop) answerWaiters() {
 	l.shard.Deliver(l.now)
-	if l.answering { // an answer below has released a grant
+	if l.answering { // a nested call: delivering an answer below has released a grant
 		return
 	}
 	l.answering = true
@@ -167,7 +170,7 @@ func (l *loop) answerWaiters() {
 	}
 	l.shard.ClearEvents()
 	l.answering = false
-	if l.shard.HasWork() && !l.member.withholds() { // in a cluster the records go first: member.submit
+	if l.shard.HasWork() && !l.member.withholds() { // member.submit sends a cluster's mail, after the records
 		l.submitChanges()
 		l.postShardMail()
 	}
@@ -176,8 +179,7 @@ func (l *loop) answerWaiters() {
 	}
 }
 
-// handleMail serves the requests of other loops, and answers those of our sessions
-// that other loops have served.
+// handleMail handles a batch from another loop: requests for this loop's shard, and answers for its sessions.
 func (l *loop) handleMail(b *batch) {
 	for _, mail := range b.shardMail {
 		if l.member.decides() {

@@ -16,77 +16,77 @@ import (
 	"ticketing.example/shard"
 )
 
-// state is where a session is in its life. Only enter changes it.
+// state is a stage in the life of a session, which is one client connection. States only advance, and only
+// enter changes them.
 type state uint8
 
 const (
-	// authenticating: the client must prove that it knows the secret (§8). Left by
-	// the right digest, closed 10 s after the accept.
+	// authenticating: the client must prove that it knows the secret (§8). The right digest leads to open; the
+	// session closes 10 s after the accept.
 	authenticating state = iota
-	// fresh: there is no secret, and the client has sent nothing. It is served, but
-	// may send the digest of the empty secret first (§8.6). Left with the first bytes.
+	// fresh: the server has no secret, and the client has sent nothing. It may still send the digest of the
+	// empty secret (§8.6). Its first bytes lead to open.
 	fresh
-	// open: requests are served. Left by the client's last byte or by an end
-	// (ends.go).
+	// open: requests are served, until EOF or endSession.
 	open
-	// halfClosed: the client has sent its last byte and gets the answers that are
-	// due (§1.8). Left when all are there, closed after 10 s.
+	// halfClosed: the client has sent EOF, and still gets the answers that are due (§1.8). The session goes on
+	// to flushing when all have arrived, or closes after 10 s.
 	halfClosed
-	// ending: no request is taken any more. The last frame follows the answers that
-	// are due (§6). Left when it is appended, closed after 10 s.
+	// ending: no more requests are taken. The last frame follows the answers that are due (§6). The session
+	// then goes on to flushing, or closes after 10 s.
 	ending
-	// flushing: the output is complete. Left when the kernel has taken it.
+	// flushing: the output is complete, and waits for the kernel to take it.
 	flushing
-	// lingering: the sending side is shut. Input is discarded for 1 s or 64 KiB, so
-	// that no RST overtakes the last frame (§6.2).
+	// lingering: the sending side is shut down. Input is discarded for 1 s or 64 KiB, so that no RST overtakes
+	// the last frame (§6.2).
 	lingering
 	// closed: nothing is read or written any more. The session is removed at the end
 	// of the turn.
 	closed
 )
 
-// session is one connection of a client. It belongs to one loop, and only the
-// thread of that loop touches it after admit.
+// session is one connection of a client. Once it has been given to a loop, only that loop's thread accesses
+// it.
 type session struct {
 	id           shard.Session // slot on its loop, and generation of the slot
 	fd           int           // -1 once it is closed
-	number       uint32        // for operators (connections.go)
-	holderNumber uint32        // the number that its holds and waits get: its own, or that of an HTTP user
+	number       uint32        // identifies the connection to operators (connections.go)
+	holderNumber uint32        // the number for its holds and waiters: number, or an HTTP user's alias (callers.go)
 	addr         netip.AddrPort
-	client       replica.Client // of its last hello
-	channelEntry *channelEntry  // nil below level 2
+	client       replica.Client // the id and name from its last hello
+	channelEntry *channelEntry  // nil below level 2 of the protocol extensions (channels.go)
 
-	user     *access.User   // nil: it may use all keys
-	prefix   *quota.Pattern // of the last key that user was allowed; a reload that takes it away ends the session
+	user     *access.User   // nil if the client may use all keys
+	prefix   *quota.Pattern // caches the allowed prefix of the last key; a reload that revokes it closes the session
 	identity *identity      // nil without ACCESS_FILE
-	tenant   *tenant        // nil: it has no share of its own
-	callers  *callers       // of the HTTP API; nil until it names a user
+	tenant   *tenant        // nil if the client has no budgets of its own (budgets.go)
+	callers  *callers       // only for the HTTP API; nil until it names a user
 
 	state          state
-	parser         codec.Wire
-	endReason      EndReason // why the session ends; the first reason counts
+	parser         codec.Wire // the protocol, dialect and level in which frames are parsed and encoded
+	endReason      EndReason  // the first reason for closing
 	pause          pause
-	watched        socket.Interest
-	doubt          doubt // only in a cluster
-	mayHaveWaiters bool  // has asked to wait, and may stand in queues
-	dismissed      bool  // its waiters are being answered, because the server shuts down
-	trusted        bool  // of this process: it needs no secret
-	wasGranted     bool  // was granted a key, and may hold one
-	dirty          bool  // on the loop's list of sessions to look at
-	backlogged     bool  // in the loop's backlog
-	surplus        bool  // beyond max_connections (surplus.go)
+	watched        socket.Interest // the events that the poller reports
+	doubt          doubt           // used only in a cluster
+	mayHaveWaiters bool            // the client has sent an acquire that may be queued
+	dismissed      bool            // the server shuts down, and answers each of its waiters
+	trusted        bool            // an in-process connection (Dial), which needs no secret
+	wasGranted     bool            // the client was granted a key, and may still hold one
+	dirty          bool            // the session is in loop.dirty
+	backlogged     bool            // the session is in loop.backlog
+	surplus        bool            // the session exceeds its user's max_connections (surplus.go)
 
-	inFlight     int32         // requests that a shard has and that are not answered
-	awaitingDisk int32         // of them, those that wait for the disk
-	parked       int32         // attempts that have joined a queue and have no outcome
-	discarded    int32         // lingering: bytes
-	timer        lease.Timer   // of the state, or of a begun frame
-	since        lease.Instant // when the state began; flushing: when the end did
+	inFlight     int32         // requests that went to a shard and are not answered
+	awaitingDisk int32         // those in inFlight that got the interim answer Pending
+	parked       int32         // queued attempts that have no outcome yet
+	discarded    int32         // bytes discarded while lingering
+	timer        lease.Timer   // the timeout of the state, or of a partial frame
+	since        lease.Instant // when the state began; in flushing, when closing began
 	accepted     lease.Instant
-	lastReadAt   lease.Instant                               // when it was last read
-	nonce        [max(auth.NonceSize, auth.V3NonceSize)]byte // of the greeting
+	lastReadAt   lease.Instant
+	nonce        [max(auth.NonceSize, auth.V3NonceSize)]byte // the challenge in the greeting
 
-	pendingInput elastic.RingBuffer // input that is not a whole frame, or that has to wait
+	pendingInput elastic.RingBuffer // a partial frame, or input that has to wait
 	out          output
 	tls          *tlsConn // nil without TLS
 }
@@ -96,13 +96,13 @@ type pause uint8
 
 const (
 	running       pause = iota
-	untilRead           // until fewer than 256 replies are due. Every other pause ends as this one
-	untilPermit         // a budget has no place for the request (budgets.go)
-	untilReplaced       // the former connection of its channel is being closed (channels.go)
-	untilWritten        // the disk does not know of so long a lease yet (persister.go)
+	untilRead           // too many replies are due (isFull). Every other pause ends by becoming this one
+	untilPermit         // the request needs a permit of a budget (budgets.go)
+	untilReplaced       // the connection that it replaces is being closed (channels.go, surplus.go)
+	untilWritten        // the disk does not cover so long a lease yet (persister.go)
 )
 
-// endPause has settle go on with the input of s.
+// endPause lets flushSession resume the input of s, as soon as s is not full.
 func (l *loop) endPause(s *session) {
 	s.pause = untilRead
 	l.markDirty(s)
@@ -113,7 +113,7 @@ func (l *loop) enter(s *session, next state) {
 	if invariants.Debug {
 		s.checkEnter(next)
 	}
-	if next != flushing || s.state < halfClosed { // an end has its time in all, flushing included
+	if next != flushing || s.state < halfClosed { // closingTimeout covers all of closing, flushing included
 		s.since = l.now
 	}
 	s.state = next
@@ -129,7 +129,7 @@ func (l *loop) enter(s *session, next state) {
 	}
 }
 
-// markDirty has s looked at at the end of the turn.
+// markDirty schedules flushSession for s at the end of the turn.
 func (l *loop) markDirty(s *session) {
 	if !s.dirty {
 		s.dirty = true
@@ -140,9 +140,9 @@ func (l *loop) markDirty(s *session) {
 // isOpen reports whether requests are served.
 func (s *session) isOpen() bool { return s.state == fresh || s.state == open }
 
-// isFull reports whether the next request of s has to wait, because 256 replies are
-// due: those that shards decide, and those that are not sent (§7). Outcomes of waits
-// come in addition. With TLS the answers to new keys count too, by their size.
+// isFull reports whether the next request of s has to wait because maxDue replies are in flight or unsent
+// (§7.5). Outcomes of waits can exceed that limit. With TLS, too many buffered bytes count as well, because a
+// client's key updates are answered too.
 func (s *session) isFull() bool {
 	due := int(s.inFlight) + s.out.replies
 	if s.trusted { // the HTTP API bounds its callers, and those that wait for the disk must not stall the others
@@ -151,7 +151,7 @@ func (s *session) isFull() bool {
 	return due >= maxDue || s.tls != nil && s.tls.Buffered() > maxRetainedOutput
 }
 
-// setDeadline sets the timer of s, in place of the one it had.
+// setDeadline sets the timer of s, replacing any earlier one.
 func (l *loop) setDeadline(s *session, at lease.Instant) {
 	l.clearDeadline(s)
 	s.timer = l.deadlines.Add(at, s.id.Slot)
@@ -168,12 +168,12 @@ func (l *loop) clearDeadline(s *session) {
 // distinguishes messages for this session from messages for an earlier one.
 type slot struct {
 	session *session
-	tenant  *tenant // of the session, also after its end
-	permits int32   // places that count against that team
+	tenant  *tenant // the session's tenant, which stays set after the session has closed
+	permits int32   // permits that the session's requests hold of that tenant's budgets
 	gen     uint16
 }
 
-// attach gives s a slot, and with it a name that messages can carry.
+// attach gives s a slot, and with it the id by which messages refer to it.
 func (l *loop) attach(s *session) {
 	var i uint32
 	if n := len(l.freeSlots); n > 0 {
@@ -193,7 +193,7 @@ func (l *loop) attach(s *session) {
 	l.sessions++
 }
 
-// detach frees the slot of s. Messages that still name s find nothing.
+// detach frees the slot of s. Messages that still refer to s find nothing.
 func (l *loop) detach(s *session) {
 	l.slots[s.id.Slot].session = nil
 	if l.slots[s.id.Slot].permits == 0 { // else returnTenantPermit frees it
@@ -203,7 +203,7 @@ func (l *loop) detach(s *session) {
 	l.sessions--
 }
 
-// lookup returns the session that id names, or nil when it has ended.
+// lookup returns the session with that id, or nil if it has been removed.
 func (l *loop) lookup(id shard.Session) *session {
 	if sl := &l.slots[id.Slot]; sl.gen == id.Gen {
 		return sl.session

@@ -64,7 +64,7 @@ func startScriptServers(tb testing.TB) func(t *testing.T, setup byte, input, pla
 func isV3Setup(setup byte) bool { return setup>>4&7 == 7 }
 
 // dial returns a client that has finished its handshakes, and its session. What the client writes
-// from then on stays in the wire.
+// from then on stays in the heldConn.
 func (sc *script) dial(t *testing.T) (net.Conn, *heldConn, *session) {
 	addr, l := sc.server.Addr(), sc.server.loops[0]
 	if sc.v3 {

@@ -9,21 +9,21 @@ import (
 	"ticketing.example/shard"
 )
 
-// Gauge is one row of §7: how much of a limit is in use.
+// Gauge says how much of one server-wide limit is in use (§7).
 type Gauge struct {
-	Name  string `json:"name"` // as in metrics: waiters, keys, acquires_in_flight, releases_in_flight, connections
+	Name  string `json:"name"` // the name in metrics: waiters, keys, acquires_in_flight, releases_in_flight or connections
 	Used  int    `json:"used"`
 	Limit int    `json:"limit"`
-	Open  bool   `json:"open"` // false: the admission is closed and attempts are refused
+	Open  bool   `json:"open"` // false while the limit admits nothing more
 }
 
 // LoopSnapshot has the numbers that a loop has published about itself and its shard.
 type LoopSnapshot struct {
 	Connections  int // live sessions of this loop
 	Keys         int // entries in the shard's table
-	Waiters      int // attempts parked in the shard
+	Waiters      int // queued attempts in the shard
 	Shard        shard.Counters
-	Ended        [EndReasons]uint64 // sessions ended, by reason
+	Ended        [EndReasons]uint64 // closed sessions, by reason
 	BusyInFlight uint64             // acquires refused because the in-flight admission was closed
 	BusyState    uint64             // acquires refused because the state directory could not be written
 	Queues       []shard.Queue      // the longest queues, only when asked for
@@ -32,36 +32,36 @@ type LoopSnapshot struct {
 
 // TLSSnapshot has the numbers of TLS handshakes, which no loop sees.
 type TLSSnapshot struct {
-	Handshakes int                // under way
-	Full       uint64             // handshakes made in full
-	Resumed    uint64             // handshakes that resumed a session of before
-	Ended      [EndReasons]uint64 // connections that ended in their handshake, by reason
-	NotAfter   time.Time          // when the certificate ends
+	Handshakes int                // handshakes in progress
+	Full       uint64             // completed full handshakes
+	Resumed    uint64             // completed handshakes that resumed a TLS session
+	Ended      [EndReasons]uint64 // connections that closed during their handshake, by reason
+	NotAfter   time.Time          // when the server's certificate expires
 }
 
-// Snapshot is the whole server as its loops last published it. Reading one
-// never makes a loop wait: the loops publish, the reader adds up.
+// Snapshot has the statistics of the whole server. Reading them never blocks a loop: each loop publishes a
+// copy of its own numbers.
 type Snapshot struct {
 	Started      time.Time
 	Ready        bool
 	Draining     bool
-	Stopped      bool      // the loops have ended; the locks may still be saved
-	PausedUntil  time.Time // no key is granted before, because the last server crashed; zero: no pause
-	StateError   string    // why STATE_DIR cannot be written; empty: it can
-	Epoch        uint64    // of the lead, on the node that leads a cluster; else 0
+	Stopped      bool      // the loops have stopped; the locks may still be being saved
+	PausedUntil  time.Time // the end of the pause after a crash, in which no key is granted; zero without one
+	StateError   string    // why STATE_DIR cannot be written; empty if it can
+	Epoch        uint64    // the leadership epoch on a cluster's leader; else 0
 	Loops        []LoopSnapshot
-	Gauges       []Gauge      // every row of §7 with a use and a limit
+	Gauges       []Gauge
 	MaxWaiters   int          // limit of waiters per key
 	Accepted     uint64       // connections accepted and served
 	Refused      uint64       // connections closed at once, because MAX_CONNECTIONS was reached
-	AcceptErrors uint64       // accept(2) failures: out of file descriptors and the like
+	AcceptErrors uint64       // accept(2) failures, such as a lack of file descriptors
 	TLS          *TLSSnapshot // nil without TLS
-	Threads      int          // that run loops now
-	Busy         float64      // fraction of the last second, or less, that the busiest of them worked
-	Moves        uint64       // of loops between threads
+	Threads      int          // threads that run loops now
+	Busy         float64      // the fraction of the last second, or less, that the busiest thread worked
+	Moves        uint64       // how often a loop has moved to another thread
 	V3           *V3          // nil without protocol 3
-	Panics       uint64       // defects of the server that cost one session each
-	Quotas       *quota.Table // with live counts; nil without any
+	Panics       uint64       // recovered panics, each of which closed one session
+	Quotas       *quota.Table // the quotas with their live counts; nil without any
 	Denials      uint64       // requests for a key that their user may not use
 }
 
@@ -83,9 +83,9 @@ func (l *loop) publish(queues int) {
 	l.published.Store(p)
 }
 
-// Snapshot asks every loop to publish and adds their numbers up, with the
-// longest queues of each when queues > 0. A loop that is too busy to answer in
-// time is not waited for: its last numbers are taken.
+// Snapshot asks every loop to publish its numbers, and collects them. If queues > 0, each loop includes that
+// many of its longest queues. For a loop that does not answer within publishTimeout, the previous numbers are
+// used.
 func (srv *Server) Snapshot(ctx context.Context, queues int) Snapshot {
 	srv.publishing.Lock()
 	defer srv.publishing.Unlock()
@@ -93,7 +93,7 @@ func (srv *Server) Snapshot(ctx context.Context, queues int) Snapshot {
 	asked := 0
 	for _, l := range srv.loops {
 		if l.publishRequested.Swap(true) {
-			continue // it hangs: one question at a time
+			continue // the loop has not answered the previous request
 		}
 		if l.do(func() {
 			l.publish(queues)

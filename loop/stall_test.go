@@ -76,8 +76,8 @@ func homeOf(srv *Server, p *peer) *loop {
 	return nil
 }
 
-// dialMany is as many clients as n requests need, when none may have more than maxDue
-// under way.
+// dialMany connects as many clients as n requests need, when none may have more than maxDue
+// in flight.
 func dialMany(t *testing.T, srv *Server, l *loop, n int) (clients []*peer) {
 	t.Helper()
 	for range (n + maxDue - 1) / maxDue {
@@ -86,7 +86,7 @@ func dialMany(t *testing.T, srv *Server, l *loop, n int) (clients []*peer) {
 	return clients
 }
 
-// sendAll has a crowd send n requests; frame makes the i-th.
+// sendAll has the clients send n requests; frame makes the i-th.
 func sendAll(clients []*peer, n int, frame func(i int) []byte) {
 	for i, p := range clients {
 		var b []byte
@@ -280,7 +280,7 @@ func TestHalfClosedClientInTheLane(t *testing.T) {
 	q.wantEnd()
 }
 
-// §4.3: sessions that wait for the lane go on in their order, one for each place, on every loop.
+// §4.3: sessions that wait for the lane go on in their order, one for each permit, on every loop.
 func TestTheLaneIsFair(t *testing.T) {
 	srv := startServer(t, func(c *Config) { c.Loops = 3 })
 	here, there, third := srv.loops[0], srv.loops[1], srv.loops[2]
@@ -305,7 +305,7 @@ func TestTheLaneIsFair(t *testing.T) {
 	}
 }
 
-// A place that is freed just before a session is on the list of those that wait is not missed.
+// A permit that is freed just before a session is on the list of those that wait is not missed.
 func TestLaneLosesNoWake(t *testing.T) {
 	l, _ := twoLoops(t)
 	if l.queueForPermit(&session{}, l.srv.releaseLane); !l.woken.Load() || !l.awaitsPermits.Load() || !l.srv.permitsAwaited.Load() {

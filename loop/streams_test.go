@@ -321,7 +321,7 @@ func (p *program) sync(s *stream) bool {
 	return p.j.await("all that is decided is answered", func() bool { return s.over || s.owed() == "" })
 }
 
-// finish closes what has come to its end, and looks whether all is answered
+// finish closes what has come to its end, and checks whether all is answered
 // that had to be.
 func (s *stream) finish() bool {
 	s.j.mu.Lock()

@@ -58,7 +58,7 @@ func (w *heldConn) take(n int) []byte {
 
 // letter is a record that is sealed and not yet sent whole.
 type letter struct {
-	begin, end int // where in what the wire holds; begin is negative once a part is sent
+	begin, end int // where in what the heldConn holds; begin is negative once a part is sent
 	clear      []byte
 }
 

@@ -9,15 +9,17 @@ import (
 	"ticketing.example/shard"
 )
 
-// A connection beyond its user's max_connections is a surplus one. It may say hello and nothing
-// else, and stays only if it takes the place of a connection of the same client (E12.4).
+// A client whose connection has died silently must be able to reconnect, even if the dead connection still
+// counts against its user's max_connections. So a connection beyond that limit is let in as a surplus session.
+// It may only send its hellos, the frames that state its client id and channel (channels.go), and stays open
+// only if it can replace a connection of the same client (E12.4).
 
-// tenantClients has the sessions that count against a user's max_connections. Its methods are for any
-// goroutine. Of requests, only the first ones of a connection call one.
+// tenantClients indexes a user's sessions by client id. It is safe for concurrent use. On the request path,
+// only a connection's first requests take the mutex.
 type tenantClients struct {
 	mu      sync.Mutex
 	byID    map[string][]shard.Session // oldest first
-	surplus int
+	surplus int                        // the number of surplus sessions
 }
 
 func (c *tenantClients) add(s *session) {
@@ -45,7 +47,7 @@ func (c *tenantClients) sessionsOf(id string) []shard.Session {
 	return slices.Clone(c.byID[id])
 }
 
-// takeSurplus reports whether one more connection may try to replace another.
+// takeSurplus counts one more surplus session. It fails at maxSurplus, or if there is no session to replace.
 func (c *tenantClients) takeSurplus() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -69,7 +71,8 @@ func (l *loop) refuseSurplus(s *session) {
 	l.endSession(s, EndReset)
 }
 
-// dispatchSurplus is ask for a surplus session.
+// dispatchSurplus is dispatch for a surplus session. It answers the first hello of a client that has another
+// connection. Any other request pauses the session, and starts the search for a session to replace.
 func (l *loop) dispatchSurplus(s *session, m *message) bool {
 	if m.Verb == codec.VerbHello && s.client == "" {
 		s.client = s.clientOf(m.Keys)
@@ -87,8 +90,9 @@ func (l *loop) dispatchSurplus(s *session, m *message) bool {
 	return false
 }
 
-// replacement looks for a session whose place a surplus one can take: its predecessor in the
-// channel, or else one that has been silent. A client that still uses a connection keeps it.
+// replacement is the search for a session that a surplus one can replace: its predecessor in the channel, or
+// else a session that has been silent. A connection that the client still uses for another channel is not
+// replaced.
 type replacement struct {
 	loop                *loop
 	session             *session
@@ -98,7 +102,8 @@ type replacement struct {
 	channel, generation uint32
 }
 
-// try visits each candidate on its loop, in two rounds. Any loop may call it.
+// try checks the candidate for this step on the candidate's loop, and goes on with the next. The first round
+// accepts only a predecessor, and the second also a silent session. Any loop may call it.
 func (r *replacement) try(step int) {
 	if step == 2*len(r.candidates) {
 		r.loop.do(func() { r.finish(false) })
@@ -125,7 +130,8 @@ func (r *replacement) replaces(l *loop, former *session, ifSilent bool) bool {
 	return ifSilent && former.inFlight == 0 && (former.pause == running || former.out.blocked) && l.now.Sub(former.lastReadAt) >= silenceTimeout
 }
 
-// finish admits the session with the place that it has inherited, or with one that is free by now.
+// finish admits the session if it has inherited the replaced session's permit, or if another is free by now.
+// Otherwise it closes the session.
 func (r *replacement) finish(inherited bool) {
 	l, s := r.loop, r.session
 	switch {
@@ -137,7 +143,7 @@ func (r *replacement) finish(inherited bool) {
 		if s.tenant.clients.releaseSurplus(); s.client != "" {
 			l.register(s)
 		}
-		l.clearDeadline(s) // surplusTimeout
+		l.clearDeadline(s) // cancels surplusTimeout
 		l.endPause(s)
 	default:
 		l.refuseSurplus(s)

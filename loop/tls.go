@@ -10,29 +10,28 @@ import (
 	"ticketing.example/internal/tlsrecord"
 )
 
-// With a certificate every connection speaks TLS (§8.7). The handshake runs on a
-// goroutine of its own (tlshandshake.go). After it the loop feeds a tlsrecord.Conn
-// with one whole record at a time. Frames and replies are the same as without TLS.
+// With a certificate every connection speaks TLS (§8.7). The handshake runs on a goroutine of its own
+// (tlshandshake.go). After that the event loop encrypts and decrypts records itself, one complete record at a
+// time, through a non-blocking tlsrecord.Conn. Frames and replies are the same as without TLS.
 
-// plaintextBuffer holds a record's data, behind a frame or a line that is not whole.
+// plaintextBuffer is the size of loop.plaintext: room for a partial frame, followed by one record's data.
 const plaintextBuffer = tlsrecord.MaxData + maxFrame
 
-// tlsConn is the TLS of a session.
+// tlsConn is the TLS state of a session.
 type tlsConn struct {
 	tlsrecord.Conn
-	plaintext []byte // decrypted input that is not a whole frame, or that has to wait
+	plaintext []byte // decrypted input that is a partial frame, or that has to wait
 }
 
-// consumeRecords serves the frames in the whole records of b. It returns the length of
-// these records, and whether there was a whole frame. It stops early as consumeFrames
-// does.
+// consumeRecords decrypts the complete records in b and serves their frames. It returns the length of those
+// records, and whether a frame was completed. Like consumeFrames, it stops early when a request has to wait.
 func (l *loop) consumeRecords(s *session, b []byte) (used int, whole bool) {
 	t := s.tls
 	if len(t.plaintext) > 0 {
 		whole = l.consumePlaintext(s, append(l.plaintext[:0], t.plaintext...))
 	}
 	for s.state <= open && s.pause == running {
-		if s.isFull() { // also by a client that only asks for new keys
+		if s.isFull() { // checked here too, for a client that sends only TLS key updates
 			s.pause = untilRead
 			l.markDirty(s)
 			break
@@ -55,26 +54,27 @@ func (l *loop) consumeRecords(s *session, b []byte) (used int, whole bool) {
 	return used, whole
 }
 
-// breakTLS ends a session whose TLS has failed. If crypto/tls has written an alert, it is
-// the last record that the client gets.
+// breakTLS closes a session after a TLS error. If crypto/tls has written an alert, that is the last record
+// that the client gets.
 func (l *loop) breakTLS(s *session, err error) {
 	l.srv.logLimited(&l.srv.endLog[EndTLS], slog.LevelWarn, "connection closed: its TLS is broken", "client", s.addr.String(), "error", err)
 	l.endSession(s, EndTLS)
 }
 
-// consumePlaintext serves the frames in decrypted input and keeps the rest.
+// consumePlaintext serves the frames in decrypted input, and saves the rest.
 func (l *loop) consumePlaintext(s *session, plaintext []byte) (whole bool) {
 	n := l.consumeFrames(s, plaintext)
 	t := s.tls
 	if n == len(plaintext) && cap(t.plaintext) > maxFrame {
-		t.plaintext = nil // the memory of a burst is not kept
+		t.plaintext = nil // free the memory of a burst
 	} else {
 		t.plaintext = append(t.plaintext[:0], plaintext[n:]...)
 	}
 	return n > 0
 }
 
-// decrypt decrypts one record behind the rest of the records before it. It returns nil for a record without data.
+// decrypt returns the session's pending plaintext followed by the data of one record, or nil if the record has
+// no data.
 func (l *loop) decrypt(s *session, record []byte) ([]byte, error) {
 	plaintext := append(l.plaintext[:0], s.tls.plaintext...)
 	l.parsing = true
@@ -89,8 +89,8 @@ func (l *loop) decrypt(s *session, record []byte) ([]byte, error) {
 	return plaintext[:len(plaintext)+n], nil
 }
 
-// nextRecord returns the records that are to be written next. It encrypts one record of frames
-// at a time, so that it is known which frames a client has got.
+// nextRecord returns the encrypted bytes to write next. It encrypts one record of frames at a time, so that
+// the loop knows which frames have been sent.
 func (l *loop) nextRecord(s *session) []byte {
 	switch {
 	case s.out.frames != nil:
@@ -103,8 +103,8 @@ func (l *loop) nextRecord(s *session) []byte {
 	return s.tls.Unsent()
 }
 
-// speaksTLS reports whether a client without TLS sends the beginning of a handshake.
-// No line of §8 and no frame begins like that.
+// speaksTLS reports whether b begins a TLS handshake on a plaintext connection. No digest or frame begins with
+// that byte.
 func speaksTLS(s *session, b []byte) bool { return s.tls == nil && b[0] == tlsrecord.Handshake }
 
 // hintTLS logs that a refused client speaks TLS, if it seems to.
@@ -114,7 +114,7 @@ func (l *loop) hintTLS(s *session, b []byte) {
 	}
 }
 
-// prepareTLS returns the configuration for TLS that the server uses.
+// prepareTLS validates the given configuration, and returns the copy that the server uses.
 func prepareTLS(given *tls.Config) (*tls.Config, error) {
 	if given == nil {
 		return nil, nil
@@ -124,11 +124,11 @@ func prepareTLS(given *tls.Config) (*tls.Config, error) {
 	}
 	cfg := given.Clone()
 	cfg.MinVersion = max(cfg.MinVersion, tls.VersionTLS12)
-	cfg.DynamicRecordSizingDisabled = true // for tlsrecord
+	cfg.DynamicRecordSizingDisabled = true // tlsrecord requires this
 	return cfg, nil
 }
 
-// notAfter is when the first of the certificates ends; zero when that is not known.
+// notAfter returns the earliest expiry of the certificates, or the zero time if it is unknown.
 func notAfter(cfg *tls.Config) (first time.Time) {
 	for _, c := range cfg.Certificates {
 		if c.Leaf != nil && (first.IsZero() || c.Leaf.NotAfter.Before(first)) {
@@ -138,9 +138,9 @@ func notAfter(cfg *tls.Config) (first time.Time) {
 	return first
 }
 
-// SetTLS replaces certificates and authorities (§8.7). Connections that are there live
-// on. Earlier TLS sessions are not resumed, so a client whose authority is gone must
-// show a certificate again. TLS cannot be switched on or off while serving.
+// SetTLS replaces the certificates and CAs (§8.7). Open connections stay open. Earlier TLS sessions are not
+// resumed, so a client whose CA was removed must present a certificate again. TLS cannot be switched on or off
+// while serving.
 func (srv *Server) SetTLS(given *tls.Config) error {
 	cfg, err := prepareTLS(given)
 	if err != nil {

@@ -213,7 +213,7 @@ func BenchmarkTLSMemory(b *testing.B) {
 					defer use().Close()
 				}
 				runtime.GC()
-				time.Sleep(reclaimQuietPeriod + reclaimQuietPeriod) // the server gives back what handshakes have left
+				time.Sleep(reclaimQuietPeriod + reclaimQuietPeriod) // the server reclaims the garbage of the handshakes
 				b.ReportMetric(float64(s.resident(b)-before)/connections, "B/connection")
 			}
 		})

@@ -92,7 +92,7 @@ func (recorder) Read([]byte) (int, error)         { return 0, io.EOF }
 func (recorder) SetDeadline(time.Time) error      { return nil }
 func (recorder) SetWriteDeadline(time.Time) error { return nil }
 
-// A handshake counts for MAX_CONNECTIONS (§7), and gives its place back.
+// A handshake counts for MAX_CONNECTIONS (§7), and releases its permit.
 func TestHandshakesCount(t *testing.T) {
 	srv := startServer(t, func(c *Config) {
 		c.MaxConnections, c.TLS, c.Logger = 2, serverTLS(t), slog.New(slog.DiscardHandler)

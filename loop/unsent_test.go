@@ -98,7 +98,7 @@ func TestUnsentReplies(t *testing.T) {
 }
 
 // notRead lets the time pass in which a client has to read. The kernels may still move
-// what was written at the first looks.
+// what was written at the first checks.
 func notRead(srv *Server) {
 	for range 5 {
 		letPass(srv, readTimeout)
@@ -117,7 +117,7 @@ func TestReadTimeout(t *testing.T) {
 			p, _ := slowClient(t, srv, maxDue)
 			gone := func() bool { return queryLoop(l, func() bool { return l.ended[EndSlowReader] == 1 }) }
 			begun := srv.clock()
-			letPass(srv, readerCheckInterval) // the server looks for the first time
+			letPass(srv, readerCheckInterval) // the server checks for the first time
 			quiesce(srv)
 			letPass(srv, readTimeout/2)
 			if quiesce(srv); gone() {
@@ -142,7 +142,7 @@ func TestReadTimeout(t *testing.T) {
 	}
 }
 
-// A client that has read something since the last look has 10 s again.
+// A client that has read something since the last check has 10 s again.
 func TestReadTimeoutBeginsAnew(t *testing.T) {
 	srv := startServer(t, func(c *Config) { c.Loops = 1 })
 	l := srv.loops[0]
@@ -314,7 +314,7 @@ func (s Snapshot) ended(r EndReason) (n uint64) {
 }
 
 // §7: a client that reads is not disconnected, even if the kernel has the same number of bytes
-// for it at each look.
+// for it at each check.
 func TestReadIsNoticed(t *testing.T) {
 	srv := startServer(t, func(c *Config) { c.Loops = 1 })
 	l := srv.loops[0]

@@ -38,7 +38,7 @@ func TestUnsentGrantOfSlowClientIsReleased(t *testing.T) {
 			eventually(t, "the session fails", func() bool {
 				return queryLoop(l, func() bool { return l.slots[0].session.state == flushing })
 			})
-			queryLoop(l, func() bool { // its patience ends now
+			queryLoop(l, func() bool { // the closing timeout expires now
 				s := l.slots[0].session
 				l.setDeadline(s, l.now)
 				return true

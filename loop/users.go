@@ -17,15 +17,17 @@ import (
 	"ticketing.example/internal/quota"
 )
 
-// rules are ACCESS_FILE as a server applies it. Only their counters change.
+// rules is one version of ACCESS_FILE, which defines the users, their secrets and key prefixes, and the
+// quotas, together with the server's counters for it. It is immutable apart from those counters; a reload
+// replaces it.
 type rules struct {
 	*access.Policy
 	quotas      *quota.Table
-	connections map[string]*quota.Counter // by user; a reload keeps them
-	tenants     map[string]*tenant        // likewise; "" is AUTH_SECRET, while there are users
+	connections map[string]*quota.Counter // open connections by user name; they survive a reload
+	tenants     map[string]*tenant        // budgets by user name, which also survive; "" is AUTH_SECRET, while there are users
 }
 
-// accessControl is the part of a server that lets several teams use it.
+// accessControl is the server's state for ACCESS_FILE.
 type accessControl struct {
 	reloading                         sync.Mutex
 	rules                             atomic.Pointer[rules] // nil without ACCESS_FILE
@@ -33,15 +35,15 @@ type accessControl struct {
 	deniedLog, surplusLog, revokedLog logLimit
 }
 
-// identity is what the secret of a session stands for.
+// identity is the login that a session's secret stands for.
 type identity struct {
 	*access.Login
-	connections *quota.Counter // of its user; nil for AUTH_SECRET
-	counted     bool           // this one is among them
-	clientID    string         // in tenantClients; empty: it is not there
+	connections *quota.Counter // the user's count of connections; nil for AUTH_SECRET
+	counted     bool           // this session is counted in connections
+	clientID    string         // the session's key in tenantClients; empty if it is not listed
 }
 
-// newRules takes over the counters of the present ones.
+// newRules builds the rules for p, and carries over the counters of the current rules.
 func (srv *Server) newRules(p *access.Policy) *rules {
 	former := cmp.Or(srv.access.rules.Load(), &rules{})
 	r := &rules{p, former.quotas.With(p.Quotas), map[string]*quota.Counter{}, map[string]*tenant{}}
@@ -59,9 +61,9 @@ func (srv *Server) newRules(p *access.Policy) *rules {
 	return r
 }
 
-// SetAccess replaces the rules of a server that was started with some, and the accepted secrets.
-// It closes the connections of users' secrets that are revoked, or that allow fewer keys than
-// before. Their locks stay held. After an error nothing has changed, unless the server has stopped.
+// SetAccess replaces the rules and the accepted secrets of a server that was started with ACCESS_FILE. It
+// closes each user's connection whose secret is revoked, or now allows fewer keys; its locks stay held. After
+// an error nothing has changed, unless the server has stopped.
 func (srv *Server) SetAccess(p *access.Policy) error {
 	srv.access.reloading.Lock()
 	defer srv.access.reloading.Unlock()
@@ -83,9 +85,10 @@ func (srv *Server) SetAccess(p *access.Policy) error {
 	})
 }
 
+// rebind updates the login of s after a reload, or closes s if it has lost access.
 func (l *loop) rebind(s *session, r *rules) {
 	switch now := r.Current(s.identity.Login); {
-	case now == nil && s.user == nil: // as without ACCESS_FILE, it stays open
+	case now == nil && s.user == nil: // a session of AUTH_SECRET stays open, as without ACCESS_FILE
 	case now == nil || !now.User.Covers(s.user):
 		l.srv.logLimited(&l.srv.access.revokedLog, slog.LevelWarn, "closing a connection: the reload has revoked its secret or some of its prefixes", "client", s.addr.String())
 		l.endSession(s, EndOperator)
@@ -129,7 +132,7 @@ func (l *loop) authenticate(s *session, step func(*auth.Secrets) (int, auth.Verd
 	return n, outcome
 }
 
-// authenticatePlain is authenticate without users. It notes which of the secrets was accepted.
+// authenticatePlain is authenticate without users. It records which of the secrets was accepted.
 func (l *loop) authenticatePlain(s *session, step func(*auth.Secrets) (int, auth.Verdict)) (int, auth.Verdict) {
 	secrets := l.srv.secrets.Load()
 	n, outcome := step(secrets)
@@ -154,7 +157,7 @@ func (srv *Server) usesOldSecret(c *Connection) bool {
 	return secret != nil && cmp.Or(srv.access.rules.Load(), &rules{}).IsOld(secret, srv.secrets.Load())
 }
 
-// leaveUser gives back what a session that has ended had of its user.
+// leaveUser removes a closed session from its user's counts and index.
 func (s *session) leaveUser() {
 	if s.identity.clientID != "" {
 		s.tenant.clients.remove(s)
@@ -166,8 +169,8 @@ func (s *session) leaveUser() {
 	}
 }
 
-// clientOf returns the client that a hello names. The id of a user's client is hashed with the
-// user's name. So no user can state an id that reaches another's channels, waiters or holds.
+// clientOf returns the client that a hello names. A user's client id is hashed with the user's name, so that
+// no user can state an id that reaches another's channels, waiters or holds.
 func (s *session) clientOf(hello []byte) replica.Client {
 	id, name, _ := codec.ParseHello(hello)
 	if s.user != nil {
@@ -178,7 +181,8 @@ func (s *session) clientOf(hello []byte) replica.Client {
 	return replica.NewClient(id, name)
 }
 
-// concernsNoLock reports whether a request is one that clients send with keys of their own (E12.3).
+// concernsNoLock reports whether a request is allowed with any key, because it touches no lock: a hello, the
+// query for MAX_HOLD, or a probe, which is a release of token 0 (E12.3).
 func concernsNoLock(m *message) bool {
 	switch m.Verb {
 	case codec.VerbHello, codec.VerbHello2, codec.VerbMaxHold:
@@ -189,12 +193,13 @@ func concernsNoLock(m *message) bool {
 	return false
 }
 
-// needsAccessCheck is a cheap test that nearly every request fails.
+// needsAccessCheck spares nearly every request the call of denies: a single key with the same prefix as the
+// last one is allowed.
 func (s *session) needsAccessCheck(m *message) bool {
 	return s.user != nil && (!s.prefix.Matches(m.Keys) || m.set() != nil)
 }
 
-// denies reports whether the user of s may not make a request, and notes the prefix for the next one.
+// denies reports whether the user of s may not make a request. It caches the key's prefix for the next one.
 func (s *session) denies(m *message) bool {
 	if s.prefix = s.user.Prefixes.Pattern(m.Keys); s.prefix != nil && m.set() == nil {
 		return false
@@ -208,8 +213,10 @@ func (srv *Server) NoteDenial(user, key, client string) {
 	srv.logLimited(&srv.access.deniedLog, slog.LevelWarn, "permission denied: the key has none of the user's prefixes", "user", user, "key", key, "client", client)
 }
 
+// deny refuses a request for a forbidden key. It closes a session whose protocol has no reply for that
+// (E12.2).
 func (l *loop) deny(s *session, m *message) bool {
-	if m.Verb == codec.VerbCancel && m.ID == 0 { // a client that reconnects says so with any key
+	if m.Verb == codec.VerbCancel && m.ID == 0 { // a reconnecting client sends this with an arbitrary key (E12.3)
 		return l.answerNow(s, m, codec.StatusCancelled)
 	}
 	l.srv.NoteDenial(s.user.Name, string(s.user.Denied(m.Keys)), s.addr.String())
@@ -224,7 +231,7 @@ func (l *loop) deny(s *session, m *message) bool {
 	return true
 }
 
-// logFullQuotas names each quota that has refused attempts, once per second, until ctx is done.
+// logFullQuotas logs each quota that has refused attempts, once per second, until ctx is done.
 func (srv *Server) logFullQuotas(ctx context.Context) {
 	if srv.access.rules.Load() == nil {
 		return

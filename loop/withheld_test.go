@@ -53,7 +53,7 @@ func TestAnswersAreWithheld(t *testing.T) {
 	})
 }
 
-// The end of a wait shows that the key is still held: it needs proof of the lead.
+// The end of a wait shows that the key is still held: it needs proof of leadership.
 func TestTimeoutOfWaiterIsWithheld(t *testing.T) {
 	t.Parallel()
 	eachSize(t, func(t *testing.T, loops int) {
