@@ -35,7 +35,7 @@ def main(address: str) -> None:
         with client.lock("account-1", budget=2) as new:
             withdraw(db, new, 10)
         try:
-            withdraw(db, old, 10)  # as a process would that stood still for a minute
+            withdraw(db, old, 10)  # like a process that has stalled for a minute
         except StaleTokenError:
             print("the write of the old holder was refused")
     print("balance", db.execute("SELECT balance FROM account").fetchone()[0])

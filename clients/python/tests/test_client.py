@@ -339,7 +339,7 @@ class WithoutServerTest(unittest.IsolatedAsyncioTestCase):
         self.port = socket.create_server((host, 0))
         self.addCleanup(self.port.close)
         self.address = f"{host}:{self.port.getsockname()[1]}"
-        patch = mock.patch("ticketing._core.RELEASE_TIMEOUT", SECOND)  # one question has so long
+        patch = mock.patch("ticketing._core.RELEASE_TIMEOUT", SECOND)  # the timeout of one query
         patch.start()
         self.addCleanup(patch.stop)
 
@@ -507,7 +507,7 @@ class SeveralTest(unittest.TestCase):
         leads = []
 
         def work(ticket: Ticket) -> str:
-            self.assertLessEqual(ticket.remaining, 2.7)  # the lead ends before the lease
+            self.assertLessEqual(ticket.remaining, 2.7)  # leadership ends before the lease expires
             leads.append(ticket.token)
             while len(leads) == 1 and ticket.held:
                 time.sleep(0.01)
@@ -621,7 +621,7 @@ class AsyncioTest(unittest.IsolatedAsyncioTestCase):
     async def test_the_first_lease_that_ends_ends_the_block(self) -> None:
         with self.assertRaises(LeaseExpiredError):
             async with self.client.lock_all(["first-a", "first-b"], budget=0, lease=100) as tickets:
-                tickets[1]._lease.expiry = 0  # the client looks each second
+                tickets[1]._lease.expiry = 0  # the client checks each second
                 await asyncio.sleep(5)
 
     async def test_a_cancelled_block_stays_cancelled(self) -> None:

@@ -172,7 +172,7 @@ class EventLoopTest(unittest.IsolatedAsyncioTestCase):
             held = [other.acquire(f"pool/{i + 1}", budget=0) for i in range(4)]
             asyncio.get_running_loop().call_later(0.3, lambda: list(map(type(held[0]).release, held)))
             async with AsyncClient(server.address) as client, contextlib.AsyncExitStack() as stack:
-                # Another call waits, so the connection cannot be closed to withdraw the spare attempts.
+                # Another call waits, so the connection cannot be closed to cancel the spare attempts.
                 other.acquire("taken", budget=0)
                 stack.callback(asyncio.create_task(client.acquire("taken", budget=0)).cancel)
                 await stack.enter_async_context(client.lock("pool", budget=0, slots=4))

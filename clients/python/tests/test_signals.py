@@ -77,7 +77,7 @@ class HandlerTest(unittest.TestCase):
         self.assertGreater(next(places), 50)
 
     def test_a_handler_joins_a_thread_that_closes_the_client(self) -> None:
-        """The main thread waits for the lead. It is interrupted while it reads, or while it has the mutex."""
+        """The main thread waits to lead. It is interrupted while it reads, or while it has the mutex."""
         self.other.acquire("leader", budget=0, lease=250)
         self.set_handler()
         for place in "poll", "advance":

@@ -1,3 +1,4 @@
+// The public API. The state machine is in core.ts, and runner.ts does its I/O. § cites docs/reference/client-rules.md.
 import { setMaxListeners } from "node:events";
 
 import { now } from "./clock.js";
@@ -36,9 +37,9 @@ import { type Call, IMMEDIATE_TIMEOUT, jobBudget, type Lease, RELEASE_TIMEOUT } 
 import { byKey, describeMaxHold, Ticket, type Tickets } from "./ticket.js";
 import { Wait } from "./waiting.js";
 
-/** Seconds (§8.5). */
+/** Seconds. The first lease of a hold or lead is capped, in case the waiter's host has died (§8.5). */
 const FIRST_LEASE = 30;
-/** Milliseconds. */
+/** Milliseconds between checks whether the first lease was extended. */
 const RETRY_DELAY = 100;
 const DEFAULT_HOLD = checkHold();
 
@@ -50,12 +51,12 @@ const DEFAULT_HOLD = checkHold();
  *       await charge(ticket.token);
  *     });
  *
- * Of several addresses (a cluster) it uses the one that leads. An idle client does not keep the process alive.
+ * Given several addresses (a cluster), it finds the leader. An idle client does not keep the process alive.
  */
 export class Client implements AsyncDisposable {
   readonly #core: Core;
   readonly #runner: Runner;
-  /** They ask for MAX_HOLD. */
+  /** The runners of queryOlderServer, which close must abort. */
   readonly #queryRunners = new Set<Runner>();
   private closing: Promise<void> | undefined;
 
@@ -75,7 +76,7 @@ export class Client implements AsyncDisposable {
   /**
    * Hold a key, or a set of up to 16 keys, for as long as `work` runs, and return its result.
    *
-   * It keeps waiting through a failover or a restart, and then extends the lease until the work returns. That needs the
+   * It keeps waiting through a failover or a restart, and then renews the lease until the work returns. That needs the
    * server's MAX_HOLD. If the lock is lost, `ticket.signal` is aborted, and the error is a `LeaseExpiredError`.
    */
   hold<T>(key: string | readonly string[], work: Work<T>): Promise<T>;
@@ -125,8 +126,8 @@ export class Client implements AsyncDisposable {
   /**
    * Hold a key while `work` runs, and return its result.
    *
-   * `ticket.signal` is aborted when the lease ends. When the work has run and the release fails, the error is a
-   * `ReleaseError`. When the work fails, the error is its own.
+   * `ticket.signal` is aborted when the lease expires. If the work succeeds and the release fails, the error is a
+   * `ReleaseError`. If the work fails, its own error is thrown.
    */
   lock<T>(key: string, options: WorkOptions, work: (ticket: Ticket) => T | PromiseLike<T>): Promise<T> {
     return this.lockKeys([key], options, work, ([ticket]) => ticket!);
@@ -159,10 +160,10 @@ export class Client implements AsyncDisposable {
   }
 
   /**
-   * Run `work` while this program leads: of all that call this with the same key, one does.
+   * Leader election: run `work` in only one of the programs that call this with the same key.
    *
-   * When the lead is lost, `ticket.signal` is aborted, up to half a second before another program can lead. `work` must
-   * end then, and this program is a candidate again. `lead` returns what `work` returns while it leads.
+   * When leadership is lost, `ticket.signal` is aborted, up to half a second before another program can lead. `work`
+   * must then return, and this program is a candidate again. `lead` returns what `work` returns as leader.
    */
   async lead<T>(key: string, options: LeadOptions, work: (ticket: Ticket) => T | PromiseLike<T>): Promise<T> {
     checkOptionNames(options, ["leaseMs", "signal", "name"]);
@@ -183,7 +184,7 @@ export class Client implements AsyncDisposable {
     }
   }
 
-  /** Win the key and run the work, until the work ends while it leads. */
+  /** Acquire the key and run the work, repeatedly, until the work finishes without having lost leadership. */
   private async campaign<T>(
     keys: string[],
     params: AcquireParams,
@@ -213,7 +214,7 @@ export class Client implements AsyncDisposable {
     }
   }
 
-  /** Return for how long in all a key can be held by extending its lease. 0: no lease is extended. */
+  /** Return the server's MAX_HOLD: for how long a key can be held by lease extensions. 0 disables them. */
   maxHoldMs(): Promise<number> {
     return this.queryMaxHold(now() + 5000);
   }
@@ -226,7 +227,7 @@ export class Client implements AsyncDisposable {
     await this.sendRelease(checkSet([key].flat()), encodeToken(token), 0, false);
   }
 
-  /** End the client. Calls that wait end at once. Work has one second to return and release. */
+  /** Close the client. Waiting calls fail at once. Running work has one second to return and release. */
   close(): Promise<void> {
     this.closing ??= this.#runner.close();
     for (const runner of this.#queryRunners) runner.abort();
@@ -246,7 +247,7 @@ export class Client implements AsyncDisposable {
     const core = this.#core;
     if (this.knownMaxHold() !== undefined) return core.maxHold;
     signal?.throwIfAborted();
-    if (core.maxHold > 0) deadline = Math.min(deadline, now() + 5000); // after that, the last answer counts
+    if (core.maxHold > 0) deadline = Math.min(deadline, now() + 5000); // then fall back to the last known value
     try {
       let call = core.queryMaxHold(deadline);
       await this.#runner.waitCompleted(call, signal).catch(async (error: unknown) => {
@@ -263,7 +264,7 @@ export class Client implements AsyncDisposable {
     return core.maxHold;
   }
 
-  /** A server without extensions may close the connection, so the question for MAX_HOLD has its own. */
+  /** Query MAX_HOLD on a separate connection, because an older server may close it at this query. */
   private async queryOlderServer(deadline: number, signal?: AbortSignal): Promise<Call> {
     const queryCore = new Core(this.#core.addresses, this.#core.secrets, this.#core.tls, newHello());
     const other = new Runner(queryCore, this.#runner.tls, this.#runner.resolver);
@@ -297,6 +298,7 @@ export class Client implements AsyncDisposable {
     }
   }
 
+  /** Acquire all of these keys or none, under one deadline and one budget (§6). */
   private async acquireAll(keys: readonly string[], params: AcquireParams, signal?: AbortSignal): Promise<Ticket[]> {
     if (this.closing) throw new ClientClosedError("the client is closed");
     const deadline = callDeadline(params);
@@ -321,7 +323,7 @@ export class Client implements AsyncDisposable {
         if (params.extend && maxHold === 0) lease.lossNote = `; ${describeMaxHold(0)}`;
         if (isJob) this.#core.applyExpiryMargin(lease);
         if (maxHold > 0 && params.extend) {
-          this.#core.startRenewing(lease, maxHold / 1000); // also while the other keys are waited for
+          this.#core.startRenewing(lease, maxHold / 1000); // renew even while waiting for the other keys
           this.#runner.scheduleTimer();
         }
         if (short && !(await this.extendFirstLease(lease, full, signal))) {
@@ -343,7 +345,7 @@ export class Client implements AsyncDisposable {
     return leases.map((lease) => new Ticket(this, lease));
   }
 
-  /** Wait until a short first lease is extended, and return whether it is. The work may block the event loop. */
+  /** Wait until the short first lease is extended, and return success. Later, the work could block the event loop. */
   private async extendFirstLease(lease: Lease, seconds: number, signal?: AbortSignal): Promise<boolean> {
     signal?.throwIfAborted();
     const [core, short] = [this.#core, lease.expiry];
@@ -408,9 +410,9 @@ export class Client implements AsyncDisposable {
     }
   }
 
-  // For tickets
+  // The methods of TicketOwner
 
-  /** @internal Return whether the server has confirmed it. */
+  /** @internal Return whether the server has confirmed the release. */
   async sendRelease(key: string, token: string, expiry: number, resent: boolean): Promise<boolean> {
     const call = this.#core.release(key, token, expiry, resent, now());
     await this.#runner.waitCompleted(call);
@@ -433,10 +435,10 @@ export class Client implements AsyncDisposable {
     return this.#core.explainLoss(lease, now());
   }
 
-  /** @internal Leave the key locked until so long after its grant. If that is refused, renewals may resume (§9.2). */
+  /** @internal Leave the key locked until `ms` after its grant. If that is refused, renewals may resume (§9.2). */
   async keepLocked(lease: Lease, ms: number, maxHoldMs: number, resumesRenewals: boolean): Promise<void> {
     const time = now();
-    const until = lease.receivedAt + Math.ceil(ms); // from the answer on, so that the key is never free too early
+    const until = lease.receivedAt + Math.ceil(ms); // counted from the reply, so that the key is never freed too early
     const most = lease.receivedAt + maxHoldMs - time;
     const seconds = Math.min(Math.ceil((until - time) / 1000), Math.floor(most / 1000));
     if (ms > maxHoldMs || seconds <= 0 || (this.closing && lease.grantedAfter + ms <= lease.expiry)) {
@@ -456,7 +458,7 @@ export class Client implements AsyncDisposable {
   }
 }
 
-/** Return the one deadline of a call that begins now (§2.1). */
+/** Return the one deadline for everything done by an acquire that begins now (§2.1). */
 function callDeadline(params: AcquireParams): number {
   return now() + (params.wait * 1000 || IMMEDIATE_TIMEOUT);
 }

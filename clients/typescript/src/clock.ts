@@ -1,8 +1,8 @@
 import { uptime } from "node:os";
 import { performance } from "node:perf_hooks"; // fake timers replace the global one
 
-// Node's own clock may stand still while the machine is suspended. The wall clock does not: when the two drift apart, the
-// uptime of Linux tells whether the machine was suspended or the wall clock was set.
+// Leases expire during a suspend, but Node's monotonic clock may stop. The wall clock does not. When the two drift
+// apart, Linux's uptime tells whether the machine was suspended or the wall clock was set.
 const knowsSuspension = process.platform === "linux";
 const UPTIME_RESOLUTION = 10;
 const SUSPENSION_MIN = 50;
@@ -12,7 +12,7 @@ const bootTimeAtStart = bootTime();
 let wallTime = Date.now() - performance.now();
 let suspended = 0;
 
-/** Return a time in whole milliseconds that goes on while the machine is suspended. */
+/** Return monotonic whole milliseconds, including the time for which the machine was suspended. */
 export function now(): number {
   const time = performance.now();
   const wall = Date.now() - time;

@@ -1,40 +1,43 @@
 /**
- * Frames and greetings: what goes over the wire (docs/reference/protocol.md).
+ * Encodes requests and parses replies (docs/reference/protocol.md and protocol-extensions.md).
  *
- * Bytes are strings with one character for each byte ("latin1"). Node reads and writes them quickly, and they can be
- * compared and used as keys of a Map. A token or an owner is such a string of 8 characters.
+ * A frame is a one-letter op, a fixed binary header, a text and a newline. An *owner* is the id of one acquire attempt.
+ * A *hello* is a release with a reserved token, which asks the server for the protocol extensions.
+ *
+ * Bytes are represented as strings with one character per byte ("latin1"). Node reads and writes them quickly, and they
+ * can be compared and used as keys of a Map. A token or an owner is such a string of 8 characters.
  */
 import { createHash } from "node:crypto";
 
 export const MAX_KEY = 128;
 const MAX_FRAME = 192;
-/** With the protocol extensions. */
+/** The limit with the protocol extensions. */
 const MAX_SET_FRAME = 2080;
-/** The token that makes a release a hello. */
+/** The token of the first hello, which asks for level 1. */
 export const HELLO = "\xffTCKEXT1";
-/** Asks for level 2. */
+/** The token of the second hello, which asks for level 2. */
 export const HELLO_2 = "\xffTCKEXT2";
-/** What an extension does. */
+/** Modes of a lease extension (X). */
 export const [SET, KEEP, RENEW] = [0, 1, 2];
-/** Reasons of a refusal. */
+/** Reasons in an F (refused) reply. */
 export const [CANNOT_STORE, ABOVE_MAX_HOLD, DENIED] = [1, 2, 3];
-/** The limit of a reader. */
+/** The holder limit that means a read lock. */
 export const SHARED = 65535;
 
-/** The bytes are no reply. Nothing behind them can be trusted. */
+/** The bytes are not a valid reply. The rest of the stream cannot be trusted. */
 export class MalformedError extends Error {}
 
 export interface Reply {
   /**
    * A: granted, T: timeout, B: busy, R: released, N: not held, K: extended, M: moved, L: leader, E: error, newline:
-   * keep-alive. H: welcome, C: cancelled, U: unavailable, V: unsupported, I: inspected, F: refused.
+   * keep-alive. H: reply to a hello, C: cancelled, U: unavailable, V: unsupported, I: inspected, F: refused.
    */
   op: string;
-  /** Of A, R, N and K. MAX_HOLD in H. */
+  /** Set in A, R, N and K. In H, this field carries MAX_HOLD. */
   token: string;
-  /** Of A, T, B, C, U and V. The id of I and F. */
+  /** Set in A, T, B, C, U and V. In I and F, this field carries the request's id. */
   owner: string;
-  /** The key, the address or the reason. Of I and F, all that follows the id. */
+  /** The key, the address or the reason. In I and F, all that follows the id. */
   text: string;
   /** Where the next reply begins. */
   end: number;
@@ -63,6 +66,7 @@ export function renamed(hello: string, name: string): string {
   return `${hello.slice(0, 1 + HELLO.length + 32)}${encodeText(name.replaceAll(" ", "\t"))}\n`;
 }
 
+/** Encode an acquire of protocol level 1, which adds a holder limit, key sets and long waits. */
 export function acquireWithFrame(
   owner: string,
   wait: number,
@@ -87,10 +91,12 @@ export function cancelFrame(owner: string, keys: string): string {
   return `C${owner}${keys}\n`;
 }
 
+/** Encode the second hello. core.ts explains channels. */
 export function channelFrame(channel: number, generation: number): string {
   return releaseFrame(HELLO_2, [channel, generation].map((n) => n.toString(16).padStart(8, "0")).join(""));
 }
 
+/** Encode an acquire of level 2. With `waitedMs`, a retry keeps its place in the server's queue. */
 export function waitFrame(
   owner: string,
   waitMs: number,
@@ -109,11 +115,11 @@ export function inspectFrame(id: string, key: string): string {
   return `I${id}${key}\n`;
 }
 
-/** Bytes in front of the text, by op. */
+/** Bytes before the text, by op. */
 const HEADER_SIZES: Record<string, number> = { A: 17, T: 9, B: 9, R: 9, N: 9, K: 9, M: 1, L: 1, E: 1 };
 const EXTENDED_HEADER_SIZES: Record<string, number> = { ...HEADER_SIZES, H: 9, C: 9, U: 9, V: 9, I: 26, F: 11 };
 
-/** Return the reply at `start`, or undefined if it is not whole yet. */
+/** Return the reply at `start`, or undefined if it is incomplete. */
 export function parseReply(data: string, start: number, extended = false): Reply | undefined {
   const op = data[start]!;
   if (op === "\n") return { op, token: "", owner: "", text: "", end: start + 1 };
@@ -153,7 +159,7 @@ export function parseGreeting(line: string): { required: boolean; nonce: string 
   return { required: match[1] !== "none", nonce: match[2]! };
 }
 
-/** Return what proves the secret to a server that has sent this nonce. */
+/** Return the response to the server's challenge, which proves that the client has the secret. */
 export function digest(secret: Uint8Array, nonce: string): string {
   return createHash("sha256").update(secret).update(nonce).digest("base64url");
 }

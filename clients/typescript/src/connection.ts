@@ -1,4 +1,9 @@
-/** One connection without I/O, and without its calls: the greeting, the hellos, and the bytes in both directions. */
+/**
+ * The handshake and the byte streams of one connection, without I/O. The subclass `Link` adds the calls.
+ *
+ * The server sends a greeting. The client answers its challenge, if any, and sends two *hellos*, whose replies (H) give
+ * the protocol level, 0 to 2. The second hello names the link's channel; core.ts explains channels and the other terms.
+ */
 import * as codec from "./codec.js";
 import type { Secrets } from "./secrets.js";
 import { SECOND } from "./state.js";
@@ -6,7 +11,7 @@ import { SECOND } from "./state.js";
 const GREETING_TIMEOUT = 3 * SECOND;
 const NUDGE_DELAY = 250;
 
-/** What a connection needs of its client. */
+/** The part of `Core` that a connection uses. */
 export interface ConnectionOwner {
   readonly changed: Connection[];
   readonly secrets: Secrets;
@@ -18,50 +23,48 @@ export interface ConnectionOwner {
 }
 
 export abstract class Connection {
-  /** The front end looks up its host. */
+  /** A DNS lookup is in flight. */
   resolving = false;
-  /** The IP address that the front end has dialled, until a request is answered. */
+  /** The IP address last dialled. Undefined once a request is answered. */
   peer: string | undefined;
-  /** That of the last link to this address that came to nothing. */
+  /** The peer of the last failed link to this address. */
   failedPeer: string | undefined;
-  /** The host has accepted the TCP connection. Until then, Node cannot exit. */
+  /** The TCP connection is established. Until then, Node cannot exit. */
   tcpConnected = false;
   connected = false;
-  /** It was greeted: requests may be sent. */
+  /** The greeting has arrived, so requests may be sent. */
   open = false;
   closed = false;
-  /** Close the sending side when everything is sent. */
+  /** Tells the runner to shut down the sending side after the output. */
   halfClose = false;
-  /** It only asks whether its server leads, with the first hello (§2.13). */
+  /** A leader poll, which has sent at most the first hello (search.ts). */
   isPoll = false;
-  /** Undefined: its hellos are not answered yet. */
+  /** Whether level > 0. Undefined until the hellos are answered. */
   hasExtensions: boolean | undefined;
-  /** Of the extensions. */
   level = 0;
   channel = 0; // §7.7
   generation = 0;
-  /** As H has said. */
+  /** The server's MAX_HOLD, from the hello's reply. */
   maxHold = 0;
   user = "";
 
-  /** That it has proved. */
+  /** The secret used in the handshake. */
   protected secret: Buffer | undefined;
-  /** To be sent. */
+  /** The output that the runner has not taken yet. */
   protected out = "";
-  /** A reply that is not whole yet. */
   private partialReply = "";
   private nudgeAt = Infinity;
 
   constructor(
     protected readonly core: ConnectionOwner,
     readonly address: string,
-    /** Of connecting, of the greeting, or of lingering. */
+    /** Applies to connecting, then to the greeting, and at last to lingering. */
     public deadline: number,
   ) {}
 
   protected abstract match(reply: codec.Reply, now: number): void;
 
-  /** It is connected, and its TLS handshake is done. The server speaks first. */
+  /** Start waiting for the greeting. The TLS handshake, if any, is done. */
   handleConnected(now: number): void {
     this.connected = true;
     this.deadline = now + GREETING_TIMEOUT;
@@ -73,14 +76,14 @@ export abstract class Connection {
 
   protected maybeNudge(now: number): void {
     if (this.nudgeAt <= now) {
-      // A server that speaks TLS waits for the client to begin. Empty frames make it refuse the client.
+      // A TLS server waits for the client to begin. Empty frames provoke its refusal, which reveals the mismatch.
       this.nudgeAt = Infinity;
       this.write("\n".repeat(5));
     }
     this.core.scheduleTick(Math.min(this.nudgeAt, this.deadline));
   }
 
-  /** Return what keeps the link from opening. */
+  /** Return an error that names the step in which connecting is stuck. */
   timeoutError(): Error {
     let why = "the connection was not established in time";
     if (this.resolving) why = "the DNS look-up has not finished in time";
@@ -88,14 +91,13 @@ export abstract class Connection {
     return new Error(`${this.address}: ${why}`);
   }
 
-  /** Return what is to be sent now. */
   takeOutput(): string {
     const data = this.out;
     this.out = "";
     return data;
   }
 
-  /** Make a scout an ordinary connection, with the second hello. */
+  /** Turn a leader poll into an ordinary link, by sending the second hello. */
   takeChannel(channel: number, generation: number): void {
     this.isPoll = false;
     this.channel = channel;
@@ -108,7 +110,7 @@ export abstract class Connection {
     this.core.changed.push(this);
   }
 
-  /** Pass each whole reply to match, or throw a `MalformedError`. */
+  /** Pass each complete reply to match, or throw a `MalformedError`. */
   protected read(more: string, now: number): void {
     const data = this.partialReply + more;
     let at = this.open ? 0 : this.handleGreeting(data);
@@ -121,7 +123,7 @@ export abstract class Connection {
     this.partialReply = data.slice(at);
   }
 
-  /** Answer the greeting once it is whole, and return where the replies begin. */
+  /** Answer the greeting once it is complete, and return the offset of the replies. */
   private handleGreeting(data: string): number {
     if (data.startsWith("\x15")) throw new codec.MalformedError("the server requires TLS"); // a TLS alert
     const end = data.indexOf("\n");
@@ -143,7 +145,7 @@ export abstract class Connection {
     return end + 1;
   }
 
-  /** Take the answer to a hello, and return whether it has decided the level (§7.1). */
+  /** Handle the reply to a hello, and return whether it has decided the protocol level (§7.1). */
   protected learnLevel(reply: codec.Reply): boolean {
     if (this.hasExtensions !== undefined) return false;
     if (reply.op === "H") {

@@ -1,21 +1,28 @@
 /**
- * The client without I/O: a state machine.
+ * The client as a state machine without I/O. The *runner* (runner.ts) does the I/O. Python has the same core.
  *
- * Events come in as method calls, each with the time. What is to be done stands in fields afterwards:
+ * Events come in as method calls. Afterwards, fields tell the runner what to do:
  *
- *     core.acquire(...), core.release(...)      a call begins
- *     link.received(data, now), link.lost(...)  the network says something
- *     core.advance(now)                         sends what is queued, and ends what is overdue
+ *     core.acquire(...), core.release(...)   start a call
+ *     link.handleData(...), and the like     report network events
+ *     core.advance(now)                      handles timeouts, and sends queued calls
  *
- *     core.settled    calls that have ended: wake their callers
- *     core.changed    links to connect, to write to or to close
- *     core.next       call advance again at this time
+ *     core.completed    calls whose callers must be woken
+ *     core.changed      links to dial, write to or close
+ *     core.nextTickAt   when to call advance again
  *
- * A call is *queued* as long as certainly no byte of it was sent. It is *sent* when a link has taken it, and *settled*
- * when its outcome is known. A `Link` is one connection. One link at a time takes calls. Others only wait for answers.
+ * A *call* is one request. It is *queued* until a link takes it, then *sent*, and *completed* when its outcome is
+ * known. A *link* is one connection (link.ts). Only the *current* link takes calls; *retired* ones wait for their
+ * replies. A *compensation* releases a grant that no caller wants. A *keep* is a ticket's final lease extension, which
+ * can shorten the lease.
  *
- * The numbers with § are those of docs/reference/client-rules.md, which has the rules and their reasons. The Python client has the same
- * core.
+ * Channels (E8). A request on a silent or broken link may still execute later, after a cancel or keep that was sent on
+ * the next link. So each link announces a channel and a growing generation, and the server closes the channel's older
+ * connection before it serves the new one. After this *takeover*, nothing from the old link executes. A new link
+ * normally reuses the channel. If callers still wait on the old link, it gets a new channel instead; once the old link
+ * is given up, its channel is *stale*, and a short-lived extra link takes it over.
+ *
+ * § cites docs/reference/client-rules.md, and E cites protocol-extensions.md.
  */
 import * as codec from "./codec.js";
 import {
@@ -36,56 +43,55 @@ import { LeaderSearch } from "./search.js";
 import type { Secrets } from "./secrets.js";
 import { Call, FREED_NOTE, Lease, RELEASE_TIMEOUT, SECOND } from "./state.js";
 
-/** A link that was left is read for so long at least (§2.7). */
+/** See closeIfIdle (§2.7). */
 const MIN_LINGER_TIME = 30 * SECOND;
 const CONNECT_TIMEOUT = 5 * SECOND;
-/** When there are other addresses to try. */
+/** Shorter, because there are other addresses to try. */
 const CLUSTER_CONNECT_TIMEOUT = 2 * SECOND;
 const MAX_COMPENSATIONS = 1024; // §3.3
 const MAX_CANCELS = 1 << 16;
-/** A link with so many gets no more calls: each may be in the way of others. */
+/** A link with this many abandoned acquires is retired: they may delay other waiters. */
 const MAX_ABANDONED = 1024;
 
-/** Whether a call that is queued has certainly had no effect. */
 const isUnexecutedIfQueued = (call: Call): boolean => ["acquire", "maxHold", "inspect"].includes(call.kind);
 
-/** All that a client knows. See the top of the file for how it is used. */
+/** Queues calls, routes them to links, and retries them. The base class manages leases. */
 export class Core extends Leases implements LinkOwner {
   completed: Call[] = [];
   readonly changed: Link[] = [];
   readonly outage = new Outage();
 
-  /** Grants that no caller got and that were not released: their leases end them. */
+  /** Compensations that were not sent; their leases expire. */
   dropped = 0;
-  /** A link has ended since maxHold was learnt. */
+  /** A link has closed since maxHold was learnt. */
   maxHoldStale = false;
-  /** Nothing is sent. */
+  /** Set by abort. Nothing is sent afterwards. */
   closed = false;
 
   private readonly route: Route;
   private readonly search: LeaderSearch;
   private queue = new Set<Call>();
-  /** Takes calls, or is being connected for them. */
+  /** The link that takes calls. It may still be connecting. */
   private current: Link | undefined;
-  /** All that have not ended. */
+  /** All links that are not closed. */
   private readonly links = new Set<Link>();
   private connectAt = 0;
-  /** Of the last link. */
+  /** The last generation given to a link. */
   private generation = 0;
-  /** Of the last link that took calls. */
+  /** The channel of the latest current link. */
   private channel = 0;
-  /** The channels of silent or broken links that were given up (§7.7). */
+  /** The channels that need a takeover. */
   private readonly staleChannels = new Set<number>();
-  /** Ended links whose keep a proxy may still deliver, and until when (§5.5). */
+  /** Closed links whose keep may still arrive, and until when (§5.5). */
   private readonly broken = new Map<Link, number>();
   /** When retryTakeover may dial again. */
   private takeoverAt = 0;
-  /** The server that has last answered a hello. */
+  /** The server that last answered a hello, and when. */
   private leader = { address: "", when: 0 };
   private readonly parked = new Set<Call>();
   private readonly cancelWaits = new Map<Call, readonly string[]>();
   private lastOwner = 0;
-  /** On their way. */
+  /** How many compensations and cancels are pending. */
   private compensations = 0;
   private cancels = 0;
 
@@ -94,7 +100,7 @@ export class Core extends Leases implements LinkOwner {
     readonly secrets: Secrets,
     readonly tls: boolean,
     private readonly makeHello: () => string,
-    /** By the caller, so the server must support names. */
+    /** The user has set a name, so the server must support names. */
     private readonly named = false,
   ) {
     super();
@@ -102,13 +108,14 @@ export class Core extends Leases implements LinkOwner {
     this.search = new LeaderSearch(this.route, this.links, tls);
   }
 
-  /** The frame. Only links ask for it. */
+  /** The first frame of each link. It is made lazily; see newHello. */
   get hello(): string {
     return this.makeHello();
   }
 
   // Calls
 
+  /** Queue one attempt. `lease` is in seconds, `immediate` means wait 0, and `long` requires level 1. */
   acquire(key: string, immediate: boolean, lease: number, deadline: number, holderLimit = 1, long = false): Call {
     this.checkOpen();
     const call = new Call("acquire", codec.encodeOwner(++this.lastOwner), key, deadline);
@@ -120,12 +127,13 @@ export class Core extends Leases implements LinkOwner {
     return call;
   }
 
+  /** Start a release. `expiry` is that of the lease, or 0 if unknown. */
   release(key: string, token: string, expiry: number, resent: boolean, now: number): Call {
     const call = new Call("release", token, key, now + RELEASE_TIMEOUT);
     call.expiry = expiry;
     call.resent = resent;
     if (token === codec.NO_TOKEN || token === codec.HELLO || token === codec.HELLO_2) {
-      // It would be a probe or a hello.
+      // The server would take it for a probe or a hello.
       this.complete(call, new NotHeldError(`no grant has token ${codec.decodeToken(token)}`));
     } else {
       this.submit(call);
@@ -140,22 +148,25 @@ export class Core extends Leases implements LinkOwner {
     return call;
   }
 
-  /** Return a call that is settled then, or by close. */
+  /** Return a call that completes at `until`, or when the client closes. */
   pause(until: number): Call {
     const call = new Call("group", "", "", until);
     this.park(call, until);
     return call;
   }
 
-  /** Ask for MAX_HOLD, which will be the token of the call. */
+  /** Query the server's MAX_HOLD. The result is in the call's token. */
   queryMaxHold(deadline: number, dedicated = false): Call {
     const call = new Call("maxHold", codec.NO_TOKEN, "max-hold", deadline);
-    call.needsExtensions = !dedicated; // an older server may close the connection at the question (§5.1)
+    call.needsExtensions = !dedicated; // an older server may close the connection at the query (§5.1)
     this.submit(call);
     return call;
   }
 
-  /** Return a call that is settled when the abandoned acquires of these keys need the client no more. */
+  /**
+   * Return a call that completes once the abandoned acquires of these keys are answered, and late grants are being
+   * released.
+   */
   waitForCancels(keys: readonly string[], deadline: number): Call {
     const group = new Call("group", "", "", deadline);
     this.cancelWaits.set(group, keys);
@@ -187,7 +198,7 @@ export class Core extends Leases implements LinkOwner {
     this.scheduleTick(call.deadline);
   }
 
-  /** Hand out a grant, or throw why there is none (§2.8, §2.10). */
+  /** Return the lease of a completed acquire, or throw its error. A late grant is released (§2.8, §2.10). */
   acceptGrant(call: Call, budget: number, now: number): Lease {
     if (call.error) throw call.error;
     const lease = new Lease(call.key, call.token, call.leaseSeconds, call.leaseStart);
@@ -219,7 +230,7 @@ export class Core extends Leases implements LinkOwner {
     throw new InsufficientLeaseError(`${Math.max(left, 0)} ms are left of a lease of ${lease.seconds} s, ${why}`);
   }
 
-  /** Return the note of a lease that ends now, with the last real cause (§9.4). */
+  /** Return the suffix of a message about a lost lock, which names the cause (§9.4). */
   explainLoss(lease: Lease, now: number): string {
     this.noteStall(lease, now);
     const outage = this.current?.responsive ? undefined : (this.route.mismatch ?? this.route.error);
@@ -234,16 +245,15 @@ export class Core extends Leases implements LinkOwner {
 
   override forget(lease: Lease): void {
     super.forget(lease);
-    if (lease.renewal) this.queue.delete(lease.renewal); // it may outlast the release (§5.3)
+    if (lease.renewal) this.queue.delete(lease.renewal); // a queued renewal could execute after the release (§5.3)
   }
 
-  /** Release a grant without waiting for it. */
   releaseInBackground(lease: Lease, now: number): void {
     this.forget(lease);
     this.compensate(lease.key, lease.token, now);
   }
 
-  /** The caller does not wait any more. A release goes on; a grant that still comes is released (§2.7). */
+  /** Note that the caller no longer waits. A release continues; a late grant is released (§2.7). */
   abandon(call: Call, now: number): void {
     call.waiter = undefined;
     if (call.kind === "maxHold" || call.kind === "inspect") this.queue.delete(call);
@@ -261,7 +271,7 @@ export class Core extends Leases implements LinkOwner {
     }
   }
 
-  /** End the acquires, and release what is still granted. When busy is false, or after a second, abort. */
+  /** Begin a graceful close: fail the acquires. The runner calls abort once busy is false, or after 1 s. */
   close(now: number): void {
     this.closing = true;
     this.scheduledLeases.clear();
@@ -284,7 +294,7 @@ export class Core extends Leases implements LinkOwner {
     }
   }
 
-  /** End everything. */
+  /** Close all links, and fail all calls. */
   abort(now: number): void {
     this.closing = this.closed = true;
     for (const link of this.links) this.closeLink(link, new ClientClosedError("the client was closed"), now);
@@ -293,13 +303,14 @@ export class Core extends Leases implements LinkOwner {
     this.queue.clear();
   }
 
-  /** Whether calls are under way, or grants may come that are to be released. */
+  /** Whether a call, or a possible late grant, must keep the process alive and delay close. */
   get busy(): boolean {
     for (const call of this.queue) if (this.time < call.keepAliveUntil) return true;
     for (const link of this.links) if (link.keepsAlive && this.time < link.keepAliveUntil) return true;
     return this.parked.size > 0;
   }
 
+  /** Record the outcome of a call, and apply it to the call's lease. */
   complete(call: Call, error?: TicketingError, cause?: Error): void {
     call.completed = true;
     call.error = error;
@@ -315,7 +326,7 @@ export class Core extends Leases implements LinkOwner {
     this.submitCompensation(new Call("compensation", token, key, now + RELEASE_TIMEOUT));
   }
 
-  /** Go on with a job's unanswered release. After the lease, the token may be another holder's (§9.3). */
+  /** Keep resending a job's unanswered release until its lease expires; then the token may be reused (§9.3). */
   resendRelease(lease: Lease, now: number): void {
     if (this.closing || now >= lease.expiry) return;
     const call = new Call("compensation", lease.token, lease.key, lease.expiry);
@@ -333,7 +344,7 @@ export class Core extends Leases implements LinkOwner {
     this.submit(call);
   }
 
-  /** Withdraw a sent acquire, for as long as an unseen grant would block its key, or its caller may wait (§7.3). */
+  /** Cancel a sent acquire. The cancel is retried while a lost grant could block the key or the caller (§7.3). */
   cancel(call: Call, now: number): void {
     const deadline = Math.max(
       now + Math.max(RELEASE_TIMEOUT, call.leaseSeconds * SECOND),
@@ -354,12 +365,12 @@ export class Core extends Leases implements LinkOwner {
     return cancel;
   }
 
-  /** Return whether another link may still deliver a shorter extension, which would undo this one (§5.5). */
+  /** Tell whether a link other than `own` may still deliver a shorter extension, undoing `call` (§5.5). */
   hasRacingExtension(call: Call, own?: Link): boolean {
     return [...this.links, ...this.broken.keys()].some((link) => link !== own && link.mayShorten(call));
   }
 
-  /** Send a keep again then, or later if it still races. If its deadline comes first, its error stands. */
+  /** Hold a call back until `until`, and while an extension races with it. At its deadline it gets call.error. */
   park(call: Call, until: number): void {
     call.replyDeadline = Math.min(until, call.deadline);
     this.parked.add(call);
@@ -385,7 +396,7 @@ export class Core extends Leases implements LinkOwner {
 
   // Time
 
-  /** End what is overdue, and send what is queued. */
+  /** Handle timeouts, and send queued calls. */
   advance(now: number): void {
     if (now >= this.nextTickAt) this.tick(now);
     this.time = now;
@@ -401,7 +412,7 @@ export class Core extends Leases implements LinkOwner {
     }
   }
 
-  /** Have advance called at this time, or earlier. */
+  /** Have advance called no later than `time`. */
   scheduleTick(time: number): void {
     if (time < this.nextTickAt) this.nextTickAt = time;
   }
@@ -423,6 +434,7 @@ export class Core extends Leases implements LinkOwner {
     for (const link of this.links) link.tick(now);
   }
 
+  /** Fail a call that cannot be sent in time, naming the last connection error. */
   failUnsent(call: Call): void {
     const reason = this.route.error ?? (this.current?.open ? undefined : this.current?.timeoutError());
     if (isUnexecutedIfQueued(call)) {
@@ -432,18 +444,19 @@ export class Core extends Leases implements LinkOwner {
       const kind = reason instanceof HandshakeError ? HandshakeError : UnavailableError;
       this.complete(call, new kind(`no server could be reached in time${why}`), reason);
     } else {
-      // An earlier connection may have sent it, so it is never certain (§3.2).
+      // An earlier link may have sent it (§3.2).
       const why = this.closed ? "before the client was closed" : "in time";
       this.complete(call, new IndeterminateError(`no answer ${why}`), reason);
     }
   }
 
-  /** Put releases back into the queue, or end them when their time is up. */
+  /** Queue repeatable calls again, or fail them if it is too late. `resent`: a copy may have executed. */
   requeue(calls: Call[], now: number, resent: boolean): void {
     for (const call of calls) {
       if (call.kind === "tombstone") continue;
       call.resent ||= resent;
-      const stopped = call.renewedLease && !this.scheduledLeases.has(call.renewedLease); // it would undo keep (§5.4)
+      // A stopped renewal would undo a keep (§5.4).
+      const stopped = call.renewedLease && !this.scheduledLeases.has(call.renewedLease);
       if (call.deadline > now && !this.closed && !stopped) {
         this.queue.add(call);
         this.scheduleTick(call.deadline);
@@ -467,7 +480,7 @@ export class Core extends Leases implements LinkOwner {
     }
     this.route.maybeResetBackoff(now - this.connectAt);
     const { target } = this.route;
-    // A scout can take over the channel of the silent link once it has found another leader.
+    // While another server is silent, dial a leader poll, which takes over no channel until it finds the leader.
     const isPoll = [...this.links].some((one) => one.retiredForSilence && one.address !== target);
     const link = this.search.pollForCalls() ?? this.dial(target, now, isPoll);
     link.presumedLeader ||= this.route.targetConfirmed;
@@ -475,7 +488,6 @@ export class Core extends Leases implements LinkOwner {
     this.current = link;
   }
 
-  /** Whether the lease of a ticket may still run. */
   hasLiveLease(now: number): boolean {
     return this.holdings.any(now) || [...this.queue].some((call) => call.kind === "extend" || call.expiry > now);
   }
@@ -494,7 +506,7 @@ export class Core extends Leases implements LinkOwner {
     return link;
   }
 
-  /** The server closes the former connection of a channel, so one on which callers wait is left alone (§7.7). */
+  /** Return the last channel, or a new one if a takeover would fail callers that still wait there (§7.7). */
   private nextChannel(): number {
     const taken = [...this.links].some((other) => other.channel === this.channel && other.acquires.size > 0);
     if (taken) this.channel = this.generation;
@@ -505,7 +517,7 @@ export class Core extends Leases implements LinkOwner {
     return this.search.expectsDelay(link.address, now);
   }
 
-  /** The link has not opened, or closed, in time. If its server may be busy, it stays as a scout (§2.13). */
+  /** Close a link whose deadline has passed. If its server may just be busy, keep it as a leader poll (§4.3). */
   handleLinkTimeout(link: Link, now: number): void {
     const delaysExit = !link.tcpConnected && !this.busy;
     if (delaysExit || !this.search.mayWait(link, now)) {
@@ -521,12 +533,11 @@ export class Core extends Leases implements LinkOwner {
     }
   }
 
-  /** Return the addresses of the other servers. */
   otherAddresses(link: Link): string[] {
     return this.route.addresses.filter((address) => address !== link.address);
   }
 
-  /** The link has not answered a probe. Find out whether another server leads by now (§2.13). */
+  /** Give up a silent link if another server has become leader; otherwise poll for one (§2.13). */
   suspect(link: Link, now: number): void {
     if (this.leader.address !== link.address && this.leader.when > link.lastReadAt) {
       if (this.route.redirect(this.leader.address)) this.retireCurrent(now);
@@ -538,7 +549,7 @@ export class Core extends Leases implements LinkOwner {
     if (other) this.dial(other, now, true);
   }
 
-  /** A server has answered a scout's hello. The scout takes the calls, unless the client has no use for it. */
+  /** Make a poll whose hello was answered the current link, or discard it if no call needs it. */
   handleLeaderFound(poll: Link, now: number): void {
     const current = this.current;
     const suspects = [...this.links].filter((link) => link.suspected && link.address !== poll.address);
@@ -557,7 +568,7 @@ export class Core extends Leases implements LinkOwner {
     poll.takeChannel(this.nextChannel(), this.generation);
   }
 
-  /** The link has answered its hello, as only a leader does. */
+  /** Note that the link's server is the leader, and that the link has taken over its channel. */
   helloAnswered(link: Link, now: number): void {
     this.level = link.level;
     this.leader = { address: link.address, when: now };
@@ -572,19 +583,18 @@ export class Core extends Leases implements LinkOwner {
     for (const other of this.links) if (other.suspected && other.address !== link.address) this.suspect(other, now);
   }
 
-  /** The link has answered a request. */
   markResponsive(link: Link): void {
     link.peer = undefined;
     if (link === this.current) this.route.markResponsive();
   }
 
-  /** A server has said where the leader is: new calls go there. */
+  /** Send new calls to the leader that the server has named. */
   handleRedirect(link: Link, leader: string, now: number): void {
     link.retiredForSilence = false;
     if (link === this.current && this.route.redirect(leader)) this.retireCurrent(now);
   }
 
-  /** The server has not answered in time. The link gets no more calls. */
+  /** Retire a link whose server has not replied in time. */
   handleSilence(link: Link, now: number): void {
     if (link === this.current) {
       this.route.handleFailure(new Error(`${link.address}: the server has not answered in time`), link.peer);
@@ -595,7 +605,7 @@ export class Core extends Leases implements LinkOwner {
     this.closeIfIdle(link, now);
   }
 
-  /** The link may be of use again, or have nothing left to do. */
+  /** After input on a link, reinstate it if it was silent, and close it if it is no longer needed. */
   handleInput(link: Link, now: number): void {
     if (link.retiredForSilence) {
       link.retiredForSilence = false;
@@ -606,7 +616,7 @@ export class Core extends Leases implements LinkOwner {
     }
   }
 
-  /** A full server has closed the link between its hellos. It may count a retired one that still works (§3.4). */
+  /** Fall back to a retired link that still works, because the server has refused a new one (§3.4). */
   handleServerFull(link: Link, now: number): void {
     for (const other of this.links) {
       const works = other.level === 2 && !other.retiredForSilence;
@@ -615,8 +625,8 @@ export class Core extends Leases implements LinkOwner {
   }
 
   /**
-   * Use a retired link again if callers keep it open, because the server may allow no other (§3.4). No later link has
-   * its channel then (see dial).
+   * Make a retired link current again if callers still wait on it: the server may allow no other (§3.4). Because
+   * callers wait there, no later link has taken its channel (see nextChannel).
    */
   private maybeReinstate(link: Link, now: number): void {
     if (link.acquires.size === 0 || link.closed || this.leader.address !== link.address) return;
@@ -635,7 +645,7 @@ export class Core extends Leases implements LinkOwner {
     }
   }
 
-  /** The link is not used any more. If it was dropped, the server will not see it close. */
+  /** Request a takeover if a silent link is given up: the server may never see it close. */
   private markStale(link: Link, now: number): void {
     if (!link.retiredForSilence) return;
     link.retiredForSilence = false;
@@ -654,7 +664,7 @@ export class Core extends Leases implements LinkOwner {
     this.takeOverStaleChannels(now);
   }
 
-  /** Make the server close the links that were given up: they count against max_connections (§7.7). */
+  /** Dial one link for each stale channel, whose old connection counts against max_connections (§7.7). */
   private takeOverStaleChannels(now: number): void {
     const { current } = this;
     if (current?.hasExtensions === undefined || this.closing) return;
@@ -666,10 +676,10 @@ export class Core extends Leases implements LinkOwner {
     this.staleChannels.clear();
   }
 
-  /** The link that takes calls takes no more. Another one is connected when there are calls. */
+  /** Retire the current link. The next one is dialled when calls are queued, after the backoff. */
   private retireCurrent(now: number): void {
     if (this.current?.responsive && this.current.hasExtensions && now < this.heldUntil && !this.closing) {
-      // Only to reconnect: operators see that the holder lives (§7.6).
+      // This no-op cancel forces a reconnect, so that operators see the holder as connected (§7.6).
       this.submitCancel(codec.encodeOwner(0), "hello\r", this.heldUntil, 0);
     }
     if (this.current && this.current.hasExtensions === undefined) this.outage.handleFailure(this.route.error, now);
@@ -678,19 +688,20 @@ export class Core extends Leases implements LinkOwner {
     this.connectAt = now + this.route.backoff();
   }
 
-  /** Leave a link that owes no caller an answer. It is read on if a grant may be on its way. */
+  /** Close a link on which no caller waits. If a late grant may arrive, half-close it and let it linger. */
   private closeIfIdle(link: Link, now: number): void {
     if (link.busy || link.isPoll || link.takeoverOnly || link.closed || !link.open) return;
-    if (link === this.current && link.hasExtensions && this.queue.size > 0) return; // it sends the cancellations itself
+    // This link will send the queued cancels.
+    if (link === this.current && link.hasExtensions && this.queue.size > 0) return;
     if (link === this.current) this.retireCurrent(now);
     this.markStale(link, now);
     if (link.abandoned.size === 0) {
-      if (link.repeatables.size === 0) this.discard(link); // otherwise it has stray extensions
+      if (link.repeatables.size === 0) this.discard(link); // otherwise it stays open for its tombstones
       return;
     }
-    link.lingering = link.halfClose = true; // closing our side makes the server drop what is still in its queue
+    link.lingering = link.halfClose = true; // the half-close makes the server drop the link's waiters
     link.deadline = Math.max(now + MIN_LINGER_TIME, link.abandonedWaitEnd);
-    // A wait may have hours left. With extensions, its cancel releases a late grant.
+    // The abandoned wait may have hours left. With protocol extensions, its cancel releases a late grant.
     link.keepAliveUntil = now + (link.hasExtensions ? RELEASE_TIMEOUT : MAX_WAIT);
     this.scheduleTick(link.deadline);
     this.changed.push(link);
@@ -702,7 +713,7 @@ export class Core extends Leases implements LinkOwner {
     this.changed.push(link);
   }
 
-  /** A link is over. Settle its calls, or queue them again if they were certainly not executed (§2.5). */
+  /** Close a link. Fail its acquires, or requeue them if they were certainly not executed (§2.5). */
   closeLink(link: Link, error: Error, now: number, how: CloseInfo = {}): void {
     if (link.closed) return;
     if (!link.lingering) this.maxHoldStale = true; // the server may have been restarted with another MAX_HOLD
@@ -712,7 +723,7 @@ export class Core extends Leases implements LinkOwner {
     if (mayDeliver && link.hasUnansweredKeep) this.broken.set(link, now + TOMBSTONE_TTL);
     this.markStale(link, now);
     if (link.dnsFailure && !link.responsive) {
-      // A refusal may be that of a stranger, and must end no wait (§4.2).
+      // The previous DNS answer may lead to another server, whose refusal must fail no wait (§4.2).
       error = new Error(`${link.address}: ${link.dnsFailure}; at the previous address: ${error.message}`);
     }
     if (link === this.current) {
@@ -735,7 +746,7 @@ export class Core extends Leases implements LinkOwner {
         call.isRetry ||= link.level === 2 || call.survives;
         this.scheduleTick(call.deadline);
       }
-      // In front: they came first. An acquire must not pass the cancel or release of an earlier grant of its key.
+      // Requeue at the front. An acquire must not overtake the cancel or release of an earlier grant of its key.
       const later = this.queue;
       this.queue = new Set();
       for (const calls of link.repeatables.values()) this.requeue(calls, now, false);
@@ -750,14 +761,14 @@ export class Core extends Leases implements LinkOwner {
     if (!this.current && this.route.allRefused()) this.failQueued(error);
   }
 
-  /** Follow the redirect of a scout, with the link to that address or another scout. */
+  /** Mark the link to the named leader as such, and dial a poll if there is none. */
   private followPollRedirect(leader: string, now: number): void {
     if (!parseAddress(leader)) return;
     const known = [...this.links].find((link) => link.address === leader);
     (known ?? this.dial(leader, now, true)).presumedLeader = true;
   }
 
-  /** Every server refuses this client: waiting would change nothing (§4). */
+  /** Fail the queued calls, because every server rejects the client's secret or TLS settings (§4). */
   private failQueued(error: Error): void {
     for (const call of this.queue) {
       if (isUnexecutedIfQueued(call)) this.complete(call, new HandshakeError(error.message), error);

@@ -1,13 +1,16 @@
 const identities = new WeakMap<object, { name: string; brand: symbol }>();
 
-/** Give a class an identity that survives minifying and copying. */
+/** Give an error class a name, a code and a brand that survive minifying, and match across copies of this package. */
 function identify(kind: { prototype: object }, name: string, code: string): void {
   const brand = Symbol.for(code);
   identities.set(kind, { name, brand });
   Object.defineProperties(kind.prototype, { code: { value: code, writable: true }, [brand]: { value: true } });
 }
 
-/** Base of all errors of this package. Its three subclasses say what is known after a failed call. */
+/**
+ * Base of all errors of this package. NotGrantedError, NotExecutedError and IndeterminateError say what is known after
+ * a failed call.
+ */
 export class TicketingError extends Error {
   /** Stays the same in every release and bundle, such as `TICKETING_WAIT_TIMEOUT`. */
   declare code: string;
@@ -21,7 +24,8 @@ export class TicketingError extends Error {
   }
 }
 
-// A program may have several copies of this package. Subclasses of its own have no brand.
+// A program may have several copies of this package, so instanceof tests the brand. The program's own subclasses have
+// none, and get the ordinary test.
 Object.defineProperty(TicketingError, Symbol.hasInstance, {
   value(this: object, error: unknown): boolean {
     const brand = identities.get(this)?.brand;
@@ -29,14 +33,14 @@ Object.defineProperty(TicketingError, Symbol.hasInstance, {
   },
 });
 
-/** The server has decided, and the answer is no. This is final. */
+/** The server has definitely refused the request. */
 export class NotGrantedError extends TicketingError {
   static {
     identify(NotGrantedError, "NotGrantedError", "TICKETING_NOT_GRANTED");
   }
 }
 
-/** Certainly nothing was done. It is safe to try again. */
+/** The request was certainly not executed. Retrying is safe. */
 export class NotExecutedError extends TicketingError {
   static {
     identify(NotExecutedError, "NotExecutedError", "TICKETING_NOT_EXECUTED");
@@ -44,10 +48,10 @@ export class NotExecutedError extends TicketingError {
 }
 
 /**
- * It may have happened or not. Do not enter the critical section.
+ * The request may or may not have been executed. Do not enter the critical section.
  *
- * The client cancels the attempt, and releases a grant that still arrives. If the server cannot be told, the key is
- * free at the end of its lease.
+ * The client cancels the attempt, and releases a late grant. If the server is unreachable, the key is free when its
+ * lease expires.
  */
 export class IndeterminateError extends TicketingError {
   static {
@@ -55,21 +59,21 @@ export class IndeterminateError extends TicketingError {
   }
 }
 
-/** The wait ended without a grant: another program has the key. */
+/** The wait timed out: another program holds the key. */
 export class WaitTimeoutError extends NotGrantedError {
   static {
     identify(WaitTimeoutError, "WaitTimeoutError", "TICKETING_WAIT_TIMEOUT");
   }
 }
 
-/** A queue or another limit of the server is full. Ask again after a pause. */
+/** A queue or another limit of the server is full. Retry after a pause. */
 export class BusyError extends NotGrantedError {
   static {
     identify(BusyError, "BusyError", "TICKETING_BUSY");
   }
 }
 
-/** The token did not hold the key when it was released: the lease had ended. */
+/** The token no longer held the key: the lease had expired. */
 export class NotHeldError extends NotGrantedError {
   static {
     identify(NotHeldError, "NotHeldError", "TICKETING_NOT_HELD");
@@ -139,21 +143,21 @@ export class DeniedError extends RefusedError {
   }
 }
 
-/** The server extends no lease, or not for that long: its setting MAX_HOLD is 0, or too small. */
+/** The server's MAX_HOLD is 0, or too small for this lease extension. */
 export class NoExtensionsError extends NotExecutedError {
   static {
     identify(NoExtensionsError, "NoExtensionsError", "TICKETING_NO_EXTENSIONS");
   }
 }
 
-/** The grant came with less of its lease than the budget. It is being released. */
+/** The grant arrived with less lease left than the work budget. It is being released. */
 export class InsufficientLeaseError extends IndeterminateError {
   static {
     identify(InsufficientLeaseError, "InsufficientLeaseError", "TICKETING_INSUFFICIENT_LEASE");
   }
 }
 
-/** The reason of a ticket's signal: the lease has ended, and the key may be held by another program. */
+/** The abort reason of a ticket's signal: the lease has expired, and another program may hold the key. */
 export class LeaseExpiredError extends TicketingError {
   static {
     identify(LeaseExpiredError, "LeaseExpiredError", "TICKETING_LEASE_EXPIRED");
@@ -161,9 +165,9 @@ export class LeaseExpiredError extends TicketingError {
 }
 
 /**
- * The work has run, and the release behind it failed. `cause` says how.
+ * The work has run, but the release after it failed. `cause` has the reason.
  *
- * With a `NotHeldError` as the cause, the lease ended before the work did: check what the work has written.
+ * If that is a `NotHeldError`, the lease expired before the work finished: check what the work has written.
  */
 export class ReleaseError extends TicketingError {
   static {

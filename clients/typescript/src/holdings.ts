@@ -1,10 +1,10 @@
-/** The grants that the callers of one client have. */
+/** An index of the leases that the callers of one client hold. */
 import type { Lease } from "./state.js";
 
-/** Leases by each of their keys. */
+/** Maps each key to its leases. A lease on a key set, whose keys are joined by spaces, is under each key. */
 export class Holdings {
   private readonly byKey = new Map<string, Set<Lease>>();
-  /** Additions. Tickets that are never released would pile up. */
+  /** Additions until expired leases are removed. Unreleased tickets would pile up. */
   private untilSweep = 0;
 
   add(lease: Lease, now: number): void {
@@ -22,7 +22,7 @@ export class Holdings {
     }
   }
 
-  /** Return whether any lease still runs. */
+  /** Tell whether any lease is unexpired. */
   any(now: number): boolean {
     for (const leases of this.byKey.values()) for (const lease of leases) if (now < lease.expiry) return true;
     return false;
@@ -34,7 +34,7 @@ export class Holdings {
   }
 }
 
-/** For one key, this is much faster than split. */
+/** Split a key set. The test makes the common case, a single key, much faster. */
 function keysOf(set: string): string[] {
   return set.includes(" ") ? set.split(" ") : [set];
 }

@@ -1,9 +1,10 @@
 /**
  * A client for the Ticketing lock server.
  *
- * For readers: `core.ts` is the client without I/O, a state machine. `connection.ts` is the handshake of one connection,
- * `link.ts` adds the calls on it, and `outcomes.ts` interprets their replies. `runner.ts` connects them to sockets, and
- * `client.ts` has the calls. `codec.ts` has the frames, and `route.ts` chooses the server.
+ * The source: `core.ts` is the client as a state machine without I/O. `connection.ts` is the handshake of one
+ * connection, `link.ts` adds the calls on it, and `outcomes.ts` interprets their replies. `runner.ts` does the I/O, and
+ * `client.ts` has the public API. A citation such as §2.7 means docs/reference/client-rules.md, and one such as E8
+ * means docs/reference/protocol-extensions.md.
  */
 export { Client } from "./client.js";
 export * from "./errors.js";

@@ -1,4 +1,4 @@
-/** Inputs are checked before anything is sent, and never changed silently (docs/reference/client-rules.md §1). */
+/** Validates arguments before anything is sent. Values are never clamped (docs/reference/client-rules.md §1). */
 import { inspect } from "node:util";
 
 import { encodeText, MAX_KEY, SHARED } from "./codec.js";
@@ -17,7 +17,7 @@ const MAX_KEEP = 87_600 * 3_600_000;
 const ANY_TEXT = "; key(text) makes a key of any text";
 const LONG_JOB = "; hold() keeps a lock for as long as the work takes";
 
-/** Return the key as it is sent. */
+/** Return the key in its wire format. */
 export function checkKey(key: string): string {
   if (typeof key !== "string") throw new InvalidInputError(`key is a ${typeof key}, want a string`);
   if (key.length <= MAX_KEY && /^[!-~]+$/.test(key)) return key; // most are ASCII
@@ -54,7 +54,7 @@ function warnOnce(text: string): void {
   warned.add(text);
 }
 
-/** Refuse another spelling of an option. Other properties may be the caller's own, and get a warning. */
+/** Reject a misspelt option. Other unknown properties may be the caller's own, and only get a warning. */
 export function checkOptionNames(options: object, known: readonly string[]): void {
   for (const name in options) {
     if (known.includes(name)) continue;
@@ -87,28 +87,28 @@ const OPTIONS = [
   "shared",
 ];
 
+/** The validated parameters of an acquire. */
 export interface AcquireParams {
-  /** Milliseconds. */
+  /** Milliseconds of the lease that must be left at the grant. */
   budget: number;
   /** Whole seconds, rounded up, as is the lease. */
   wait: number;
   lease: number;
   extend: boolean;
-  /** Milliseconds. */
+  /** Milliseconds after the grant for which the key stays locked if the work succeeds. */
   keep: number;
-  /** 0: the key itself. */
+  /** The size of a semaphore of the keys key/1, key/2... 0 locks the key itself. */
   slots: number;
   isLead: boolean;
-  /** The limit as it is sent. */
+  /** 1 is exclusive, and SHARED is a reader. */
   holderLimit: number;
   isHold: boolean;
-  /** §8.4 */
+  /** A lost attempt is followed by another (§8.4). */
   survives: boolean;
-  /** Of the holder. Empty: the client's. */
+  /** The holder's name; empty means the client's name. */
   name: string;
 }
 
-/** Check the options of an acquire. */
 export function checkParams(options: WorkOptions, isHold = false): AcquireParams {
   if (!options) throw new InvalidInputError("no options are given: budgetMs is required");
   checkOptionNames(options, OPTIONS);
@@ -116,7 +116,7 @@ export function checkParams(options: WorkOptions, isHold = false): AcquireParams
   if (signal && !signal.addEventListener) throw new InvalidInputError("signal must be an AbortSignal");
   checkFlag("extend", extend);
   checkKeep(keepMs);
-  // A caller that outwaits keepMs would do the work again.
+  // A caller that waits longer than keepMs would do the work again.
   const { waitMs = keepMs > 0 ? Math.min(30, Math.floor(keepMs / 3000)) * 1000 : 30_000 } = options;
   if (isHold) checkDuration("waitMs", waitMs, MAX_LONG_WAIT);
   else checkDuration("waitMs", waitMs, MAX_WAIT, "; hold() and longWaitMs wait up to 24 h");
@@ -133,7 +133,7 @@ export function checkParams(options: WorkOptions, isHold = false): AcquireParams
     throw new InvalidInputError(`slots is ${inspect(slots)}, must be 1 to ${MAX_SLOTS}, or 0 for the key itself`);
   }
   if (leaseMs === 0) throw new InvalidInputError("leaseMs is 0, must be more than 0, up to 250000 milliseconds");
-  // A key that is to stay locked has a lease of that length, as far as there is one.
+  // Except in hold, the lease is raised to keepMs, up to the longest lease.
   const lease = Math.ceil(Math.max(leaseMs, isHold ? 0 : Math.min(keepMs, MAX_LEASE)) / 1000);
   if (budgetMs > lease * 1000) {
     throw new InvalidInputError(`budgetMs is ${budgetMs}, which is more than the lease of ${lease} seconds${LONG_JOB}`);
@@ -181,7 +181,7 @@ function checkHolderLimit({ limit, shared = false, slots }: WorkOptions): number
   throw new InvalidInputError(`limit is ${inspect(limit)}, must be 1..${SHARED - 1}`);
 }
 
-/** Return the set as the one key that the protocol carries. */
+/** Return a key set in its wire format: one string, with spaces between the keys. */
 export function checkSet(keys: readonly string[], params?: AcquireParams): string {
   if (!Array.isArray(keys)) throw new InvalidInputError(`keys is ${inspect(keys)}, must be an array`);
   if (keys.length > MAX_SET) throw new InvalidInputError(`a set has ${keys.length} keys, must be 1..${MAX_SET}`);
@@ -190,7 +190,7 @@ export function checkSet(keys: readonly string[], params?: AcquireParams): strin
   return checkKeys(keys).join(" ");
 }
 
-/** Return the keys in the order in which all clients acquire them: so they never wait for each other in a circle. */
+/** Return the keys sorted. All clients acquire in this order, which prevents deadlocks. */
 export function checkKeys(keys: readonly string[], slots = 0): string[] {
   if (!Array.isArray(keys)) throw new InvalidInputError(`keys is ${inspect(keys)}, must be an array`);
   const sorted = keys.map(checkKey).sort((a, b) => (a < b ? -1 : 1)); // characters are bytes here

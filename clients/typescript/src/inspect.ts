@@ -1,4 +1,4 @@
-/** Who holds a key (docs/reference/protocol-extensions.md E11). */
+/** Parses and describes the reply to an inspect request (docs/reference/protocol-extensions.md E11). */
 import { decodeText, SHARED } from "./codec.js";
 
 /** The state of a key when the server answered. It may have changed since. */
@@ -6,9 +6,9 @@ export interface KeyInfo {
   key: string;
   holders: number;
   waiters: number;
-  /** Of the 16 oldest holders, or of the set that reserves the key. */
+  /** The names of the 16 oldest holders, or of the client whose set reserves the key. */
   names: string[];
-  /** Until the last of their leases expires, unless it is extended. */
+  /** The time until the last of their leases expires, unless it is extended. */
   remainingMs: number;
   /** The smallest limit among the holders: 1 for an exclusive lock, 0 for readers or a free key. */
   limit: number;
@@ -19,7 +19,7 @@ export interface KeyInfo {
   kept: boolean;
   /** The key has no holder, but a set that waits for another key has reserved it. */
   reserved: boolean;
-  /** One of the names is this client. */
+  /** One of those holders, or that set, belongs to this client. */
   own: boolean;
   /** The server has crashed recently, and may not know all holders. */
   paused: boolean;
@@ -46,7 +46,7 @@ export function parseInfo(key: string, answer: string): KeyInfo {
   };
 }
 
-/** Say who is in the way of a caller that does not mix its limit with others. */
+/** Describe who blocks the key, for a timeout message. `limit` is the caller's, or 1 if limits may mix. */
 export function describe(info: KeyInfo, limit: number): string {
   const named = info.names.slice(0, 3).map((name) => JSON.stringify(name));
   const [key, who] = [JSON.stringify(info.key), named.join(", ") || "an unnamed client"];

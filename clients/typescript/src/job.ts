@@ -1,4 +1,4 @@
-/** Work under a lock, and how it ends (docs/reference/client-rules.md §9). */
+/** Runs a *job*: the caller's work under a lock, followed by the release (docs/reference/client-rules.md §9). */
 import { AsyncLocalStorage } from "node:async_hooks";
 
 import { InvalidInputError, NestedHoldError, NotHeldError } from "./errors.js";
@@ -10,7 +10,7 @@ export type Work<T> = (ticket: Ticket) => T | PromiseLike<T>;
 /** The tickets of the holds around the running code. */
 const enclosing = new AsyncLocalStorage<readonly Ticket[]>();
 
-/** Throw if a hold with this limit would wait for an enclosing one, which has one of these leases (§8.3). */
+/** Throw if a new hold would wait for an enclosing one. `leases` returns the client's leases on its keys (§8.3). */
 export function checkNesting(leases: () => readonly Lease[], holderLimit: number): void {
   for (const outer of enclosing.getStore() ?? []) {
     if (leases().some((lease) => outer.has(lease) && (holderLimit === 1 || lease.holderLimit === 1))) {
@@ -27,7 +27,7 @@ export function checkWork(work: unknown): void {
   }
 }
 
-/** Abort a ticket's signal along with the caller's, until the result is called. */
+/** Abort the ticket's signal when the caller's is aborted. Return a function that stops this. */
 function forwardAbort(signal: AbortSignal | undefined, ticket: Ticket): (() => void) | undefined {
   if (!signal) return undefined;
   signal.throwIfAborted();
@@ -37,8 +37,9 @@ function forwardAbort(signal: AbortSignal | undefined, ticket: Ticket): (() => v
 }
 
 /**
- * Run the work of a hold, which fails if its lock is lost. Then release its key, or keep it for so many milliseconds
- * after success. It is one function because each promise is costly while an AsyncLocalStorage is in use.
+ * Run the work of a hold, which fails if its lock is lost. Then release the key or, after success, leave it locked
+ * until `keep` milliseconds after its grant. This is one function because each promise is costly while an
+ * AsyncLocalStorage is in use.
  */
 export async function runHold<T>(
   signal: AbortSignal | undefined,
@@ -69,7 +70,7 @@ export async function runHold<T>(
   return result;
 }
 
-/** Run the work of one term of a leader, and release its key. Return undefined if it is a candidate again. */
+/** Run the work for one term of leadership, and release the key. Return undefined to campaign again. */
 export async function runLead<T>(
   signal: AbortSignal | undefined,
   ticket: Ticket,
@@ -88,7 +89,7 @@ export async function runLead<T>(
     throw error;
   } finally {
     stopForwarding?.();
-    await ticket.finish(0)?.catch(() => {}); // the lease ends it
+    await ticket.finish(0)?.catch(() => {}); // the lease will expire
   }
 }
 

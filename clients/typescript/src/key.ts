@@ -1,4 +1,4 @@
-/** Any text as a key (docs/reference/client-rules.md §10). */
+/** Escapes arbitrary text into a valid key (docs/reference/client-rules.md §10). */
 import { createHash } from "node:crypto";
 
 import { MAX_KEY } from "./codec.js";

@@ -1,34 +1,40 @@
-/** The part of the core that extends leases, releases them later, and reports their loss (client-rules.md §5). */
+/**
+ * The part of the core (core.ts) that renews leases and reports their loss (client-rules.md §5).
+ *
+ * A renewal is an automatic lease extension. The server's MAX_HOLD limits how long extensions can hold a key. A *keep*
+ * is a ticket's last extension, which leaves the key locked for a set time.
+ */
 import { NoExtensionsError, NotHeldError, RefusedError } from "./errors.js";
 import { Holdings } from "./holdings.js";
 import { MAX_LEASE } from "./inputs.js";
 import { Call, FREED_NOTE, Lease, RELEASE_TIMEOUT, SECOND, STALLED_NOTE, STORE_TIMEOUT } from "./state.js";
 
-/** A leader stops so long before another one can begin, or a tenth of the lease before (§6). */
+/** Caps the margin of applyExpiryMargin, which is otherwise a tenth of the lease (§6.3). */
 const MAX_EXPIRY_MARGIN = 500;
 
+/** The base class of `Core`, which implements the abstract methods. */
 export abstract class Leases {
   readonly holdings = new Holdings();
-  /** Of the extensions, at the last hello. */
+  /** The server's protocol level, from the last hello. */
   level = 0;
-  /** The server's MAX_HOLD in milliseconds. 0: not known, or there are no extensions. */
+  /** The server's MAX_HOLD in milliseconds. 0 means unknown, or that lease extensions are disabled. */
   maxHold = 0;
-  /** Nothing is acquired or renewed any more. */
+  /** No more acquires or renewals. */
   closing = false;
-  /** To be extended, or released later. */
+  /** Each of these leases is renewed or released at its dueAt. */
   protected readonly scheduledLeases = new Set<Lease>();
-  /** No ticket outlasts it. */
+  /** The latest expiry of any lease so far. */
   protected heldUntil = 0;
-  /** When advance is due. */
+  /** When Core.advance is due. */
   nextTickAt = Infinity;
-  /** Of the last advance. */
+  /** The time of the last advance. */
   protected time = 0;
 
   abstract scheduleTick(time: number): void;
   abstract compensate(key: string, token: string, now: number): void;
   protected abstract submit(call: Call): void;
 
-  /** Have the lease end so many seconds from now. */
+  /** Start a call that makes the lease expire `seconds` from now. */
   extend(lease: Lease, seconds: number, now: number): Call {
     const limit = seconds * SECOND > MAX_LEASE || this.level === 2 ? 3 * STORE_TIMEOUT : RELEASE_TIMEOUT;
     const call = new Call("extend", lease.token, lease.key, Math.min(lease.expiry, now + limit));
@@ -41,14 +47,14 @@ export abstract class Leases {
     return call;
   }
 
-  /** Extend the lease whenever a third of it has passed, for as long as MAX_HOLD allows. */
+  /** Renew the lease whenever a third of it has passed, for as long as MAX_HOLD allows. */
   startRenewing(lease: Lease, maxHold: number): void {
     lease.maxExpiry = lease.grantedAfter + maxHold * SECOND;
     lease.dueAt = lease.expiry - Math.floor((lease.seconds * SECOND * 2) / 3);
     this.scheduleLease(lease);
   }
 
-  /** Renew a short first lease at once, and from now on, by so many seconds (§8.5). */
+  /** Change the length of a short first lease to `seconds`, and renew it at once (§8.5). */
   extendTo(lease: Lease, seconds: number, now: number): Call | undefined {
     lease.seconds = seconds;
     return this.isRenewing(lease) ? this.handleDue(lease, now) : undefined;
@@ -58,14 +64,14 @@ export abstract class Leases {
     return this.scheduledLeases.has(lease);
   }
 
-  /** Let a leader stop before another one can begin. */
+  /** Expire the lease early on the client, so that the work stops before the next holder starts. */
   applyExpiryMargin(lease: Lease): void {
     lease.expiryMargin = Math.min(lease.seconds * 100, MAX_EXPIRY_MARGIN);
     lease.expiry -= lease.expiryMargin;
   }
 
   releaseLater(lease: Lease, when: number): void {
-    // An extension that is under way does not change this one.
+    // Use a copy, which no late renewal reply changes.
     const later = new Lease(lease.key, lease.token, lease.seconds, lease.grantedAfter);
     later.dueAt = when;
     later.releaseWhenDue = true;
@@ -73,27 +79,27 @@ export abstract class Leases {
   }
 
   private scheduleLease(lease: Lease): void {
-    if (this.closing) return; // it ends as it stands
+    if (this.closing) return; // the lease will expire
     this.scheduledLeases.add(lease);
     this.scheduleTick(lease.dueAt);
   }
 
-  /** Send no renewal while a keep is in flight. Return what resumes them. */
+  /** Send no renewal while a keep is in flight. Return a function that resumes them. */
   pauseRenewals(lease: Lease): (now: number) => void {
     const renewed = this.scheduledLeases.delete(lease);
     return (now) => {
-      if (lease.dueAt === Infinity) lease.dueAt = now; // its renewal may have been dropped
+      if (lease.dueAt === Infinity) lease.dueAt = now; // the next renewal may have been dropped
       if (renewed && lease.expiry > 0) this.scheduleLease(lease);
     };
   }
 
-  /** The lease is released, or ends as it stands. */
+  /** Stop renewing and watching the lease. */
   forget(lease: Lease): void {
     this.holdings.delete(lease);
     this.scheduledLeases.delete(lease);
   }
 
-  /** The server was restarted without MAX_HOLD (§5.3). */
+  /** Stop all renewals, because the server was restarted without MAX_HOLD (§5.3). */
   stopExtending(): void {
     this.maxHold = 0;
     for (const lease of this.scheduledLeases) {
@@ -102,6 +108,7 @@ export abstract class Leases {
     }
   }
 
+  /** Start the lease's renewal and return it, or send its delayed release. */
   private handleDue(lease: Lease, now: number): Call | undefined {
     if (lease.releaseWhenDue) {
       this.scheduledLeases.delete(lease);
@@ -116,7 +123,7 @@ export abstract class Leases {
       this.scheduledLeases.delete(lease); // too late, or nothing is left of MAX_HOLD
       return;
     }
-    lease.dueAt = Infinity; // until this one is answered
+    lease.dueAt = Infinity; // until this renewal completes
     const call = this.extend(lease, seconds, now);
     call.renewedLease = lease;
     call.maxExpiry = lease.maxExpiry;
@@ -126,7 +133,7 @@ export abstract class Leases {
 
   protected handleRenewalOutcome(call: Call, lease: Lease): void {
     if (lease.expiry === 0) {
-      this.forget(lease); // its loss was reported
+      this.forget(lease); // the loss was already reported
     } else if (!call.error) {
       if (call.seconds === lease.seconds) lease.lossNote = "";
       lease.expiry = call.leaseStart + call.seconds * SECOND - lease.expiryMargin;
@@ -147,7 +154,7 @@ export abstract class Leases {
     this.scheduleTick(lease.dueAt);
   }
 
-  /** Note it if the lease has expired while advance was overdue by a tenth of the lease or more (§9.4). */
+  /** Blame a stall if the lease expired while the tick was late by a tenth of the lease or more (§9.4). */
   protected noteStall(lease: Lease, now: number): void {
     if (now < lease.expiry || !this.scheduledLeases.has(lease) || lease.lossNote.includes(STALLED_NOTE)) return;
     if (now - Math.max(this.nextTickAt, this.time) >= (lease.seconds * SECOND) / 10) lease.lossNote += STALLED_NOTE;

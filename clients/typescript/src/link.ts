@@ -1,4 +1,19 @@
-/** The calls on one connection, without I/O: what was sent, what is overdue, and which call a reply answers. */
+/**
+ * The calls on one connection, without I/O: which are in flight, which are overdue, and which one a reply answers.
+ * core.ts explains the terms, and `Reply` in codec.ts the one-letter ops.
+ *
+ * A server that is silent while callers wait may just have nothing to grant, or it may be gone. The link finds out by
+ * sending something that is always answered: a *probe* (a release of token 0) or a *ping* (a repeated hello).
+ *
+ * - While acquires wait, it checks for input twice a second, and probes after 5 s of silence. After 10 s the server
+ *   counts as hung, and the acquires are abandoned (§2.12).
+ * - In a cluster it probes after 1 s. After 2 s the link is *suspected*, and the core polls for a new leader (§2.13).
+ * - Other requests are repeatable. An overdue one is resent on another link; at protocol level 2, only if a ping is
+ *   unanswered too, because the server may be waiting for its disk (§3.4, §7.8).
+ *
+ * Once a call is given up or resent, the core retires the link. At level 2 it is reinstated if it answers while callers
+ * still wait on it. An overdue extension leaves a *tombstone*, which absorbs its late reply.
+ */
 import * as codec from "./codec.js";
 import { Connection, type ConnectionOwner } from "./connection.js";
 import { HandshakeError, IndeterminateError, NoExtensionsError, TicketingError, UnsupportedError } from "./errors.js";
@@ -7,27 +22,25 @@ import { type Completer, completeAcquire, completeRefused, completeRepeatable } 
 import { acquireRequest, repeatableRequest } from "./requests.js";
 import { Call, HANDSHAKE_TIMEOUT, IMMEDIATE_TIMEOUT, type Kind, RESEND_AFTER, SECOND, STORE_TIMEOUT } from "./state.js";
 
-/** An answer of the server may come this late (§2.7). */
+/** A reply may be this late (§2.7). */
 const REPLY_GRACE = 250;
-/** When the client notices so late that time is up, the whole process stood still (§2.7). */
+/** A timer this late means that the process stalled (§2.7). */
 const STALL_THRESHOLD = 50;
-/** For the answer to a hello, if a call depends on that. */
+/** Applies only while a call waits for the hello's reply. */
 const HELLO_TIMEOUT = 3 * SECOND;
-/** Between probes when many calls wait (§2.11). */
+/** The time between probes per waiting call, which bounds their rate (§2.11). */
 const PROBE_SPACING = 1;
-/** Between looks whether a server hangs, while calls wait (§2.12). */
 const SILENCE_CHECK_INTERVAL = SECOND / 2;
-/** Without a byte: then a probe is sent. After as many more, the server hangs. */
+/** Silent checks until a probe; twice as many mean a hung server. */
 const HANG_CHECKS = 10;
-/** The same in a cluster, but after as many more the others are asked who leads (§2.13). */
+/** The same in a cluster; twice as many make the link suspected. */
 const SUSPECT_CHECKS = 2;
-/** Such a wait has time for another attempt after that of a hung server (§8.4). */
+/** A wait this long has time to retry after a hung server (§8.4). */
 const WAIT_OUTLASTING_HANG = 15 * SECOND;
-/** By then the server has closed a connection that delivers nothing (protocol.md §1.9). */
+/** The server closes a connection that delivers nothing within this time (protocol.md §1.9). */
 export const TOMBSTONE_TTL = 60 * SECOND;
 const LIMIT_HINT = "; the server may have reached MAX_CONNECTIONS, or the user its max_connections";
 
-/** The ops that answer a call. */
 const REPLIES_BY_KIND: Partial<Record<Kind, string>> = {
   release: "RN",
   compensation: "RN",
@@ -38,13 +51,13 @@ const REPLIES_BY_KIND: Partial<Record<Kind, string>> = {
   tombstone: "KN",
 };
 
-/** Whether the call is answered with K. */
+/** Whether the call is sent as a lease extension, as the MAX_HOLD query is too. */
 const isExtension = (call: Call): boolean => call.kind === "extend" || call.kind === "maxHold";
 
 const dependsOnLevel = (call: Call): boolean =>
   call.needsExtensions || call.survives || call.isRetry || call.kind === "inspect" || isExtension(call);
 
-/** Return what takes the place of an overdue extension, and its reply. */
+/** Return a placeholder for an overdue extension, so that its late reply is not matched to a newer one. */
 function tombstone(call: Call, now: number): Call {
   const copy = new Call("tombstone", call.id, call.key, 0);
   return Object.assign(copy, {
@@ -57,13 +70,13 @@ function tombstone(call: Call, now: number): Call {
 export interface CloseInfo {
   /** The server says that no unanswered request was executed. */
   unexecuted?: boolean;
-  /** It has named this leader. */
+  /** The target of a redirect. */
   leader?: string;
-  /** It knows no leader. */
+  /** The server knows no leader. */
   electing?: boolean;
 }
 
-/** What a link reports to. */
+/** The part of `Core` that a link uses. */
 export interface LinkOwner extends ConnectionOwner, Completer {
   compensate(key: string, token: string, now: number): void;
   cancel(call: Call, now: number): void;
@@ -83,50 +96,48 @@ export interface LinkOwner extends ConnectionOwner, Completer {
   closeLink(link: Link, error: Error, now: number, how?: CloseInfo): void;
 }
 
-/** The front end calls begin, received and lost, and sends what take returns. */
+/** The runner calls handleConnected, handleData and handleClosed, and sends what takeOutput returns. */
 export class Link extends Connection {
-  /** It is only read until the server closes. */
+  /** The link is half-closed, and read only for late grants. */
   lingering = false;
-  /** It has answered a request. */
+  /** The server has answered a request. */
   responsive = false;
-  /** It only takes over a channel (§7.7). */
+  /** The link was dialled only to take over a stale channel. */
   takeoverOnly = false;
-  /** A later link has taken over its channel, so no further request of it executes. */
+  /** A later link has taken over the channel, so no more of this link's requests execute. */
   takeoverDone = false;
-  /** "No such host", if it goes to the previous address (§4.2). */
+  /** The "no such host" error, if the link uses the previous DNS answer (§4.2). */
   dnsFailure = "";
-  /** A redirect or an earlier answer has said that its server leads. */
+  /** A redirect or an earlier reply says that the server is the leader. */
   presumedLeader = false;
-  /** When something was last received, or else when it was dialled. */
+  /** The time of the last input, or else of the dial. */
   lastReadAt = 0;
-  /** Since then. Late ones do not count. */
+  /** Checks since the last input. */
   silentChecks = 0;
-  /** Another server may lead by now. */
   suspected = false;
-  /** It was retired for silence, and has not answered since (§3.4). */
+  /** Cleared by the next input (§3.4). */
   retiredForSilence = false;
 
-  /** Unanswered, by owner. */
+  /** Acquires in flight, by owner ID. */
   readonly acquires = new Map<string, Call>();
-  /** Keys by owner: their callers have left. */
+  /** Owner ID to key, for unanswered acquires whose callers have left. */
   readonly abandoned = new Map<string, string>();
-  /** The last wait of an abandoned attempt is over at the server. */
+  /** When the last abandoned acquire times out at the server. */
   abandonedWaitEnd = 0;
-  /** Once it is left, it keeps the process alive until then. */
+  /** A lingering link keeps the process alive until this time. */
   keepAliveUntil = Infinity;
-  /** Unanswered, by token and key; extensions too. */
+  /** All other calls in flight, by Call.replyKey. */
   readonly repeatables = new Map<string, Call[]>();
 
-  /** Infinity: no call waits. */
+  /** Infinity while no acquire waits. */
   private silenceCheckAt = Infinity;
-  /** It takes no more calls. */
   private retired = false;
-  /** Since something was last received. */
+  /** Cleared by the next input. */
   private pinged = false;
   private helloDeadline = Infinity;
-  /** Of the last hello (§7.11). Empty: the client's. */
+  /** The holder name in the last hello (§7.11). Empty means the client's name. */
   private name = "";
-  /** When sent, and for which calls, by key. */
+  /** Key to the send time of its probe in flight, and the calls that the probe covers. */
   private readonly probes = new Map<string, { sent: number; calls: Call[] }>();
 
   constructor(
@@ -137,7 +148,7 @@ export class Link extends Connection {
     super(core, address, deadline);
   }
 
-  /** The connection has ended, or could not be made. */
+  /** Handle a connection that has closed, or could not be established. */
   handleClosed(error: NodeJS.ErrnoException | undefined, now: number): void {
     const closed = !error || error.code === "ECONNRESET" || error.code === "EPIPE";
     const hint = closed && this.hasExtensions === undefined ? LIMIT_HINT : "";
@@ -152,14 +163,14 @@ export class Link extends Connection {
 
   // Calls
 
-  /** Whether an answer is awaited, other than that to a stray extension. */
+  /** Whether the link lingers, or a call other than a tombstone awaits its reply. */
   get busy(): boolean {
     if (this.acquires.size > 0 || this.lingering) return true;
     for (const calls of this.repeatables.values()) if (calls.some((call) => call.kind !== "tombstone")) return true;
     return false;
   }
 
-  /** Like busy, but without the requests for which neither the process nor close waits. */
+  /** Like busy, but without background requests, which neither keep the process alive nor delay close. */
   get keepsAlive(): boolean {
     if (this.acquires.size > 0 || this.lingering) return true;
     for (const calls of this.repeatables.values()) {
@@ -178,11 +189,12 @@ export class Link extends Connection {
     );
   }
 
+  /** Whether the call is an extension that can shorten a lease. A level 2 renewal cannot. */
   private setsLease(call: Call): boolean {
     return ["extend", "tombstone"].includes(call.kind) && !(call.renewedLease && this.level === 2);
   }
 
-  /** Return whether these calls can be sent, or depend on the answer to the hello (§7.1). */
+  /** Tell whether these calls can be sent now. Some must wait until the protocol level is known (§7.1). */
   canSend(calls: Iterable<Call>, now: number): boolean {
     if (this.hasExtensions !== undefined) return true;
     if (this.isPoll) return false;
@@ -195,14 +207,14 @@ export class Link extends Connection {
     return false;
   }
 
-  /** Take these calls. From here on, a byte of them may have left (§2.5). */
+  /** Write these calls to the output. From now on, they may have been executed (§2.5). */
   send(calls: Iterable<Call>, now: number): void {
     for (const call of calls) {
       if ((call.needsExtensions && !this.hasExtensions) || (call.kind === "inspect" && this.level < 2)) {
         const kind = call.resent && call.kind !== "inspect" ? IndeterminateError : UnsupportedError;
         this.core.complete(call, new kind("the server does not support this"));
       } else if (this.hasExtensions && this.maxHold === 0 && isExtension(call)) {
-        // Its N would read as a lost key.
+        // The server's N would look like a lost lock.
         this.core.complete(call, new NoExtensionsError("the server's MAX_HOLD is 0: it extends no lease"));
       } else if (this.hasExtensions && call.kind === "maxHold") {
         call.token = codec.encodeOwner(this.maxHold / SECOND);
@@ -232,13 +244,13 @@ export class Link extends Connection {
     call.sentOn = this;
     call.replyDeadline = Math.max(call.deadline, now + wait + REPLY_GRACE);
     call.waitTruncated = wait > MAX_WAIT && !this.hasExtensions;
-    // With slots, the deadline is that of the whole wait.
+    // With slots, call.deadline covers all the attempts.
     if (this.checksByPing(call)) call.replyDeadline = Math.min(call.deadline, now + RESEND_AFTER / 2);
     else if (call.immediate) call.replyDeadline = Math.min(call.replyDeadline, now + IMMEDIATE_TIMEOUT);
     else if (call.survives) call.replyDeadline = call.deadline + SECOND + REPLY_GRACE;
     call.pingCheckAt = Infinity;
     if (call.survives && !call.immediate && this.level === 2) {
-      // It does no worse than a wait of 0 (§8.4).
+      // Allow at least the timeout of a wait of 0 (§8.4).
       call.replyDeadline = Math.max(call.replyDeadline, call.waitStart + IMMEDIATE_TIMEOUT);
       if (!call.isRetry && (wait < WAIT_OUTLASTING_HANG || now - this.lastReadAt >= SECOND))
         call.pingCheckAt = now + SECOND;
@@ -257,7 +269,7 @@ export class Link extends Connection {
     return acquireRequest(call, call.waitTruncated ? MAX_WAIT : wait, this.level, now);
   }
 
-  /** Whether an acquire is given up as soon as a ping is unanswered, which leaves time for another one (§8.4). */
+  /** Whether the acquire is given up once a ping is unanswered, which leaves time for a retry (§8.4). */
   private checksByPing(call: Call): boolean {
     return call.immediate && call.survives && !call.isRetry && this.level === 2;
   }
@@ -276,7 +288,7 @@ export class Link extends Connection {
     return repeatableRequest(call, this.level);
   }
 
-  /** The caller has left. A grant that still comes is released (§2.7). */
+  /** Stop waiting for an acquire, and cancel it. A late grant is released (§2.7). */
   abandon(call: Call, now: number): void {
     this.acquires.delete(call.id);
     this.abandoned.set(call.id, call.key);
@@ -285,23 +297,21 @@ export class Link extends Connection {
     if (this.retired) this.cancelHere(call.id, call.key);
   }
 
-  /** It takes no more calls. */
   retire(): void {
     this.retired = true;
     for (const [owner, key] of this.abandoned) this.cancelHere(owner, key);
   }
 
-  /** It takes calls again. */
   reinstate(): void {
     this.retired = false;
   }
 
-  /** A cancellation on another link could overtake its acquire, so a copy goes behind it (§7.3). */
+  /** Send a copy of a cancel on this link, because on another link it could overtake its acquire (§7.3). */
   private cancelHere(owner: string, key: string): void {
     if (this.hasExtensions && !this.closed) this.write(codec.cancelFrame(owner, key));
   }
 
-  /** The server will not answer. */
+  /** Fail all acquires as indeterminate, and have the link retired. */
   giveUp(why: string, now: number): void {
     this.suspected = false;
     for (const call of this.acquires.values()) {
@@ -311,13 +321,14 @@ export class Link extends Connection {
     this.core.handleSilence(this, now);
   }
 
-  /** End what is overdue, and send probes. */
+  /** Handle timeouts, and send probes. */
   tick(now: number): void {
     if (this.open && !(this.lingering || this.isPoll || this.takeoverOnly)) this.checkCalls(now);
     else if (this.deadline <= now) this.core.handleLinkTimeout(this, now);
     else this.maybeNudge(now);
   }
 
+  /** Abandon overdue acquires, requeue other overdue calls, and report either as silence. */
   private checkCalls(now: number): void {
     this.checkSilence(now);
     let silent = this.hasExtensions === undefined && this.helloDeadline <= now;
@@ -325,7 +336,7 @@ export class Link extends Connection {
     for (const call of this.acquires.values()) {
       if (this.checksByPing(call)) this.maybeWaitLonger(call, now);
       if (call.replyDeadline <= now && !call.graceUsed && now - call.replyDeadline >= STALL_THRESHOLD) {
-        call.graceUsed = true; // the answer may lie unread in the socket
+        call.graceUsed = true; // the reply may be unread in the socket
         call.replyDeadline = now + REPLY_GRACE;
       }
       if (call.pingCheckAt <= now) this.checkPing(call, now);
@@ -355,7 +366,7 @@ export class Link extends Connection {
     if (silent) this.core.handleSilence(this, now);
   }
 
-  /** A server that answers a hello is only waiting for its disk (§7.8). */
+  /** Ping, and postpone an overdue call while pings are answered: the server may wait for its disk (§7.8). */
   private maybeWaitLonger(call: Call, now: number): void {
     if (this.level < 2 || now < call.replyDeadline || now >= call.deadline || this.lastReadAt < call.pingedAt) return;
     call.pingedAt = now;
@@ -363,7 +374,7 @@ export class Link extends Connection {
     this.ping();
   }
 
-  /** Ping behind a first attempt, and give it up if nothing comes: a NAT may have dropped the link (§8.4). */
+  /** Ping after a first attempt, and give it up if no input follows: a NAT may have dropped the link (§8.4). */
   private checkPing(call: Call, now: number): void {
     if (call.pingedAt === 0) {
       call.pingedAt = now;
@@ -372,7 +383,7 @@ export class Link extends Connection {
     } else if (this.lastReadAt >= call.pingedAt) {
       call.pingCheckAt = Infinity;
     } else if (now - call.pingCheckAt >= STALL_THRESHOLD && !call.graceUsed) {
-      call.graceUsed = true; // the answer may lie unread in the socket
+      call.graceUsed = true; // the reply may be unread in the socket
       call.pingCheckAt = now + REPLY_GRACE;
     } else {
       call.arrivalUnconfirmed = true;
@@ -384,7 +395,7 @@ export class Link extends Connection {
     this.pinged = true;
   }
 
-  /** Look whether something has come. If not for a while, send a probe, and act if that is in vain too. */
+  /** Count a silent check, and then probe, suspect or give up, as the top of the file describes. */
   private checkSilence(now: number): void {
     if (now < this.silenceCheckAt) return;
     if (this.acquires.size === 0) {
@@ -392,7 +403,7 @@ export class Link extends Connection {
       this.suspected = false;
       return;
     }
-    // If it is late, this process was stopped, and answers may lie unread in the socket.
+    // A late check means that the process stalled, and input may be unread.
     if (now - this.silenceCheckAt < STALL_THRESHOLD) this.silentChecks++;
     this.silenceCheckAt = now + SILENCE_CHECK_INTERVAL;
     const inCluster = this.core.otherAddresses(this).length > 0;
@@ -409,10 +420,10 @@ export class Link extends Connection {
     }
   }
 
-  // Probes: a release with token 0 is always answered, in the order of the grants for its key. So a grant that comes
-  // after the answer was made after the probe was sent (§2.11).
+  // Probes also date a grant. The server answers a probe in order with the grants of its key, so a grant that arrives
+  // after that reply was made after the probe was sent, and its lease counts from then (§2.11).
 
-  /** Return how often the since of a waiting call is renewed. */
+  /** Return how often a waiting call's leaseStart is advanced by a probe. */
   private probeInterval(lease: number): number {
     const waiting = this.acquires.size + this.repeatables.size;
     return Math.floor(Math.min(Math.max((lease * SECOND) / 10, waiting * PROBE_SPACING), (lease * SECOND) / 3));
@@ -429,7 +440,7 @@ export class Link extends Connection {
       probe.calls.push(call);
       call.probeAt = Infinity;
     } else {
-      call.probeAt = now + this.probeInterval(call.leaseSeconds); // one is under way for others
+      call.probeAt = now + this.probeInterval(call.leaseSeconds); // an older probe for this key is in flight
     }
   }
 
@@ -438,7 +449,7 @@ export class Link extends Connection {
     if (!probe) return;
     this.probes.delete(key);
     for (const call of probe.calls) {
-      if (!this.acquires.has(call.id)) continue; // it was granted before
+      if (!this.acquires.has(call.id)) continue; // the grant came before this reply
       call.leaseStart = probe.sent;
       call.probeAt = probe.sent + this.probeInterval(call.leaseSeconds);
       this.core.scheduleTick(call.probeAt);
@@ -447,7 +458,6 @@ export class Link extends Connection {
 
   // Replies
 
-  /** Take what the server sent. */
   handleData(data: string, now: number): void {
     if (this.closed) return;
     this.lastReadAt = now;
@@ -490,7 +500,7 @@ export class Link extends Connection {
       case "F":
         this.matchRefusal(reply, now);
         break;
-      case "L": // says nothing about calls (protocol.md §9)
+      case "L": // a hint, which says nothing about calls in flight (protocol.md §9)
         this.core.handleRedirect(this, codec.decodeText(reply.text), now);
         break;
       case "M": {
@@ -504,7 +514,7 @@ export class Link extends Connection {
     }
   }
 
-  /** The server ends the connection with a reason, which says what became of the calls (protocol.md §6). */
+  /** Close the link. The server's reason tells whether calls in flight were executed (protocol.md §6). */
   private handleErrorFrame(reason: string, now: number): void {
     const text = `${this.address}: the server says ${JSON.stringify(reason)}`;
     if (reason === "auth_failed") {
@@ -537,7 +547,7 @@ export class Link extends Connection {
   private matchAcquire(reply: codec.Reply, now: number): void {
     const call = this.acquires.get(reply.owner);
     if (!call) {
-      // The caller has left. What matches nothing at all is ignored: it may be the lock of another program.
+      // Release the grant of an abandoned acquire. Ignore an unknown grant: it may be another program's lock.
       if (this.abandoned.get(reply.owner) === reply.text) {
         this.abandoned.delete(reply.owner);
         if (reply.op === "A") this.core.compensate(reply.text, reply.token, now);
@@ -550,9 +560,10 @@ export class Link extends Connection {
     completeAcquire(this.core, call, reply);
   }
 
-  /** Return the oldest call that this reply answers, unless it was given up. */
+  /** Remove and return the oldest call that this reply answers. Return undefined for a tombstone. */
   private takeCall(op: string, id: string, key: string): Call | undefined {
-    const calls = this.repeatables.get(id + key) ?? this.repeatables.get(codec.NO_TOKEN + key) ?? []; // or asks for MAX_HOLD
+    // The MAX_HOLD query has id 0.
+    const calls = this.repeatables.get(id + key) ?? this.repeatables.get(codec.NO_TOKEN + key) ?? [];
     const at = calls.findIndex((call) => REPLIES_BY_KIND[call.kind]?.includes(op));
     const call = calls[at];
     if (!call) return undefined;
@@ -562,6 +573,7 @@ export class Link extends Connection {
     return call.kind === "tombstone" ? undefined : call;
   }
 
+  /** Handle the reply to a probe, release, extension or cancel. */
   private matchRelease(reply: codec.Reply, now: number): void {
     if (reply.token === codec.NO_TOKEN && reply.op === "N") {
       this.handleProbeReply(reply.text);

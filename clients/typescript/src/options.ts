@@ -12,8 +12,8 @@ export interface ClientOptions {
    */
   secretFile?: string | URL | undefined;
   /**
-   * True, or options of `node:tls` such as `ca` for an authority of your own. If a certificate or a key cannot be read,
-   * `new Client` throws.
+   * True, or options of `node:tls`, such as `ca` for a private CA. If a certificate or a key cannot be read, `new
+   * Client` throws.
    */
   tls?: boolean | ConnectionOptions | undefined;
   /** Shows operators who holds a lock: up to 96 bytes. Default: host, program and pid. */
@@ -23,7 +23,7 @@ export interface ClientOptions {
 export interface LockOptions {
   /**
    * How much of the lease the work needs, in milliseconds: the work itself, the pauses you expect, and its commit or
-   * rollback. A grant with less left is released and not handed out.
+   * rollback. A grant with less left is released, and the call fails.
    */
   budgetMs: number;
   /** How long to wait for the key: 0 to 255000, rounded up to whole seconds. 0 means now or not at all. Default: 30000. */
@@ -43,15 +43,15 @@ export interface LockOptions {
   shared?: boolean | undefined;
   /** A semaphore of the keys key/1 to key/n, for servers that are too old for `limit`. */
   slots?: number | undefined;
-  /** Ends the waiting. The promise is rejected with the signal's reason, and a grant that still comes is released. */
+  /** Aborts the wait. The promise is rejected with the signal's reason, and a late grant is released. */
   signal?: AbortSignal | undefined;
 }
 
 export interface WorkOptions extends LockOptions {
   /**
-   * For work that is to be done once in total although clocks differ: when the work has succeeded, the key stays locked
-   * until so long after its grant. When the work fails, the key is released at once. The default wait is a
-   * third of it then, 30 s at most.
+   * Makes work run only once although the hosts' clocks differ: if the work succeeds, the key stays locked until
+   * `keepMs` after its grant. If it fails, the key is released at once. The default wait is then a third of `keepMs`,
+   * 30 s at most.
    */
   keepMs?: number | undefined;
 }
@@ -65,12 +65,14 @@ export interface HoldOptions extends Pick<WorkOptions, "shared" | "keepMs"> {
   limit?: number | undefined;
   /** Shows operators who holds this lock, instead of the client's name: up to 96 bytes. */
   name?: string | undefined;
-  /** Ends the waiting, or aborts `ticket.signal`. The key stays locked until the work returns. */
+  /** Aborts the wait, or later `ticket.signal`. The key stays locked until the work returns. */
   signal?: AbortSignal | undefined;
 }
 
 export interface LeadOptions {
-  /** How long there may be no leader after one has died. Without the server's MAX_HOLD, also how long each lead lasts. */
+  /**
+   * How long there may be no leader after one has died. Without the server's MAX_HOLD, also the length of each term.
+   */
   leaseMs?: number | undefined;
   /** Shows operators who holds this lock, instead of the client's name: up to 96 bytes. */
   name?: string | undefined;

@@ -1,24 +1,23 @@
-/** Warns when lead reaches no server. It never fails for that, and would look like a standby (client-rules.md §6.3). */
+/** Warns when lead() reaches no server. It retries forever, and would look like a standby (client-rules.md §6.3). */
 import { SECOND } from "./state.js";
 
-/** From the first failed connection. A failover is over by then. */
+/** Counted from the first failed connection; longer than a failover. */
 const WARN_AFTER = 5 * SECOND;
 
-/** The time during which no server answers a hello. */
+/** Tracks a period in which no server completes a handshake, and warns once per period. */
 export class Outage {
-  /** The keys of the calls of lead that run. */
+  /** The keys of the running lead() calls. */
   private readonly candidacies: string[] = [];
-  /** When the first connection failed. */
   private startedAt: number | undefined;
   private warned = false;
 
-  /** Have outages reported until the result is called. */
+  /** Report outages until the returned function is called. */
   watch(key: string): () => void {
     this.candidacies.push(key);
     return () => this.candidacies.splice(this.candidacies.indexOf(key), 1);
   }
 
-  /** A connection has ended before its hello was answered. */
+  /** Note a connection that has failed before its handshake was complete. */
   handleFailure(reason: Error | undefined, now: number): void {
     if (this.candidacies.length === 0) {
       this.end();

@@ -1,4 +1,8 @@
-/** What a reply means for the call that it answers: a result, an error, or another try. */
+/**
+ * Turns a reply into the outcome of the call that it answers: a result, an error, or a retry.
+ *
+ * A *keep* is a ticket's last lease extension; unlike a renewal, it has no renewedLease. § cites client-rules.md.
+ */
 import * as codec from "./codec.js";
 import type { Connection } from "./connection.js";
 import {
@@ -16,14 +20,14 @@ import {
 } from "./errors.js";
 import { type Call, RESEND_AFTER, SECOND } from "./state.js";
 
-/** Ends calls, or sends them again. */
+/** The part of `Core` that completes calls, or sends them again at once (requeue) or later (park). */
 export interface Completer {
   complete(call: Call, error?: TicketingError): void;
   requeue(calls: Call[], now: number, resent: boolean): void;
   park(call: Call, until: number): void;
 }
 
-/** The reply is A, T, B, U or V. */
+/** Handle A (granted), T (timeout), U (unavailable), V (unsupported) or B (busy). */
 export function completeAcquire(core: Completer, call: Call, reply: codec.Reply): void {
   if (reply.op === "A") {
     call.token = reply.token;
@@ -39,7 +43,7 @@ export function completeAcquire(core: Completer, call: Call, reply: codec.Reply)
   }
 }
 
-/** The reply is R, N, K or C. */
+/** Handle R (released), N (not held), K (extended) or C (cancelled). */
 export function completeRepeatable(
   core: Completer,
   link: Connection,
@@ -58,7 +62,7 @@ export function completeRepeatable(
     call.error = new IndeterminateError("an earlier extension is unanswered, and may still shorten the lease");
     core.park(call, now);
   } else if (call.confirmed || (call.resent && now < call.expiry)) {
-    core.complete(call); // with N, an earlier one has probably released it (§3.2)
+    core.complete(call); // after N, an earlier copy has probably released it (§3.2)
   } else if (call.kind === "extend" && link.level < 2 && now + call.seconds * SECOND > call.maxExpiry) {
     aboveMaxHold(core, link, call, now); // the key may be held (§5.3)
   } else {
@@ -67,7 +71,7 @@ export function completeRepeatable(
   }
 }
 
-/** The reply is F (§7.9). */
+/** Handle F: the server has refused the request, and not executed it (§7.9). */
 export function completeRefused(core: Completer, link: Connection, call: Call, reason: number, now: number): void {
   if (call.kind === "extend" && reason === codec.ABOVE_MAX_HOLD) {
     aboveMaxHold(core, link, call, now);
@@ -90,12 +94,13 @@ export function completeRefused(core: Completer, link: Connection, call: Call, r
   }
 }
 
+/** Handle an extension that was refused, probably because it would exceed the server's MAX_HOLD. */
 function aboveMaxHold(core: Completer, link: Connection, call: Call, now: number): void {
   const shorter = call.seconds - 1 - Math.floor((now - call.leaseStart) / SECOND);
   if (now + call.seconds * SECOND <= call.maxExpiry) {
     core.complete(call, new NoExtensionsError(`the server's MAX_HOLD is ${link.maxHold / SECOND} s now`));
   } else if (!call.renewedLease && shorter > 0) {
-    call.seconds = shorter; // keep takes what MAX_HOLD still allows
+    call.seconds = shorter; // a keep takes what MAX_HOLD still allows
     core.requeue([call], now, false);
   } else {
     const text = "the server refuses an extension, which may have come too late for its MAX_HOLD";

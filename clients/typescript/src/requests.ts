@@ -1,9 +1,9 @@
-/** The frame of a call, for the level that its server has. */
+/** Chooses the frame for a call, by the server's protocol level: 0 is the base protocol, 1 and 2 extend it. */
 import * as codec from "./codec.js";
 import { MAX_LONG_WAIT } from "./inputs.js";
 import { type Call, SECOND } from "./state.js";
 
-/** The wait is in milliseconds, and whole seconds below level 2. */
+/** Encode an acquire. `wait` is in milliseconds; below level 2 it must be whole seconds. */
 export function acquireRequest(call: Call, wait: number, level: number, now: number): string {
   if (level === 2 && (call.survives || call.isRetry)) {
     const waited = call.isRetry ? Math.min(now - call.waitStart, MAX_LONG_WAIT) : 0;
@@ -15,6 +15,7 @@ export function acquireRequest(call: Call, wait: number, level: number, now: num
   return codec.acquireFrame(call.id, wait / SECOND, call.leaseSeconds, call.key);
 }
 
+/** Encode any call but an acquire. These calls may be resent. */
 export function repeatableRequest(call: Call, level: number): string {
   if (call.kind === "cancel") return codec.cancelFrame(call.id, call.key);
   if (call.kind === "inspect") return codec.inspectFrame(call.id, call.key);

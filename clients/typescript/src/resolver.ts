@@ -1,14 +1,14 @@
-/** Name look-ups (client-rules.md §4.2). A slow one outlives its link, and serves a later one. */
+/** DNS lookups (client-rules.md §4.2). A slow lookup outlives its connection, and serves a later one. */
 import dns, { type LookupAddress } from "node:dns";
 
 import { setTimeout } from "./timers.js";
 
-/** Milliseconds to wait for a look-up before the previous answer is used. */
+/** Milliseconds to wait for a lookup before the previous answer is used. */
 const LOOKUP_TIMEOUT = 250;
 
-/** "No such host" for a host that had addresses before. Another server may have them by now. */
+/** DNS says "no such host" for a host that resolved before. Its `previous` addresses may be reassigned by now. */
 export class UnknownHostError extends Error {
-  /** It is no error of TLS. */
+  /** Marks this as a network error, which the runner must not take for a TLS error. */
   readonly syscall = "getaddrinfo";
   readonly code = "ENOTFOUND";
 
@@ -37,7 +37,10 @@ export class Resolver {
   private readonly pending = new Map<string, Promise<Answer>>();
   private readonly previous = new Map<string, Answer>();
 
-  /** A caller that uses the previous answer after "no such host" does not wait for a slow look-up then either. */
+  /**
+   * Resolve the host, or use the previous answer if the lookup is slow. If that answer was "no such host", only a
+   * caller with `mayUseStale` gets it early.
+   */
   async lookUp(host: string, options: dns.LookupOptions, mayUseStale = false): Promise<LookupAddress[]> {
     const pending = this.pending.get(host) ?? this.query(host, options).finally(() => this.pending.delete(host));
     this.pending.set(host, pending);

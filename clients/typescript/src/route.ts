@@ -1,40 +1,40 @@
-/** Where to connect next, and when (docs/reference/client-rules.md §4). */
+/** Chooses the address to dial next, and the backoff before it (docs/reference/client-rules.md §4). */
 import { HandshakeError } from "./errors.js";
 import { parseAddress } from "./inputs.js";
 
-// The pause between rounds of failed connections doubles between these two. Its upper half is random.
+// The backoff doubles with each round of failed connections, within these bounds. Its upper half is random.
 const MIN_BACKOFF = 25;
 const MAX_BACKOFF = 1000;
-// While a leader is being elected, the pause is this at most, for so many rounds.
+// During a leader election, the backoff has a lower cap for a number of rounds.
 const ELECTION_BACKOFF = 100;
 const ELECTION_ROUNDS = 30;
-// After so long without a connection being due, the pauses start anew.
+// The backoff is reset if no connection was needed for this long.
 const BACKOFF_RESET_AFTER = 2000;
-// So many M or L in a row are followed at once. A cluster that has just elected may need two.
+// This many redirects in a row are followed without backoff. Just after an election, two may be needed.
 const IMMEDIATE_REDIRECTS = 3;
-// So often in a row every address must refuse this client before its calls fail.
+// Calls fail once every address has rejected the secret or TLS settings (a "mismatch") this often in a row.
 const MISMATCH_ROUNDS = 6;
 
-/** Chooses the address of the next connection from how the earlier ones ended. */
+/** Tries the addresses round robin, and follows redirects. An answered request resets its history. */
 export class Route {
-  /** Not one of the addresses when an M or L has named it. */
+  /** A redirect can name a target that is not in addresses. */
   target: string;
-  /** A redirect has named the target, or it has answered, since the last miss. */
+  /** Since the last failure, a redirect has named the target or it has answered. */
   targetConfirmed = false;
-  /** Why the last connection came to nothing. */
+  /** Why the last connection failed. */
   error: Error | undefined;
-  /** The last one since there was service. */
+  /** The latest mismatch. */
   mismatch: HandshakeError | undefined;
-  /** By address: the IP address that has last come to nothing. */
+  /** By address: the IP address that failed last. */
   readonly failedPeers = new Map<string, string>();
   private totalMismatches = 0;
-  /** Of the address that was tried last. */
+  /** The position in addresses of the one tried last. */
   private index = 0;
   /** The round in which the leader turned out to be missing. */
   private electionRound: number | undefined;
-  /** A server has redirected to its own address, since there was service. */
+  /** A server has redirected to its own address. */
   private behindBalancer = false;
-  // In a row:
+  // Consecutive counts:
   private failures = 0;
   private mismatches = 0;
   private redirects = 0;
@@ -43,7 +43,7 @@ export class Route {
     this.target = addresses[0]!;
   }
 
-  /** The target has answered a request. */
+  /** Reset the history, because the target has answered a request. */
   markResponsive(): void {
     this.error = this.mismatch = this.electionRound = undefined;
     this.targetConfirmed = true;
@@ -52,7 +52,7 @@ export class Route {
     this.failures = this.mismatches = this.totalMismatches = this.redirects = 0;
   }
 
-  /** The next connection has been allowed for so long, and was not needed. */
+  /** `idle` is the time since the last backoff elapsed. */
   maybeResetBackoff(idle: number): void {
     if (idle <= BACKOFF_RESET_AFTER) return;
     this.electionRound = undefined;
@@ -60,7 +60,7 @@ export class Route {
     this.failures = this.redirects = 0;
   }
 
-  /** A connection came to nothing: the next address is tried. */
+  /** Count a failed connection, and move on to the next address. */
   handleFailure(error: Error, peer: string | undefined, noLeader = false): void {
     this.failures++;
     this.targetConfirmed = false;
@@ -71,7 +71,7 @@ export class Route {
     if (error instanceof HandshakeError) {
       this.mismatch = error;
       if (++this.totalMismatches === MISMATCH_ROUNDS && this.mismatches < MISMATCH_ROUNDS) {
-        // No call fails early, so nobody would know.
+        // Calls will not fail early, so warn.
         process.emitWarning(`${error.message}; still trying the other addresses`, "TicketingWarning");
       }
     }
@@ -79,7 +79,7 @@ export class Route {
     this.target = this.addresses[this.index]!;
   }
 
-  /** Follow an M or L. Return false if it leads nowhere. */
+  /** Make `address` the target. Return false if it is invalid, or already the target. */
   redirect(address: string): boolean {
     if (address === this.target || !parseAddress(address)) return false;
     this.redirects++;
@@ -90,14 +90,14 @@ export class Route {
     return true;
   }
 
-  /** A server has redirected to its own address: a load balancer is up, and may reach the leader next time. */
+  /** Retry quickly after a redirect to the same address: a load balancer may reach the leader next time. */
   handleBalancer(): void {
-    this.failedPeers.delete(this.target); // as in proved
+    this.failedPeers.delete(this.target); // the host's other addresses may be unreachable
     if (!this.behindBalancer) this.electionRound = this.round();
     this.behindBalancer = true;
   }
 
-  /** Tell whether every server refuses this client, which only other settings change. */
+  /** Tell whether every server keeps rejecting the client's settings. */
   allRefused(): boolean {
     return this.mismatches >= MISMATCH_ROUNDS * this.addresses.length;
   }
@@ -112,7 +112,7 @@ export class Route {
     return Math.floor(backoff / 2 + (Math.random() * backoff) / 2);
   }
 
-  /** Count the rounds without service. In the first one, each address is tried at once. */
+  /** Count the failed rounds through all addresses, plus the redirects beyond the immediate ones. */
   private round(): number {
     return Math.floor(this.failures / this.addresses.length) + Math.max(0, this.redirects - IMMEDIATE_REDIRECTS);
   }

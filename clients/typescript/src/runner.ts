@@ -1,4 +1,9 @@
-/** Connects the core to sockets, timers and promises. */
+/**
+ * Does the I/O of the core (the state machine in core.ts) with sockets, timers and promises.
+ *
+ * Each event leads to a `turn`, which advances the core and performs the I/O that it asks for. Sockets and timers are
+ * referenced only while the core is busy, so that an idle client lets the process exit.
+ */
 import type { LookupAddress, LookupOptions } from "node:dns";
 import { connect as connectTcp, isIP, type LookupFunction, type Socket } from "node:net";
 import { type ConnectionOptions, connect as connectTls } from "node:tls";
@@ -17,21 +22,21 @@ export class Runner {
   private turnScheduled = false;
   private timer: NodeJS.Timeout | undefined;
   private timerAt = Infinity;
-  /** Sockets and timer keep the process alive. */
+  /** Whether the sockets and the timer are referenced. */
   private busy = true;
-  /** Lets the process end soon after the last call. To do it after each call would cost more than the call. */
+  /** Unreferences them soon after the last call. Doing it after each call would cost more than the call. */
   private readonly idleTimer = setTimeout(() => {
     if (!this.core.busy) this.keepAlive(false);
   }, 10).unref();
   /**
-   * The links that wait for their socket. A connect keeps the process alive even if its socket is unreferenced. So while
-   * no caller waits, connects do not overlap, and the process can exit in the gap between two.
+   * The links that wait to be dialled. A pending connect keeps the process alive even if its socket is unreferenced. So
+   * while no caller waits, connects do not overlap, and the process can exit in the gap between two.
    */
   private readonly undialled = new Set<Link>();
   private readonly dialGapTimer = setTimeout(() => this.maybeDialNext(), 50).unref();
-  /** Close waits for it. */
+  /** Set by close. Called when no call or job is left. */
   private drained: (() => void) | undefined;
-  /** How many functions run under a lock. Close waits for them too (§9.5). */
+  /** How many work functions are running under a lock. Close waits for them too (§9.5). */
   private jobs = 0;
 
   constructor(
@@ -40,7 +45,7 @@ export class Runner {
     readonly resolver = new Resolver(),
   ) {}
 
-  /** Wait for the outcome of a call, and reject with its error. An aborted signal ends the waiting. */
+  /** Wait until the call completes, and reject with its error. An aborted signal abandons the call. */
   waitCompleted(call: Call, signal?: AbortSignal): Promise<void> {
     return new Promise((resolve, reject) => {
       this.scheduleTurn();
@@ -71,11 +76,11 @@ export class Runner {
     if (--this.jobs === 0 && this.drained) this.scheduleTurn();
   }
 
-  /** End the calls that wait. Work has one second to return and release. */
+  /** Fail the waiting calls. Running work has one second to return and release. */
   async close(): Promise<void> {
     this.core.close(now());
     this.turn();
-    await new Promise(setImmediate); // calls for several keys release those that they have
+    await new Promise(setImmediate); // let interrupted acquires of several keys release the keys that they have
     await new Promise<void>((resolve) => {
       const limit = setTimeout(resolve, 1000);
       this.drained = () => {
@@ -87,7 +92,7 @@ export class Runner {
     this.abort();
   }
 
-  /** End everything at once. */
+  /** Close all links, and fail all calls. */
   abort(): void {
     this.core.abort(now());
     this.turn();
@@ -98,19 +103,19 @@ export class Runner {
 
   // Events of the core
 
-  /** All calls that are made before the event loop goes on leave in one packet. */
+  /** Run `turn` soon. Calls that are made until then are sent in one packet. */
   scheduleTurn(): void {
     if (this.turnScheduled) return;
     this.turnScheduled = true;
     soon(this.turn);
   }
 
-  /** The core has something to do later. */
+  /** Run `turn` if the core needs an earlier timer. */
   scheduleTimer(): void {
     if (this.core.nextTickAt < this.timerAt) this.scheduleTurn();
   }
 
-  /** Let the core go on, and carry out what it wants. */
+  /** Advance the core, perform its I/O, wake the callers of completed calls, and set the timer. */
   private readonly turn = (): void => {
     this.turnScheduled = false;
     const { core } = this;
@@ -125,7 +130,7 @@ export class Runner {
     if (core.nextTickAt < this.timerAt) {
       clearTimeout(this.timer);
       this.timerAt = core.nextTickAt;
-      // The timer's clock may stand still while the machine is suspended.
+      // Timers may stop while the machine is suspended, so check at least once a second.
       this.timer = setTimeout(this.wake, Math.min(core.nextTickAt - time, 1000));
       if (!this.busy) this.timer.unref();
     }
@@ -151,6 +156,7 @@ export class Runner {
     }
   }
 
+  /** Dial, write to or close the link's connection, as its state requires. */
   private apply(link: Link): void {
     const socket = this.sockets.get(link);
     if (link.closed) {
@@ -219,7 +225,7 @@ export class Runner {
     const socket = tls
       ? connectTls({ lookup, ...tls, servername, host, port }, connected)
       : connectTcp({ lookup, host, port }, connected);
-    // As options, tls.connect ignores these. Keep-alive finds a dead peer.
+    // tls.connect would ignore these as options. TCP keepalive detects a dead peer.
     socket.once("connect", () => {
       socket.setNoDelay(true).setKeepAlive(true, 15_000);
       link.peer = socket.remoteAddress;
@@ -245,13 +251,13 @@ export class Runner {
   }
 }
 
-/** A check of the caller's own may accept any name. */
+/** Whether TLS certainly verifies the host name. A custom checkServerIdentity may accept any name. */
 export function verifiesHost(tls: ConnectionOptions | undefined): boolean {
   if (!tls || tls.checkServerIdentity) return false;
   return tls.rejectUnauthorized ?? process.env.NODE_TLS_REJECT_UNAUTHORIZED !== "0";
 }
 
-/** Tell what TLS objects to, which only other settings cure, from a network that fails. */
+/** Turn a TLS failure, which only other settings cure, into a HandshakeError. Return a network error as it is. */
 function tlsError(address: string, error: NodeJS.ErrnoException): Error {
   if (error.syscall || error.code === "ECONNRESET" || error.name === "AggregateError") return error;
   const plain = error.code === "ERR_SSL_WRONG_VERSION_NUMBER";

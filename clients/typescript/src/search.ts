@@ -1,28 +1,27 @@
 /**
- * Which servers to ask for a lost leader's successor, and for how long (§2.13).
+ * Decides which servers to poll for a lost leader's successor, and for how long (client-rules.md §2.13, §4.3).
  *
- * All clients of a lost leader search at once, and each question costs a node a TLS handshake. A client cannot tell a
- * node that is busy with those from a frozen one. If it hangs up on a busy node, it adds to the load; if it waits for a
- * frozen one, it loses time. So it leaves the slow link open as a *scout*, and asks one more address.
+ * A *poll* is a link (a connection) that sends only the first hello of the handshake, which only a leader answers. The
+ * poll that finds the leader becomes the link that takes calls.
  *
- * A scout sends only the first hello, which takes over no channel. The scout that finds the leader becomes the link
- * that takes calls, and only then sends the second hello.
+ * All clients of a lost leader reconnect at once, and each costs a node a TLS handshake. In this reconnect storm, a
+ * busy node looks like a frozen one. Redialling a busy node adds to its load; waiting for a frozen one loses time. So
+ * the client leaves a slow link open as a poll, and tries one more address.
  */
 import type { Link } from "./link.js";
 import type { Route } from "./route.js";
 import { HANDSHAKE_TIMEOUT, SECOND } from "./state.js";
 
-/** After the loss of a server, the others may be busy with handshakes for so long. */
+/** Counted from the loss of a server. */
 const STORM_DURATION = 30 * SECOND;
-/** With two, one frozen address delays no search. */
+/** Two, so that one frozen address does not delay the search. */
 const MAX_POLLS = 2;
 
-/** Decides from the core's route and links. It changes neither. */
+/** Reads the core's route and links, and changes neither. */
 export class LeaderSearch {
-  /** The address of the last server that was lost. */
   private lostAddress = "";
   private stormUntil = -Infinity;
-  /** Counts through the addresses, which are asked strictly in turn so that slow ones starve no other. */
+  /** Addresses are polled round robin, so that slow ones starve no other. */
   private cursor = 0;
 
   constructor(
@@ -31,13 +30,13 @@ export class LeaderSearch {
     private readonly tls: boolean,
   ) {}
 
-  /** A server that had answered has closed the connection. */
+  /** Note that a server was lost, which starts a reconnect storm. */
   noteLoss(address: string, now: number): void {
     this.lostAddress = address;
     this.stormUntil = now + STORM_DURATION;
   }
 
-  /** Silence is a loss too, unless that server is busy with the clients of another. */
+  /** Count silence as a loss, unless the server is probably busy with the storm. */
   noteSilence(address: string, now: number): void {
     if (!this.expectsDelay(address, now)) this.noteLoss(address, now);
   }
@@ -53,7 +52,7 @@ export class LeaderSearch {
     return this.isOneNode(link) && this.expectsDelay(link.address, now);
   }
 
-  /** The only configured address may reach another node with each connection. */
+  /** Whether the address names one node. A sole configured address may be a load balancer. */
   private isOneNode(link: Link): boolean {
     return link.presumedLeader || this.route.addresses.length > 1;
   }
@@ -62,13 +61,13 @@ export class LeaderSearch {
     return [...this.links].filter((link) => link.isPoll);
   }
 
-  /** Return the scout to wait for instead of dialling another, unless there is room. */
+  /** Return the poll to wait for instead of dialling another, unless there is room. */
   private awaitedPoll(): Link | undefined {
     const { polls } = this;
     return polls.find((one) => one.presumedLeader) ?? (polls.length >= MAX_POLLS ? polls[0] : undefined);
   }
 
-  /** Return the address to ask while callers wait on a silent link, unless it is time to wait. */
+  /** Return the address to poll while callers wait on a silent link, or undefined to wait for the open polls. */
   nextAddress(silent: Link): string | undefined {
     if (this.awaitedPoll()) return undefined;
     const { addresses } = this.route;
@@ -80,7 +79,7 @@ export class LeaderSearch {
     return undefined;
   }
 
-  /** Return the scout that queued calls should wait for, unless they need a new link. */
+  /** Return the poll that queued calls should wait for, unless they need a new link. */
   pollForCalls(): Link | undefined {
     const { target, targetConfirmed } = this.route;
     let poll = this.polls.find((one) => one.address === target);

@@ -1,4 +1,10 @@
-/** Chooses the secret of each connection (§4.1). */
+/**
+ * Chooses the secret of each connection (docs/reference/client-rules.md §4.1).
+ *
+ * A *source* (a file or function) is read again for each connection, so that secrets can rotate. After a rejection, the
+ * next connection tries the next candidate: each variant of the secret (without and with its byte order mark), then the
+ * secret that a server accepted last.
+ */
 import { closeSync, createReadStream, openSync, readSync, statSync } from "node:fs";
 import { stat } from "node:fs/promises";
 import { resolve } from "node:path";
@@ -11,29 +17,29 @@ import type { ClientOptions } from "./options.js";
 import { readSecret } from "./settings.js";
 import { clearTimeout, setTimeout } from "./timers.js";
 
-/** Bytes. It is the server's limit too. */
+/** Bytes. The server has the same limit. */
 const MAX_FILE = 64 << 10;
 /** Milliseconds that a connection waits for the source before it uses the last secret. */
 const READ_TIMEOUT = 250;
-/** The same if a server has rejected that secret, or there is none yet. */
+/** Applies if a server has rejected the last secret, or there is none yet. */
 const LONG_READ_TIMEOUT = 1000;
 
 export class Secrets {
-  /** Undefined: the secret never changes. */
+  /** Undefined if the secret never changes. */
   readonly #source: (() => unknown) | undefined;
-  /** Of the source, for messages. */
+  /** Names the source in messages. */
   readonly #name: string = "the secret function";
-  /** Of the last secret. Empty if the client has none, or an async function has not returned one yet. */
+  /** Empty if the client has no secret, or an async function has not returned one yet. */
   #variants: Buffer[] = [];
-  /** By a server, most recently. */
+  /** The secret that a server accepted last. */
   #accepted: Buffer | undefined;
-  /** The spelling to begin with. */
+  /** The index of the variant to try first. */
   #first = 0;
-  /** Since the secret has changed or was accepted. */
+  /** Rejections since the secret last changed or was accepted. */
   #rejects = 0;
-  /** Resolves to what went wrong, if anything. */
+  /** The read in flight. It resolves to its error, if any. */
   #reading: Promise<Error | undefined> | undefined;
-  /** Since the last read that succeeded in time. */
+  /** Cleared by a read that succeeds in time. */
   #warned = false;
 
   constructor({ secret, secretFile }: ClientOptions = {}) {
@@ -62,7 +68,7 @@ export class Secrets {
     return this.hasSource || this.#variants.length > 0;
   }
 
-  /** Ask the source, and wait briefly for it. A slow read serves a later connection. Reject if there is no secret. */
+  /** Read the source, and wait briefly for it. A slow read serves a later connection. Reject if there is no secret. */
   async refresh(): Promise<void> {
     const wait = this.#rejects > 0 || this.#variants.length === 0 ? LONG_READ_TIMEOUT : READ_TIMEOUT;
     let timer: NodeJS.Timeout | undefined;
@@ -99,7 +105,7 @@ export class Secrets {
     return this.#variants.findIndex((one) => one.equals(secret));
   }
 
-  /** The source runs after the current turn of the core, so it may call the client. */
+  /** Start a read. The source runs after the runner's current turn, so it may call the client. */
   private read(source: () => unknown): Promise<Error | undefined> {
     const begun = now();
     this.#reading = Promise.resolve()

@@ -1,4 +1,4 @@
-/** Addresses, secret and TLS of a client, in the forms in which people save them. */
+/** Parses a client's addresses, secret and TLS settings. */
 import { randomBytes } from "node:crypto";
 import { closeSync, openSync, readSync } from "node:fs";
 import { hostname } from "node:os";
@@ -23,7 +23,7 @@ export function readAddresses(given: string | readonly string[]): string[] {
   return all;
 }
 
-/** Return the bytes of a text file as UTF-8 without a byte order mark, one character for each. */
+/** Convert a text file to UTF-8 without a byte order mark, as a string with one character per byte. */
 function decode(file: string | Uint8Array): string {
   const data = Buffer.from(file);
   let bytes = data.toString("latin1");
@@ -37,7 +37,7 @@ function decode(file: string | Uint8Array): string {
 
 const isFile = (value: unknown): value is string | Uint8Array => typeof value === "string" || ArrayBuffer.isView(value);
 
-/** Return the spellings of a secret, or of the first one in the contents of a secret file. */
+/** Return the variants of a secret, or of the first secret in the contents of a file. */
 export function readSecret(secret: unknown): Buffer[] {
   if (!secret || (secret as Uint8Array).length === 0) return [];
   if (!isFile(secret)) throw new TypeError(`secret is a ${typeof secret}, must be a string or a Uint8Array`);
@@ -46,26 +46,27 @@ export function readSecret(secret: unknown): Buffer[] {
     .filter((line) => /[^ \t\r]/.test(line));
   const first = lines.find((line) => lines.length === 1 || !/^[ \t]*#/.test(line))?.replace(/\r+$/, "");
   if (!first) throw new TypeError("secret has only blank lines and comments");
-  // An older server takes the mark for a part of the secret.
+  // An older server treats the byte order mark as part of the secret.
   const marked = Buffer.from(secret)
     .toString("latin1")
     .startsWith(BOM + first);
   return (marked ? [first, BOM + first] : [first]).map((one) => Buffer.from(one, "latin1"));
 }
 
+/** Normalize the encoding of PEM files, and separate blocks that were concatenated without a newline. */
 function readPem<T>(value: T): T {
   if (Array.isArray(value)) return value.map(readPem) as T;
   if (!isFile(value) || value.length === 0) return value;
   return `${decode(value).replaceAll(BOM, "").replaceAll("----------BEGIN", "-----\n-----BEGIN")}\n` as T;
 }
 
-/** The command skips a damaged block. Node would ignore the rest of the file. */
+/** Split a CA file into its blocks. Otherwise Node would ignore all that follows a damaged one. */
 function splitPem(ca: ConnectionOptions["ca"]): ConnectionOptions["ca"] {
   const split = (file: string | Buffer) => (typeof file === "string" ? file.split(/(?<=\n)(?=-----BEGIN)/) : [file]);
   return ca && [ca].flat().flatMap<string | Buffer>(split);
 }
 
-/** It throws if a certificate or a key is wrong. Later, no caller could catch that. */
+/** Build the TLS context now, so that a bad certificate or key throws where the caller can catch it. */
 export function readTls(tls: ClientOptions["tls"]): ConnectionOptions | undefined {
   if (!tls) return undefined;
   const options = typeof tls === "object" ? tls : {};
@@ -86,7 +87,7 @@ export function newHello(name = ""): () => string {
   };
 }
 
-/** The state of randomBytes is in the process's memory, so it repeats itself after each restore of a snapshot. */
+/** Read random bytes from the kernel. randomBytes keeps its state in memory, so it repeats after a snapshot restore. */
 function readKernelRandom(length: number): Buffer | undefined {
   if (process.platform === "win32") return undefined; // the path could name an ordinary file
   try {

@@ -1,23 +1,28 @@
-/** What the core knows of calls and grants. */
+/**
+ * The records of the core (core.ts): calls and leases. Times are now() milliseconds; § cites client-rules.md.
+ *
+ * A *keep* is a ticket's last lease extension, which leaves the key locked for a set time. A *job* is work that the
+ * client runs under a lock. A *link* is one connection.
+ */
 import type { TicketingError } from "./errors.js";
 
 export const SECOND = 1000;
 export const RELEASE_TIMEOUT = 5 * SECOND; // §3.1
-/** A server allows no more (protocol.md §8.5). */
+/** The server's limit too (protocol.md §8.5). */
 export const HANDSHAKE_TIMEOUT = 10 * SECOND;
-/** A release without an answer is sent again, then after twice that (§3.4). */
+/** The time before an unanswered release is resent. It doubles with each resend (§3.4). */
 export const RESEND_AFTER = SECOND;
-/** An acquire with wait 0 has this to reach a server, and for its answer (§2.4). */
+/** The total time of an acquire with wait 0 (§2.4). */
 export const IMMEDIATE_TIMEOUT = 5 * SECOND;
 /** Return how much of its lease a job needs to start. With less, there is no time to extend it (§8.4). */
 export const jobBudget = (leaseSeconds: number): number => (leaseSeconds * SECOND) / 4;
-/** For the answer to an extension above 250 s, which the server writes to disk first. */
+/** Applies to an extension above 250 s, which the server writes to disk first. */
 export const STORE_TIMEOUT = 5 * SECOND;
 
-/** The note of a lease that the server has answered with N. */
+/** The lossNote after the server has answered "not held". */
 export const FREED_NOTE = "; the server says that the token no longer holds the key; an operator may have freed it";
 
-/** The note of a lease that has expired while the client could not run. */
+/** The lossNote of a lease that has expired while the client could not run. */
 export const STALLED_NOTE =
   "; no renewal could be attempted, because the event loop was blocked or the process stalled";
 
@@ -26,89 +31,86 @@ export type Kind =
   | "release"
   | "compensation" // releases a grant that no caller got
   | "extend"
-  | "cancel" // withdraws an acquire whose outcome reaches no caller
-  | "maxHold" // asks for that setting, and changes nothing at the server
+  | "cancel" // cancels an acquire whose outcome reaches no caller
+  | "maxHold" // queries that server setting
   | "inspect"
-  | "tombstone" // a copy of an extension that was given up, and may still be executed (§5.5)
-  | "group"; // is never sent: it waits for other calls, or for its deadline
+  | "tombstone" // the record of an extension that was given up, but may still execute (§5.5)
+  | "group"; // never sent: waits for other calls, or for its deadline
 
-/** An acquire, a release or an extension on its way. */
+/** One request and its outcome. It may be sent on several links in succession. */
 export class Call {
-  /** Tells the caller the outcome. Undefined: no caller waits. */
+  /** Wakes the caller. Undefined if no caller waits. */
   waiter: (() => void) | undefined;
-  /** Sent: when to stop waiting for the answer, or to send it again. */
+  /** When to stop waiting for the reply, or to resend. */
   replyDeadline = 0;
   completed = false;
-  /** Settled without success. */
   error: TicketingError | undefined;
-  /** The limit of an acquire, also in its extensions. */
+  /** 1 is exclusive; extensions repeat their acquire's limit. */
   holderLimit = 1;
-  /** The holder's name in an acquire and its extensions. Empty: the client's. */
+  /** The holder's name. Empty means the client's name. */
   name = "";
-  /** Only a server that has answered H can execute it. */
+  /** The call requires the protocol extensions, as a key set does. */
   needsExtensions: boolean;
-  /** While it is queued, it keeps the process alive until then. With 0, it never does, even when sent. */
+  /** While queued, the call keeps the process alive until this time. With 0, it never does, even when sent. */
   keepAliveUntil = Infinity;
-  /** When its caller began to wait. */
+  /** When the caller began to wait. */
   waitStart = 0;
-  /** Where an acquire was sent, also in its cancellation. */
+  /** The address and channel of a sent acquire. Copied to its cancel. */
   sentOn: { address: string; channel: number } | undefined;
-  /** Of an inspect. */
   inspectReply = "";
 
-  // Of an acquire:
-  /** Seconds. */
+  // Acquires:
   leaseSeconds = 0;
-  /** Wait 0. */
+  /** The wait is 0. */
   immediate = false;
-  /** Overdue was put off once. */
+  /** The call was given extra time once, after the process stalled. */
   graceUsed = false;
-  /** If it is granted from now on, the lease began later than this (§2.11). */
+  /** The lease cannot begin earlier: the send time, advanced by answered probes (§2.11). */
   leaseStart = 0;
-  /** When since is to be renewed. */
+  /** When to send the next probe. */
   probeAt = Infinity;
-  /** Of the grant. */
+  /** The grant's fencing token. */
   token = "";
-  /** Another attempt follows if this one is lost (§8.4). */
+  /** The wait outlasts a lost attempt: another one follows (§8.4). */
   survives = false;
-  /** With other limits. */
+  /** The attempt may share a semaphore with holders of other limits. */
   mixesLimits = false;
-  /** An acquire of hold or lead. */
+  /** The attempt was made by hold() or lead(). */
   isJob = false;
-  /** Its caller has had a place in the queue. */
+  /** Not the first attempt; the server credits the time already waited. */
   isRetry = false;
-  /** When to check next that it has reached the server (§8.4). */
+  /** When to check by ping that the attempt has reached the server (§8.4). */
   pingCheckAt = Infinity;
-  /** It was given up by that check. */
+  /** The check's ping was not answered. */
   arrivalUnconfirmed = false;
-  /** The server took only a part of the wait. */
+  /** The wait was cut to the 255 s that an older server allows. */
   waitTruncated = false;
   cancellation: Call | undefined;
 
-  // Of a release or an extension:
-  /** The lease ends then at the earliest; 0: not known. */
+  // Releases and extensions:
+  /** The lease's earliest expiry; 0 if unknown. */
   expiry = 0;
-  /** An earlier one may have been executed. */
+  /** An earlier copy may have been executed. */
   resent = false;
   resendCount = 0;
   /** The server has said that this request succeeded. */
   confirmed = false;
-  /** Of an extension. Its since is when it was sent. */
+  /** The lease that an extension asks for. */
   seconds = 0;
-  /** Of an extension: the server refuses a lease that ends later, because of MAX_HOLD. */
+  /** MAX_HOLD forbids extending beyond this time. */
   maxExpiry = 0;
-  /** Of a keep: the disk's refusal is final from then on. */
+  /** A keep that the server cannot store is retried until then. */
   retryUntil = Infinity;
-  /** In the background. */
+  /** Set in an automatic renewal, and undefined in a keep. */
   renewedLease: Lease | undefined;
-  /** When it was last overdue, and its link was given more time (§7.8). */
+  /** When the link was last pinged for this call (§7.8). */
   pingedAt = 0;
-  /** When it was sent, a shorter extension was unanswered on another link (§5.5). */
+  /** When this keep was sent, a shorter extension was in flight on another link (§5.5). */
   mayBeUndone = false;
 
   constructor(
     readonly kind: Kind,
-    /** Owner of an acquire or a cancellation, token of the others. */
+    /** The owner ID of an acquire or cancel; the token of a release or extension. */
     readonly id: string,
     readonly key: string,
     readonly deadline: number,
@@ -116,44 +118,41 @@ export class Call {
     this.needsExtensions = key.includes(" ");
   }
 
-  /** What its reply repeats. */
+  /** The fields that match a reply to this call. */
   get replyKey(): string {
     return this.kind === "inspect" ? this.id : this.id + this.key;
   }
 }
 
-/** A grant that a caller has. */
+/** The client's record of a grant. A ticket is its public view. */
 export class Lease {
-  /** The limit of its acquire. */
   holderLimit = 1;
-  /** The name of its acquire. */
+  /** The holder's name, as in Call. */
   name = "";
-  /** It ends then at the earliest. */
+  /** Never later than the server's expiry. */
   expiry: number;
-  /** It is extended up to this time. */
+  /** MAX_HOLD forbids renewing beyond this time. */
   maxExpiry = 0;
-  /** When it is to be extended, or released. */
+  /** The time of the next renewal or delayed release. */
   dueAt = Infinity;
-  /** It is released then. */
   releaseWhenDue = false;
-  /** Ends is so much earlier than the server's lease. */
+  /** `expiry` is this much earlier than the server's. */
   expiryMargin = 0;
-  /** Not earlier than the grant. */
+  /** The grant was made no later than this. */
   receivedAt: number;
-  /** Why it is not extended in full, as the end of a message. */
+  /** Why the lease may be lost, as the suffix of a message. */
   lossNote = "";
-  /** Its last release is resent in the background if it gets no answer (§9.3). */
+  /** An unanswered final release is resent in the background (§9.3). */
   resendsRelease = false;
-  /** Its latest automatic extension. */
   renewal: Call | undefined;
-  /** Is called when the server says that it is lost. */
+  /** Called when the server says that the lock is lost. */
   onLost: (() => void) | undefined;
 
   constructor(
     readonly key: string,
     readonly token: string,
     public seconds: number,
-    /** Not later than the grant. */
+    /** The grant was made no earlier than this. */
     readonly grantedAfter: number,
   ) {
     this.receivedAt = grantedAfter;

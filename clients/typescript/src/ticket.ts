@@ -1,4 +1,9 @@
-/** What a caller gets for a grant. */
+/**
+ * The ticket that a caller gets for a grant, and its state machine (docs/reference/client-rules.md §9.1).
+ *
+ * A holder finishes with a release, or with a *keep*: a last lease extension that leaves the key locked for a set time.
+ * A *job* is work that the client runs under the lock (job.ts).
+ */
 import { now } from "./clock.js";
 import { decodeText, decodeToken } from "./codec.js";
 import { IndeterminateError, LeaseExpiredError, NoExtensionsError, NotHeldError, ReleaseError } from "./errors.js";
@@ -6,7 +11,7 @@ import { checkKeep } from "./inputs.js";
 import { FREED_NOTE, type Lease } from "./state.js";
 import { setTimeout, soon } from "./timers.js";
 
-/** What a ticket needs of its client. */
+/** The part of `Client` that a ticket uses. */
 export interface TicketOwner {
   maxHoldMs(): Promise<number>;
   sendRelease(key: string, token: string, expiry: number, resent: boolean): Promise<boolean>;
@@ -16,7 +21,7 @@ export interface TicketOwner {
   explainLoss(lease: Lease): string;
 }
 
-/** The states of docs/reference/client-rules.md §9.1. In "keeping" and "releasing", that request is in flight. */
+/** In "keeping" and "releasing", that request is in flight. Doubtful means that it got no reply. */
 type State = "held" | "keeping" | "kept" | "doubtfulKeep" | "releasing" | "doubtfulRelease" | "released" | "lost";
 
 /** @internal One run of work under its tickets. */
@@ -29,7 +34,7 @@ export function describeMaxHold(maxHoldMs: number): string {
   return `the server's MAX_HOLD is ${maxHoldMs / 1000} s${maxHoldMs === 0 ? ", so no lease is extended" : ""}`;
 }
 
-/** Wait for a release behind work that has run: no error of the three classes may come from it. */
+/** Wait for the release after the work. Wrap its error, so that it cannot be mistaken for a failed acquire. */
 export async function releaseAfterWork(key: string, release: Promise<void> | undefined): Promise<void> {
   try {
     await release;
@@ -43,22 +48,23 @@ export function releaseError(key: string, cause: unknown): ReleaseError {
   return new ReleaseError(`the work has run, and the release of ${JSON.stringify(key)} failed: ${message}`, { cause });
 }
 
-/** A grant. Its holder may be in the critical section until it is released, or until its lease ends. */
+/** A grant. Its holder may be in the critical section until it is released, or until its lease expires. */
 export class Ticket implements AsyncDisposable {
   readonly key: string;
   /** @internal Set while the work of a job runs. */
   job: Job | undefined;
   private state: State = "held";
-  /** The last release, unless it has failed without a verdict. */
+  /** The last release, unless it has failed without a definite outcome. */
   private released: Promise<void> | undefined;
   private confirmed = false;
-  /** The last keep. It never rejects. */
+  /** The last keep. This promise never rejects. */
   private keeping: Promise<void> | undefined;
-  /** A keep may have shortened the lease to this. */
+  /** A keep may have shortened the lease to this time. */
   private keptUntil = Infinity;
+  /** The controller of `signal`, made on first use. */
   private controller: AbortController | undefined;
 
-  // Not shown when the ticket is printed: the client knows the secret.
+  // These are # fields so that printing a ticket does not reveal the client's secret.
   readonly #client: TicketOwner;
   readonly #lease: Lease;
 
@@ -82,21 +88,23 @@ export class Ticket implements AsyncDisposable {
     return this.key.split(" ");
   }
 
-  /** Milliseconds until the lease ends; 0 afterwards. It never promises more than the server's lease has. */
+  /** Milliseconds until the lease expires; 0 afterwards. It is never more than the server's lease has left. */
   get remainingMs(): number {
     return Math.max(0, Math.min(this.#lease.expiry, this.keptUntil) - now());
   }
 
   /**
-   * Whether the key is certainly yours: it was not released, and its lease has not ended.
+   * Whether the key is certainly yours: it was not released, and its lease has not expired.
    *
-   * It is right in the first statement after a pause, also when the process was stopped or the machine suspended.
+   * It reads the clock, so it is correct even right after the process was stopped or the machine suspended.
    */
   get held(): boolean {
     return !this.lost && this.state === "held" && !this.controller?.signal.aborted;
   }
 
-  /** Is aborted when the lease ends, with a `LeaseExpiredError` as the reason. Pass it on to what you call. */
+  /**
+   * Aborted when the lease expires, with a `LeaseExpiredError` as the reason. Pass it to the functions that you call.
+   */
   get signal(): AbortSignal {
     if (!this.controller) {
       this.controller = new AbortController();
@@ -107,7 +115,7 @@ export class Ticket implements AsyncDisposable {
     return this.controller.signal;
   }
 
-  /** The timer's clock may stand still while the machine is suspended. */
+  /** Check for expiry at least once a second, because timers may stop while the machine is suspended. */
   private watch(): void {
     if (!this.lost && this.reliedOn) setTimeout(() => this.watch(), Math.min(this.remainingMs, 1000)).unref();
   }
@@ -117,13 +125,13 @@ export class Ticket implements AsyncDisposable {
     return this.state === "held" || this.state === "keeping" || this.state === "doubtfulKeep";
   }
 
-  /** @internal Whether the lock is lost. It notices an expiry. */
+  /** @internal Whether the lock is lost. Reading this after the expiry marks it so, and aborts the signal. */
   get lost(): boolean {
     if (this.reliedOn && this.remainingMs === 0) this.lose(true);
     return this.state === "lost";
   }
 
-  /** A loss is final: no late answer revives the lease. */
+  /** Mark the lock as lost, and abort the signal if `tell`. No late reply revives the lease. */
   private lose(tell: boolean): void {
     this.state = "lost";
     this.#lease.lossNote = this.#client.explainLoss(this.#lease);
@@ -146,9 +154,9 @@ export class Ticket implements AsyncDisposable {
   }
 
   /**
-   * Release the key. It is sent for up to 5 s. Calling it again is safe.
+   * Release the key. Retries for up to 5 s. Calling it again is safe.
    *
-   * The error is a `NotHeldError` if the lease had ended, and an `IndeterminateError` if no answer came.
+   * The error is a `NotHeldError` if the lease had expired, and an `IndeterminateError` if no reply came.
    */
   release(): Promise<void> {
     if (this.state === "keeping") return this.keeping!.then(() => this.release()); // no keep may follow a release
@@ -173,7 +181,7 @@ export class Ticket implements AsyncDisposable {
       );
     } catch (error) {
       if (error instanceof NotHeldError) {
-        if (!lost) this.lose(false); // this error tells the work
+        if (!lost) this.lose(false); // the thrown error tells the work of the loss
         error.message += lease.lossNote;
       } else {
         enter("doubtfulRelease");
@@ -193,10 +201,10 @@ export class Ticket implements AsyncDisposable {
   }
 
   /**
-   * Whether the server has said that the ticket held the key until its release.
+   * Whether the server has confirmed that the ticket held the key until its release.
    *
-   * It is false after a successful release that had to be sent again and found the key gone: either the first one was
-   * executed, or the server lost the lock in a restart.
+   * It is false if a resent release found the key gone: either the first copy was executed, or the server lost the lock
+   * in a restart.
    */
   get releaseConfirmed(): boolean {
     return this.confirmed;
@@ -214,9 +222,9 @@ export class Ticket implements AsyncDisposable {
   }
 
   /**
-   * Leave the key locked until so long after its grant, and then free.
+   * Leave the key locked until `ms` after its grant, instead of releasing it.
    *
-   * In the work of `hold`, `lead` or `lock`, a `NotExecutedError` changes nothing: the lease is still extended, and the
+   * In the work of `hold`, `lead` or `lock`, a `NotExecutedError` changes nothing: the lease is still renewed, and the
    * work may try again. A `NotHeldError` means that the lock is lost, or was released.
    */
   async keep(ms: number): Promise<void> {
@@ -234,7 +242,7 @@ export class Ticket implements AsyncDisposable {
   }
 
   private keepOnce(ms: number): Promise<void> {
-    // After a crash, the server could accept an extension (protocol.md §3.11).
+    // Send no keep after the expiry: a server that has crashed could accept it (protocol.md §3.11).
     if (this.releaseStarted) throw new NotHeldError("the ticket was released");
     if (this.remainingMs === 0) throw new NotHeldError(`the lease has expired${this.#lease.lossNote}`);
     const [lease, before] = [this.#lease, this.state];
@@ -254,7 +262,7 @@ export class Ticket implements AsyncDisposable {
           if (this.state === "keeping") this.lose(before !== "kept");
         } else {
           if (this.state === "keeping") this.state = before;
-          if (!this.job) this.#client.forget(lease); // nobody may ever release it (§9.2)
+          if (!this.job) this.#client.forget(lease); // stop renewing, because no release may ever follow (§9.2)
         }
         throw error;
       },
@@ -273,12 +281,12 @@ export class Ticket implements AsyncDisposable {
     await this.#client.keepLocked(lease, ms, maxHold, this.job !== undefined);
   }
 
-  /** @internal Send the last request of a job (§9.3): a keep for so long, or else a release. */
+  /** @internal Send the last request of a job (§9.3): a keep if keepMs > 0, or else a release. */
   finish(keepMs: number): Promise<void> | undefined {
     this.job = undefined;
     if (this.state === "keeping") return this.keeping!.then(() => this.finish(keepMs));
     if (keepMs > 0 && (this.reliedOn || (this.lost && !this.released))) return this.keep(keepMs);
-    const over = this.released || this.state === "kept" || this.state === "doubtfulKeep"; // the work has had the result
+    const over = this.released || this.state === "kept" || this.state === "doubtfulKeep"; // the work has done it itself
     return over ? undefined : this.release();
   }
 

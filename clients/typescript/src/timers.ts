@@ -1,10 +1,10 @@
-/** Real timers, whatever a test's fake timers put into the globals. The server's time goes on regardless. */
+/** Real timers, even if a test has installed fake ones. Leases expire in real time. */
 import * as timers from "node:timers";
 
-// Some tools also replace the functions of that module, so these are taken at once.
+// Some tools also replace the functions of node:timers, so capture them at import.
 export const { setTimeout, clearTimeout, setImmediate } = timers;
 
 const isFake = "clock" in process.nextTick || "_isMockFunction" in process.nextTick;
 
-/** Run something when the promise callbacks that are due have run. */
+/** Run a callback after the pending promise callbacks. */
 export const soon: (callback: () => void) => unknown = isFake ? setImmediate : process.nextTick;

@@ -1,4 +1,4 @@
-/** The wait for one key or set: its attempts, and what its failure says (docs/reference/client-rules.md §8.4). */
+/** The wait for one key or key set (docs/reference/client-rules.md §8.4). */
 import { now } from "./clock.js";
 import { SHARED } from "./codec.js";
 import type { Core } from "./core.js";
@@ -18,6 +18,10 @@ import { type Call, IMMEDIATE_TIMEOUT, jobBudget, type Lease, SECOND } from "./s
 const isUnanswered = ({ error }: Call): boolean =>
   error instanceof IndeterminateError || (error instanceof UnavailableError && !(error instanceof PausedError));
 
+/**
+ * Sends acquire attempts until one is granted or the wait fails. If the wait *survives* (hold, lead and long waits), an
+ * attempt that was lost with its connection is followed by another, under the same deadline.
+ */
 export class Wait {
   constructor(
     private readonly core: Core,
@@ -50,7 +54,7 @@ export class Wait {
         if (call.survives && this.isRetryable(call, error) && (await this.pause(call, isRetry))) continue;
         const limit = call.waitStart + IMMEDIATE_TIMEOUT;
         if (dropped && deadline <= now() && now() < limit && isUnanswered(call) && !core.closing) {
-          [immediate, deadline] = [true, limit]; // a wait of 0 would still have time
+          [immediate, deadline] = [true, limit]; // allow at least the timeout of a wait of 0
           continue;
         }
         if (inDoubt.length > 0 && !(error instanceof IndeterminateError)) {
@@ -91,7 +95,7 @@ export class Wait {
     return !this.core.closing && now() < last.deadline;
   }
 
-  /** Add to a timeout who has the key (§8.6). A plain try-lock spends no round trip on it. */
+  /** Add the key's holder to a timeout error (§8.6). A plain try-lock spends no round trip on that. */
   private async explain(keys: string, error: WaitTimeoutError): Promise<WaitTimeoutError> {
     const { core, params } = this;
     const self = "timed out waiting for the lock: the caller's own client holds the key, and locks are not reentrant";

@@ -81,7 +81,7 @@ test("a lease that ends within the work", async () => {
     });
   let error: unknown;
   do error = await work().catch((error: unknown) => error);
-  while (error instanceof InsufficientLeaseError); // the machine stood still for the whole lease
+  while (error instanceof InsufficientLeaseError); // the machine stalled for the whole lease
   assert.ok(error instanceof ReleaseError && error.cause instanceof NotHeldError, String(error));
   assert.ok(reason instanceof LeaseExpiredError);
 });
@@ -304,7 +304,7 @@ test("a signal that is aborted between two attempts ends the waiting", async () 
 test("one leader", async () => {
   const leads: bigint[] = [];
   const result = await client.lead("leader", { leaseMs: 3000 }, async (ticket) => {
-    assert.ok(ticket.remainingMs <= 2700); // the lead ends before the lease
+    assert.ok(ticket.remainingMs <= 2700); // leadership ends before the lease expires
     leads.push(ticket.token);
     if (leads.length === 1) await sleep(60_000, undefined, { signal: ticket.signal });
     return "done";

@@ -133,7 +133,7 @@ test("a silent leader is left only for a server that has answered since", () => 
   const leader = connect(core, 0);
   pass(core, 0, 2000);
   leader.handleData("\n", 2000);
-  connect(core, 2000); // the scout has an answer from b, whose leadership is over
+  connect(core, 2000); // the leader poll has an answer from b, whose leadership is over
   pass(core, 2000, 4500);
   assert.ok(!call.completed);
   connect(core, 4500);

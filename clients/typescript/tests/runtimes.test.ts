@@ -25,7 +25,7 @@ after(async () => {
 test("work that blocks the event loop has one slot", async () => {
   const other = new Client(server.address);
   const held = await Promise.all([1, 2, 3, 4].map((i) => other.acquire(`pool/${i}`, { budgetMs: 0 })));
-  // Another call waits, so the connection cannot be closed to withdraw the spare attempts.
+  // Another call waits, so the connection cannot be closed to cancel the spare attempts.
   const taken = await other.acquire("taken", { budgetMs: 0 });
   const waiting = client.acquire("taken", { budgetMs: 0 });
   const working = client.lock("pool", { budgetMs: 0, slots: 4 }, (ticket) => {

@@ -1,6 +1,6 @@
 """A client for the Ticketing lock server.
 
-`Client` is for threads and `AsyncClient` for asyncio. Both have the same calls::
+`Client` is for threads and `AsyncClient` for asyncio. Both have the same methods::
 
     from ticketing import Client
 
@@ -11,9 +11,9 @@
 After a failed call, the class of the error says what is known: `NotGrantedError`, `NotExecutedError` or
 `IndeterminateError`. The README lists the others.
 
-For readers: `_core` is the client without I/O, a state machine, and `_link` is its part for one connection. `_runner`
-and `_aio_runner` connect it to sockets, and `_threads` and `_aio` have the calls. `_codec` has the frames, `_route`
-chooses the server, and `_ticket` is what a caller gets.
+The source: `_core` is the client as a state machine without I/O, and `_link` is its part for one connection. `_runner`
+and `_aio_runner` do the I/O; `_threads` and `_aio` have the public API. A citation such as §2.7 means
+docs/reference/client-rules.md, and one such as E8 means docs/reference/protocol-extensions.md.
 """
 
 from ._aio import AsyncClient, AsyncTicket

@@ -46,9 +46,9 @@ class AsyncClient(BaseClient[AsyncRunner]):
             async with client.hold("invoice-4711") as ticket:
                 await charge(ticket.token)
 
-    Of several addresses (a cluster) it uses the one that leads. `secret` is the server's, or a `Path` or a
-    function that gives it for each connection. `tls` is True, the path of a CA file, or an `ssl.SSLContext`.
-    `name` shows operators who holds a lock; the default is host, program and pid.
+    Given several addresses (a cluster), it finds the leader. `secret` is the server's secret, or a `Path` or function
+    that is read for each connection. `tls` is True, the path of a CA file, or an `ssl.SSLContext`. `name` shows
+    operators who holds a lock; the default is host, program and pid.
     """
 
     _runner_type = AsyncRunner
@@ -66,10 +66,10 @@ class AsyncClient(BaseClient[AsyncRunner]):
     ) -> AsyncLock:
         """Hold a key, or a set of up to 16 keys, for as long as an ``async with`` block runs.
 
-        It waits for up to `wait` (24 h at most), also through a failover or a restart, and then extends the lease
-        until the block ends. That needs the server's MAX_HOLD. `lease` is how long the key stays locked if this
-        process dies. `limit=n` makes the key a semaphore, and `shared` takes it as a reader. With `keep`, the key
-        stays locked after success until so long after its grant. `name` replaces the client's for this lock.
+        It waits for up to `wait` (24 h at most), also through a failover or a restart, and then renews the lease until
+        the block exits. That needs the server's MAX_HOLD. `lease` is how long the key stays locked if this process
+        dies. `limit=n` makes the key a semaphore, and `shared` takes it as a reader. With `keep`, the key stays locked
+        after success until `keep` seconds after its grant. `name` replaces the client's name for this lock.
 
         If the lock is lost, the task is cancelled, and the block raises `LeaseExpiredError`.
         """
@@ -97,14 +97,14 @@ class AsyncClient(BaseClient[AsyncRunner]):
         shared: bool = False,
         long_wait: Duration | None = None,
     ) -> AsyncLock:
-        """Hold a key for the time of an ``async with`` block.
+        """Hold a key while an ``async with`` block runs.
 
-        The arguments are those of `acquire`. When the lease ends before the block does, the task is cancelled, and the
-        block raises `LeaseExpiredError`. When the block has run and its release fails, it raises `ReleaseError`.
+        The arguments are those of `acquire`. If the lease expires first, the task is cancelled, and the block raises
+        `LeaseExpiredError`. If the block succeeds and its release fails, it raises `ReleaseError`.
 
-        With `keep`, work is done once in total although clocks differ: when the block has succeeded, the key stays
-        locked until so many seconds after its grant. When the block fails, the key is released at once. The
-        default wait is a third of `keep` then, 30 s at most.
+        `keep` makes work run only once although the hosts' clocks differ: if the block succeeds, the key stays locked
+        until `keep` seconds after its grant. If it fails, the key is released at once. The default wait is then a third
+        of `keep`, 30 s at most.
         """
         terms = make_terms(budget, wait, lease, extend, keep, slots, limit=limit, shared=shared, long_wait=long_wait)
         return AsyncLock(self, check_keys([key], slots), terms)
@@ -194,11 +194,11 @@ class AsyncClient(BaseClient[AsyncRunner]):
         lease: Duration = 30,
         name: str | None = None,
     ) -> _Result:
-        """Run `work` while this program leads: of all that call this with the same key, one does.
+        """Leader election: run `work` in only one of the programs that call this with the same key.
 
-        When the lead is lost, `work` is cancelled, up to half a second before another program can lead, and this one
-        is a candidate again. `lead` returns what `work` returns. The lease is how long there may be no leader after one
-        has died. Without the server's MAX_HOLD, it is also how long each lead lasts.
+        When leadership is lost, `work` is cancelled, up to half a second before another program can lead, and this
+        program is a candidate again. `lead` returns what `work` returns. The lease is how long there may be no leader
+        after one has died. Without the server's MAX_HOLD, it is also the length of each term.
         """
         terms, keys = lead_terms(lease, name), check_keys([key])
         check_work(work)
@@ -222,9 +222,9 @@ class AsyncClient(BaseClient[AsyncRunner]):
                         raise
                     log.info("no longer leading: %s", lost)
                 except ReleaseError:
-                    if not done:  # it is an error of work
+                    if not done:  # the work itself raised it
                         raise
-                    return result  # the lease ends it
+                    return result  # the lease will expire
                 else:
                     return result
 
@@ -247,7 +247,7 @@ class AsyncClient(BaseClient[AsyncRunner]):
         await runner.finish(runner.core.release(data, check_token(token), 0, False, clock()), loop)
 
     async def max_hold(self) -> int:
-        """Return for how many seconds in all a key can be held by extending its lease. 0: no lease is extended."""
+        """Return the server's MAX_HOLD: for how many seconds a key can be held by extensions. 0 disables them."""
         return await self._query_max_hold(clock() + 5 * SECOND)
 
     async def _query_max_hold(self, deadline: int) -> int:
@@ -258,7 +258,7 @@ class AsyncClient(BaseClient[AsyncRunner]):
             call = runner.core.query_max_hold(deadline, clock())
             await runner.wait_completed(call, loop)
             if isinstance(call.error, UnsupportedError):
-                # A server without extensions may close the connection, so the question has its own.
+                # An older server may close the connection at this query, so use a separate one.
                 other = AsyncRunner(self._settings.core(runner.core.addresses), runner.resolver)
                 try:
                     call = other.core.query_max_hold(deadline, clock(), dedicated=True)
@@ -269,7 +269,7 @@ class AsyncClient(BaseClient[AsyncRunner]):
         return runner.core.max_hold
 
     async def close(self) -> None:
-        """End the client. Calls that wait end at once. Blocks have one second to end and release."""
+        """Close the client. Waiting calls fail at once. Running blocks have one second to exit and release."""
         for runner in self._own_runners():
             await runner.close()
 
@@ -287,12 +287,12 @@ class AsyncTicket(BaseTicket):
         super().__init__(lease)
         self._client: AsyncClient = client
         self._runner = client._runner
-        self._pending_keeps = 0  # tasks that wait for the answer to a keep
+        self._pending_keeps = 0
 
     async def release(self) -> None:
-        """Release the key. It is sent for up to 5 s, also when the task is cancelled. Calling it again is safe.
+        """Release the key. Retries for up to 5 s, even if the task is cancelled. Calling it again is safe.
 
-        Raises `NotHeldError` if the lease had expired, and `IndeterminateError` if no answer came.
+        Raises `NotHeldError` if the lease had expired, and `IndeterminateError` if no reply came.
         """
         if self._inherited():
             return
@@ -301,10 +301,10 @@ class AsyncTicket(BaseTicket):
         self._warn_if_unconfirmed()
 
     async def keep(self, seconds: Duration) -> None:
-        """Leave the key locked until so many seconds after its grant, and then free.
+        """Leave the key locked until `seconds` after its grant, instead of releasing it.
 
-        In a block or in `lead`, a `NotExecutedError` changes nothing: the lease is still extended, and the work may
-        try again. `NotHeldError` means that the lock is lost, or was released.
+        In a block or in `lead`, a `NotExecutedError` changes nothing: the lease is still renewed, and the work may try
+        again. `NotHeldError` means that the lock is lost, or was released.
         """
         await self._keep(check_keep(seconds), by_work=self._lease.in_block)
 
@@ -319,7 +319,7 @@ class AsyncTicket(BaseTicket):
             if call is not None:
                 await self._runner.finish(call, loop)
         except BaseException:
-            if not by_work:  # nobody may ever release it (§9.2)
+            if not by_work:  # stop renewing, because no release may ever follow (§9.2)
                 core.forget(self._lease)
             raise
         finally:
@@ -327,7 +327,7 @@ class AsyncTicket(BaseTicket):
 
 
 class _AsyncHold(Block):
-    """Holds keys for the time of a block, and cancels the task when a lease ends."""
+    """Holds keys while an ``async with`` block runs, and cancels its task when a lease expires."""
 
     def __init__(self, client: AsyncClient, keys: list[bytes], terms: Terms) -> None:
         super().__init__(keys)
@@ -338,7 +338,7 @@ class _AsyncHold(Block):
         self._tickets: list[AsyncTicket] = []
         self._task: asyncio.Task[object] | None = None
         self._timer: Timer | None = None
-        self._cancelling = 0  # requests to cancel the task when the block began
+        self._cancelling = 0  # the task's count of cancellation requests when the block began
 
     async def _enter(self) -> list[AsyncTicket]:
         self._claim()
@@ -352,7 +352,7 @@ class _AsyncHold(Block):
             self._cancelling = self._task.cancelling()
         begin_block(self._tickets, self._terms)
         runner = self._tickets[0]._runner
-        if self._terms.extend:  # the core watches such a lease, which the server can end early
+        if self._terms.extend:  # the server can reject a renewal, so the lock may be lost before its expiry
             for ticket in self._tickets:
                 runner.core.on_lost(ticket._lease, self._watch)
         if not (self._terms.holds and runner.core.is_renewing(self._tickets[0]._lease)):
@@ -360,7 +360,7 @@ class _AsyncHold(Block):
         return self._tickets
 
     def _watch(self) -> None:
-        """Cancel the task at the end of the lease. The loop's clock may stand still while the machine is suspended."""
+        """Cancel the task if a lease has expired, or check again within 1 s: timers may stop during suspend."""
         assert self._task is not None
         if self.expired or self._ended:
             return
@@ -368,10 +368,11 @@ class _AsyncHold(Block):
             self._timer.cancel()
         remaining = min((ticket.remaining for ticket in self._tickets if ticket._relied_on), default=None)
         if any(ticket._pending_keeps and ticket._lease.state is State.LOST for ticket in self._tickets):
-            self._timer = call_later(asyncio.get_running_loop(), 0.001, self._watch)  # the keep raises its error first
+            # Let the keep raise its error first.
+            self._timer = call_later(asyncio.get_running_loop(), 0.001, self._watch)
         elif remaining == 0:
             self.expired = True
-            if not self._task.cancel():  # it only entered the block, as under gather, and another task does the work
+            if not self._task.cancel():  # the task that entered is done, as under gather; another task does the work
                 lost = next(ticket for ticket in self._tickets if ticket._relied_on and ticket.remaining == 0)
                 lost._warn_of_loss(lost._runner.core)
         elif remaining is not None:
@@ -389,7 +390,7 @@ class _AsyncHold(Block):
         if (self.expired and self._was_cancelled(kind)) or unnoticed:
             self._abandon(keeps=False)
             raise first._expired(first._runner.core, names) from error
-        failure: TicketingError | None = None  # the first one
+        failure: TicketingError | None = None
         for ticket in reversed(self._tickets):
             request = ticket._last_request(self._terms.keep > 0 and error is None)
             try:
@@ -413,7 +414,7 @@ class _AsyncHold(Block):
         runner.schedule_turn(runner.running())
 
     def _was_cancelled(self, kind: type[BaseException] | None) -> bool:
-        """Take back the cancellation at the end of the lease. Return whether it is all that ended the block."""
+        """Undo the cancellation by `_watch`. Return whether it alone made the block exit."""
         if sys.version_info >= (3, 11):
             assert self._task is not None
             if self._task.uncancel() > self._cancelling:

@@ -1,4 +1,4 @@
-"""Connects the core to an asyncio event loop."""
+"""Does the I/O of the core (the state machine in _core.py) on an asyncio event loop."""
 
 from __future__ import annotations
 
@@ -23,25 +23,25 @@ _Result = TypeVar("_Result")
 
 
 class AsyncRunner(BaseRunner):
+    """Each event leads to a `_turn`, which advances the core and performs the I/O that it asks for."""
+
     def __init__(self, core: Core, resolver: Resolver) -> None:
         super().__init__(core, resolver)
         self._loop: asyncio.AbstractEventLoop | None = None  # set when it is first used
         self._turn_scheduled = False
-        self._last_turn_completed_one = (
-            False  # the last replies were one, so no other task is likely to add a request to the next packet
-        )
+        self._last_turn_completed_one = False  # if so, no other task is likely to add a request to the next packet
         self._timer: Timer | None = None
         self._timer_at = NEVER
         self._dials: set[asyncio.Task[None]] = set()
-        self._drained: asyncio.Future[None] | None = None  # close waits for it
-        self._closer: object = None  # its task
+        self._drained: asyncio.Future[None] | None = None  # close waits for it: releases and blocks are finished
+        self._closer: object = None  # the task that called close
 
     async def drive(self, steps: Steps[_Result]) -> _Result:
-        """Run the steps of an acquire."""
+        """Run a generator of _steps.py, waiting for each call that it yields."""
         loop = self.running()
         try:
             await self.wait_completed(next(steps), loop)
-            while True:  # a close or a cancellation that is due by now finds these calls unsent
+            while True:  # later calls wait a turn, so that a pending close or cancellation finds them unsent
                 await self.wait_completed(next(steps), loop, at_once=False)
         except StopIteration as done:
             return cast(_Result, done.value)
@@ -61,7 +61,7 @@ class AsyncRunner(BaseRunner):
         self._turn()
         limit = None
         try:
-            await asyncio.sleep(0)  # an acquire of several keys that has ended gives back those that it has
+            await asyncio.sleep(0)  # let interrupted acquires of several keys release the keys that they have
             self._closer, self._drained = asyncio.current_task(), self._drained or loop.create_future()
             limit = call_later(loop, CLOSE_TIMEOUT / SECOND, self._end_drain)
             self._turn()
@@ -83,10 +83,10 @@ class AsyncRunner(BaseRunner):
         return loop
 
     async def wait_completed(self, call: Call, loop: asyncio.AbstractEventLoop, at_once: bool = True) -> None:
-        """Wait for the outcome. Several tasks may wait for one call."""
+        """Wait until the call completes. Several tasks may wait for one call."""
         if call.completed:
             return
-        future = loop.create_future()  # its own, so that its cancellation concerns no other task
+        future = loop.create_future()  # one per task, so that a cancellation affects no other task
         if isinstance(call.waiter, list):
             call.waiter.append(future)
         else:
@@ -98,7 +98,7 @@ class AsyncRunner(BaseRunner):
         await future
 
     async def finish(self, call: Call, loop: asyncio.AbstractEventLoop) -> None:
-        """Wait for a release. When the task is cancelled, the release goes on."""
+        """Wait for a call, and raise its error. If the task is cancelled, the call continues."""
         await self.wait_completed(call, loop)
         if call.error is not None:
             raise call.error
@@ -106,15 +106,15 @@ class AsyncRunner(BaseRunner):
     # Events of the core
 
     def schedule_turn(self, loop: asyncio.AbstractEventLoop) -> None:
-        """All calls that tasks make before the loop's next turn leave in one packet."""
+        """Run `_turn` soon. Calls that tasks make until then are sent in one packet."""
         if not self._turn_scheduled:
             self._turn_scheduled = True
             loop.call_soon(self._turn)
 
     def _turn(self) -> None:
-        """Let the core go on, and carry out what it wants."""
+        """Advance the core, perform its I/O, wake the callers of completed calls, and set the timer."""
         self._turn_scheduled = False
-        if self.pid != os.getpid():  # the loop runs on in a forked child
+        if self.pid != os.getpid():  # the loop was inherited by a forked child
             return
         core, loop = self.core, self._loop
         assert loop is not None
@@ -147,6 +147,7 @@ class AsyncRunner(BaseRunner):
         self._turn()
 
     def _apply(self, link: Link, loop: asyncio.AbstractEventLoop) -> None:
+        """Dial, write to or close the link's connection, as its state requires."""
         connection = link.transport
         if isinstance(connection, _Connection):
             transport = connection.transport
@@ -185,7 +186,7 @@ async def _refresh_secret(secrets: Secrets) -> None:
 
 
 async def _connect(link: Link, resolver: Resolver, loop: asyncio.AbstractEventLoop) -> socket.socket:
-    """Try the addresses of the host in turn. One that does not answer leaves time for the others."""
+    """Try the host's IP addresses in order, dividing the connect timeout among them."""
     link.resolving = True
     try:
         found = await _look_up(link, resolver)
@@ -196,7 +197,7 @@ async def _connect(link: Link, resolver: Resolver, loop: asyncio.AbstractEventLo
     link.resolving = False
     for i, (*kind, _, address) in enumerate(start_after(found, link.failed_peer)):
         link.peer = address
-        last = i == len(found) - 1  # it is tried until the link ends
+        last = i == len(found) - 1  # the last address is tried until the link is closed
         limit = None if last else link.dial_timeout(len(found) - i, clock())
         try:
             return await asyncio.wait_for(_connect_to(kind, address, loop), limit)
@@ -207,7 +208,7 @@ async def _connect(link: Link, resolver: Resolver, loop: asyncio.AbstractEventLo
 
 
 async def _look_up(link: Link, resolver: Resolver) -> AddrInfos:
-    """The loop's getaddrinfo would queue behind the program's own work."""
+    """Resolve the host without loop.getaddrinfo, which would queue behind the program's executor jobs."""
     look_up, has_previous = resolver.look_up(link.address, link.may_use_stale_address)
     with contextlib.suppress(asyncio.TimeoutError):
         return await asyncio.wait_for(asyncio.wrap_future(look_up), LOOKUP_TIMEOUT if has_previous else None)
@@ -226,7 +227,7 @@ async def _connect_to(kind: list[Any], address: Any, loop: asyncio.AbstractEvent
 
 
 class _Connection(asyncio.Protocol):
-    """Hands the events of a connection to the core."""
+    """Passes the events of a connection to its link."""
 
     def __init__(self, runner: AsyncRunner, link: Link) -> None:
         self._runner = runner

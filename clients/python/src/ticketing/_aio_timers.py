@@ -16,7 +16,10 @@ class Timer(Protocol):
 
 
 def call_later(loop: asyncio.AbstractEventLoop, seconds: float, callback: Callable[[], None]) -> Timer:
-    """Tools such as freezegun replace the function that the loop reads. The server's time goes on regardless."""
+    """Like loop.call_later, but use a thread if a tool such as freezegun has replaced time.monotonic.
+
+    Leases expire in real time, so their timers must still fire.
+    """
     if isinstance(time.monotonic, BuiltinFunctionType):
         return loop.call_later(seconds, callback)
     return _ThreadTimer(loop, seconds, callback)

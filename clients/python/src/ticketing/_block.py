@@ -1,4 +1,4 @@
-"""What hold and lock return: a block that is entered once, by one thread or task."""
+"""The base of the context managers that hold() and lock() return."""
 
 from __future__ import annotations
 
@@ -8,17 +8,19 @@ from functools import partial
 
 from ._ticket import log
 
-# A weak reference to each block that was not entered yet, by id. Unlike __del__, its callback does not run for a block
-# that was entered, where it could swallow a KeyboardInterrupt.
+# A weak reference, by id, to each block that was not entered yet. Its callback warns of a forgotten `with`. __del__
+# would also run for entered blocks, where it could swallow a KeyboardInterrupt.
 _unentered: dict[int, weakref.ref[Block]] = {}
 if hasattr(os, "register_at_fork"):
     os.register_at_fork(before=_unentered.clear)  # the other process may enter them
 
 
 class Block:
+    """A lock for one ``with`` statement. It can be entered only once, by one thread or task."""
+
     def __init__(self, keys: list[bytes]) -> None:
         self._keys = keys
-        self._vacancy = [None]  # empty while it is entered, and afterwards. A pop is atomic
+        self._vacancy = [None]  # a one-item list, emptied on entry; pop is an atomic test-and-set
         _unentered[id(self)] = weakref.ref(self, partial(_warn_unentered, id(self), keys))
 
     @property
@@ -26,7 +28,7 @@ class Block:
         return b", ".join(self._keys).decode()
 
     def _claim(self) -> None:
-        """Begin the one entry, before its wait. Another one would share its tickets, and could release them."""
+        """Mark the block as entered. A second entry would share its tickets, and could release them."""
         _unentered.pop(id(self), None)
         try:
             self._vacancy.pop()
@@ -38,7 +40,7 @@ class Block:
         self._vacancy = [None]
 
     def __getstate__(self) -> dict[str, object]:
-        _unentered.pop(id(self), None)  # its copy may be entered in another process
+        _unentered.pop(id(self), None)  # the pickled copy may be entered in another process
         return {**self.__dict__, "_vacancy": self._vacancy.copy()}
 
 

@@ -1,4 +1,8 @@
-"""Frames and greetings: what goes over the wire (docs/reference/protocol.md)."""
+"""Encodes requests and parses replies (docs/reference/protocol.md and protocol-extensions.md).
+
+A frame is a one-letter op, a fixed binary header, a text and a newline. An *owner* is the id of one acquire attempt. A
+*hello* is a release with a reserved token, which asks the server for the protocol extensions.
+"""
 
 from __future__ import annotations
 
@@ -9,18 +13,18 @@ from struct import Struct
 
 MAX_KEY = 128
 MAX_FRAME = 192
-MAX_SET_FRAME = 2080  # with the protocol extensions
-HELLO = 0xFF54434B45585431  # the token that makes a release a hello
-HELLO_2 = HELLO + 1  # asks for level 2
-SHARED = 65535  # the limit of a reader
+MAX_SET_FRAME = 2080  # the limit with the protocol extensions
+HELLO = 0xFF54434B45585431  # the token of the first hello, which asks for level 1
+HELLO_2 = HELLO + 1  # the token of the second hello, which asks for level 2
+SHARED = 65535  # the holder limit that means a read lock
 
 GRANTED, TIMEOUT, BUSY, RELEASED, NOT_HELD, EXTENDED, MOVED, LEADER, ERROR = b"ATBRNKMLE"
 HELLO_REPLY, CANCELLED, UNAVAILABLE, UNSUPPORTED, INSPECTED, REFUSED = b"HCUVIF"
-SET, KEEP, RENEW = range(3)  # what an extension does
-CANNOT_STORE, ABOVE_MAX_HOLD, DENIED = 1, 2, 3  # reasons of a refusal
+SET, KEEP, RENEW = range(3)  # modes of a lease extension (X)
+CANNOT_STORE, ABOVE_MAX_HOLD, DENIED = 1, 2, 3  # reasons in a REFUSED reply
 NEWLINE = 10
 
-# Bytes in front of the text, by op.
+# Bytes before the text, by op.
 _HEADER_SIZES = {GRANTED: 17, TIMEOUT: 9, BUSY: 9, RELEASED: 9, NOT_HELD: 9, EXTENDED: 9, MOVED: 1, LEADER: 1, ERROR: 1}
 _EXTENDED_HEADER_SIZES = _HEADER_SIZES | dict.fromkeys(b"HCUV", 9) | {INSPECTED: 26, REFUSED: 11}
 
@@ -37,7 +41,7 @@ _greeting = re.compile(rb"(none|SHA-256) ([A-Za-z0-9_-]{8})")
 
 
 class MalformedError(ValueError):
-    """The bytes are no reply. Nothing behind them can be trusted."""
+    """The bytes are not a valid reply. The rest of the stream cannot be trusted."""
 
 
 def acquire_frame(owner: int, wait: int, lease: int, key: bytes) -> bytes:
@@ -62,6 +66,7 @@ def renamed(hello: bytes, name: str) -> bytes:
 
 
 def acquire_with_frame(owner: int, wait: int, lease: int, holder_limit: int, keys: bytes) -> bytes:
+    """Encode an acquire of protocol level 1, which adds a holder limit, key sets and long waits."""
     return _acquire_with(b"Q", wait, lease, holder_limit, owner) + keys + b"\n"
 
 
@@ -74,12 +79,14 @@ def cancel_frame(owner: int, keys: bytes) -> bytes:
 
 
 def channel_frame(channel: int, generation: int) -> bytes:
+    """Encode the second hello. _core.py explains channels."""
     return release_frame(HELLO_2, b"%08x%08x" % (channel, generation))
 
 
 def wait_frame(
     owner: int, wait_ms: int, lease: int, holder_limit: int, mix: bool, waited_ms: int, clock_ms: int, keys: bytes
 ) -> bytes:
+    """Encode an acquire of level 2. With `waited_ms`, a retry keeps its place in the server's queue."""
     return _wait(b"W", wait_ms, lease, holder_limit, owner, mix, waited_ms, clock_ms % 2**32) + keys + b"\n"
 
 
@@ -88,10 +95,10 @@ def inspect_frame(id: int, key: bytes) -> bytes:
 
 
 def parse_reply(data: bytes, start: int, extended: bool = False) -> tuple[int, int, int, bytes, int] | None:
-    """Return (op, token, owner, text, end) of the reply at start, or None if it is not whole yet.
+    """Return (op, token, owner, text, end) of the reply at start, or None if it is incomplete.
 
-    The text is a key, an address or a reason. A token or owner that a reply does not have is 0.
-    Of I and F, the owner is the id, and the text is all that follows it.
+    The text is a key, an address or a reason. A token or owner that a reply does not have is 0. In INSPECTED and
+    REFUSED, owner is the request's id, and text is all that follows it.
     """
     op = data[start]
     if op == NEWLINE:
@@ -131,5 +138,5 @@ def parse_greeting(line: bytes) -> tuple[bool, bytes]:
 
 
 def digest(secret: bytes, nonce: bytes) -> bytes:
-    """Return what proves the secret to a server that has sent this nonce."""
+    """Return the response to the server's challenge, which proves that the client has the secret."""
     return base64.urlsafe_b64encode(hashlib.sha256(secret + nonce).digest()).rstrip(b"=")

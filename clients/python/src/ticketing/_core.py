@@ -1,19 +1,27 @@
-"""The client without I/O: a state machine that asyncio and threads share.
+"""The client as a state machine without I/O. A *runner* (_runner.py, _aio_runner.py) does the I/O.
 
-Events come in as method calls, each with the time. What is to be done stands in attributes afterwards::
+Events come in as method calls. Afterwards, attributes tell the runner what to do::
 
-    core.acquire(...), core.release(...)      a call begins
-    link.received(data, now), link.lost(...)  the network says something
-    core.advance(now)                         sends what is queued, and ends what is overdue
+    core.acquire(...), core.release(...)   start a call
+    link.handle_data(...), and the like    report network events
+    core.advance(now)                      handles timeouts, and sends queued calls
 
-    core.settled    calls that have ended: wake their callers
-    core.changed    links to connect, to write to or to close
-    core.next       call advance again at this time
+    core.completed      calls whose callers must be woken
+    core.changed        links to dial, write to or close
+    core.next_tick_at   when to call advance again
 
-A call is *queued* as long as certainly no byte of it was sent. It is *sent* when a link has taken it, and *settled*
-when its outcome is known. A `Link` is one connection. One link at a time takes calls. Others only wait for answers.
+A *call* is one request. It is *queued* until a link takes it, then *sent*, and *completed* when its outcome is known. A
+*link* is one connection (_link.py). Only the *current* link takes calls; *retired* ones wait for their replies. A
+*compensation* releases a grant that no caller wants. A *keep* is a ticket's final lease extension, which can shorten
+the lease.
 
-The numbers with § are those of docs/reference/client-rules.md, which has the rules and their reasons.
+Channels (E8). A request on a silent or broken link may still execute later, after a cancel or keep that was sent on the
+next link. So each link announces a channel and a growing generation, and the server closes the channel's older
+connection before it serves the new one. After this *takeover*, nothing from the old link executes. A new link normally
+reuses the channel. If callers still wait on the old link, it gets a new channel instead; once the old link is given up,
+its channel is *stale*, and a short-lived extra link takes it over.
+
+§ cites docs/reference/client-rules.md, and E cites protocol-extensions.md.
 """
 
 from __future__ import annotations
@@ -40,17 +48,17 @@ from ._search import LeaderSearch
 from ._secrets import Secrets
 from ._state import FREED_NOTE, NEVER, RELEASE_STATES, RELEASE_TIMEOUT, Call, Kind, Lease
 
-_MIN_LINGER_TIME = 30 * SECOND  # a link that was left is read for so long at least (§2.7)
+_MIN_LINGER_TIME = 30 * SECOND  # see _close_if_idle (§2.7)
 _CONNECT_TIMEOUT = 5 * SECOND
-_CLUSTER_CONNECT_TIMEOUT = 2 * SECOND  # when there are other addresses to try
+_CLUSTER_CONNECT_TIMEOUT = 2 * SECOND  # shorter, because there are other addresses to try
 _MAX_COMPENSATIONS = 1024  # §3.3
 _MAX_CANCELS = 1 << 16
-_MAX_ABANDONED = 1024  # a link with so many gets no more calls: each may be in the way of others
-_UNEXECUTED_IF_QUEUED = (Kind.ACQUIRE, Kind.MAX_HOLD, Kind.INSPECT)  # while they are queued
+_MAX_ABANDONED = 1024  # a link with this many abandoned acquires is retired: they may delay other waiters
+_UNEXECUTED_IF_QUEUED = (Kind.ACQUIRE, Kind.MAX_HOLD, Kind.INSPECT)
 
 
 class Core(TicketTransitions):
-    """All that a client knows. See the module for how it is used."""
+    """Queues calls, routes them to links, and retries them. The base classes manage leases and tickets."""
 
     def __init__(
         self, addresses: list[str], secrets: Secrets, tls: ssl.SSLContext | None, hello: bytes, named: bool
@@ -59,39 +67,40 @@ class Core(TicketTransitions):
         self.completed: list[Call] = []
         self.changed: list[Link] = []
 
-        self.dropped = 0  # grants that no caller got and that were not released: their leases end them
-        self.closed = False  # nothing is sent
-        self.max_hold_stale = False  # a link has ended since max_hold was learnt
+        self.dropped = 0  # compensations that were not sent; their leases expire
+        self.closed = False  # set by abort; nothing is sent afterwards
+        self.max_hold_stale = False  # a link has closed since max_hold was learnt
 
         self.secrets = secrets
         self.tls = tls
-        self.hello = hello  # the frame
-        self._named = named  # by the caller, so the server must support names
+        self.hello = hello  # the first frame of each link: client id and name
+        self._named = named  # the user has set a name, so the server must support names
         self._route = Route(addresses)
         self.outage = Outage()
-        self._queue: dict[Call, None] = {}  # in order
-        self._current: Link | None = None  # takes calls, or is being connected for them
-        self._links: set[Link] = set()  # all that have not ended
+        self._queue: dict[Call, None] = {}  # an ordered set
+        self._current: Link | None = None  # may still be connecting
+        self._links: set[Link] = set()  # all links that are not closed
         self._search = LeaderSearch(self._route, self._links, tls is not None)
         self._connect_at = 0
-        self._generation = 0  # of the last link
-        self._channel = 0  # of the last link that took calls
-        self._stale_channels: set[int] = set()  # channels of silent or broken links that were given up (§7.7)
-        self._broken: dict[Link, int] = {}  # ended links whose keep a proxy may still deliver, and until when (§5.5)
+        self._generation = 0  # the last generation given to a link
+        self._channel = 0  # the channel of the latest current link
+        self._stale_channels: set[int] = set()  # channels that need a takeover
+        self._broken: dict[Link, int] = {}  # closed links whose keep may still arrive, and until when (§5.5)
         self._takeover_at = 0  # when _retry_takeover may dial again
-        self._leader = ("", 0)  # the address that has last answered a hello, and when
-        self._pending: dict[Call, None] = {}  # wherever they are; see recover
-        self._parked: set[Call] = set()  # see park
-        self._cancel_waits: dict[Call, list[Call]] = {}  # see withdrawn
+        self._leader = ("", 0)  # the address that last answered a hello, and when
+        self._pending: dict[Call, None] = {}  # all calls that are not completed; see recover
+        self._parked: set[Call] = set()
+        self._cancel_waits: dict[Call, list[Call]] = {}  # see wait_for_cancels
         self._last_owner = 0
-        self._compensations = 0  # on their way
-        self._cancels = 0  # likewise
+        self._compensations = 0  # how many are pending
+        self._cancels = 0  # how many are pending
 
     # Calls
 
     def acquire(
         self, key: bytes, immediate: bool, lease: int, deadline: int, holder_limit: int = 1, extended: bool = False
     ) -> Call:
+        """Queue one attempt. `lease` is in seconds, `immediate` means wait 0, and `extended` requires level 1."""
         self.check_open()
         self._last_owner += 1
         call = Call(Kind.ACQUIRE, self._last_owner, key, deadline)
@@ -101,7 +110,7 @@ class Core(TicketTransitions):
         return call
 
     def first_of(self, calls: list[Call]) -> Call:
-        """Return a call that is settled by the first grant, or when all have failed."""
+        """Return a call that completes at the first grant, or when all calls have failed."""
         group = Call(Kind.GROUP, 0, b"", 0)
         self._pending[group] = None
         group.open_calls = len(calls)
@@ -110,7 +119,7 @@ class Core(TicketTransitions):
         return group
 
     def wait_for_cancels(self, calls: list[Call], deadline: int) -> Call:
-        """Return a call that is settled when these acquires, which were left, need the client no more."""
+        """Return a call that completes once these abandoned acquires are answered, and any releases are sent."""
         group = Call(Kind.GROUP, 0, b"", deadline)
         self._pending[group] = None
         self._cancel_waits[group] = calls
@@ -132,9 +141,10 @@ class Core(TicketTransitions):
                 self.complete(group)
 
     def release(self, key: bytes, token: int, expiry: int, resent: bool, now: int, of: Lease | None = None) -> Call:
+        """Start a release. `expiry` is 0 if unknown; `of` is the lease whose state follows the outcome."""
         call = Call(Kind.RELEASE, token, key, now + RELEASE_TIMEOUT)
         call.expiry, call.resent, call.ticket_lease = expiry, resent, of
-        if token in (0, HELLO, HELLO_2):  # it would be a probe or a hello
+        if token in (0, HELLO, HELLO_2):  # the server would take it for a probe or a hello
             call.completed, call.error = True, NotHeldError(f"no grant has token {token}")
             self.completed.append(call)
         else:
@@ -149,7 +159,7 @@ class Core(TicketTransitions):
         return call
 
     def pause(self, until: int) -> Call:
-        """Return a call that is settled then, or by close."""
+        """Return a call that completes at `until`, or when the client closes."""
         self.check_open()
         call = Call(Kind.GROUP, 0, b"", until)
         self._pending[call] = None
@@ -157,9 +167,9 @@ class Core(TicketTransitions):
         return call
 
     def query_max_hold(self, deadline: int, now: int, dedicated: bool = False) -> Call:
-        """Ask for MAX_HOLD, which will be the token of the call. It ends after 5 s: the client may be closed then."""
+        """Query the server's MAX_HOLD, for at most 5 s. The result is in the call's token."""
         call = Call(Kind.MAX_HOLD, 0, b"max-hold", min(deadline, now + RELEASE_TIMEOUT))
-        call.needs_extensions = not dedicated  # an older server may close the connection at the question (§5.1)
+        call.needs_extensions = not dedicated  # an older server may close the connection at the query (§5.1)
         self._submit(call)
         return call
 
@@ -175,7 +185,7 @@ class Core(TicketTransitions):
         self.schedule_tick(call.deadline)
 
     def accept_grant(self, call: Call, budget: int, now: int) -> Lease:
-        """Hand out a grant, or raise why there is none (§2.8, §2.10)."""
+        """Return the lease of a completed acquire, or raise its error. A late grant is released (§2.8, §2.10)."""
         if call.error is not None:
             raise call.error
         lease = Lease(call.key, call.token, call.lease_seconds, call.lease_start)
@@ -197,6 +207,7 @@ class Core(TicketTransitions):
         return lease
 
     def check_budget(self, lease: Lease, budget: int, now: int, is_job: bool = False) -> None:
+        """Raise an error if less than `budget` nanoseconds of the lease are left."""
         left = lease.expiry - now
         if left >= max(budget, 1):
             return
@@ -211,7 +222,7 @@ class Core(TicketTransitions):
         raise InsufficientLeaseError(text)
 
     def explain_loss(self, lease: Lease, now: int) -> str:
-        """Return the end of a message about a lost lock, with the last real cause (§9.4)."""
+        """Return the suffix of a message about a lost lock, which names the cause (§9.4)."""
         self._note_stall(lease, now)
         outage = (
             None
@@ -224,17 +235,17 @@ class Core(TicketTransitions):
 
     def stop_renewing(self, lease: Lease) -> None:
         super().stop_renewing(lease)
-        if lease.renewal is not None and lease.renewal in self._queue:  # it could outlast the release (§5.3)
+        # A queued renewal could execute after the release (§5.3).
+        if lease.renewal is not None and lease.renewal in self._queue:
             del self._queue[lease.renewal]
             self._pending.pop(lease.renewal, None)
 
     def release_in_background(self, lease: Lease, now: int) -> None:
-        """Release a grant without waiting for it."""
         self.forget(lease)
         self.compensate(lease.key, lease.token, now)
 
     def abandon(self, call: Call, now: int) -> None:
-        """The caller does not wait any more. A release goes on; a grant that still comes is released (§2.7)."""
+        """Note that the caller no longer waits. A release continues; a late grant is released (§2.7)."""
         call.waiter = None
         if call.kind is not Kind.ACQUIRE or call.abandoned:
             return
@@ -248,15 +259,15 @@ class Core(TicketTransitions):
             if link is self._current and len(link.abandoned) >= _MAX_ABANDONED:
                 self._retire_current(now)
             self._close_if_idle(link, now)
-        elif call.lease_start:  # an exception has interrupted its link
+        elif call.lease_start:  # an exception has interrupted the link while it had the call
             self.cancel(call, now)
         call.abandoned = True
         self._pending.pop(call, None)
 
     def recover(self, now: int) -> None:
-        """Start afresh after an exception has interrupted any method at any point (§9.6).
+        """Rebuild the state after an exception has interrupted any method at any point (§9.6).
 
-        Only the unsettled calls and the leases are trusted. The calls fare as if every connection had been lost.
+        Only the pending calls and the leases are trusted. The calls are treated as if every connection had broken.
         """
         for link in list(self._links):
             self._discard(link)
@@ -278,7 +289,7 @@ class Core(TicketTransitions):
                 lease.due_at = now
 
     def close(self, now: int) -> None:
-        """End the acquires, and release what is still granted. When busy is false, or after a second, abort."""
+        """Begin a graceful close: fail the acquires. The runner calls abort once busy is false, or after 1 s."""
         self.closing = True
         self._scheduled_leases.clear()
         for call in [call for call in self._pending if call.background]:
@@ -298,10 +309,10 @@ class Core(TicketTransitions):
                 self.complete(call, IndeterminateError("the client was closed"))
             self._close_if_idle(link, now)
             if link.has_extensions and not link.repeatables and now >= link.lingering_since + RELEASE_TIMEOUT:
-                self._discard(link)  # its cancels release a late grant
+                self._discard(link)  # the cancels release a late grant
 
     def abort(self, now: int) -> None:
-        """End everything."""
+        """Close all links, and fail all calls."""
         self.closing = self.closed = True
         for link in list(self._links):
             self.close_link(link, ClientClosedError("the client was closed"), now)
@@ -314,7 +325,7 @@ class Core(TicketTransitions):
 
     @property
     def busy(self) -> bool:
-        """Whether calls are under way, or grants may come that are to be released."""
+        """Whether calls are queued or in flight, or a late grant may still need a release."""
         if self._queue or self._parked:
             return True
         for link in self._links:  # noqa: SIM110 a generator costs three times as much
@@ -324,12 +335,10 @@ class Core(TicketTransitions):
 
     @property
     def needs_advance(self) -> bool:
-        """Whether advance has something to do now."""
         return bool(self._queue or self.changed or self.completed)
 
     @property
     def has_single_call(self) -> bool:
-        """Whether one call at most is unsettled."""
         return len(self._pending) <= 1
 
     @property
@@ -338,14 +347,14 @@ class Core(TicketTransitions):
         return bool(self._scheduled_leases or self._loss_callbacks)
 
     def tracks_other_leases(self, own: Lease | None) -> bool:
-        """The same for other leases than this one. Any thread may ask."""
+        """Like tracks_leases, but ignoring `own`. Thread-safe."""
         return len(self._scheduled_leases) > (own in self._scheduled_leases) or len(self._loss_callbacks) > (
             own in self._loss_callbacks
         )
 
     @property
     def has_background_work(self) -> bool:
-        """Whether something has to be done for which no caller waits."""
+        """Whether work remains for which no caller waits."""
         if self._scheduled_leases or self._loss_callbacks or self._compensations or self._cancels:
             return True
         for link in self._links:  # noqa: SIM110 as in busy
@@ -354,6 +363,7 @@ class Core(TicketTransitions):
         return False
 
     def complete(self, call: Call, error: TicketingError | None = None, cause: Exception | None = None) -> None:
+        """Record the outcome of a call, and apply it to the call's lease and group."""
         call.completed, call.error = True, error
         if error is not None:
             error.__cause__ = cause
@@ -380,7 +390,7 @@ class Core(TicketTransitions):
         self._compensate(Call(Kind.COMPENSATION, token, key, now + RELEASE_TIMEOUT))
 
     def resend_release(self, lease: Lease) -> None:
-        """Go on with a job's unanswered release. After the lease, the token may be another holder's (§9.3)."""
+        """Keep resending a job's unanswered release until its lease expires; then the token may be reused (§9.3)."""
         if not self.closing:
             call = Call(Kind.COMPENSATION, lease.token, lease.key, lease.expiry)
             call.expiry, call.background = lease.expiry, True
@@ -394,7 +404,7 @@ class Core(TicketTransitions):
         self._submit(call)
 
     def cancel(self, call: Call, now: int) -> None:
-        """Withdraw a sent acquire, while an unseen grant would block its key or its caller may wait (§7.3)."""
+        """Cancel a sent acquire. The cancel is retried while a lost grant could block the key or the caller (§7.3)."""
         deadline = max(now + max(RELEASE_TIMEOUT, call.lease_seconds * SECOND), call.deadline if call.survives else 0)
         call.cancellation = self._cancel(call.id, call.key, deadline)
         call.cancellation.sent_on = call.sent_on
@@ -408,11 +418,11 @@ class Core(TicketTransitions):
         return cancel
 
     def has_racing_extension(self, call: Call, own: Link | None = None) -> bool:
-        """Tell whether another link may still deliver a shorter extension, which would undo this one (§5.5)."""
+        """Tell whether a link other than `own` may still deliver a shorter extension, undoing `call` (§5.5)."""
         return any(link.may_shorten(call) for link in [*self._links, *self._broken] if link is not own)
 
     def park(self, call: Call, until: int) -> None:
-        """Send a keep again then, or later if it still races. If its deadline comes first, its error stands."""
+        """Hold a call back until `until`, and while an extension races with it. At its deadline it gets call.error."""
         call.reply_deadline = min(until, call.deadline)
         self._parked.add(call)
         self.schedule_tick(call.reply_deadline)
@@ -434,7 +444,7 @@ class Core(TicketTransitions):
     # Time
 
     def advance(self, now: int) -> None:
-        """End what is overdue, and send what is queued."""
+        """Handle timeouts, and send queued calls."""
         if now >= self.next_tick_at:
             self._tick(now)
         if self._queue:
@@ -447,13 +457,13 @@ class Core(TicketTransitions):
             self._check_cancel_waits(now)
 
     def _take_queued(self) -> list[Call]:
-        """Empty the queue first, because settling one of these calls may queue another."""
+        """Empty the queue first, because completing one of these calls may queue another."""
         calls = list(self._queue)
         self._queue.clear()
         return calls
 
     def schedule_tick(self, time: int) -> None:
-        """Have advance called at this time, or earlier."""
+        """Have advance called no later than `time`."""
         if time < self.next_tick_at:
             self.next_tick_at = time
 
@@ -472,6 +482,7 @@ class Core(TicketTransitions):
             link.tick(now)
 
     def fail_unsent(self, call: Call) -> None:
+        """Fail a call that cannot be sent in time, naming the last connection error."""
         reason = self._route.error
         if reason is None and self._current is not None and not self._current.open:
             reason = self._current.timeout_error()
@@ -481,19 +492,18 @@ class Core(TicketTransitions):
                 why += f"; before that: {self._route.mismatch}"
             kind = HandshakeError if isinstance(reason, HandshakeError) else UnavailableError
             self.complete(call, kind("no server could be reached in time" + why), reason)
-        else:  # an earlier connection may have sent it, so it is never certain (§3.2)
+        else:  # an earlier link may have sent it (§3.2)
             why = "before the client was closed" if self.closed else "in time"
             self.complete(call, IndeterminateError(f"no answer {why}"), reason)
 
     def requeue(self, calls: list[Call], now: int, resent: bool) -> None:
-        """Put releases back into the queue, or end them when their time is up."""
+        """Queue repeatable calls again, or fail them if it is too late. `resent`: a copy may have executed."""
         for call in calls:
             if call.kind is Kind.TOMBSTONE:
                 continue
             call.resent |= resent
-            stopped = (
-                call.renewed_lease is not None and call.renewed_lease not in self._scheduled_leases
-            )  # it would undo keep (§5.4)
+            # A stopped renewal would undo a keep (§5.4).
+            stopped = call.renewed_lease is not None and call.renewed_lease not in self._scheduled_leases
             if call.kind is Kind.EXTEND and call.ticket_lease is not None:  # no keep follows a release
                 stopped = call.ticket_lease.state in RELEASE_STATES
             if call.deadline > now and not self.closed and not stopped:
@@ -517,7 +527,7 @@ class Core(TicketTransitions):
         link = self._search.poll_for_calls()
         if link is None:
             target = self._route.target
-            # A scout can take over the channel of the silent link once it has found another leader.
+            # While another server is silent, dial a leader poll, which takes over no channel until it finds the leader.
             link = self._dial(
                 target, now, is_poll=any(one.retired_for_silence and one.address != target for one in self._links)
             )
@@ -526,7 +536,6 @@ class Core(TicketTransitions):
         self._current = link
 
     def _has_live_lease(self, now: int) -> bool:
-        """Tell whether the lease of a ticket may still run."""
         return self.holdings.any(now) or any(call.kind is Kind.EXTEND or call.expiry > now for call in self._queue)
 
     def _dial(self, address: str, now: int, is_poll: bool = False) -> Link:
@@ -542,7 +551,7 @@ class Core(TicketTransitions):
         return link
 
     def _next_channel(self) -> int:
-        """The server closes the former connection of a channel, so one on which callers wait is left alone (§7.7)."""
+        """Return the last channel, or a new one if a takeover would fail callers that still wait there (§7.7)."""
         if any(other.acquires for other in self._links if other.channel == self._channel):
             self._channel = self._generation
         return self._channel
@@ -551,7 +560,7 @@ class Core(TicketTransitions):
         return self._search.expects_delay(link.address, now)
 
     def handle_link_timeout(self, link: Link, now: int) -> None:
-        """The link has not opened, or closed, in time. If its server may be busy, it stays as a scout (§2.13)."""
+        """Close a link whose deadline has passed. If its server may just be busy, keep it as a leader poll (§4.3)."""
         if not self._search.may_wait(link, now):
             self.close_link(link, link.timeout_error(), now)
             return
@@ -563,11 +572,10 @@ class Core(TicketTransitions):
             self._retire_current(now)
 
     def other_addresses(self, link: Link) -> list[str]:
-        """Return the addresses of the other servers."""
         return [address for address in self._route.addresses if address != link.address]
 
     def suspect(self, link: Link, now: int) -> None:
-        """The link has not answered a probe. Find out whether another server leads by now (§2.13)."""
+        """Give up a silent link if another server has become leader; otherwise poll for one (§2.13)."""
         address, when = self._leader
         if address != link.address and when > link.last_read_at:
             if self._route.redirect(address):
@@ -579,7 +587,7 @@ class Core(TicketTransitions):
             self._dial(other, now, is_poll=True)
 
     def handle_leader_found(self, poll: Link, now: int) -> None:
-        """A server has answered a scout's hello. The scout takes the calls, unless the client has no use for it."""
+        """Make a poll whose hello was answered the current link, or discard it if no call needs it."""
         current = self._current
         suspects = [link for link in self._links if link.suspected and link.address != poll.address]
         is_wanted = bool(self._queue) if current is None else current.is_poll or not current.open
@@ -599,7 +607,7 @@ class Core(TicketTransitions):
         poll.take_channel(self._next_channel(), self._generation)
 
     def hello_answered(self, link: Link, now: int) -> None:
-        """The link has answered its hello, as only a leader does."""
+        """Note that the link's server is the leader, and that the link has taken over its channel."""
         self._leader, self.level = (link.address, now), link.level
         self.outage.end()
         for other in [*self._links, *self._broken]:
@@ -612,19 +620,18 @@ class Core(TicketTransitions):
             self.suspect(other, now)
 
     def mark_responsive(self, link: Link) -> None:
-        """The link has answered a request."""
         link.peer = None
         if link is self._current:
             self._route.mark_responsive()
 
     def handle_redirect(self, link: Link, leader: str, now: int) -> None:
-        """A server has said where the leader is: new calls go there."""
+        """Send new calls to the leader that the server has named."""
         link.retired_for_silence = False
         if link is self._current and self._route.redirect(leader):
             self._retire_current(now)
 
     def handle_silence(self, link: Link, now: int) -> None:
-        """The server has not answered in time. The link gets no more calls."""
+        """Retire a link whose server has not replied in time."""
         if link is self._current:
             self._route.handle_failure(TimeoutError(f"{link.address}: the server has not answered in time"), link.peer)
             link.retired_for_silence = link.level == 2
@@ -634,7 +641,7 @@ class Core(TicketTransitions):
         self._close_if_idle(link, now)
 
     def handle_input(self, link: Link, now: int) -> None:
-        """The link may be of use again, or have nothing left to do."""
+        """After input on a link, reinstate it if it was silent, and close it if it is no longer needed."""
         if link.retired_for_silence:
             link.retired_for_silence = False
             self._maybe_reinstate(link, now)
@@ -642,16 +649,16 @@ class Core(TicketTransitions):
             self._close_if_idle(link, now)
 
     def handle_server_full(self, link: Link, now: int) -> None:
-        """A full server has closed the link between its hellos. It may count a retired one that still works (§3.4)."""
+        """Fall back to a retired link that still works, because the server has refused a new one (§3.4)."""
         for other in list(self._links):
             works = other.level == 2 and not other.retired_for_silence
             if self._current is None and other.address == link.address and works:
                 self._maybe_reinstate(other, now)
 
     def _maybe_reinstate(self, link: Link, now: int) -> None:
-        """Use a retired link again if callers keep it open, because the server may allow no other (§3.4).
+        """Make a retired link current again if callers still wait on it: the server may allow no other (§3.4).
 
-        No later link has its channel then (see dial).
+        Because callers wait there, no later link has taken its channel (see _next_channel).
         """
         if not link.acquires or link.closed or link.half_close or self._leader[0] != link.address:
             return
@@ -667,7 +674,7 @@ class Core(TicketTransitions):
             self._discard(successor)
 
     def _mark_stale(self, link: Link, now: int) -> None:
-        """The link is not used any more. If it was dropped, the server will not see it close."""
+        """Request a takeover if a silent link is given up: the server may never see it close."""
         if link.retired_for_silence:
             link.retired_for_silence = False
             self._stale_channels.add(link.channel)
@@ -685,7 +692,7 @@ class Core(TicketTransitions):
             self._take_over_stale_channels(now)
 
     def _take_over_stale_channels(self, now: int) -> None:
-        """Make the server close the links that were given up: they count against max_connections (§7.7)."""
+        """Dial one link for each stale channel, whose old connection counts against max_connections (§7.7)."""
         link = self._current
         if link is None or link.has_extensions is None or self.closing:
             return
@@ -697,25 +704,25 @@ class Core(TicketTransitions):
         self._stale_channels.clear()
 
     def handle_interrupted_send(self, link: Link, now: int) -> None:
-        """The link cannot send any more, and gets no more calls."""
+        """Retire a link whose output may end in a partial frame."""
         link.half_close = True
         if link is self._current:
             self._retire_current(now)
 
     def _retire_current(self, now: int) -> None:
-        """The link that takes calls takes no more. Another one is connected when there are calls."""
+        """Retire the current link. The next one is dialled when calls are queued, after the backoff."""
         link, self._current = self._current, None
         if link:
             link.retire()
         if link and link.has_extensions is None:
             self.outage.handle_failure(self._route.error, now)
         if link and link.responsive and link.has_extensions and now < self._held_until and not self.closing:
-            # Only to reconnect: operators see that the holder lives (§7.6).
+            # This no-op cancel forces a reconnect, so that operators see the holder as connected (§7.6).
             self._cancel(0, b"hello\r", self._held_until)
         self._connect_at = now + self._route.backoff()
 
     def _close_if_idle(self, link: Link, now: int) -> None:
-        """Leave a link that owes no caller an answer. It is read on if a grant may be on its way."""
+        """Close a link on which no caller waits. If a late grant may arrive, half-close it and let it linger."""
         if (
             link.acquires
             or link.lingering
@@ -727,15 +734,15 @@ class Core(TicketTransitions):
         ):
             return
         if link is self._current:
-            if link.has_extensions and self._queue:  # it sends the cancellations itself
+            if link.has_extensions and self._queue:  # this link will send the queued cancels
                 return
             self._retire_current(now)
         self._mark_stale(link, now)
         if not link.abandoned:
-            if not link.repeatables:  # stray extensions
+            if not link.repeatables:  # otherwise it stays open for its tombstones
                 self._discard(link)
             return
-        link.lingering = link.half_close = True  # closing our side makes the server drop what is still in its queue
+        link.lingering = link.half_close = True  # the half-close makes the server drop the link's waiters
         link.lingering_since, link.deadline = now, max(now + _MIN_LINGER_TIME, link.abandoned_wait_end)
         self.schedule_tick(link.deadline)
         self.changed.append(link)
@@ -755,7 +762,10 @@ class Core(TicketTransitions):
         leader: str = "",
         electing: bool = False,
     ) -> None:
-        """A link is over. Settle its calls, or queue them again if they were certainly not executed (§2.5)."""
+        """Close a link. Fail its acquires, or requeue them if they were certainly `unexecuted` (§2.5).
+
+        `leader` is the target of a redirect. `electing` means that the server knows no leader.
+        """
         if link.closed:
             return
         self.max_hold_stale |= not link.lingering  # the server may have been restarted with another MAX_HOLD
@@ -764,7 +774,8 @@ class Core(TicketTransitions):
         if may_deliver and link.has_unanswered_keep:  # longer keeps wait for a takeover (§5.5)
             self._broken[link] = now + TOMBSTONE_TTL
         self._mark_stale(link, now)
-        if link.dns_failure and not link.responsive:  # a refusal may be that of a stranger, and must end no wait (§4.2)
+        # The previous DNS answer may lead to another server, whose refusal must fail no wait (§4.2).
+        if link.dns_failure and not link.responsive:
             error = ConnectionError(f"{link.address}: {link.dns_failure}; at the previous address: {error}")
         if link is self._current:
             if link.responsive:
@@ -785,7 +796,7 @@ class Core(TicketTransitions):
             for call in acquires:
                 call.is_retry |= link.level == 2 or call.survives
                 self.schedule_tick(call.deadline)
-            # In front: they came first. An acquire must not pass the cancel or release of an earlier grant of its key.
+            # Requeue at the front. An acquire must not overtake the cancel or release of an earlier grant of its key.
             later, self._queue = self._queue, {}
             self.requeue(repeatables, now, resent=False)
             self._queue |= dict.fromkeys(acquires) | later
@@ -799,14 +810,14 @@ class Core(TicketTransitions):
             self._fail_queued(error)
 
     def _follow_poll_redirect(self, leader: str, now: int) -> None:
-        """Follow the redirect of a scout, with the link to that address or another scout."""
+        """Mark the link to the named leader as such, and dial a poll if there is none."""
         with contextlib.suppress(ValueError):
             check_address(leader)
             known = next((link for link in self._links if link.address == leader), None)
             (known or self._dial(leader, now, is_poll=True)).presumed_leader = True
 
     def _fail_queued(self, error: Exception) -> None:
-        """Every server refuses this client: waiting would change nothing (§4)."""
+        """Fail the queued calls, because every server rejects the client's secret or TLS settings (§4)."""
         for call in self._take_queued():
             if call.kind in _UNEXECUTED_IF_QUEUED:
                 self.complete(call, HandshakeError(str(error)), error)

@@ -1,6 +1,7 @@
-"""The part of the core that keeps and releases the key of a ticket, and so changes its state (client-rules.md §9.1).
+"""The part of the core (_core.py) that moves a ticket through its states (client-rules.md §9.1).
 
-The state follows the outcome of the call, whether or not its caller still waits.
+A holder finishes with a release, or with a *keep*: a last extension that leaves the key locked for a set time. The
+state follows the outcome of that call, whether or not its caller still waits.
 """
 
 from __future__ import annotations
@@ -14,7 +15,7 @@ from ._state import FREED_NOTE, NEVER, RELEASE_STATES, RELIED_ON, Call, Lease, S
 
 
 def is_lost(lease: Lease, now: int) -> bool:
-    """Tell whether the lock is lost. Any thread may ask, and the answer is final."""
+    """Tell whether the lock is lost. Thread-safe. An expiry is latched, so that no late reply revives the lease."""
     if lease.state in RELIED_ON and now >= lease.expiry:
         lease.expiry = 0
         return True
@@ -26,6 +27,8 @@ def describe_max_hold(max_hold: int) -> str:
 
 
 class TicketTransitions(Leases):
+    """A base class of `Core`, which implements the abstract methods."""
+
     closed: bool
 
     @abstractmethod
@@ -38,7 +41,7 @@ class TicketTransitions(Leases):
     def explain_loss(self, lease: Lease, now: int) -> str: ...
 
     def release_lease(self, lease: Lease, now: int) -> Call:
-        """Return the release to wait for: the last one, or a new one if there is none or it had no verdict."""
+        """Return the previous release, or start a new one if there is none or it failed without a definite outcome."""
         call = lease.last_release
         if call is not None and (call.error is None or isinstance(call.error, NotHeldError)):
             return call
@@ -54,9 +57,12 @@ class TicketTransitions(Leases):
         return call
 
     def keep_lease(self, lease: Lease, seconds: float, max_hold: int, by_work: bool, now: int) -> Call | None:
-        """Leave the key locked until so long after its grant. Return the call to wait for, if there is one."""
+        """Leave the key locked until `seconds` after its grant. Return the call to wait for, if any.
+
+        `by_work` means that the work is still running, so renewals resume if the keep is refused (§9.2).
+        """
         duration = round(seconds * SECOND)
-        until = lease.received_at + duration  # from the answer on, so that the key is never free too early
+        until = lease.received_at + duration  # counted from the reply, so that the key is never freed too early
         if until <= now:
             completes = lease.state not in RELEASE_STATES and not is_lost(lease, now)
             release = self.release_lease(lease, now)
@@ -64,11 +70,13 @@ class TicketTransitions(Leases):
             return release
         if lease.state in RELEASE_STATES:
             raise NotHeldError("the ticket was released")
-        if is_lost(lease, now) or now >= lease.expiry:  # after a crash, the server could accept it (protocol.md §3.11)
+        # After a crash, the server could accept the keep (protocol.md §3.11).
+        if is_lost(lease, now) or now >= lease.expiry:
             raise NotHeldError("the lease has expired" + self.explain_loss(lease, now))
         if seconds > max_hold and lease.granted_after + duration > lease.expiry:
             raise NoExtensionsError(f"the key cannot stay locked for {seconds:g} s: {describe_max_hold(max_hold)}")
         whole = min(-(-(until - now) // SECOND), (lease.received_at + max_hold * SECOND - now) // SECOND)
+        # If MAX_HOLD allows no extension, the current lease suffices: release the key when the time is over.
         if seconds > max_hold or whole == 0:
             self._mark_kept(lease, until, State.KEPT)
             self.release_later(lease, until)
@@ -97,7 +105,7 @@ class TicketTransitions(Leases):
         if isinstance(call.error, NotHeldError):
             lease.state, lease.expiry, lease.loss_note = State.LOST, 0, FREED_NOTE
             self.schedule_tick(0)
-        elif lease.expiry == 0:  # it was reported lost meanwhile
+        elif lease.expiry == 0:  # the lease was reported lost meanwhile
             lease.state = State.LOST
         elif call.error is None or isinstance(call.error, IndeterminateError):
             certain = call.error is None or lease.state is State.KEPT
@@ -105,15 +113,14 @@ class TicketTransitions(Leases):
         elif lease.state is State.KEEPING:
             lease.state = State.HELD
             if call.resumes_renewals and lease.in_block:
-                lease.due_at = (
-                    call.wait_start if lease.due_at == NEVER else lease.due_at
-                )  # its renewal may have been dropped
+                # The next renewal may have been dropped.
+                lease.due_at = call.wait_start if lease.due_at == NEVER else lease.due_at
                 self._schedule_lease(lease)
 
     def _handle_release_outcome(self, call: Call, lease: Lease) -> None:
         if lease.state is not State.RELEASING:
             return
-        if isinstance(call.error, NotHeldError):  # that error tells the work
+        if isinstance(call.error, NotHeldError):  # the release's error tells the work of the loss
             lease.state, lease.expiry, lease.loss_note = State.LOST, 0, call.loss_note
         else:
             lease.state = State.RELEASED if call.error is None else State.DOUBTFUL_RELEASE

@@ -1,4 +1,4 @@
-"""The errors. Three classes say what is known after a failed call."""
+"""The errors. NotGrantedError, NotExecutedError and IndeterminateError say what is known after a failed call."""
 
 from __future__ import annotations
 
@@ -8,31 +8,31 @@ class TicketingError(Exception):
 
 
 class NotGrantedError(TicketingError):
-    """The server has decided, and the answer is no. This is final."""
+    """The server has definitely refused the request."""
 
 
 class NotExecutedError(TicketingError):
-    """Certainly nothing was done. Trying again is safe, but does not cure a denial or invalid input."""
+    """The request was certainly not executed. Retrying is safe, but does not cure a denial or invalid input."""
 
 
 class IndeterminateError(TicketingError):
-    """It may have happened or not. Do not enter the critical section.
+    """The request may or may not have been executed. Do not enter the critical section.
 
-    The client cancels the attempt, and releases a grant that still arrives. If the server cannot be told, the key is
-    free at the end of its lease.
+    The client cancels the attempt, and releases a late grant. If the server is unreachable, the key is free when its
+    lease expires.
     """
 
 
 class WaitTimeoutError(NotGrantedError, TimeoutError):
-    """The wait ended without a grant: another program has the key."""
+    """The wait timed out: another program holds the key."""
 
 
 class BusyError(NotGrantedError):
-    """A queue or another limit of the server is full. Ask again after a pause."""
+    """A queue or another limit of the server is full. Retry after a pause."""
 
 
 class NotHeldError(NotGrantedError):
-    """The token did not hold the key when it was released: the lease had ended."""
+    """The token no longer held the key: the lease had expired."""
 
 
 class UnavailableError(NotExecutedError, TimeoutError):
@@ -72,19 +72,19 @@ class DeniedError(RefusedError):
 
 
 class NoExtensionsError(NotExecutedError):
-    """The server extends no lease, or not for that long: its setting MAX_HOLD is 0, or too small."""
+    """The server's MAX_HOLD is 0, or too small for this lease extension."""
 
 
 class InsufficientLeaseError(IndeterminateError):
-    """The grant came with less of its lease than the budget. It is being released."""
+    """The grant arrived with less lease left than the work budget. It is being released."""
 
 
 class LeaseExpiredError(TicketingError):
-    """The lease ended before the block did: the key may be held by another program."""
+    """The lease expired before the block exited: another program may hold the key."""
 
 
 class ReleaseError(TicketingError):
-    """The block has run, and the release behind it failed. ``__cause__`` says how.
+    """The block has run, but the release after it failed. ``__cause__`` has the reason.
 
-    With a `NotHeldError` as the cause, the lease expired before the block did: check what the block has written.
+    If that is a `NotHeldError`, the lease expired before the block exited: check what the block has written.
     """

@@ -1,4 +1,4 @@
-"""The grants that the callers of one client have."""
+"""An index of the leases that the callers of one client hold."""
 
 from __future__ import annotations
 
@@ -6,11 +6,11 @@ from ._state import Lease
 
 
 class Holdings:
-    """Leases by each of their keys."""
+    """Maps each key to its leases. A lease on a key set, whose keys are joined by spaces, is under each key."""
 
     def __init__(self) -> None:
         self._by_key: dict[bytes, set[Lease]] = {}
-        self._until_sweep = 0  # additions. Tickets that are never released would pile up
+        self._until_sweep = 0  # additions until expired leases are removed; unreleased tickets would pile up
 
     def add(self, lease: Lease, now: int) -> None:
         self._until_sweep -= 1
@@ -34,11 +34,11 @@ class Holdings:
         return [lease for key in keys.split(b" ") for lease in self._by_key.get(key, ()) if now < lease.expiry]
 
     def any(self, now: int) -> bool:
-        """Tell whether any lease still runs."""
+        """Tell whether any lease is unexpired."""
         return any(now < lease.expiry for leases in self._by_key.values() for lease in leases)
 
     def others_work(self, caller: object) -> bool:
-        """Tell whether another thread or task is inside a block."""
+        """Tell whether a thread or task other than `caller` is inside a ``with`` block."""
         return any(lease.in_block and lease.caller != caller for lease in self._all())
 
     def _all(self) -> list[Lease]:

@@ -1,4 +1,4 @@
-"""Inputs are checked before anything is sent, and never changed silently (docs/reference/client-rules.md §1)."""
+"""Validates arguments before anything is sent. Values are never clamped (docs/reference/client-rules.md §1)."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ MILLISECOND = SECOND // 1000
 
 
 class _Default(int):
-    """A default that `is` tells from the same number as an argument."""
+    """An int whose identity distinguishes the default from an equal explicit argument."""
 
 
 DEFAULT_WAIT = _Default(30)
@@ -32,7 +32,7 @@ _ANY_TEXT = "; ticketing.key(text) makes a key of any text"
 
 
 def check_key(key: str) -> bytes:
-    """Return the key as it is sent."""
+    """Return the key in its wire format."""
     if not isinstance(key, str):
         raise InvalidInputError(f"key {key!r} is not a str")
     try:
@@ -48,9 +48,9 @@ def check_key(key: str) -> bytes:
 
 
 def check_duration(name: str, value: Duration, low: int, high: int, advice: str = "", shown_low: int = 0) -> float:
-    """Return the value, which is in seconds and within low and high. The advice is for a greater one.
+    """Return the value in seconds, if it is within low..high. `advice` is added to the error for a larger value.
 
-    An error names shown_low as the minimum, where the caller rounds a smaller value up to it.
+    The error names `shown_low` as the minimum, for callers that round smaller values up to it.
     """
     if isinstance(value, timedelta):
         value = value.total_seconds()
@@ -76,7 +76,7 @@ def check_flag(name: str, value: bool) -> bool:
 
 
 def check_holder_limit(limit: int | None, shared: bool, slots: int) -> int:
-    """Return the limit as it is sent."""
+    """Return the holder limit in its wire format: 1 is exclusive, SHARED is a reader."""
     if (limit is not None) + check_flag("shared", shared) + bool(slots) > 1:
         raise InvalidInputError("only one of limit, shared and slots can be given")
     if limit is None:

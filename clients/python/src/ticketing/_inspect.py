@@ -1,4 +1,4 @@
-"""Who holds a key (docs/reference/protocol-extensions.md E11)."""
+"""Parses and describes the reply to an inspect request (docs/reference/protocol-extensions.md E11)."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ class KeyInfo:
     holders: int
     waiters: int
     names: list[str]
-    """Of the 16 oldest holders, or of the set that reserves the key."""
+    """The names of the 16 oldest holders, or of the client whose set reserves the key."""
     remaining: float
     """Seconds until the last of their leases expires, unless it is extended."""
     limit: int
@@ -31,7 +31,7 @@ class KeyInfo:
     reserved: bool
     """The key has no holder, but a set that waits for another key has reserved it."""
     own: bool
-    """One of the names is this client."""
+    """One of those holders, or that set, belongs to this client."""
     paused: bool
     """The server has crashed recently, and may not know all holders."""
 
@@ -49,7 +49,7 @@ def parse_info(key: bytes, answer: bytes) -> KeyInfo:
 
 
 def describe(info: KeyInfo, limit: int) -> str:
-    """Say who is in the way of a caller that does not mix its limit with others."""
+    """Describe who blocks the key, for a timeout message. `limit` is the caller's, or 1 if limits may mix."""
     named = info.names[:3]
     who = ", ".join(map(repr, named)) or "an unnamed client"
     if info.reserved:

@@ -1,7 +1,12 @@
-"""Ends a ``with`` block even if a signal handler raises before the first statement of its ``__exit__``.
+"""Releases the lock of a ``with`` block even if a signal handler raises at the worst moment.
 
-No ``try`` can cover that instant. But a ``with`` statement looks up ``__exit__`` before it enters, and drops the result
-when it is over, however it ended. So the look-up returns an object of its own, whose finalizer cleans up.
+A handler can raise, say KeyboardInterrupt, on entry to ``__exit__``, before its first statement. No ``try`` covers that
+instant, and the lock would be left held and renewed.
+
+The guard relies on this: a ``with`` statement looks up ``__exit__`` before it calls ``__enter__``, and drops the result
+when it is over, however it ended. So each lookup returns a fresh callable, watched by a weak reference: the
+*finalizer*. When the callable is freed, the finalizer calls `_abandon`. Only the finalizer of the statement that has
+entered is armed, and an ``__exit__`` that runs to its end disarms it.
 """
 
 from __future__ import annotations
@@ -18,6 +23,8 @@ from ._block import Block
 
 
 class _ExitDescriptor:
+    """Wraps ``__exit__``, and offers the block a finalizer at each lookup before entry."""
+
     def __init__(self, method: Callable[..., None]) -> None:
         self._method = method
 
@@ -31,11 +38,13 @@ class _ExitDescriptor:
 
 
 class GuardedExit(Block, ABC):
-    _finalizer: object = None  # of the statement that has entered
+    """A block whose subclass implements `_exit` for the normal exit, and `_abandon` for an interrupted one."""
+
+    _finalizer: object = None  # the armed finalizer, if any
 
     def __init__(self, keys: list[bytes]) -> None:
         super().__init__(keys)
-        self._offered: dict[int, object] = {}  # by thread: the finalizer of a statement that is about to enter
+        self._offered: dict[int, object] = {}  # by thread id: the finalizer of a statement that is about to enter
 
     def _claim(self) -> None:
         finalizer = self._offered.pop(threading.get_ident(), None)
@@ -51,7 +60,7 @@ class GuardedExit(Block, ABC):
 
     @abstractmethod
     def _abandon(self) -> None:
-        """Give up what is still held, without waiting. It may be called at any time, and more than once."""
+        """Release what is still held, without waiting. It may be called at any time, and more than once."""
 
     def __exit__(
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None

@@ -1,4 +1,4 @@
-"""Any text as a key (docs/reference/client-rules.md §10)."""
+"""Escapes arbitrary text into a valid key (docs/reference/client-rules.md §10)."""
 
 from __future__ import annotations
 

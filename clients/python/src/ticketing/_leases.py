@@ -1,4 +1,7 @@
-"""The part of the core that extends leases, releases them later, and reports their loss (client-rules.md §5)."""
+"""The part of the core (_core.py) that renews leases and reports their loss (client-rules.md §5).
+
+A renewal is an automatic lease extension. The server's MAX_HOLD limits how long extensions can hold a key.
+"""
 
 from __future__ import annotations
 
@@ -14,16 +17,18 @@ _MAX_EXPIRY_MARGIN = SECOND // 2
 
 
 class Leases(ABC):
+    """A base class of `Core`, which implements the abstract methods."""
+
     def __init__(self) -> None:
-        self.closing = False  # nothing is acquired or renewed any more
-        self.max_hold = 0  # seconds; 0: not known, or there are no extensions
-        self.level = 0  # of the extensions, at the last hello
+        self.closing = False  # no more acquires or renewals
+        self.max_hold = 0  # seconds; 0 means unknown, or that lease extensions are disabled
+        self.level = 0  # the server's protocol level, from the last hello
         self.holdings = Holdings()
-        self._scheduled_leases: set[Lease] = set()  # to be extended, or released later
-        self._loss_callbacks: dict[Lease, Callable[[], None]] = {}  # see on_lost
-        self._held_until = 0  # no ticket outlasts it
-        self.next_tick_at = NEVER  # when advance is due
-        self._ticked = 0  # when it last was
+        self._scheduled_leases: set[Lease] = set()  # each is renewed or released at its due_at
+        self._loss_callbacks: dict[Lease, Callable[[], None]] = {}
+        self._held_until = 0  # the latest expiry of any lease so far
+        self.next_tick_at = NEVER  # when Core.advance is due
+        self._ticked = 0  # the time of the last tick
 
     @abstractmethod
     def schedule_tick(self, time: int) -> None: ...
@@ -33,7 +38,7 @@ class Leases(ABC):
     def _submit(self, call: Call) -> None: ...
 
     def _new_extension(self, lease: Lease, seconds: int, now: int) -> Call:
-        """Return a call that has the lease end so many seconds from now."""
+        """Return a call that makes the lease expire `seconds` from now."""
         limit = 3 * STORE_TIMEOUT if seconds > MAX_LEASE or self.level == 2 else RELEASE_TIMEOUT
         call = Call(Kind.EXTEND, lease.token, lease.key, min(lease.expiry, now + limit))
         call.seconds, call.holder_limit, call.name, call.wait_start = seconds, lease.holder_limit, lease.name, now
@@ -41,13 +46,13 @@ class Leases(ABC):
         return call
 
     def start_renewing(self, lease: Lease, max_hold: int) -> None:
-        """Extend the lease whenever a third of it has passed, for as long as MAX_HOLD allows."""
+        """Renew the lease whenever a third of it has passed, for as long as MAX_HOLD allows."""
         lease.max_hold, lease.max_expiry = max_hold, lease.granted_after + max_hold * SECOND
         lease.due_at = lease.expiry - lease.seconds * SECOND * 2 // 3
         self._schedule_lease(lease)
 
     def extend_to(self, lease: Lease, seconds: int, now: int) -> Call | None:
-        """Renew a short first lease at once, and from now on, by so many seconds (§8.5)."""
+        """Change the length of a short first lease to `seconds`, and renew it at once (§8.5)."""
         lease.seconds = seconds
         return self._handle_due(lease, now) if self.is_renewing(lease) else None
 
@@ -55,12 +60,13 @@ class Leases(ABC):
         return lease in self._scheduled_leases
 
     def apply_expiry_margin(self, lease: Lease) -> None:
-        """Let a leader stop before another one can begin."""
+        """Expire the lease early on the client, so that the work stops before the next holder starts."""
         lease.expiry_margin = min(lease.seconds * SECOND // 10, _MAX_EXPIRY_MARGIN)
         lease.expiry -= lease.expiry_margin
 
     def release_later(self, lease: Lease, when: int) -> None:
-        later = Lease(lease.key, lease.token, lease.seconds, lease.granted_after)  # an old extension does not change it
+        # A copy, which no late renewal reply changes.
+        later = Lease(lease.key, lease.token, lease.seconds, lease.granted_after)
         later.due_at, later.release_when_due = when, True
         self._schedule_lease(later)
 
@@ -74,18 +80,18 @@ class Leases(ABC):
         self._scheduled_leases.discard(lease)
 
     def forget(self, lease: Lease) -> None:
-        """The lease is released, or ends as it stands."""
+        """Stop renewing and watching the lease."""
         self.stop_renewing(lease)
         self._loss_callbacks.pop(lease, None)
         self.holdings.discard(lease)
 
     def on_lost(self, lease: Lease, report: Callable[[], None]) -> None:
-        """Have a function called if the lease or the client ends before the lease is forgotten. It must not block."""
+        """Call `report` if the lease expires or the client closes before `forget`. It must not block."""
         self._loss_callbacks[lease] = report
         self.schedule_tick(lease.expiry)
 
     def _note_stall(self, lease: Lease, now: int) -> None:
-        """Note it if the lease has expired while advance was overdue by a tenth of the lease or more (§9.4)."""
+        """Blame a stall if the lease expired while the tick was late by a tenth of the lease or more (§9.4)."""
         late = now - max(self.next_tick_at, self._ticked) >= lease.seconds * SECOND // 10
         if late and now >= lease.expiry and lease in self._scheduled_leases and STALLED_NOTE not in lease.loss_note:
             lease.loss_note += STALLED_NOTE
@@ -104,13 +110,14 @@ class Leases(ABC):
                 self._loss_callbacks.pop(lease, None)
 
     def stop_extending(self) -> None:
-        """The server has no extensions, or has lost them in a restart: the leases end as they stand (§5.3)."""
+        """Stop all renewals, because the server's MAX_HOLD is 0, perhaps since a restart (§5.3)."""
         self.max_hold = 0
         for lease in self._scheduled_leases:
             lease.loss_note = "; the server's MAX_HOLD is 0 now"
         self._scheduled_leases = {lease for lease in self._scheduled_leases if lease.release_when_due}
 
     def _handle_due(self, lease: Lease, now: int) -> Call | None:
+        """Start the lease's renewal and return it, or send its delayed release."""
         if lease.release_when_due:
             self._scheduled_leases.remove(lease)
             self.compensate(lease.key, lease.token, now)
@@ -121,14 +128,14 @@ class Leases(ABC):
         if now >= lease.expiry or now + seconds * SECOND <= lease.expiry:  # too late, or nothing is left of MAX_HOLD
             self._scheduled_leases.remove(lease)
             return None
-        lease.due_at = NEVER  # until this one is answered
+        lease.due_at = NEVER  # until this renewal completes
         call = lease.renewal = self._new_extension(lease, seconds, now)
         call.renewed_lease, call.max_expiry = lease, lease.max_expiry
         self._submit(call)
         return call
 
     def _handle_renewal_outcome(self, call: Call, lease: Lease) -> None:
-        if lease.expiry == 0 or lease.state not in (State.HELD, State.KEEPING):  # a late answer revives nothing
+        if lease.expiry == 0 or lease.state not in (State.HELD, State.KEEPING):  # a late reply revives no lease
             self._scheduled_leases.discard(lease)
         elif call.error is None:
             if call.seconds == lease.seconds:

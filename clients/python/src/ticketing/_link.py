@@ -1,4 +1,20 @@
-"""One connection without I/O: the greeting, what was sent, and the answers."""
+"""One connection to a server, without I/O: its handshake, its requests in flight, and their replies.
+
+The server sends a greeting. The client sends two *hellos*, whose replies (H) give the protocol level, 0 to 2. The
+second hello names the link's channel; _core.py explains channels and the other terms.
+
+A server that is silent while callers wait may just have nothing to grant, or it may be gone. The link finds out by
+sending something that is always answered: a *probe* (a release of token 0) or a *ping* (a repeated hello).
+
+- While acquires wait, it checks for input twice a second, and probes after 5 s of silence. After 10 s the server counts
+  as hung, and the acquires are abandoned (§2.12).
+- In a cluster it probes after 1 s. After 2 s the link is *suspected*, and the core polls for a new leader (§2.13).
+- Other requests are repeatable. An overdue one is resent on another link; at level 2, only if a ping is unanswered too,
+  because the server may be waiting for its disk (§3.4, §7.8).
+
+Once a call is given up or resent, the core retires the link. At level 2 it is reinstated if it answers while callers
+still wait on it. An overdue extension leaves a *tombstone*, which absorbs its late reply.
+"""
 
 from __future__ import annotations
 
@@ -27,21 +43,19 @@ from ._secrets import Secrets
 from ._state import HANDSHAKE_TIMEOUT, IMMEDIATE_TIMEOUT, NEVER, STORE_TIMEOUT, Call, Kind
 from ._tls import Tls
 
-_REPLY_GRACE = 250 * MILLISECOND  # an answer of the server may come this late (§2.7)
-_STALL_THRESHOLD = (
-    50 * MILLISECOND
-)  # when the client notices so late that time is up, the whole process stood still (§2.7)
-_RESEND_AFTER = SECOND  # a release without an answer is sent again, then after twice that (§3.4)
+_REPLY_GRACE = 250 * MILLISECOND  # a reply may be this late (§2.7)
+_STALL_THRESHOLD = 50 * MILLISECOND  # a timer this late means that the process stalled (§2.7)
+_RESEND_AFTER = SECOND  # doubles with each resend (§3.4)
 _TLS_TIMEOUT = 5 * SECOND
 _GREETING_TIMEOUT = 3 * SECOND
-_HELLO_TIMEOUT = 3 * SECOND  # for its answer, if a call depends on that
+_HELLO_TIMEOUT = 3 * SECOND  # applies only while a call waits for the hello's reply
 _NUDGE_DELAY = 250 * MILLISECOND
-_PROBE_SPACING = MILLISECOND  # between probes when many calls wait (§2.11)
-_SILENCE_CHECK_INTERVAL = SECOND // 2  # between looks whether a server hangs, while calls wait (§2.12)
-_HANG_CHECKS = 10  # without a byte: then a probe is sent. After as many more, the server hangs
-_SUSPECT_CHECKS = 2  # the same in a cluster, but after as many more the others are asked who leads (§2.13)
-_WAIT_OUTLASTING_HANG = 15 * SECOND  # such a wait has time for another attempt after that of a hung server (§8.4)
-TOMBSTONE_TTL = 60 * SECOND  # by then the server has closed a connection that delivers nothing (protocol.md §1.9)
+_PROBE_SPACING = MILLISECOND  # per waiting call, which bounds the rate of probes (§2.11)
+_SILENCE_CHECK_INTERVAL = SECOND // 2
+_HANG_CHECKS = 10  # silent checks until a probe; twice as many mean a hung server
+_SUSPECT_CHECKS = 2  # the same in a cluster; twice as many make the link suspected
+_WAIT_OUTLASTING_HANG = 15 * SECOND  # a wait this long has time to retry after a hung server (§8.4)
+TOMBSTONE_TTL = 60 * SECOND  # the server closes a connection that delivers nothing within this time (protocol.md §1.9)
 _CANNOT_STORE = (
     "the server is unavailable: its disk cannot store the extension"
     "; or, after a crash, the hold has no place in its quota"
@@ -59,7 +73,7 @@ _KINDS_BY_REPLY = {
 
 
 class LinkOwner(Protocol):
-    """What a link reports to."""
+    """The part of `Core` that a link uses."""
 
     changed: list[Link]
     secrets: Secrets
@@ -93,69 +107,70 @@ class LinkOwner(Protocol):
 
 
 class Link:
-    """One connection. The front end calls begin, received and lost, and sends what take returns."""
+    """The runner calls handle_connected, handle_data and handle_closed, and sends what take_output returns."""
 
-    _secret = b""  # that it has proved
-    resolving = False  # the front end looks up its host
+    _secret = b""  # the secret used in the handshake
+    resolving = False  # a DNS lookup is in flight
     connected = False
-    open = False  # it was greeted: requests may be sent
-    lingering = False  # it is only read until the server closes
+    open = False  # the greeting has arrived, so requests may be sent
+    lingering = False  # half-closed, and read only for late grants
     lingering_since = NEVER
     closed = False
-    half_close = False  # close the sending side when everything is sent
-    responsive = False  # it has answered a request
-    has_extensions: bool | None = None  # None: its hellos are not answered yet
-    level = 0  # of the extensions
-    channel = generation = 0  # §7.7
-    is_poll = False  # it only asks whether its server leads, with the first hello (§2.13)
-    takeover_only = False  # it only takes over a channel (§7.7)
-    takeover_done = False  # a later link has taken over its channel, so no further request of it executes
-    presumed_leader = False  # a redirect or an earlier answer has said that its server leads
-    had_live_lease = False  # a lease was running when it was dialled
-    dns_failure = ""  # "no such host", if it goes to the previous address
-    last_read_at = 0  # when something was last received, or else when it was dialled
-    silent_checks = 0  # since then; late ones do not count
-    suspected = False  # another server may lead by now
-    retired_for_silence = False  # it was retired for silence, and has not answered since (§3.4)
-    transport: object = None  # the front end's
-    peer: object = None  # the socket address that the front end has dialled last, until a request is answered
-    failed_peer: object = None  # that of the last link to this address that came to nothing
+    half_close = False  # tells the runner to shut down the sending side after the output
+    responsive = False  # the server has answered a request
+    has_extensions: bool | None = None  # whether level > 0; None until the hellos are answered
+    level = 0
+    channel = generation = 0
+    is_poll = False  # a leader poll, which has sent at most the first hello (_search.py)
+    takeover_only = False  # dialled only to take over a stale channel
+    takeover_done = False  # a later link has taken over the channel, so no more of this link's requests execute
+    presumed_leader = False  # a redirect or an earlier reply says that the server is the leader
+    had_live_lease = False  # the client held a lease when the link was dialled
+    dns_failure = ""  # the "no such host" error, if the link uses the previous DNS answer
+    last_read_at = 0  # the time of the last input, or else of the dial
+    silent_checks = 0  # checks since the last input
+    suspected = False
+    retired_for_silence = False  # cleared by the next input (§3.4)
+    transport: object = None  # belongs to the runner
+    peer: object = None  # the socket address last dialled; None once a request is answered
+    failed_peer: object = None  # the peer of the last failed link to this address
 
-    _silence_check_at = NEVER  # NEVER: no call waits
-    _pinged = False  # since something was last received
-    _retired = False  # it takes no more calls
-    _max_hold = 0  # as H has said
-    _user = ""  # likewise
-    _name = ""  # of the last hello; empty: the client's
+    _silence_check_at = NEVER  # NEVER while no acquire waits
+    _pinged = False  # cleared by the next input
+    _retired = False
+    _max_hold = 0  # the server's MAX_HOLD, from the hello's reply
+    _user = ""  # the user that the secret identifies, from the hello's reply
+    _name = ""  # the holder name in the last hello; empty means the client's name
     _hello_deadline = NEVER
     _nudge_at = NEVER
     _tls: Tls | None = None
-    _partial_reply = b""  # a reply that is not whole yet
+    _partial_reply = b""
 
     def __init__(self, core: LinkOwner, address: str, deadline: int) -> None:
         self.address = address
-        self.deadline = deadline  # of connecting, of the greeting, or of lingering
-        self.acquires: dict[int, Call] = {}  # unanswered, by owner
-        self.abandoned: dict[int, bytes] = {}  # keys by owner: their callers have left
-        self.abandoned_wait_end = 0  # the last wait of an abandoned attempt is over at the server
-        self.repeatables: dict[tuple[int, bytes], list[Call]] = {}  # unanswered, by token and key; extensions too
+        self.deadline = deadline  # for connecting, then for the greeting, and at last for lingering
+        self.acquires: dict[int, Call] = {}  # acquires in flight, by owner ID
+        self.abandoned: dict[int, bytes] = {}  # owner ID to key, for unanswered acquires whose callers have left
+        self.abandoned_wait_end = 0  # when the last abandoned acquire times out at the server
+        self.repeatables: dict[tuple[int, bytes], list[Call]] = {}  # all other calls in flight, by Call.reply_key
         self._core = core
         self._out: list[bytes] = []
-        self._probes: dict[bytes, tuple[int, list[Call]]] = {}  # when sent, and for which calls, by key
+        # Key to the send time of its probe in flight, and the calls that the probe covers.
+        self._probes: dict[bytes, tuple[int, list[Call]]] = {}
 
     # The connection
 
     def dial_timeout(self, addresses: int, now: int) -> float:
-        """Return for how many seconds to try the first of these addresses of the host."""
+        """Return the seconds to spend on one IP address, if `addresses` of them remain to be tried."""
         return max(0.1, (self.deadline - now) / SECOND / addresses)
 
     @property
     def may_use_stale_address(self) -> bool:
-        """Whether it may connect to the previous address after "no such host" (§4.2)."""
+        """Whether the previous DNS answer may be used after "no such host": only a holder with TLS may (§4.2)."""
         return self.had_live_lease and getattr(self._core.tls, "check_hostname", False)
 
     def handle_connected(self, now: int) -> None:
-        """It is connected. The server speaks first."""
+        """Start the handshake. Without TLS, the server speaks first."""
         self.connected = True
         self.deadline = now + _GREETING_TIMEOUT
         if self._core.tls is not None:
@@ -167,7 +182,7 @@ class Link:
             self._core.schedule_tick(self._nudge_at)
 
     def handle_closed(self, error: Exception | None, now: int) -> None:
-        """The connection has ended, or could not be made."""
+        """Handle a connection that has closed, or could not be established."""
         closed = error is None or isinstance(error, (ConnectionResetError, BrokenPipeError))
         hint = _LIMIT_HINT if closed and self.has_extensions is None else ""
         if error is None:
@@ -180,7 +195,7 @@ class Link:
             self._core.handle_server_full(self, now)
 
     def timeout_error(self) -> TimeoutError:
-        """Return what keeps the link from opening."""
+        """Return an error that names the step in which connecting is stuck."""
         why = "the connection was not established in time"
         if self.resolving:
             why = "the DNS look-up has not finished in time"
@@ -189,13 +204,12 @@ class Link:
         return TimeoutError(f"{self.address}: {why}")
 
     def take_output(self) -> bytes:
-        """Return what is to be sent now."""
         data = b"".join(self._out)
         self._out.clear()
         return self._tls.send(data) if self._tls else data
 
     def take_channel(self, channel: int, generation: int) -> None:
-        """Make a scout an ordinary link, with the second hello."""
+        """Turn a leader poll into an ordinary link, by sending the second hello."""
         self.is_poll, self.channel, self.generation = False, channel, generation
         self._write(codec.channel_frame(channel, generation))
 
@@ -207,7 +221,7 @@ class Link:
 
     @property
     def busy(self) -> bool:
-        """Whether an answer is awaited, other than that to a stray extension."""
+        """Whether the link lingers, or a call other than a tombstone awaits its reply."""
         return bool(self.acquires or self.lingering) or any(
             call.kind is not Kind.TOMBSTONE for calls in self.repeatables.values() for call in calls
         )
@@ -222,10 +236,11 @@ class Link:
         )
 
     def _sets_lease(self, call: Call) -> bool:
+        """Tell whether the call is an extension that can shorten a lease. A level 2 renewal cannot."""
         return call.kind in (Kind.EXTEND, Kind.TOMBSTONE) and not (call.renewed_lease and self.level == 2)
 
     def can_send(self, calls: Iterable[Call], now: int) -> bool:
-        """Tell whether these calls can be sent, or depend on the answer to the hello (§7.1)."""
+        """Tell whether these calls can be sent now. Some must wait until the protocol level is known (§7.1)."""
         if self.is_poll:
             return False
         if self.has_extensions is None and any(
@@ -238,7 +253,7 @@ class Link:
         return True
 
     def send(self, calls: list[Call], now: int) -> None:
-        """Take these calls. From here on, a byte of them may have left (§2.5)."""
+        """Write these calls to the output. From now on, they may have been executed (§2.5)."""
         for call in calls:
             if (call.needs_extensions and not self.has_extensions) or (call.kind is Kind.INSPECT and self.level < 2):
                 kind = IndeterminateError if call.resent and call.kind is not Kind.INSPECT else UnsupportedError
@@ -247,7 +262,8 @@ class Link:
                 self._send_acquire(call, now)
             elif call.background and now >= call.deadline:
                 self._core.complete(call, IndeterminateError("the lease has expired"))
-            elif self.has_extensions and not self._max_hold and call.kind in _EXTENSIONS:  # N would read as a lost key
+            # NOT_HELD would look like a loss.
+            elif self.has_extensions and not self._max_hold and call.kind in _EXTENSIONS:
                 self._core.stop_extending()
                 self._core.complete(call, NoExtensionsError("the server's MAX_HOLD is 0: it extends no lease"))
             elif self.has_extensions and call.kind is Kind.MAX_HOLD:
@@ -258,6 +274,7 @@ class Link:
         self._core.changed.append(self)
 
     def _send_acquire(self, call: Call, now: int) -> None:
+        """Send an acquire, and set the times of its reply deadline, probe and ping."""
         # The wait is rounded up at the last moment (§2.3).
         unit = MILLISECOND if call.survives and self.level == 2 else SECOND
         wait = 0 if call.immediate else -((now - call.deadline) // unit) * unit
@@ -268,11 +285,11 @@ class Link:
             wait = MAX_WAIT * SECOND
         if self._checks_by_ping(call):
             call.reply_deadline = min(call.deadline, now + _RESEND_AFTER // 2)
-        elif call.immediate:  # with slots, the deadline is that of the whole wait
+        elif call.immediate:  # with slots, call.deadline covers all the attempts
             call.reply_deadline = min(call.reply_deadline, now + IMMEDIATE_TIMEOUT)
         elif call.survives:
             call.reply_deadline = call.deadline + SECOND + _REPLY_GRACE
-            if self.level == 2:  # it does no worse than a wait of 0 (§8.4)
+            if self.level == 2:  # allow at least the timeout of a wait of 0 (§8.4)
                 call.reply_deadline = max(call.reply_deadline, call.wait_start + IMMEDIATE_TIMEOUT)
                 call.ping_check_at = NEVER
                 if not call.is_retry and (wait < _WAIT_OUTLASTING_HANG or now - self.last_read_at >= SECOND):
@@ -291,7 +308,7 @@ class Link:
         self._out.append(acquire_request(call, wait, self.level, now))
 
     def _checks_by_ping(self, call: Call) -> bool:
-        """Tell whether an acquire is given up once a ping is unanswered, which leaves time for another (§8.4)."""
+        """Tell whether the acquire is given up once a ping is unanswered, which leaves time for a retry (§8.4)."""
         return call.immediate and call.survives and not call.is_retry and self.level == 2
 
     def _send_repeatable(self, call: Call, now: int) -> None:
@@ -309,7 +326,7 @@ class Link:
         self._out.append(repeatable_request(call, self.level))
 
     def _set_holder_name(self, name: str) -> None:
-        """Give the acquires and extensions that follow this name (§7.11)."""
+        """Send a hello that sets the holder name for the following acquires and extensions (§7.11)."""
         self._name = name
         self._out.append(self._hello)
 
@@ -318,7 +335,7 @@ class Link:
         return codec.renamed(self._core.hello, self._name) if self._name else self._core.hello
 
     def abandon(self, call: Call, now: int) -> None:
-        """The caller has left. A grant that still comes is released (§2.7)."""
+        """Stop waiting for an acquire, and cancel it. A late grant is released (§2.7)."""
         del self.acquires[call.id]
         self.abandoned[call.id] = call.key
         self.abandoned_wait_end = max(self.abandoned_wait_end, call.reply_deadline)
@@ -328,7 +345,7 @@ class Link:
             self._cancel_here(call.id)
 
     def forget(self, release: Call) -> None:
-        """Stop waiting for the answer to a release, if it was sent here."""
+        """Stop waiting for the reply to a release, if it was sent on this link."""
         calls = self.repeatables.get(release.reply_key, [])
         if release in calls:
             calls.remove(release)
@@ -336,22 +353,21 @@ class Link:
                 del self.repeatables[release.reply_key]
 
     def retire(self) -> None:
-        """It takes no more calls."""
+        """Mark the link as taking no more calls."""
         self._retired = True
         for owner in self.abandoned:
             self._cancel_here(owner)
 
     def reinstate(self) -> None:
-        """It takes calls again."""
         self._retired = False
 
     def _cancel_here(self, owner: int) -> None:
-        """A cancellation on another link could overtake its acquire, so a copy goes behind it (§7.3)."""
+        """Send a copy of a cancel on this link, because on another link it could overtake its acquire (§7.3)."""
         if self.has_extensions and not self.closed and not self.half_close:
             self._write(codec.cancel_frame(owner, self.abandoned[owner]))
 
     def give_up(self, why: str, now: int) -> None:
-        """The server will not answer."""
+        """Fail all acquires as indeterminate, and have the link retired."""
         self.suspected = False
         for call in list(self.acquires.values()):
             self.abandon(call, now)
@@ -359,7 +375,7 @@ class Link:
         self._core.handle_silence(self, now)
 
     def tick(self, now: int) -> None:
-        """End what is overdue, and send probes."""
+        """Handle timeouts, and send probes."""
         if self.open and not (self.lingering or self.is_poll or self.takeover_only):
             self._check_calls(now)
             return
@@ -367,12 +383,13 @@ class Link:
             self._core.handle_link_timeout(self, now)
             return
         if self._nudge_at <= now:
-            # A server that speaks TLS waits for the client to begin. Empty frames make it refuse the client.
+            # A TLS server waits for the client to begin. Empty frames provoke its refusal, which reveals the mismatch.
             self._nudge_at = NEVER
             self._write(b"\n" * 5)
         self._core.schedule_tick(min(self._nudge_at, self.deadline))
 
     def _check_calls(self, now: int) -> None:
+        """Abandon overdue acquires, requeue other overdue calls, and report either as silence."""
         self._check_silence(now)
         silent = self.has_extensions is None and self._hello_deadline <= now
         self._core.schedule_tick(self._silence_check_at)
@@ -380,10 +397,7 @@ class Link:
             if self._checks_by_ping(call):
                 self._maybe_wait_longer(call, now)
             if call.reply_deadline <= now and not call.grace_used and now - call.reply_deadline >= _STALL_THRESHOLD:
-                call.grace_used, call.reply_deadline = (
-                    True,
-                    now + _REPLY_GRACE,
-                )  # the answer may lie unread in the socket
+                call.grace_used, call.reply_deadline = True, now + _REPLY_GRACE  # the reply may be unread in the socket
             if call.ping_check_at <= now:
                 self._check_ping(call, now)
             if call.reply_deadline <= now or call.arrival_unconfirmed:
@@ -415,7 +429,7 @@ class Link:
             self._core.handle_silence(self, now)
 
     def _maybe_wait_longer(self, call: Call, now: int) -> None:
-        """A server that answers a hello is only waiting for its disk (§7.8)."""
+        """Ping, and postpone an overdue call while pings are answered: the server may wait for its disk (§7.8)."""
         if self.level == 2 and call.reply_deadline <= now < call.deadline and self.last_read_at >= call.pinged_at:
             call.pinged_at, call.reply_deadline = (
                 now,
@@ -424,15 +438,14 @@ class Link:
             self.ping()
 
     def _check_ping(self, call: Call, now: int) -> None:
-        """Ping behind a first attempt, and give it up if nothing comes: a NAT may have dropped the link (§8.4)."""
+        """Ping after a first attempt, and give it up if no input follows: a NAT may have dropped the link (§8.4)."""
         if not call.pinged_at:
             call.pinged_at, call.ping_check_at = now, now + SECOND
             self.ping()
         elif self.last_read_at >= call.pinged_at:
             call.ping_check_at = NEVER
-        elif (
-            now - call.ping_check_at >= _STALL_THRESHOLD and not call.grace_used
-        ):  # the answer may lie unread in the socket
+        # The reply may be unread in the socket.
+        elif now - call.ping_check_at >= _STALL_THRESHOLD and not call.grace_used:
             call.grace_used, call.ping_check_at = True, now + _REPLY_GRACE
         else:
             call.arrival_unconfirmed = True
@@ -443,15 +456,13 @@ class Link:
             self._write(self._hello)
 
     def _check_silence(self, now: int) -> None:
-        """Look whether something has come. If not for a while, send a probe, and act if that is in vain too."""
+        """Count a silent check, and then probe, suspect or give up, as the module's comment describes."""
         if now < self._silence_check_at:
             return
         if not self.acquires:
             self._silence_check_at, self.suspected = NEVER, False
             return
-        if (
-            now - self._silence_check_at < _STALL_THRESHOLD
-        ):  # otherwise this process was stopped, and answers may lie unread in the socket
+        if now - self._silence_check_at < _STALL_THRESHOLD:  # otherwise the process stalled, and input may be unread
             self.silent_checks += 1
         self._silence_check_at = now + _SILENCE_CHECK_INTERVAL
         in_cluster = bool(self._core.other_addresses(self))
@@ -466,11 +477,11 @@ class Link:
             self.suspected = True
             self._core.suspect(self, now)
 
-    # Probes: a release with token 0 is always answered, in the order of the grants for its key. So a grant that comes
-    # after the answer was made after the probe was sent (§2.11).
+    # Probes also date a grant. The server answers a probe in order with the grants of its key, so a grant that arrives
+    # after that reply was made after the probe was sent, and its lease counts from then (§2.11).
 
     def _probe_interval(self, lease: int) -> int:
-        """Return how often the since of a waiting call is renewed."""
+        """Return how often a waiting call's lease_start is advanced by a probe."""
         waiting = len(self.acquires) + len(self.repeatables)
         return min(max(lease * SECOND // 10, waiting * _PROBE_SPACING), lease * SECOND // 3)
 
@@ -482,13 +493,13 @@ class Link:
                 self._write(codec.release_frame(0, call.key))
             calls.append(call)
             call.probe_at = NEVER
-        else:  # one is under way for others
+        else:  # an older probe for this key is in flight
             call.probe_at = now + self._probe_interval(call.lease_seconds)
 
     def _handle_probe_reply(self, key: bytes) -> None:
         sent, calls = self._probes.pop(key, (0, []))
         for call in calls:
-            if call.id not in self.acquires:  # its grant came before this answer
+            if call.id not in self.acquires:  # the grant came before this reply
                 continue
             call.lease_start = sent
             call.probe_at = sent + self._probe_interval(call.lease_seconds)
@@ -497,7 +508,6 @@ class Link:
     # Replies
 
     def handle_data(self, data: bytes, now: int) -> None:
-        """Take what the server sent."""
         if self.closed:
             return
         self.last_read_at, self.silent_checks, self.suspected, self._pinged = now, 0, False, False
@@ -536,7 +546,7 @@ class Link:
                 self._match_refusal(owner, text[0], text[1], text[2:], now)
             elif op in _KINDS_BY_REPLY:
                 self._match_release(op, token or owner, text, now)
-            elif op == codec.LEADER:  # says nothing about calls (protocol.md §9)
+            elif op == codec.LEADER:  # a hint, which says nothing about calls in flight (protocol.md §9)
                 self._core.handle_redirect(self, text.decode(errors="replace"), now)
             elif op == codec.MOVED:
                 leader = text.decode(errors="replace")
@@ -547,7 +557,7 @@ class Link:
         self._partial_reply = data[at:]
 
     def _handle_greeting(self, data: bytes) -> int:
-        """Answer the greeting once it is whole, and return where the replies begin."""
+        """Answer the greeting once it is complete, and return the offset of the replies."""
         if data[:1] == b"\x15":  # a TLS alert
             raise codec.MalformedError("the server requires TLS")
         end = data.find(b"\n")
@@ -569,13 +579,13 @@ class Link:
         return end + 1
 
     def _handle_error_frame(self, reason: str, now: int) -> None:
-        """The server ends the connection with a reason, which says what became of the calls (protocol.md §6)."""
+        """Close the link. The server's reason tells whether calls in flight were executed (protocol.md §6)."""
         text = f"{self.address}: the server says {reason!r}"
         if reason == "auth_failed":
             self._core.secrets.handle_rejected(self._secret)
             self._core.close_link(self, HandshakeError(text + ": the secret is wrong"), now, unexecuted=True)
             return
-        if reason == "bad_op":  # it has no extensions
+        if reason == "bad_op":  # the server has no lease extensions
             self._core.stop_extending()
             for calls in self.repeatables.values():
                 for call in [call for call in calls if call.kind in _EXTENSIONS]:
@@ -585,6 +595,7 @@ class Link:
         self._core.close_link(self, ConnectionError(text), now, unexecuted=unexecuted, electing=reason == "no_leader")
 
     def _match_hello(self, op: int, max_hold: int, text: bytes, now: int) -> None:
+        """Handle a hello's reply. Each H raises the level by one; N means that the server has no further level."""
         if self.has_extensions is not None:
             return
         if self.is_poll:
@@ -603,7 +614,7 @@ class Link:
     def _match_acquire(self, op: int, token: int, owner: int, key: bytes, now: int) -> None:
         call = self.acquires.get(owner)
         if call is None:
-            # The caller has left. What matches nothing at all is ignored: it may be the lock of another program.
+            # Release the grant of an abandoned acquire. Ignore an unknown grant: it may be another program's lock.
             if self.abandoned.get(owner) == key:
                 del self.abandoned[owner]
                 if op == codec.GRANTED:
@@ -628,8 +639,8 @@ class Link:
             self._core.complete(call, BusyError("a limit of the server is reached"))
 
     def _take_call(self, op: int, id: int, key: bytes) -> Call | None:
-        """Return the oldest call that this reply answers, unless it was given up."""
-        calls = self.repeatables.get((id, key)) or self.repeatables.get((0, key)) or []  # the question for MAX_HOLD
+        """Remove and return the oldest call that this reply answers. Return None for a tombstone."""
+        calls = self.repeatables.get((id, key)) or self.repeatables.get((0, key)) or []  # the MAX_HOLD query has id 0
         call = next((one for one in calls if one.kind in _KINDS_BY_REPLY.get(op, ())), None)
         if call is None:
             return None
@@ -640,6 +651,7 @@ class Link:
         return None if call.kind is Kind.TOMBSTONE else call
 
     def _match_release(self, op: int, token: int, key: bytes, now: int) -> None:
+        """Handle the reply to a probe, release, extension or cancel."""
         if token == 0 and op == codec.NOT_HELD:
             self._handle_probe_reply(key)
             return
@@ -654,7 +666,7 @@ class Link:
             call.resent = True
             call.error = IndeterminateError("an earlier extension is unanswered, and may still shorten the lease")
             self._core.park(call, now)
-        elif call.confirmed or (call.resent and now < call.expiry):  # an earlier one has probably released it (§3.2)
+        elif call.confirmed or (call.resent and now < call.expiry):  # an earlier copy has probably released it (§3.2)
             self._core.complete(call)
         elif call.kind is Kind.EXTEND and self.level < 2 and now + call.seconds * SECOND > call.max_expiry:
             self._above_max_hold(call, now)  # the key may be held (§5.3)
@@ -664,10 +676,11 @@ class Link:
             self._core.complete(call, NotHeldError(text + again + call.loss_note))
 
     def _above_max_hold(self, call: Call, now: int) -> None:
+        """Handle an extension that was refused, probably because it would exceed the server's MAX_HOLD."""
         shorter = call.seconds - 1 - (now - call.lease_start) // SECOND
         if now + call.seconds * SECOND <= call.max_expiry:
             self._core.complete(call, NoExtensionsError(f"the server's MAX_HOLD is {self._max_hold} s now"))
-        elif call.renewed_lease is None and shorter > 0:  # keep takes what MAX_HOLD still allows
+        elif call.renewed_lease is None and shorter > 0:  # a keep takes what MAX_HOLD still allows
             call.seconds = shorter
             self._core.requeue([call], now, resent=False)
         else:
@@ -675,6 +688,7 @@ class Link:
             self._core.complete(call, IndeterminateError(text))
 
     def _match_refusal(self, id: int, op: int, reason: int, key: bytes, now: int) -> None:
+        """Handle a REFUSED reply: the server has not executed the request, whose kind is `op` (§7.9)."""
         if op == codec.GRANTED:
             self.abandoned.pop(id, None)
             call = self.acquires.pop(id, None)
@@ -707,7 +721,7 @@ class Link:
 
 
 def _tombstone(call: Call, now: int) -> Call:
-    """Return what takes the place of an overdue extension, and its reply."""
+    """Return a placeholder for an overdue extension, so that its late reply is not matched to a newer one."""
     tombstone = Call(Kind.TOMBSTONE, call.id, call.key, 0)
     tombstone.seconds, tombstone.renewed_lease, tombstone.reply_deadline = (
         call.seconds,

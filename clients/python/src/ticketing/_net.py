@@ -1,4 +1,4 @@
-"""Name look-ups and socket options, for asyncio and threads."""
+"""DNS lookups and socket options, for asyncio and threads (client-rules.md §4.2)."""
 
 from __future__ import annotations
 
@@ -11,13 +11,13 @@ from typing import Any
 
 from ._inputs import check_address
 
-AddrInfos = list[Any]  # as getaddrinfo returns it
-LOOKUP_TIMEOUT = 0.25  # seconds to wait for a look-up before the previous answer is used
+AddrInfos = list[Any]  # the result of getaddrinfo
+LOOKUP_TIMEOUT = 0.25  # seconds to wait for a lookup before the previous answer is used
 _NO_SUCH_HOST = socket.EAI_NONAME, getattr(socket, "EAI_NODATA", socket.EAI_NONAME)
 
 
 class UnknownHostError(OSError):
-    """The answer "no such host" for a host that had addresses before. Another server may have them by now."""
+    """DNS says "no such host" for a host that resolved before. Its `previous` addresses may be reassigned by now."""
 
     def __init__(self, message: str, previous: AddrInfos) -> None:
         super().__init__(message)
@@ -28,15 +28,15 @@ class UnknownHostError(OSError):
 
 
 class Resolver:
-    """Looks up names on threads of its own. A slow look-up outlives its link, and serves a later one."""
+    """Resolves names on background threads. A slow lookup outlives its connection, and serves a later one."""
 
     def __init__(self) -> None:
         self._pending: dict[str, Future[AddrInfos]] = {}
         self._previous: dict[str, AddrInfos] = {}
-        self._unknown: dict[str, str] = {}  # the message, if a look-up has said "no such host" since
+        self._unknown: dict[str, str] = {}  # by address: a "no such host" message since the last success
 
     def look_up(self, address: str, may_use_stale: bool = False) -> tuple[Future[AddrInfos], bool]:
-        """Return the look-up in flight, and whether to call previous if it is slow."""
+        """Start or join a lookup. Also return whether the caller may fall back to `previous` if it is slow."""
         host, port = check_address(address)
         new: Future[AddrInfos] = Future()
         new.set_running_or_notify_cancel()  # no waiter can cancel it
@@ -85,7 +85,7 @@ def start_after(found: AddrInfos, failed: object) -> AddrInfos:
 
 
 def set_socket_options(sock: socket.socket) -> None:
-    """Send at once, and find a dead peer within half a minute."""
+    """Disable Nagle's algorithm, and have TCP keepalive detect a dead peer within 30 s."""
     sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
     sock.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
     for name, value in (("TCP_KEEPIDLE", 15), ("TCP_KEEPINTVL", 5), ("TCP_KEEPCNT", 3)):

@@ -1,4 +1,4 @@
-"""Warns when lead reaches no server. It never fails for that, and would look like a standby (client-rules.md §6.3)."""
+"""Warns when lead() reaches no server. It retries forever, and would look like a standby (client-rules.md §6.3)."""
 
 from __future__ import annotations
 
@@ -8,20 +8,20 @@ from collections.abc import Iterator
 
 from ._inputs import SECOND
 
-_WARN_AFTER = 5 * SECOND  # from the first failed connection; a failover is over by then
+_WARN_AFTER = 5 * SECOND  # counted from the first failed connection; longer than a failover
 
 
 class Outage:
-    """The time during which no server answers a hello."""
+    """Tracks a period in which no server completes a handshake, and warns once per period."""
 
     def __init__(self) -> None:
-        self._candidacies: list[str] = []  # the keys of the calls of lead that run
+        self._candidacies: list[str] = []  # the keys of the running lead() calls
         self._started_at: int | None = None  # when the first connection failed
         self._warned = False
 
     @contextlib.contextmanager
     def candidacy(self, key: str) -> Iterator[None]:
-        """Have outages reported while the block runs. Any thread may call it."""
+        """Report outages while the block runs. Thread-safe."""
         self._candidacies.append(key)
         try:
             yield
@@ -29,7 +29,7 @@ class Outage:
             self._candidacies.remove(key)
 
     def handle_failure(self, reason: Exception | None, now: int) -> None:
-        """A connection has ended before its hello was answered."""
+        """Note a connection that has failed before its handshake was complete."""
         keys = self._candidacies.copy()
         if not keys:
             self.end()

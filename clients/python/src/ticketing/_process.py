@@ -1,6 +1,6 @@
 """Keeps a client usable when its process forks, daemonizes or is monkey-patched.
 
-A client is only its settings. Sockets, locks and threads belong to a runner, made on first use in each process.
+A client holds only settings. Sockets, locks and threads belong to a *runner*, made on first use in each process.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ from ._settings import Addresses, Settings, TlsSetting
 
 
 class BaseRunner:
-    """Connects a core to the network, in one process."""
+    """Does the I/O of a `Core`, the client's state machine, in one process."""
 
     def __init__(self, core: Core, resolver: Resolver) -> None:
         self.core = core
@@ -56,7 +56,7 @@ def _after_fork() -> None:
         runner.drop_inherited_sockets()
 
 
-if hasattr(os, "register_at_fork"):  # it does not run after a fork in C, so clients also compare the pid
+if hasattr(os, "register_at_fork"):  # a fork in C skips the hook, so clients also compare the pid
     os.register_at_fork(after_in_child=_after_fork)
 
 _Runner = TypeVar("_Runner", bound=BaseRunner)
@@ -80,7 +80,7 @@ class BaseClient(Generic[_Runner]):
                 if old.pid != here[0]:
                     old.drop_inherited_sockets()
                     self._runners.pop(there, None)
-            # There is no lock: it could be inherited locked. A runner that is never used holds no resource.
+            # No lock here: a child could inherit it locked. A runner that loses the race holds no resources.
             runner = self._runners.setdefault(here, self._runner_type(self._settings.core(), Resolver()))
         return runner
 

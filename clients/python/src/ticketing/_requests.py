@@ -1,4 +1,4 @@
-"""The frame of a call, for the level that its server has."""
+"""Chooses the frame for a call, by the server's protocol level: 0 is the base protocol, 1 and 2 extend it."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from ._state import Call, Kind
 
 
 def acquire_request(call: Call, wait: int, level: int, now: int) -> bytes:
-    """The wait is in nanoseconds, and whole seconds below level 2."""
+    """Encode an acquire. `wait` is in nanoseconds; below level 2 it must be whole seconds."""
     if level == 2 and (call.survives or call.is_retry):
         waited = min(now - call.wait_start, MAX_LONG_WAIT * SECOND) if call.is_retry else 0
         times = waited // MILLISECOND, now // MILLISECOND
@@ -21,6 +21,7 @@ def acquire_request(call: Call, wait: int, level: int, now: int) -> bytes:
 
 
 def repeatable_request(call: Call, level: int) -> bytes:
+    """Encode any call but an acquire. These calls may be resent."""
     if call.kind is Kind.CANCEL:
         return codec.cancel_frame(call.id, call.key)
     if call.kind is Kind.INSPECT:

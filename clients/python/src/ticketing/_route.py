@@ -1,4 +1,4 @@
-"""Where to connect next, and when (docs/reference/client-rules.md §4)."""
+"""Chooses the address to dial next, and the backoff before it (docs/reference/client-rules.md §4)."""
 
 from __future__ import annotations
 
@@ -8,38 +8,38 @@ import random
 from ._errors import HandshakeError
 from ._inputs import MILLISECOND, SECOND, check_address
 
-# The pause between rounds of failed connections doubles between these two. Its upper half is random.
+# The backoff doubles with each round of failed connections, within these bounds. Its upper half is random.
 _MIN_BACKOFF = 25 * MILLISECOND
 _MAX_BACKOFF = SECOND
-# While a leader is being elected, the pause is this at most, for so many rounds.
+# During a leader election, the backoff has a lower cap for a number of rounds.
 _ELECTION_BACKOFF = 100 * MILLISECOND
 _ELECTION_ROUNDS = 30
-# After so long without a connection being due, the pauses start anew.
+# The backoff is reset if no connection was needed for this long.
 _BACKOFF_RESET_AFTER = 2 * SECOND
-# So many M or L in a row are followed at once. A cluster that has just elected may need two.
+# This many redirects in a row are followed without backoff. Just after an election, two may be needed.
 _IMMEDIATE_REDIRECTS = 3
-# So often in a row every address must refuse this client before its calls fail.
+# Calls fail once every address has rejected the secret or TLS settings (a "mismatch") this often in a row.
 _MISMATCH_ROUNDS = 6
 
 
 class Route:
-    """Chooses the address of the next connection from how the earlier ones ended."""
+    """Tries the addresses round robin, and follows redirects. An answered request resets its history."""
 
     def __init__(self, addresses: list[str]) -> None:
         self.addresses = addresses
-        self.target = addresses[0]  # not one of addresses when an M or L has named it
-        self.target_confirmed = False  # a redirect has named the target, or it has answered, since the last miss
-        self.error: Exception | None = None  # why the last connection came to nothing
-        self.mismatch: HandshakeError | None = None  # the last one since there was service
-        self._total_mismatches = 0  # likewise
-        self.failed_peers: dict[str, object] = {}  # by address: the socket address that has last come to nothing
-        self._index = 0  # of the address that was tried last
+        self.target = addresses[0]  # a redirect can name a target that is not in addresses
+        self.target_confirmed = False  # since the last failure, a redirect has named the target or it has answered
+        self.error: Exception | None = None  # why the last connection failed
+        self.mismatch: HandshakeError | None = None  # the latest mismatch
+        self._total_mismatches = 0
+        self.failed_peers: dict[str, object] = {}  # by address: the socket address that failed last
+        self._index = 0  # the position in addresses of the one tried last
         self._election_round: int | None = None  # the round in which the leader turned out to be missing
-        self._behind_balancer = False  # a server has redirected to its own address, since there was service
-        self._failures = self._mismatches = self._redirects = 0  # in a row
+        self._behind_balancer = False  # a server has redirected to its own address
+        self._failures = self._mismatches = self._redirects = 0  # consecutive counts
 
     def mark_responsive(self) -> None:
-        """The target has answered a request."""
+        """Reset the history, because the target has answered a request."""
         self.error = self.mismatch = None
         self.target_confirmed = True
         self.failed_peers.pop(self.target, None)  # the other addresses of its host may be unreachable
@@ -47,13 +47,13 @@ class Route:
         self._failures = self._mismatches = self._total_mismatches = self._redirects = 0
 
     def maybe_reset_backoff(self, idle: int) -> None:
-        """The next connection has been allowed for so long, and was not needed."""
+        """`idle` is the time since the last backoff elapsed."""
         if idle > _BACKOFF_RESET_AFTER:
             self._election_round, self._behind_balancer = None, False
             self._failures = self._redirects = 0
 
     def handle_failure(self, error: Exception, peer: object, no_leader: bool = False) -> None:
-        """A connection came to nothing: the next address is tried."""
+        """Count a failed connection, and move on to the next address."""
         self._failures += 1
         self.target_confirmed = False
         if peer:
@@ -65,15 +65,13 @@ class Route:
         if isinstance(error, HandshakeError):
             self.mismatch = error
             self._total_mismatches += 1
-            if (
-                self._mismatches < self._total_mismatches == _MISMATCH_ROUNDS
-            ):  # no call fails early, so nobody would know
+            if self._mismatches < self._total_mismatches == _MISMATCH_ROUNDS:  # calls will not fail early, so warn
                 logging.getLogger("ticketing").warning("%s; still trying the other addresses", error)
         self._index = (self._index + 1) % len(self.addresses)
         self.target = self.addresses[self._index]
 
     def redirect(self, address: str) -> bool:
-        """Follow an M or L. Return False if it leads nowhere."""
+        """Make `address` the target. Return False if it is invalid, or already the target."""
         try:
             check_address(address)
         except ValueError:
@@ -88,13 +86,13 @@ class Route:
         return True
 
     def handle_balancer(self) -> None:
-        """A server has redirected to its own address: a load balancer is up, and may reach the leader next time."""
-        self.failed_peers.pop(self.target, None)  # as in proved
+        """Retry quickly after a redirect to the same address: a load balancer may reach the leader next time."""
+        self.failed_peers.pop(self.target, None)  # the host's other addresses may be unreachable
         if not self._behind_balancer:
             self._election_round, self._behind_balancer = self._round(), True
 
     def all_refused(self) -> bool:
-        """Tell whether every server refuses this client, which only other settings change."""
+        """Tell whether every server keeps rejecting the client's settings."""
         return self._mismatches >= _MISMATCH_ROUNDS * len(self.addresses)
 
     def backoff(self) -> int:
@@ -108,5 +106,5 @@ class Route:
         return backoff // 2 + random.randrange(backoff // 2)
 
     def _round(self) -> int:
-        """Count the rounds without service. In the first one, each address is tried at once."""
+        """Count the failed rounds through all addresses, plus the redirects beyond the immediate ones."""
         return self._failures // len(self.addresses) + max(0, self._redirects - _IMMEDIATE_REDIRECTS)

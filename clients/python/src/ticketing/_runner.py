@@ -1,17 +1,24 @@
-"""Connects the core to sockets and threads.
+"""Does the I/O of the core (the state machine in _core.py) for the threaded client. One mutex guards the core.
 
-There is no thread in the background. One of the threads that wait reads for all of them, and when it has its own
-answer, another one takes over. So a single caller sends and receives by itself, which is the fastest way, and any
-number of callers share a connection. Only when something is left to be done that no caller waits for, such as the
-release of a late grant, a thread is started for it. It ends a second after that is done.
+Who does the I/O. There is no permanent I/O thread, so that a lone caller pays for no thread switch. One waiting caller
+is the *reader*: it polls all sockets, runs the core's timers, and wakes the other callers. When its own call completes,
+it wakes a successor (`_ensure_reader`). Output is sent by a thread that has just left the mutex, one *sender* at a
+time. Each dial has a short-lived thread.
 
-A signal handler can raise anywhere in here. Inside the mutex, `_recover` rebuilds the shared state. Then `_resume`
-gives up the roles of the interrupted thread.
+The helper. Renewals, cancels and releases of late grants have no waiting caller. If work remains and no caller can
+read, a daemon thread, the *helper*, becomes the reader. It exits after about a second without work.
 
-A handler can also sleep or wait for a thread. Handlers run on the main thread, so nobody may depend on that one. While
-the program has a handler, and other threads or other tickets depend on the client, it takes neither the mutex nor a
-role: `_delegate` has another thread begin its calls. If it was reading when the first thread came, that one takes the
-role away.
+The main thread. Python runs signal handlers there, between any two steps of this code.
+
+- A handler can raise. If that happens inside the mutex, `_recover` rebuilds the shared state. Then
+  `_clean_up_after_interrupt` gives up the thread's roles.
+- A handler can block, even on another thread that uses the client, so nothing may depend on the main thread. It does
+  not become the reader while leases are renewed. If the program has its own handlers, and other threads or tickets
+  depend on the client, the main thread is *excluded*: except in close, it takes neither the mutex nor a role, and
+  `_delegate` has another thread start its calls. If it is reading when another thread arrives, it is preempted.
+
+Deferred work. The excluded main thread cannot take the mutex, nor can a finalizer or handler that has interrupted a
+thread inside it. They append an action to `_deferred`, which the next thread to leave the mutex runs.
 """
 
 from __future__ import annotations
@@ -42,7 +49,7 @@ from ._sync import Dependents, Mutex, Runtime, Waiter
 
 _Begun = TypeVar("_Begun", Call, "Call | None")
 
-_HELPER_INTERVAL = 0.05  # seconds; a first renewal can be that late, of the two thirds of a lease that it has
+_HELPER_INTERVAL = 0.05  # seconds; may delay a first renewal, which has two thirds of a lease to spare
 
 
 class Runner(BaseRunner):
@@ -51,26 +58,26 @@ class Runner(BaseRunner):
         self._runtime = runtime = Runtime()
         self.ident = runtime.ident
         self._main = runtime.main
-        self._dependents = Dependents()  # threads other than the main one
-        self._cannot_start_threads = False  # the main thread makes a call itself, because no other can be started
-        self._exiting = False  # see _take_over
-        self._sender = 0  # the thread that sends; 0: none
-        self._callers: set[int] = set()  # threads that acquire or release
-        self._deferred: deque[Callable[[], object]] = deque()  # to begin when the mutex is free
+        self._dependents = Dependents()
+        self._cannot_start_threads = False  # so the main thread runs its call itself, even if excluded
+        self._exiting = False  # see _handle_interpreter_exit
+        self._sender = 0  # a thread id, or 0
+        self._callers: set[int] = set()  # threads that are inside an acquire or release
+        self._deferred: deque[Callable[[], object]] = deque()
         self._mutex = Mutex(runtime, self._send, self._run_deferred, self._recover)  # guards the core and all below
-        self._unsent: dict[Link, Connection] = {}  # there is something to send
-        self._reader = 0  # the thread that reads; 0: none
-        self._waiting: dict[Waiter, Call] = {}  # other threads
-        self._helper: Waiter | None = None  # wakes the thread that reads when no caller does
-        self._helper_exit_at = 0  # that thread ends afterwards, unless it is needed
-        self._wake_at = NEVER  # the reader looks at the core then
-        self._read_at = 0  # the last time
+        self._unsent: dict[Link, Connection] = {}  # connections with output to send
+        self._reader = 0  # a thread id, or 0
+        self._waiting: dict[Waiter, Call] = {}  # waiting callers other than the reader
+        self._helper: Waiter | None = None  # wakes the helper; None if there is no helper
+        self._helper_exit_at = 0
+        self._wake_at = NEVER  # when the reader's poll must return
+        self._read_at = 0  # when the reader's poll last returned
         self._connections: dict[Link, Connection] = {}
-        self._wakers: list[socket.socket] = []  # the reader's end and the other one; made for the first link
-        self._to_close: list[socket.socket] = []  # to close when the reader does not poll them
+        self._wakers: list[socket.socket] = []  # a socket pair that interrupts poll; made for the first link
+        self._to_close: list[socket.socket] = []  # closed once the reader no longer polls them
 
     def drive(self, steps: Steps[object]) -> None:
-        """Run the steps of an acquire."""
+        """Run a generator of _steps.py, waiting for each call that it yields."""
         me = self.ident()
         call: Call | None = None
 
@@ -99,10 +106,10 @@ class Runner(BaseRunner):
             self._callers.discard(me)
 
     def release(self, begin: Callable[[], Call | None], own: Lease | None = None) -> None:
-        """Run a release or a keep. `own` is the lease that it ends."""
+        """Run a release or a keep, and raise its error. `own` is the lease that it finishes."""
         me = self.ident()
         if me in self._callers or me in self._mutex.threads or me == self._reader:
-            # The garbage collector can end a block on a thread that is inside this client. To wait would be a deadlock.
+            # The garbage collector can exit a block on a thread that is inside this client. Waiting would deadlock.
             self.defer(begin)
             return
         try:
@@ -114,7 +121,7 @@ class Runner(BaseRunner):
             raise call.error
 
     def defer(self, action: Callable[[], object]) -> None:
-        """Run something under the mutex: now, or when this thread leaves it. If interrupted, it is run again."""
+        """Run `action` under the mutex, now or as deferred work. If it is interrupted, it runs again."""
         me = self.ident()
         inside = me in self._mutex.threads
         if me == self._main and self._update_main_exclusion():
@@ -137,7 +144,7 @@ class Runner(BaseRunner):
         )
 
     def _handle_interpreter_exit(self) -> None:
-        """The exiting interpreter ends a generator's block. Other threads have stopped for good, and none can start."""
+        """Take all roles: at exit, a generator's block may still release, but other threads can no longer run."""
         if self._exiting:
             return
         self._exiting, self._reader, self._sender = True, 0, 0
@@ -145,12 +152,12 @@ class Runner(BaseRunner):
         self._waiting.clear()
         self._callers &= {self._main}
         self._mutex.lock = threading.RLock()  # _poll takes it without entering the mutex
-        if self._mutex.threads:  # one has stopped inside
+        if self._mutex.threads:  # a thread has stopped inside the mutex
             self._mutex.threads.clear()
             self._recover()
 
     def _post(self, action: Callable[[], object]) -> None:
-        """Have another thread run something under the mutex."""
+        """Have another thread run `action` under the mutex."""
         try:
             self._deferred.append(action)
             self._wake_for_deferred()
@@ -160,10 +167,10 @@ class Runner(BaseRunner):
 
     def _wake_for_deferred(self) -> None:
         if self._reader not in (0, self._main):
-            self._wake()  # it takes the mutex at least once more
+            self._wake()  # the reader takes the mutex at least once more
             return
         if helper := self._helper:
-            helper.signal()  # and so does this one, even if it is about to end
+            helper.signal()  # so does the helper, even if it is about to exit
             return
         try:
             _thread.start_new_thread(self._run_deferred, ())  # a Thread would take locks that others need
@@ -181,8 +188,9 @@ class Runner(BaseRunner):
                 self._turn_and_ensure_reader()
 
     def _recover(self) -> None:
+        """Rebuild the core's state, and drop all connections, after an exception inside the mutex."""
         self.core.recover(clock())
-        self._helper = None  # its start may have been interrupted
+        self._helper = None  # the helper's start may have been interrupted
         for link in self._connections:
             link.closed = True
             self.core.changed.append(link)
@@ -191,6 +199,7 @@ class Runner(BaseRunner):
         self._wake()
 
     def _clean_up_after_interrupt(self) -> None:
+        """Release the mutex and the roles that the interrupted thread may still have."""
         me = self.ident()
         self._mutex.reset()
         with self._mutex:
@@ -212,18 +221,19 @@ class Runner(BaseRunner):
             raise
 
     def _close(self) -> None:
+        """Fail the acquires, wait up to CLOSE_TIMEOUT for releases and running blocks, and then abort."""
         limit, me = clock() + CLOSE_TIMEOUT, self.ident()
         if me == self._main:
             self._update_main_exclusion()  # decides whether it may read
         elif not self._enter_to_close():
             return
-        interrupts = self._reader == me  # this is a signal handler, and the reader goes on after it
+        interrupts = self._reader == me  # true in a signal handler that has interrupted the reader
         with self._mutex:
-            if self.core.closed and not self._wakers:  # it was closed before
+            if self.core.closed and not self._wakers:  # already closed
                 return
             self.core.close(clock())
             self._turn()
-            self._wake()  # the call of the reader may have ended
+            self._wake()  # the reader's own call may have completed
             if self._reader == self._main != me:
                 self._maybe_preempt_main()
         while clock() < limit:
@@ -246,18 +256,21 @@ class Runner(BaseRunner):
                 self._helper.signal()
         if interrupts:
             return
-        while self._reader:  # all calls are settled, so it is about to leave
+        while self._reader:  # all calls are completed, so the reader is about to leave
             time.sleep(0.001)
         with self._mutex:
             _close_all(self._wakers)
 
     def _enter_to_close(self) -> bool:
-        """A handler that waits for this thread may have interrupted the main one inside the mutex. Then that closes."""
+        """Wait until the mutex is free, or defer the close and return False.
+
+        The main thread may be inside the mutex, in a signal handler that waits for this thread.
+        """
         self._dependents.register_thread()
         while not self._mutex.lock.acquire(timeout=CLOSE_TIMEOUT / SECOND):
             if self._main in self._mutex.threads and self._dependents.main_excluded:
                 self._deferred.append(self._close_at_once)
-                if self._main in self._mutex.threads:  # so it has yet to run what is deferred
+                if self._main in self._mutex.threads:  # the main thread will run the deferred close when it leaves
                     return False
         self._mutex.lock.release()
         return True
@@ -270,7 +283,7 @@ class Runner(BaseRunner):
     # Waiting and reading
 
     def run(self, begin: Callable[[], _Begun], own: Lease | None = None) -> _Begun:
-        """Begin a call, and return it when it is settled."""
+        """Start a call with `begin`, under the mutex, and return it once it is completed. `own` is as in `release`."""
         if self.ident() != self._main:
             self._dependents.register_thread()
         elif self._update_main_exclusion(own):
@@ -313,12 +326,12 @@ class Runner(BaseRunner):
         self._waiting.pop(waiter, None)
 
     def _read_idle_sockets(self) -> None:
-        """A server may have closed its connection while nobody read."""
+        """Read without blocking, to notice a connection that was closed while there was no reader."""
         if self._connections and not self._reader and clock() > self._read_at + SECOND // 1000:
             self._handle([connection.socket.fileno() for connection in self._connections.values()])
 
     def _delegate(self, begin: Callable[[], _Begun]) -> _Begun:
-        """The same as run, for the main thread beside others."""
+        """Like `run`, for the excluded main thread: another thread starts the call and reads its reply."""
         waiter = Waiter(self._runtime)
         calls: list[_Begun] = []
         errors: list[Exception] = []
@@ -351,7 +364,7 @@ class Runner(BaseRunner):
             self._cannot_start_threads = False
 
     def _become_reader_or_waiter(self, call: Call) -> Waiter | None:
-        """Make this thread the reader, or return what it is to wait for."""
+        """Make this thread the reader and return None, or return the waiter on which it must block."""
         me = self.ident()
         if self._reader == self._main:
             self._maybe_preempt_main()
@@ -368,19 +381,19 @@ class Runner(BaseRunner):
         return thread != self._main or self._exiting or not (self._dependents.main_excluded or self.core.tracks_leases)
 
     def _maybe_preempt_main(self) -> None:
-        """Take the reader's role from the main thread if other threads have come."""
+        """Take the reader's role from the main thread if that is excluded by now."""
         if self._dependents.main_excluded:
             self._reader = 0
             with contextlib.suppress(OSError, IndexError):  # the client was closed
                 self._wakers[0].send(b"!")  # only the main thread polls the other end
 
     def _read(self, done: Callable[[], bool], limit: int = NEVER) -> None:
-        """Read for all callers until done. It is asked at the limit at the latest."""
+        """Act as the reader until `done` is true. It is checked at `limit` at the latest."""
         me = self.ident()
         while True:
             # The clock of poll may stop while the machine is suspended.
             ready = self._poll(min(max(0, min(self._wake_at, limit) - clock()) / SECOND, 1))
-            if self._reader != me:  # it was relieved
+            if self._reader != me:  # preempted
                 return
             self._read_at = clock()
             with self._mutex:
@@ -412,7 +425,7 @@ class Runner(BaseRunner):
         return [] if self.pid != os.getpid() else poll(self._runtime.select, reads, writes, seconds)
 
     def _ensure_reader(self) -> None:
-        """If something is in flight and no thread reads, have one do it."""
+        """If work remains and there is no reader, wake a waiting caller for that role, or else the helper."""
         if self._reader == self._main:
             self._maybe_preempt_main()
         if self._reader or self._exiting or not ((busy := self.core.busy) or self.core.has_background_work):
@@ -431,11 +444,11 @@ class Runner(BaseRunner):
             self._helper = Waiter(self._runtime)
             threading.Thread(target=self._run_helper, args=(self._helper,), name="ticketing", daemon=True).start()
         self._helper_exit_at = clock() + SECOND
-        if busy or self._waiting:  # leases can wait until it looks by itself
+        if busy or self._waiting:  # renewals can wait for the helper's next check
             self._helper.signal()
 
     def _run_helper(self, waiter: Waiter) -> None:
-        """Read when asked, or when a job has outlasted a nap. To wake it for each short job would double its cost."""
+        """Read when signalled, or when a periodic check finds work. A signal would double a short job's cost."""
         while True:
             waiter.wait_for(_HELPER_INTERVAL)
             with self._mutex:
@@ -451,7 +464,7 @@ class Runner(BaseRunner):
                 self._read_in_background()
 
     def _read_in_background(self) -> None:
-        """Read as long as something has to be done for which no caller waits."""
+        """Make the helper the reader until no work remains, or a waiting caller can take over."""
         with self._mutex:
             if self._reader or self.core.closed or not (self.core.busy or self.core.has_background_work):
                 return
@@ -469,7 +482,7 @@ class Runner(BaseRunner):
     # Events of the core. The mutex is held.
 
     def _turn(self) -> None:
-        """Let the core go on, and carry out what it wants."""
+        """Advance the core, apply its changes to the connections, and wake the callers of completed calls."""
         core = self.core
         core.advance(clock())
         while core.changed:
@@ -485,16 +498,17 @@ class Runner(BaseRunner):
         self._wake_at = core.next_tick_at
 
     def _turn_and_ensure_reader(self) -> None:
-        """The same when this thread will not wait for the outcome."""
+        """Like `_turn`, for a thread that may not stay to read."""
         self._turn()
         self._ensure_reader()
 
     def _wake(self) -> None:
-        """Have the reader look at the core."""
+        """Interrupt the reader's poll."""
         with contextlib.suppress(OSError, IndexError):  # the client was closed, or never used
             self._wakers[1].send(b"!")
 
     def _apply(self, link: Link) -> None:
+        """Dial, queue output for, or close the link's connection, as its state requires."""
         connection = self._connections.get(link)
         if connection is None:
             if self._exiting and not link.closed:  # connecting needs a thread, so the leases must expire
@@ -528,7 +542,7 @@ class Runner(BaseRunner):
             sock.close()
 
     def _handle(self, ready: list[int]) -> None:
-        """Take what has arrived."""
+        """Read the ready sockets, and pass their data to the links."""
         for waker in self._wakers:
             if waker.fileno() in ready:
                 with contextlib.suppress(BlockingIOError):
@@ -554,7 +568,7 @@ class Runner(BaseRunner):
                 link.handle_closed(None, clock())
 
     def _send(self) -> None:
-        """Send what is queued, without the mutex. What other threads queue meanwhile leaves in one packet."""
+        """Send the output, outside the mutex. What other threads add meanwhile is batched."""
         while self._unsent and not self._sender:
             with self._mutex.lock:
                 if self._sender or not self._unsent:
@@ -564,7 +578,7 @@ class Runner(BaseRunner):
                 connection.sending = True
             try:
                 sent, full = connection.send()
-            except BaseException:  # KeyboardInterrupt: what may have left must not leave twice
+            except BaseException:  # KeyboardInterrupt: drop the output, because a part of it may have been sent
                 with self._mutex.lock:
                     connection.sending, connection.unsent = False, b""
                     self.core.handle_interrupted_send(link, clock())
@@ -578,7 +592,7 @@ class Runner(BaseRunner):
                 self._sender = 0
 
     def _sent(self, link: Link, connection: Connection, full: bool) -> None:
-        """Go on with a connection after a send."""
+        """Close, block or half-close the connection after a send, as needed."""
         if connection.closed:
             self._discard(connection.socket)
         elif full:
@@ -590,7 +604,7 @@ class Runner(BaseRunner):
                 connection.socket.shutdown(socket.SHUT_WR)
 
     def _dial(self, link: Link) -> None:
-        """Connect, on a thread of its own: looking up a name can take long."""
+        """Connect. This runs on its own thread, because a DNS lookup can be slow."""
         core, error, sock = self.core, None, None
         try:
             refresh_secret(core.secrets)
@@ -615,7 +629,7 @@ class Runner(BaseRunner):
 
 
 def _notify(call: Call, waiter: Waiter) -> None:
-    """Have the waiter signalled when the call is settled."""
+    """Have the waiter signalled when the call completes."""
     if isinstance(call.waiter, list):
         call.waiter.append(waiter)
     else:

@@ -1,11 +1,11 @@
-"""Which servers to ask for a lost leader's successor, and for how long (docs/reference/client-rules.md §2.13).
+"""Decides which servers to poll for a lost leader's successor, and for how long (client-rules.md §2.13, §4.3).
 
-All clients of a lost leader search at once, and each question costs a node a TLS handshake. A client cannot tell a node
-that is busy with those from a frozen one. If it hangs up on a busy node, it adds to the load; if it waits for a frozen
-one, it loses time. So it leaves the slow link open as a *scout*, and asks one more address.
+A *poll* is a link (a connection) that sends only the first hello of the handshake, which only a leader answers. The
+poll that finds the leader becomes the link that takes calls.
 
-A scout sends only the first hello, which takes over no channel. The scout that finds the leader becomes the link that
-takes calls, and only then sends the second hello.
+All clients of a lost leader reconnect at once, and each costs a node a TLS handshake. In this reconnect storm, a busy
+node looks like a frozen one. Redialling a busy node adds to its load; waiting for a frozen one loses time. So the
+client leaves a slow link open as a poll, and tries one more address.
 """
 
 from __future__ import annotations
@@ -17,27 +17,27 @@ from ._link import Link
 from ._route import Route
 from ._state import HANDSHAKE_TIMEOUT
 
-_STORM_DURATION = 30 * SECOND  # after the loss of a server, the others may be busy with handshakes for so long
-_MAX_POLLS = 2  # with two, one frozen address delays no search
+_STORM_DURATION = 30 * SECOND  # counted from the loss of a server
+_MAX_POLLS = 2  # two, so that one frozen address does not delay the search
 
 
 class LeaderSearch:
-    """Decides from the core's route and links. It changes neither."""
+    """Reads the core's route and links, and changes neither."""
 
     def __init__(self, route: Route, links: set[Link], tls: bool) -> None:
         self._route = route
         self._links = links
         self._tls = tls
-        self._lost_address = ""  # the address of the last server that was lost
+        self._lost_address = ""
         self._storm_until = 0
-        self._round = itertools.cycle(route.addresses)  # strictly in turn, so that slow addresses starve no other
+        self._round = itertools.cycle(route.addresses)  # round robin, so that slow addresses starve no other
 
     def note_loss(self, address: str, now: int) -> None:
-        """A server that had answered has closed the connection."""
+        """Note that a server was lost, which starts a reconnect storm."""
         self._lost_address, self._storm_until = address, now + _STORM_DURATION
 
     def note_silence(self, address: str, now: int) -> None:
-        """Silence is a loss too, unless that server is busy with the clients of another."""
+        """Count silence as a loss, unless the server is probably busy with the storm."""
         if not self.expects_delay(address, now):
             self.note_loss(address, now)
 
@@ -52,7 +52,7 @@ class LeaderSearch:
         return self._is_one_node(link) and self.expects_delay(link.address, now)
 
     def _is_one_node(self, link: Link) -> bool:
-        """The only configured address may reach another node with each connection."""
+        """Tell whether the address names one node. A sole configured address may be a load balancer."""
         return link.presumed_leader or len(self._route.addresses) > 1
 
     @property
@@ -60,12 +60,12 @@ class LeaderSearch:
         return [link for link in self._links if link.is_poll]
 
     def _awaited_poll(self) -> Link | None:
-        """Return the scout to wait for instead of dialling another, or None if there is room."""
+        """Return the poll to wait for instead of dialling another, or None if there is room."""
         polls = self.polls
         return next((one for one in polls if one.presumed_leader), polls[0] if len(polls) >= _MAX_POLLS else None)
 
     def next_address(self, silent: Link) -> str | None:
-        """Return the address to ask while callers wait on a silent link, or None if it is time to wait."""
+        """Return the address to poll while callers wait on a silent link, or None to wait for the open polls."""
         if self._awaited_poll() is not None:
             return None
         asked = {link.address for link in self._links if link.has_extensions is None and self._is_one_node(link)}
@@ -76,7 +76,7 @@ class LeaderSearch:
         return None
 
     def poll_for_calls(self) -> Link | None:
-        """Return the scout that queued calls should wait for, or None if they need a new link."""
+        """Return the poll that queued calls should wait for, or None if they need a new link."""
         route = self._route
         poll = next((one for one in self.polls if one.address == route.target), None)
         if poll is None and not route.target_confirmed and route.target != self._lost_address:

@@ -1,4 +1,9 @@
-"""Chooses the secret of each connection (docs/reference/client-rules.md §4.1)."""
+"""Chooses the secret of each connection (docs/reference/client-rules.md §4.1).
+
+A *source* (a file or function) is read again for each connection, so that secrets can rotate. After a rejection, the
+next connection tries the next candidate: each variant of the secret (without and with its byte order mark), then the
+secret that a server accepted last.
+"""
 
 from __future__ import annotations
 
@@ -16,16 +21,16 @@ from pathlib import Path
 SecretSetting = str | bytes | os.PathLike[str] | Callable[[], str | bytes] | None
 
 _MAX_FILE = 64 << 10  # the server's limit too
-# Seconds that a connection waits for the source before it uses the last secret, and if a server has rejected that one.
+# Seconds that a connection waits for the source before it uses the last secret; longer if that was rejected.
 _READ_TIMEOUT = 0.25
 _LONG_READ_TIMEOUT = 1.0
 
 
 class Secrets:
-    """It has no lock, which a forked child could inherit locked. A race costs at most one rejected connection."""
+    """Has no lock, which a forked child could inherit locked. A race costs at most one rejected connection."""
 
     def __init__(self, given: SecretSetting) -> None:
-        self._source: Callable[[], object] | None = None  # None: the secret never changes
+        self._source: Callable[[], object] | None = None  # None if the secret never changes
         if isinstance(given, os.PathLike):
             path = Path(os.fsdecode(given)).absolute()  # a daemon changes its directory
             if path.is_file():  # a pipe can be read only once
@@ -36,18 +41,18 @@ class Secrets:
             variants = _require(given())
         else:
             variants = read_secret(given)
-        self._spellings = variants  # of the last secret; empty if the client has none
-        self._accepted = b""  # by a server, most recently
-        self._first = 0  # the spelling to begin with
-        self._rejects = 0  # since the secret has changed or was accepted
+        self._spellings = variants  # the current variants (the name is pickled); empty without a secret
+        self._accepted = b""  # the secret that a server accepted last
+        self._first = 0  # the index of the variant to try first
+        self._rejects = 0  # rejections since the secret last changed or was accepted
         self._reading: dict[int, Future[None]] = {}  # by pid: a forked child has no thread for its parent's read
-        self._warned = False  # since the last read that succeeded in time
+        self._warned = False  # cleared by a read that succeeds in time
 
     def __getstate__(self) -> dict[str, object]:
         return {**self.__dict__, "_reading": {}, "_warned": False}
 
     def refresh(self) -> tuple[Future[None], float] | None:
-        """Ask the source, if there is one. Return the read in flight, and how long a connection waits for it."""
+        """Start or join a read of the source, if any. Return it, and how many seconds to wait for it."""
         if self._source is None:
             return None
         new: Future[None] = Future()
@@ -62,7 +67,7 @@ class Secrets:
         return reading, _LONG_READ_TIMEOUT if self._rejects else _READ_TIMEOUT
 
     def handle_slow_read(self) -> None:
-        """A connection goes on with the last secret. The read serves a later one."""
+        """Warn that a connection uses the last secret, because the read has timed out."""
         self._maybe_warn("no result in time")
 
     def pick(self) -> bytes:
@@ -130,7 +135,7 @@ def decode_text(data: bytes) -> bytes:
 
 
 def read_secret(secret: object) -> list[bytes]:
-    """Return the spellings of a secret, or of the first one in the contents of a secret file."""
+    """Return the variants of a secret, or of the first secret in the contents of a file."""
     if not secret:
         return []
     if not isinstance(secret, (str, bytes, bytearray)):
@@ -141,5 +146,5 @@ def read_secret(secret: object) -> list[bytes]:
         lines = [line for line in lines if not line.lstrip(b" \t").startswith(b"#")]
     if not lines:
         raise ValueError("secret has only blank lines and comments")
-    marked = codecs.BOM_UTF8 + lines[0]  # an older server takes the mark for a part of the secret
+    marked = codecs.BOM_UTF8 + lines[0]  # an older server treats the byte order mark as part of the secret
     return [lines[0], marked] if data.startswith(marked) else [lines[0]]

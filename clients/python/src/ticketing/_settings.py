@@ -1,4 +1,4 @@
-"""Addresses, secret and TLS of a client, in the forms in which people save them."""
+"""Parses a client's addresses, secret and TLS settings."""
 
 from __future__ import annotations
 
@@ -20,6 +20,8 @@ TlsSetting = ssl.SSLContext | bool | str | os.PathLike[str] | None
 
 
 class Settings:
+    """Validated settings, from which each process builds its own `Core`. They can be pickled."""
+
     def __init__(
         self, addresses: Iterable[Addresses], secret: SecretSetting | Secrets, tls: TlsSetting, name: str | None = None
     ) -> None:
@@ -65,7 +67,7 @@ def _read_addresses(given: Iterable[Addresses]) -> list[str]:
 
 
 def _is_certificate(block: str) -> bool:
-    """The command skips a damaged block. OpenSSL would refuse the whole file."""
+    """Detect a damaged PEM block, to skip it as the ticketing command does. OpenSSL would refuse the whole file."""
     try:
         ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT).load_verify_locations(cadata=block)
     except (ssl.SSLError, ValueError):

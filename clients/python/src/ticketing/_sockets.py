@@ -1,4 +1,4 @@
-"""Connects, polls and writes the sockets of the client for threads."""
+"""Socket operations of the threaded runner (_runner.py)."""
 
 from __future__ import annotations
 
@@ -14,19 +14,19 @@ from ._secrets import Secrets
 
 
 class Connection:
-    """The socket of a link, and what it has not taken yet."""
+    """The socket of a link, and its unsent output."""
 
     __slots__ = ("blocked", "closed", "sending", "socket", "unsent")
 
     def __init__(self, sock: socket.socket) -> None:
         self.socket = sock
         self.unsent = b""
-        self.blocked = False  # the socket takes no more for now
+        self.blocked = False  # the socket's send buffer is full
         self.sending = False  # a thread is within send
         self.closed = False
 
     def send(self) -> tuple[int, bool]:
-        """Send what the socket takes. Return how much that was, and whether the socket is full."""
+        """Send without blocking. Return the number of bytes sent, and whether the socket is full."""
         data = self.unsent  # other threads append to it
         try:
             sent = self.socket.send(data) if data else 0
@@ -35,7 +35,7 @@ class Connection:
         except OSError as error:
             if error.errno is None:  # a signal handler has raised TimeoutError
                 raise
-            sent = len(data)  # what the server said before may still be read, and then the error
+            sent = len(data)  # drop the output; the reader still gets earlier replies, and then the error
         return sent, sent < len(data)
 
 
@@ -59,7 +59,7 @@ def refresh_secret(secrets: Secrets) -> None:
 
 
 def connect(link: Link, resolver: Resolver) -> socket.socket:
-    """Try the addresses of the host in turn. One that does not answer leaves time for the others."""
+    """Try the host's IP addresses in order, dividing the connect timeout among them."""
     link.resolving = True
     try:
         found = _look_up(link, resolver)

@@ -1,4 +1,8 @@
-"""What the core knows of calls and grants."""
+"""The records of the core (_core.py): calls and leases. Times are clock() nanoseconds; § cites client-rules.md.
+
+A *keep* is a ticket's last lease extension, which leaves the key locked for a set time. A *job* is work that the client
+runs under a lock. A *link* is one connection.
+"""
 
 from __future__ import annotations
 
@@ -9,10 +13,10 @@ from ._inputs import SECOND
 
 NEVER = 1 << 63
 RELEASE_TIMEOUT = 5 * SECOND  # §3.1
-HANDSHAKE_TIMEOUT = 10 * SECOND  # a server allows no more (protocol.md §8.5)
-CLOSE_TIMEOUT = SECOND  # for work, grants in flight and releases (§9.5)
-STORE_TIMEOUT = 5 * SECOND  # for the answer to an extension above 250 s, which the server writes to disk first
-IMMEDIATE_TIMEOUT = 5 * SECOND  # an acquire with wait 0 has this to reach a server, and for its answer (§2.4)
+HANDSHAKE_TIMEOUT = 10 * SECOND  # the server's limit too (protocol.md §8.5)
+CLOSE_TIMEOUT = SECOND  # close waits this long for work, late grants and releases (§9.5)
+STORE_TIMEOUT = 5 * SECOND  # for an extension above 250 s, which the server writes to disk first
+IMMEDIATE_TIMEOUT = 5 * SECOND  # the total time of an acquire with wait 0 (§2.4)
 
 
 class Kind(Enum):
@@ -20,15 +24,15 @@ class Kind(Enum):
     RELEASE = auto()
     COMPENSATION = auto()  # releases a grant that no caller got
     EXTEND = auto()
-    CANCEL = auto()  # withdraws an acquire whose outcome reaches no caller
-    MAX_HOLD = auto()  # asks for that setting, and changes nothing at the server
+    CANCEL = auto()  # cancels an acquire whose outcome reaches no caller
+    MAX_HOLD = auto()  # queries that server setting
     INSPECT = auto()
-    TOMBSTONE = auto()  # a copy of an extension that was given up, and may still be executed (§5.5)
-    GROUP = auto()  # is never sent: it waits for other calls, or for its deadline
+    TOMBSTONE = auto()  # the record of an extension that was given up, but may still execute (§5.5)
+    GROUP = auto()  # never sent: waits for other calls, or for its deadline
 
 
 class State(Enum):
-    """Of a ticket (§9.1)."""
+    """The state of a ticket (§9.1). Doubtful means that the request got no reply."""
 
     HELD = auto()
     KEEPING = auto()  # a keep is in flight; if it is refused, the ticket is held again
@@ -47,91 +51,91 @@ STALLED_NOTE = "; no renewal could be attempted, because the event loop was bloc
 
 
 class Call:
-    """An acquire, a release or an extension on its way."""
+    """One request and its outcome. It may be sent on several links in succession."""
 
-    waiter: object = None  # the front end's; None: no caller waits
-    reply_deadline = 0  # sent: when to stop waiting for the answer, or to send it again
+    waiter: object = None  # set by the runner, to wake the caller; None if no caller waits
+    reply_deadline = 0  # when to stop waiting for the reply, or to resend
     completed = False
-    error: TicketingError | None = None  # settled without success
-    holder_limit = 1  # the limit of an acquire, also in its extensions
-    name = ""  # of the holder, likewise; empty: the client's
-    wait_start = 0  # when its caller began to wait
-    sent_on = ("", 0)  # address and channel of an acquire that was sent, also in its cancellation
-    inspect_reply = b""  # of an inspect
+    error: TicketingError | None = None
+    holder_limit = 1  # 1 is exclusive; extensions repeat their acquire's limit
+    name = ""  # the holder's name; empty means the client's name
+    wait_start = 0  # when the caller began to wait
+    sent_on = ("", 0)  # the address and channel of a sent acquire; copied to its cancel
+    inspect_reply = b""
 
-    # Of an acquire:
-    lease_seconds = 0  # seconds
-    immediate = False  # wait 0
-    grace_used = False  # overdue was put off once
-    group: Call | None = None  # is settled by the first grant of several calls, or when all have failed
-    open_calls = 0  # of a group
-    lease_start = 0  # if it is granted from now on, the lease began later than this (§2.11)
-    probe_at = NEVER  # when since is to be renewed
-    token = 0  # of the grant
-    survives = False  # another attempt follows if this one is lost (§8.4)
-    mixes_limits = False  # with other limits
-    is_job = False  # an acquire of hold or lead
-    is_retry = False  # its caller has had a place in the queue
-    ping_check_at = NEVER  # when to check next that it has reached the server (§8.4)
-    arrival_unconfirmed = False  # it was given up by that check
-    wait_truncated = False  # the server took only a part of the wait
-    abandoned = False  # its caller has left, and that is dealt with
+    # Acquires:
+    lease_seconds = 0
+    immediate = False  # the wait is 0
+    grace_used = False  # the call was given extra time once, after the process stalled
+    group: Call | None = None  # see Core.first_of
+    open_calls = 0  # the members of a group that are not completed
+    lease_start = 0  # the lease cannot begin earlier: the send time, advanced by answered probes (§2.11)
+    probe_at = NEVER  # when to send the next probe
+    token = 0  # the grant's fencing token
+    survives = False  # the wait outlasts a lost attempt: another one follows (§8.4)
+    mixes_limits = False  # may share a semaphore with holders of other limits
+    is_job = False  # made by hold() or lead()
+    is_retry = False  # not the first attempt; the server credits the time already waited
+    ping_check_at = NEVER  # when to check by ping that the attempt has reached the server (§8.4)
+    arrival_unconfirmed = False  # the check's ping was not answered
+    wait_truncated = False  # the wait was cut to the 255 s that an older server allows
+    abandoned = False  # Core.abandon has handled the call
     cancellation: Call | None = None
 
-    # Of a release or an extension:
-    expiry = 0  # the lease ends then at the earliest; 0: not known
-    resent = False  # an earlier one may have been executed
+    # Releases and extensions:
+    expiry = 0  # the lease's earliest expiry; 0 if unknown
+    resent = False  # an earlier copy may have been executed
     resend_count = 0
-    pinged_at = 0  # when it was last overdue, and its link was given more time (§7.8)
+    pinged_at = 0  # when the link was last pinged for this call (§7.8)
     confirmed = False  # the server has said that this request succeeded
-    seconds = 0  # of an extension; its since is when it was sent
-    max_expiry = 0  # of an extension: the server refuses a lease that ends later, because of MAX_HOLD
-    renewed_lease: Lease | None = None  # in the background
-    may_be_undone = False  # when it was sent, a shorter extension was unanswered on another link (§5.5)
-    loss_note = ""  # for the message if the token does not hold the key
-    ticket_lease: Lease | None = None  # of a ticket's keep or release: its outcome is the next state
-    kept_until = 0  # of a keep
-    retry_until = NEVER  # of a keep: the disk's refusal is final from then on
-    resumes_renewals = False  # of a keep: if it is refused, renewals go on
-    background = False  # a job's release that is resent; close does not wait for it
+    seconds = 0  # the lease that an extension asks for
+    max_expiry = 0  # MAX_HOLD forbids extending beyond this time
+    renewed_lease: Lease | None = None  # set in an automatic renewal, and None in a keep
+    may_be_undone = False  # when this keep was sent, a shorter extension was in flight on another link (§5.5)
+    loss_note = ""  # appended to a NotHeldError
+    ticket_lease: Lease | None = None  # the lease whose state follows the outcome of this keep or release
+    kept_until = 0  # when a keep should free the key
+    retry_until = NEVER  # a keep that the server cannot store is retried until then
+    resumes_renewals = False  # applies if this keep is refused
+    background = False  # a job's resent release, for which close does not wait
 
     def __init__(self, kind: Kind, id: int, key: bytes, deadline: int) -> None:
         self.kind = kind
-        self.id = id  # owner of an acquire or a cancellation, token of the others
+        self.id = id  # the owner ID of an acquire or cancel; the token of a release or extension
         self.key = key
         self.deadline = deadline
-        self.needs_extensions = b" " in key  # only a server that has answered H can execute it
+        self.needs_extensions = b" " in key  # requires the protocol extensions, as a key set does
 
     @property
     def reply_key(self) -> tuple[int, bytes]:
-        """What its reply repeats."""
+        """The fields that match a reply to this call."""
         return self.id, b"" if self.kind is Kind.INSPECT else self.key
 
 
 class Lease:
-    """A grant that a caller has."""
+    """The client's record of a grant. A ticket is its public view."""
 
     state = State.HELD
-    last_release: Call | None = None  # the last one
+    last_release: Call | None = None
     work_done = False  # a keep may have succeeded, so a leader's work is not repeated
-    max_expiry = 0  # it is extended up to this time
-    holder_limit = 1  # the limit of its acquire
-    name = ""  # likewise
-    expiry_margin = 0  # ends is so much earlier than the server's lease
-    due_at = NEVER  # when it is to be extended, or released
-    release_when_due = False  # it is released then
-    renewal: Call | None = None  # the latest one
-    max_hold = 0  # seconds, if it is extended
-    loss_note = ""  # why it is not extended in full, as the end of a message
+    max_expiry = 0  # MAX_HOLD forbids renewing beyond this time
+    holder_limit = 1
+    name = ""  # the holder's name, as in Call
+    expiry_margin = 0  # expiry is this much earlier than the server's
+    due_at = NEVER  # the time of the next renewal or delayed release
+    release_when_due = False
+    renewal: Call | None = None  # the latest renewal
+    max_hold = 0  # seconds; set when renewals start
+    loss_note = ""  # why the lease may be lost, as the suffix of a message
     caller: object = None  # the thread or task that acquired it
-    in_block = False  # close waits for its release (§9.5)
-    block_ended = False  # its release may not have begun yet
-    resends_release = False  # its last release is resent in the background if it gets no answer (§9.3)
+    in_block = False  # a `with` block uses it, so close waits for its release (§9.5)
+    block_ended = False  # the block has exited; its release may not have begun yet
+    resends_release = False  # an unanswered final release is resent in the background (§9.3)
 
     def __init__(self, key: bytes, token: int, seconds: int, granted_after: int) -> None:
         self.key = key
         self.token = token
         self.seconds = seconds
-        self.granted_after = granted_after  # not later than the grant
-        self.received_at = granted_after  # not earlier than the grant
-        self.expiry = granted_after + seconds * SECOND  # at the earliest
+        self.granted_after = granted_after  # the grant was made no earlier than this
+        self.received_at = granted_after  # the grant was made no later than this
+        self.expiry = granted_after + seconds * SECOND  # never later than the server's expiry

@@ -1,7 +1,8 @@
-"""Acquires of one key, of one of several, and of all of several: what asyncio and threads share.
+"""The logic of acquires that take several requests, shared by asyncio and threads.
 
-Each function is a generator. It yields a call, and goes on when that call is settled. When its caller leaves, it is
-closed, and gives back what it has.
+Each operation is a generator that yields calls of the core (_core.py). A runner resumes it when the call has completed.
+If the caller leaves, the runner closes the generator, which then releases what it has acquired. A *job* is a hold() or
+lead(). § cites docs/reference/client-rules.md.
 """
 
 from __future__ import annotations
@@ -32,29 +33,29 @@ from ._state import IMMEDIATE_TIMEOUT, Call, Lease
 _Result = TypeVar("_Result")
 Steps = Generator[Call, None, _Result]
 
-_FIRST_LEASE = 30  # seconds (§8.5)
+_FIRST_LEASE = 30  # seconds; a job's first lease is capped, in case the waiter's host has died (§8.5)
 _RETRY_DELAY = SECOND // 10
-_DIAGNOSIS_TIMEOUT = SECOND  # a timeout is reported so much later at most, to name the holder
+_DIAGNOSIS_TIMEOUT = SECOND  # the most that a timeout is delayed in order to name the holder
 
 
 @dataclass(frozen=True)
 class Terms:
-    """The checked arguments of an acquire."""
+    """The validated parameters of an acquire. They are pickled with a lock object, so their names are fixed."""
 
-    budget: int  # nanoseconds
+    budget: int  # nanoseconds of the lease that must be left at the grant
     wait: int  # whole seconds, as is the lease
     lease: int
     extend: bool = False
     keep: float = 0  # seconds
-    slots: int = 0  # 0: the key itself
-    leads: bool = False
-    holders: int = 1
-    holds: bool = False
-    survives: bool = False  # §8.4
-    name: str = ""  # of the holder; empty: the client's
+    slots: int = 0  # the size of a semaphore of the keys key/1, key/2...; 0 locks the key itself
+    leads: bool = False  # the call is lead()
+    holders: int = 1  # the holder limit; 1 is exclusive
+    holds: bool = False  # the call is hold()
+    survives: bool = False  # a lost attempt is followed by another (§8.4)
+    name: str = ""  # the holder's name; empty means the client's name
 
     def deadline(self, now: int) -> int:
-        """Return when a call that begins now ends. It is one for all that the call does (§2.1)."""
+        """Return the one deadline for everything done by an acquire that begins now (§2.1)."""
         return now + (self.wait * SECOND or IMMEDIATE_TIMEOUT)
 
 
@@ -68,9 +69,9 @@ def acquire(
     leases: list[Lease] | None = None,
     on_lost: Callable[[Lease], None] | None = None,
 ) -> Steps[list[Lease]]:
-    """Acquire all of these keys or none. One deadline and one budget are for all of them together (§6).
+    """Acquire all of these keys or none, under one deadline and one budget (§6).
 
-    A caller that can be interrupted before it has the result passes the list to fill.
+    A caller that can be interrupted before it has the result passes `leases`, which is filled in place.
     """
     leases = [] if leases is None else leases
     is_job, full = terms.leads or terms.holds, terms.lease
@@ -89,7 +90,7 @@ def acquire(
             lease.caller = caller
             if is_job:
                 core.apply_expiry_margin(lease)
-            if terms.extend and max_hold:  # also while the other keys are waited for
+            if terms.extend and max_hold:  # renew even while waiting for the other keys
                 core.start_renewing(lease, max_hold)
             elif terms.extend:
                 lease.loss_note = "; the server's MAX_HOLD is 0, so no lease is extended"
@@ -111,7 +112,7 @@ def acquire(
 
 
 def _extend_first_lease(core: Core, lease: Lease, seconds: int) -> Steps[bool]:
-    """Wait until a short first lease is extended, and tell whether it is. Work may block whatever would do it later."""
+    """Wait until the short first lease is extended, and return success. Later, the work could block the extension."""
     short = lease.expiry
     if renewal := core.extend_to(lease, seconds, clock()):
         yield renewal
@@ -152,7 +153,7 @@ def _wait_for(core: Core, key: bytes, terms: Terms, deadline: int, caller: objec
         except TicketingError as failed:
             error = failed
         in_doubt = [one for one in in_doubt if not (one.cancellation and one.cancellation.confirmed)]
-        if call.arrival_unconfirmed:  # a wait of 0 would have this time
+        if call.arrival_unconfirmed:  # allow at least the timeout of a wait of 0
             limit = max(limit, wait_start + IMMEDIATE_TIMEOUT)
         if deadline <= clock() < limit and _is_unanswered(call) and not core.closing:
             wait, deadline = 0, limit
@@ -184,7 +185,7 @@ def _is_retryable(call: Call, error: TicketingError, terms: Terms) -> bool:
 
 
 def _explain(core: Core, keys: bytes, terms: Terms, caller: object, error: WaitTimeoutError) -> Steps[WaitTimeoutError]:
-    """Add to a timeout who has the key (§8.6). A plain try-lock spends no round trip on it."""
+    """Add the key's holder to a timeout error (§8.6). A plain try-lock spends no round trip on that."""
     text = str(error)
     if own := core.holdings.of(keys, clock()):
         nested = any(lease.caller == caller for lease in own)

@@ -1,4 +1,4 @@
-"""Locks for threads, and for the greenlets of gevent and eventlet."""
+"""Synchronization for the threaded runner, also under gevent and eventlet. _runner.py explains the design."""
 
 from __future__ import annotations
 
@@ -20,13 +20,13 @@ _PLAIN_HANDLERS = {None, signal.SIG_DFL, signal.SIG_IGN, signal.default_int_hand
 
 
 class Runtime:
-    """The primitives that block one caller and let the others run."""
+    """The blocking primitives of threads, or of greenlets if the process is monkey-patched."""
 
     def __init__(self) -> None:
         self.ident: Callable[[], int] = threading.get_ident
         self.lock: Callable[[], threading.Lock] = threading.Lock
         self.select: ModuleType = select
-        self.main = threading.main_thread().ident or -1  # runs signal handlers; -1: callers are greenlets
+        self.main = threading.main_thread().ident or -1  # the thread that runs signal handlers; -1 with greenlets
         if not socket.socket.__module__.startswith("socket"):
             self.main = -1
         if socket.socket.__module__.startswith("gevent"):  # threading and select may be left unpatched
@@ -36,18 +36,20 @@ class Runtime:
 
 
 class Dependents:
-    """Those who depend on the client beside the main thread: threads for as long as they live, and tickets."""
+    """Decides whether the main thread is *excluded* from the runner's mutex and I/O.
+
+    A signal handler can block the main thread. So it is excluded if the program has its own handlers, and anything else
+    depends on the client: a live thread that has used it, or a ticket other than that of the current call.
+    """
 
     def __init__(self) -> None:
         self.alive: set[weakref.ref[_ThreadMarker]] = set()
         self._local = threading.local()
-        self._has_other_tickets = (
-            False  # when the main thread last entered, other tickets than that of its call were guarded
-        )
-        self._may_have_handlers = True  # the program may have signal handlers of its own
+        self._has_other_tickets = False  # sampled at the main thread's last call
+        self._may_have_handlers = True
 
     def update_main_exclusion(self, has_other_tickets: bool) -> bool:
-        """Tell the main thread, as it enters, whether it must keep out. No other thread can set a handler meanwhile."""
+        """Recompute and return main_excluded. Only the main thread calls this, and only it can set a handler."""
         self._has_other_tickets = has_other_tickets
         self._may_have_handlers = not (self.alive or has_other_tickets) or _has_handlers()
         return self.main_excluded
@@ -78,7 +80,7 @@ class _ThreadMarker:
 
 
 class Waiter:
-    """Wakes a thread that waits for a call: the call is settled, or the thread is to read."""
+    """A one-shot event that wakes a thread: its call is completed, or it must become the reader."""
 
     __slots__ = ("_lock", "signalled", "thread")
 
@@ -93,25 +95,25 @@ class Waiter:
             self.signalled = True
             try:  # noqa: SIM105 suppress costs more than the rest
                 self._lock.release()
-            except RuntimeError:  # the main thread signals without the mutex, so it may have been as quick
+            except RuntimeError:  # the main thread signals without the mutex, so two signals can race
                 pass
 
     def wait(self) -> None:
         while not self.signalled:
-            self.wait_for(1)  # without a timeout, gevent takes a wait for a real thread for a deadlock
+            self.wait_for(1)  # without a timeout, gevent mistakes waiting for a real thread for a deadlock
 
     def wait_for(self, seconds: float) -> None:
         self._lock.acquire(timeout=seconds)
 
 
 class Mutex:
-    """A lock. The thread that leaves it sends what was queued under it, and runs what was deferred meanwhile."""
+    """The runner's lock. A thread that leaves it then sends the queued output, and runs deferred work."""
 
     def __init__(
         self, runtime: Runtime, send: Callable[[], None], run_deferred: Callable[[], None], recover: Callable[[], None]
     ) -> None:
-        self.lock = threading.RLock()  # only the thread that has it can release it
-        self.threads: set[int] = set()  # those that wait for it, have it, or send
+        self.lock = threading.RLock()  # an RLock, because only its owner can release it; see reset
+        self.threads: set[int] = set()  # threads that wait for the lock, hold it, or send
         self._ident = runtime.ident
         self._send = send
         self._run_deferred = run_deferred
@@ -123,14 +125,14 @@ class Mutex:
 
     def __exit__(self, kind: type[BaseException] | None, *_: object) -> None:
         if kind is not None and not issubclass(kind, (StopIteration, TicketingError)):
-            self._recover()  # before another thread sees what is half done
+            self._recover()  # before another thread sees the half-updated state
         self.lock.release()
         self._send()
         self.threads.discard(self._ident())
         self._run_deferred()
 
     def reset(self) -> None:
-        """Leave it if an exception has interrupted this thread while it entered or left."""
+        """Release the lock if an exception has interrupted this thread in __enter__ or __exit__."""
         with contextlib.suppress(RuntimeError):
             while True:
                 self.lock.release()

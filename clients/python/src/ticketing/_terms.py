@@ -1,4 +1,4 @@
-"""Checks the arguments of an acquire."""
+"""Validates the arguments of an acquire, and turns them into `Terms`, its parameters."""
 
 from __future__ import annotations
 
@@ -47,14 +47,14 @@ def make_terms(
     long_wait: Duration | None = None,
     holds: bool = False,
 ) -> Terms:
-    """Check the arguments of an acquire."""
+    """Validate and round the arguments. `leads` and `holds` mean that the caller is lead() or hold()."""
     check_slots(slots)
     keep = check_keep(keep)
     if long_wait is not None:
         if wait is not DEFAULT_WAIT:
             raise InvalidInputError("only one of wait and long_wait can be given")
         wait = check_duration("long_wait", long_wait, 0, MAX_LONG_WAIT)
-    elif wait is DEFAULT_WAIT and keep:  # a caller that outwaits keep would do the work again
+    elif wait is DEFAULT_WAIT and keep:  # a caller that waits longer than keep would do the work again
         wait = min(DEFAULT_WAIT, keep // 3)
     elif holds:
         wait = check_duration("wait", wait, 0, MAX_LONG_WAIT)
@@ -103,7 +103,8 @@ def hold_terms(
     """Check the arguments of a hold (§8.1)."""
     keys = [check_key(key)] if isinstance(key, (str, bytes)) or not isinstance(key, Iterable) else check_set(key)
     try:
-        terms = _remembered_hold(wait, lease, keep, limit, shared) if not keep else None  # a keep may warn
+        # Not cached with keep: it may warn.
+        terms = _remembered_hold(wait, lease, keep, limit, shared) if not keep else None
     except TypeError:  # an argument has no hash
         terms = None
     terms = terms or _hold(wait, lease, keep, limit, shared)
@@ -118,7 +119,7 @@ def lead_terms(lease: Duration, name: str | None) -> Terms:
 
 
 def check_keys(keys: Iterable[str], slots: int = 0) -> list[bytes]:
-    """Return the keys in the order in which all clients acquire them: so they never wait for each other in a circle."""
+    """Return the keys sorted. All clients acquire in this order, which prevents deadlocks."""
     if isinstance(keys, str):
         raise InvalidInputError("keys is a str: give a list")
     data = sorted(check_key(key) for key in keys)
@@ -130,7 +131,7 @@ def check_keys(keys: Iterable[str], slots: int = 0) -> list[bytes]:
 
 
 def check_set(keys: Iterable[str]) -> list[bytes]:
-    """Return the set as the one key that the protocol carries."""
+    """Return a key set in its wire format: one string, with spaces between the keys."""
     data = check_keys(keys)
     if len(data) > MAX_SET:
         raise InvalidInputError(f"a set has {len(data)} keys, must be 1..{MAX_SET}")

@@ -1,4 +1,4 @@
-"""The client for threads."""
+"""The blocking client. _runner.py explains which threads do its I/O."""
 
 from __future__ import annotations
 
@@ -48,10 +48,10 @@ class Client(BaseClient[Runner]):
             with client.hold("invoice-4711") as ticket:
                 charge(ticket.token)
 
-    Of several addresses (a cluster) it uses the one that leads. `secret` is the server's, or a `Path` or a
-    function that gives it for each connection. `tls` is True, the path of a CA file, or an `ssl.SSLContext`.
-    After a fork, parent and child can both go on using it.
-    `name` shows operators who holds a lock; the default is host, program and pid.
+    Given several addresses (a cluster), it finds the leader. `secret` is the server's secret, or a `Path` or function
+    that is read for each connection. `tls` is True, the path of a CA file, or an `ssl.SSLContext`. `name` shows
+    operators who holds a lock; the default is host, program and pid. After a fork, parent and child can both use the
+    client.
     """
 
     _runner_type = Runner
@@ -70,13 +70,13 @@ class Client(BaseClient[Runner]):
     ) -> Lock:
         """Hold a key, or a set of up to 16 keys, for as long as a ``with`` block runs.
 
-        It waits for up to `wait` (24 h at most), also through a failover or a restart, and then extends the lease
-        until the block ends. That needs the server's MAX_HOLD. `lease` is how long the key stays locked if this
-        process dies. `limit=n` makes the key a semaphore, and `shared` takes it as a reader. With `keep`, the key
-        stays locked after success until so long after its grant. `name` replaces the client's for this lock.
+        It waits for up to `wait` (24 h at most), also through a failover or a restart, and then renews the lease until
+        the block exits. That needs the server's MAX_HOLD. `lease` is how long the key stays locked if this process
+        dies. `limit=n` makes the key a semaphore, and `shared` takes it as a reader. With `keep`, the key stays locked
+        after success until `keep` seconds after its grant. `name` replaces the client's name for this lock.
 
         If the lock is lost, ``on_lost()`` is called on another thread, and must stop the work. The block raises
-        `LeaseExpiredError` when it ends.
+        `LeaseExpiredError` when it exits.
         """
         return Lock(self, *hold_terms(key, wait, lease, keep, limit, shared, name), _check_on_lost(on_lost))
 
@@ -102,14 +102,14 @@ class Client(BaseClient[Runner]):
         shared: bool = False,
         long_wait: Duration | None = None,
     ) -> Lock:
-        """Hold a key for the time of a ``with`` block.
+        """Hold a key while a ``with`` block runs.
 
-        The arguments are those of `acquire`. A thread cannot be interrupted: look at ``ticket.held`` before each step
-        that must not happen twice. When the block has run and its release fails, it raises `ReleaseError`.
+        The arguments are those of `acquire`. A thread cannot be interrupted: check ``ticket.held`` before each step
+        that must not happen twice. If the block succeeds and its release fails, it raises `ReleaseError`.
 
-        With `keep`, work is done once in total although clocks differ: when the block has succeeded, the key stays
-        locked until so many seconds after its grant. When the block fails, the key is released at once. The
-        default wait is a third of `keep` then, 30 s at most.
+        `keep` makes work run only once although the hosts' clocks differ: if the block succeeds, the key stays locked
+        until `keep` seconds after its grant. If it fails, the key is released at once. The default wait is then a third
+        of `keep`, 30 s at most.
         """
         terms = make_terms(budget, wait, lease, extend, keep, slots, limit=limit, shared=shared, long_wait=long_wait)
         return Lock(self, check_keys([key], slots), terms)
@@ -200,13 +200,13 @@ class Client(BaseClient[Runner]):
         on_lost: Callable[[], object] | None = None,
         name: str | None = None,
     ) -> _Result:
-        """Run `work` while this program leads: of all that call this with the same key, one does.
+        """Leader election: run `work` in only one of the programs that call this with the same key.
 
         `work` must return when ``ticket.held`` is false, which is up to half a second before another program can lead.
-        Then this one is a candidate again. `lead` returns what `work` returns while it leads. The lease is how long
-        there may be no leader after one has died. Without the server's MAX_HOLD, it is also how long each lead lasts.
+        Then this program is a candidate again. `lead` returns what `work` returns as leader. The lease is how long
+        there may be no leader after one has died. Without the server's MAX_HOLD, it is also the length of each term.
 
-        Work that blocks needs `on_lost`, which is called on another thread to stop it. MAX_HOLD ends every lead.
+        Work that blocks needs `on_lost`, which is called on another thread to stop it. MAX_HOLD limits every term.
         """
         terms, keys = lead_terms(lease, name), check_keys([key])
         _check_on_lost(on_lost)
@@ -261,7 +261,7 @@ class Client(BaseClient[Runner]):
         runner.release(lambda: runner.core.release(data, token, 0, False, clock()))
 
     def max_hold(self) -> int:
-        """Return for how many seconds in all a key can be held by extending its lease. 0: no lease is extended."""
+        """Return the server's MAX_HOLD: for how many seconds a key can be held by extensions. 0 disables them."""
         return self._query_max_hold(clock() + 5 * SECOND)
 
     def _query_max_hold(self, deadline: int) -> int:
@@ -270,14 +270,14 @@ class Client(BaseClient[Runner]):
         while not known:
             call = runner.run(lambda: runner.core.query_max_hold(deadline, clock()))
             if isinstance(call.error, UnsupportedError):
-                # A server without extensions may close the connection, so the question has its own.
+                # An older server may close the connection at this query, so use a separate one.
                 with contextlib.closing(Runner(self._settings.core(runner.core.addresses), runner.resolver)) as other:
                     call = other.run(partial(other.core.query_max_hold, deadline, clock(), dedicated=True))
             known = learn_max_hold(runner.core, call, deadline)
         return runner.core.max_hold
 
     def close(self) -> None:
-        """End the client. Calls that wait end at once. Blocks have one second to end and release."""
+        """Close the client. Waiting calls fail at once. Running blocks have one second to exit and release."""
         for runner in self._own_runners():
             runner.close()
 
@@ -297,9 +297,9 @@ class Ticket(BaseTicket):
         self._runner = runner or client._runner
 
     def release(self) -> None:
-        """Release the key. It is sent for up to 5 s. Calling it again is safe.
+        """Release the key. Retries for up to 5 s. Calling it again is safe.
 
-        Raises `NotHeldError` if the lease had expired, and `IndeterminateError` if no answer came.
+        Raises `NotHeldError` if the lease had expired, and `IndeterminateError` if no reply came.
         """
         try:
             if self._inherited():
@@ -312,10 +312,10 @@ class Ticket(BaseTicket):
         self._warn_if_unconfirmed()
 
     def keep(self, seconds: Duration) -> None:
-        """Leave the key locked until so many seconds after its grant, and then free.
+        """Leave the key locked until `seconds` after its grant, instead of releasing it.
 
-        In a block or in `lead`, a `NotExecutedError` changes nothing: the lease is still extended, and the work may
-        try again. `NotHeldError` means that the lock is lost, or was released.
+        In a block or in `lead`, a `NotExecutedError` changes nothing: the lease is still renewed, and the work may try
+        again. `NotHeldError` means that the lock is lost, or was released.
         """
         self._keep(check_keep(seconds), by_work=self._lease.in_block)
 
@@ -325,16 +325,16 @@ class Ticket(BaseTicket):
         core = self._runner.core
         try:
             max_hold = self._client.max_hold()
-            own = None if by_work else self._lease  # work goes on, and may need its renewals
+            own = None if by_work else self._lease  # running work may still need its renewals
             self._runner.release(lambda: core.keep_lease(self._lease, seconds, max_hold, by_work, clock()), own)
         except BaseException:
-            if not by_work:  # nobody may ever release it (§9.2)
+            if not by_work:  # stop renewing, because no release may ever follow (§9.2)
                 self._runner.defer(partial(core.forget, self._lease))
             raise
 
 
 def _check_on_lost(on_lost: Callable[[], object] | None) -> Callable[[], object] | None:
-    """Find a mistake now, and not when the lock is lost."""
+    """Validate the callback now, and not when the lock is lost."""
     if on_lost is None:
         return None
     if inspect.iscoroutinefunction(on_lost):
@@ -348,7 +348,7 @@ def _check_on_lost(on_lost: Callable[[], object] | None) -> Callable[[], object]
 
 
 class _Hold(GuardedExit):
-    """Holds keys for the time of a block."""
+    """Holds keys while a ``with`` block runs."""
 
     def __init__(
         self, client: Client, keys: list[bytes], terms: Terms, on_lost: Callable[[], object] | None = None
@@ -356,7 +356,7 @@ class _Hold(GuardedExit):
         super().__init__(keys)
         self._on_lost = on_lost
         self._ended = False
-        self._keeps = terms.keep > 0  # unless the block is known to have failed
+        self._keeps = terms.keep > 0  # keep instead of releasing; cleared if the block fails
         self._client = client
         self._terms = terms
         self._tickets: list[Ticket] = []
@@ -377,7 +377,7 @@ class _Hold(GuardedExit):
         return self._tickets
 
     def _lose(self, lease: Lease) -> None:
-        ticket = Ticket(self._client, lease)  # the block may not have its own yet
+        ticket = Ticket(self._client, lease)  # the block may not have its tickets yet
 
         def report() -> None:
             if not ticket._relied_on or self._ended:
@@ -386,7 +386,7 @@ class _Hold(GuardedExit):
             if self._on_lost is not None:
                 self._on_lost()
 
-        # After close, no thread of the client is left to wait for the end of the lease.
+        # This also runs when the client closes, so a timer thread waits for the lease to expire.
         timer = threading.Timer(ticket.remaining, report)
         timer.daemon = True
         if not sys.is_finalizing():  # start would wait for ever
@@ -406,7 +406,7 @@ class _Hold(GuardedExit):
         if self._terms.holds and error is None and first._lost:
             self._keeps = False
             raise first._expired(first._runner.core, self._names)
-        failure: TicketingError | None = None  # the first one
+        failure: TicketingError | None = None
         for ticket in reversed(self._tickets):
             request = ticket._last_request(keeps)
             try:

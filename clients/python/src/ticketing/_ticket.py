@@ -1,4 +1,4 @@
-"""What asyncio and threads have in common: arguments, and what a ticket knows without asking the server."""
+"""The parts of tickets and ``with`` blocks that the asyncio and threaded clients share."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ _NOT_REENTRANT = "locks are not reentrant; use acquire() for a ticket that moves
 
 
 class BaseTicket:
-    """A grant. Its holder may be in the critical section until it is released, or until its lease ends."""
+    """A grant. Its holder may be in the critical section until it is released, or until its lease expires."""
 
     _client: object
 
@@ -56,21 +56,21 @@ class BaseTicket:
 
     @property
     def remaining(self) -> float:
-        """Seconds until the lease ends; 0 afterwards. It never promises more than the server's lease has."""
+        """Seconds until the lease expires; 0 afterwards. It is never more than the server's lease has left."""
         return max(0, self._lease.expiry - clock()) / SECOND
 
     @property
     def given_back(self) -> bool:
-        """Whether it was released, or left to stay locked. In a forked child it is true: the key is the parent's."""
+        """Whether the ticket was released or kept. In a forked child it is true: the key is the parent's."""
         lease = self._lease
         return lease.state not in (State.HELD, State.LOST) or lease.last_release is not None or self._pid != os.getpid()
 
     @property
     def release_confirmed(self) -> bool:
-        """Whether the server has said that the ticket held the key until its release.
+        """Whether the server has confirmed that the ticket held the key until its release.
 
-        It is false after a successful release that had to be sent again and found the key gone: either the first
-        one was executed, or the server lost the lock in a restart.
+        It is false if a resent release found the key gone: either the first copy was executed, or the server lost the
+        lock in a restart.
         """
         return self._lease.last_release is not None and self._lease.last_release.confirmed
 
@@ -90,9 +90,9 @@ class BaseTicket:
 
     @property
     def held(self) -> bool:
-        """Whether the key is certainly yours: it was not released, and its lease has not ended.
+        """Whether the key is certainly yours: it was not released, and its lease has not expired.
 
-        It is right in the first statement after a pause, also when the process was stopped or the machine suspended.
+        It reads the clock, so it is correct even right after the process was stopped or the machine suspended.
         """
         lease = self._lease
         return lease.state is State.HELD and not is_lost(lease, clock()) and self._pid == os.getpid()
@@ -109,25 +109,24 @@ class BaseTicket:
 
     @property
     def _unreleased(self) -> bool:
-        """Whether the key needs a release that has not begun. An exception can interrupt one before that."""
+        """Whether the key needs a release that has not begun, perhaps because an exception interrupted it."""
         lease = self._lease
         if lease.last_release is not None or self._pid != os.getpid():
             return False
         return lease.state in _UNRELEASED or is_lost(lease, clock())
 
     def _last_request(self, keeps: bool) -> Literal["keep", "release"] | None:
-        """Return what a job sends when its work has ended (§9.3)."""
+        """Return the request to send when the block exits (§9.3). `keeps`: leave the key locked."""
         if self._pid != os.getpid():
             return None
         if keeps and self._relied_on:
             return "keep"
-        if self._lease.state is State.KEEPING:  # its caller has left, so no renewal may follow a refusal
+        if self._lease.state is State.KEEPING:  # the keep's caller has left: renewals must not resume if it is refused
             self._lease.in_block = False
         doubtful = self._lease.state is State.DOUBTFUL_RELEASE
         return "release" if doubtful or self._unreleased else None
 
     def _release_in_background(self, core: Core) -> None:
-        """Release the key without waiting for it."""
         if self._unreleased and not core.closed:
             core.release_lease(self._lease, clock())
 
@@ -156,7 +155,7 @@ class Tickets(list[_Ticket]):
 
 
 def abandon_tickets(core: Core, tickets: Sequence[BaseTicket], keeps: bool) -> None:
-    """Release the remaining keys without waiting. Those that are to stay locked are so until their leases end."""
+    """Release the tickets without waiting. With `keeps`, only stop renewing them, so that their leases expire."""
     for ticket in tickets:
         if keeps:
             core.forget(ticket._lease)
@@ -164,12 +163,12 @@ def abandon_tickets(core: Core, tickets: Sequence[BaseTicket], keeps: bool) -> N
             ticket._release_in_background(core)
 
 
-# A pool may run unrelated blocks on one thread, and a new task inherits its context. So both must match.
+# The tickets of the enclosing holds. A pool may run unrelated blocks on one thread, and a new task inherits its
+# parent's context, so a hold is nested only if both context and caller match.
 _enclosing: ContextVar[tuple[BaseTicket, ...]] = ContextVar("ticketing", default=())
 
 
 def begin_block(tickets: Sequence[BaseTicket], terms: Terms) -> None:
-    """Note that a block begins."""
     for ticket in tickets:
         ticket._lease.in_block = True
     if terms.holds:
@@ -178,7 +177,7 @@ def begin_block(tickets: Sequence[BaseTicket], terms: Terms) -> None:
 
 
 def end_block(tickets: Sequence[BaseTicket]) -> None:
-    """Note that a block has ended, so that no later hold counts as nested in it."""
+    """Note that a block has exited, so that no later hold counts as nested in it."""
     for ticket in tickets:
         ticket._lease.block_ended = True
 
@@ -201,7 +200,7 @@ def check_work(work: object) -> None:
 
 
 def check_max_hold(max_hold: int, terms: Terms) -> None:
-    """Raise an error before the work begins if the server does not allow so long a lock."""
+    """Raise an error before the work begins if the server's MAX_HOLD is too small for this lock."""
     if terms.extend and not terms.leads and max_hold == 0:
         raise NoExtensionsError(describe_max_hold(0) + ": set it, such as MAX_HOLD=24h, or use lock() with a budget")
     if terms.keep > max_hold and (terms.holds or terms.keep > MAX_LEASE):
@@ -209,12 +208,12 @@ def check_max_hold(max_hold: int, terms: Terms) -> None:
 
 
 def learn_max_hold(core: Core, query: Call, deadline: int) -> bool:
-    """Take the answer. Return False if no server was reached and there is time to ask again."""
+    """Store the result of a MAX_HOLD query. Return False if the query failed and should be repeated."""
     error = query.error
     if error is None or isinstance(error, NoExtensionsError):
-        core.max_hold, core.max_hold_stale = query.token, False  # 0 if there are no extensions
+        core.max_hold, core.max_hold_stale = query.token, False  # 0 without lease extensions
         return True
-    if core.max_hold > 0 and not core.closing:  # the last answer counts
+    if core.max_hold > 0 and not core.closing:  # fall back to the last known value
         core.max_hold_stale = False
         return True
     if not is_retryable(error) or clock() >= deadline:
@@ -223,5 +222,4 @@ def learn_max_hold(core: Core, query: Call, deadline: int) -> bool:
 
 
 def is_retryable(error: TicketingError) -> bool:
-    """Tell whether an acquire may end otherwise later."""
     return not isinstance(error, (HandshakeError, InvalidInputError, ClientClosedError, UnsupportedError, RefusedError))

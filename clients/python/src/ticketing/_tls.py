@@ -1,4 +1,4 @@
-"""TLS without I/O, so that asyncio and threads share it, and so that one side can be closed alone."""
+"""TLS without I/O, so that asyncio and threads share it, and so that a connection can be half-closed."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ import ssl
 
 
 class Tls:
-    """One side of a TLS connection: bytes of the network on one side, plain bytes on the other."""
+    """The client's end of a TLS connection. It converts between network bytes and plaintext."""
 
     def __init__(self, context: ssl.SSLContext, host: str) -> None:
         self._incoming = ssl.MemoryBIO()
@@ -17,7 +17,7 @@ class Tls:
         self.receive(b"")  # begins the handshake
 
     def receive(self, data: bytes) -> bytes:
-        """Take bytes of the network, and return the plain ones. Raises ssl.SSLError."""
+        """Decrypt bytes from the network, and return the plaintext. Raises ssl.SSLError."""
         self._incoming.write(data)
         plain = []
         try:
@@ -34,7 +34,7 @@ class Tls:
         return b"".join(plain)
 
     def send(self, plain: bytes) -> bytes:
-        """Take plain bytes, and return all that is to be sent. Before the handshake is done there are none to take."""
+        """Encrypt `plain`, which must be empty during the handshake, and return all bytes to send."""
         if plain:
             self._tls.write(plain)
         return self._outgoing.read()
