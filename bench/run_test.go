@@ -323,7 +323,7 @@ func TestTLS(t *testing.T) {
 // tlsFront serves TLS in front of a server without.
 func tlsFront(t *testing.T, addr string) string {
 	t.Helper()
-	ln, err := tls.Listen("tcp", "127.0.0.1:0", &tls.Config{Certificates: []tls.Certificate{servertest.NewAuthority(t).Issue("front").Certificate}})
+	ln, err := tls.Listen("tcp", "127.0.0.1:0", &tls.Config{Certificates: []tls.Certificate{servertest.NewCA(t).Issue("front").Certificate}})
 	if err != nil {
 		t.Fatal(err)
 	}

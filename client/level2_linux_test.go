@@ -67,7 +67,7 @@ func (c *stuckConn) deliver() {
 		c.TCPConn.Write(<-c.kept)
 	}
 	c.CloseWrite()
-	c.SetReadDeadline(time.Now().Add(servertest.Patience))
+	c.SetReadDeadline(time.Now().Add(servertest.Timeout))
 	io.Copy(io.Discard, c.TCPConn)
 }
 
@@ -152,14 +152,14 @@ func TestClient_8_4_WaitersKeepTheirOrderThroughFailovers(t *testing.T) {
 			awaitWaiters(t, c, "k", i+1)
 			time.Sleep(200 * ms)
 		}
-		frozen := cluster.Settled()
+		frozen := cluster.AwaitLeader()
 		servertest.Pause(t, frozen.Pid())
 		awaitWaiters(t, c, "k", waiters)
 		frozen.Signal(syscall.SIGCONT)
-		killed := cluster.Settled()
+		killed := cluster.AwaitLeader()
 		killed.Kill()
 		killed.Start()
-		cluster.Run("transfer", cluster.Follower(cluster.Settled()).Name)
+		cluster.Run("transfer", cluster.Follower(cluster.AwaitLeader()).Name)
 		awaitWaiters(t, c, "k", waiters)
 		servertest.Until(func() bool { return !errors.Is(held.Release(t.Context()), client.ErrIndeterminate) })
 		all.Wait()
@@ -200,7 +200,7 @@ func BenchmarkWaitersReturn(b *testing.B) {
 			awaitWaiters(b, c, "k", waiters)
 			var took time.Duration
 			for b.Loop() {
-				leader := cluster.Settled()
+				leader := cluster.AwaitLeader()
 				time.Sleep(2 * sec) // the connections become idle
 				begun := time.Now()
 				switch fault {

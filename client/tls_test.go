@@ -24,7 +24,7 @@ import (
 var certificate = sync.OnceValue(func() tls.Certificate { return certificateUntil(2099) })
 
 func certificateUntil(year int) tls.Certificate {
-	c, err := (&certs.Authority{}).Sign(&x509.Certificate{
+	c, err := (&certs.CA{}).Sign(&x509.Certificate{
 		Subject: pkix.Name{CommonName: "a"}, DNSNames: []string{"a"},
 		NotBefore: time.Date(1998, 1, 1, 0, 0, 0, 0, time.UTC), NotAfter: time.Date(year, 1, 1, 0, 0, 0, 0, time.UTC),
 		IsCA: true, BasicConstraintsValid: true,

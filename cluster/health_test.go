@@ -107,7 +107,7 @@ func TestStatusOfLearner(t *testing.T) {
 // healthIs waits until a node knows the health of a member, or does not know it.
 func (n *running) healthIs(t *testing.T, name string, known bool) {
 	t.Helper()
-	for end := time.Now().Add(servertest.Patience); time.Now().Before(end); time.Sleep(time.Millisecond) {
+	for end := time.Now().Add(servertest.Timeout); time.Now().Before(end); time.Sleep(time.Millisecond) {
 		for _, m := range n.Status().Members {
 			if m.Name == name && (m.Health != nil) == known {
 				return

@@ -56,7 +56,7 @@ func (r *rig) fails(name string) string {
 	r.t.Helper()
 	select {
 	case <-r.nodes[name].stopped:
-	case <-time.After(servertest.Patience):
+	case <-time.After(servertest.Timeout):
 		r.t.Fatalf("%s goes on", name)
 	}
 	err := r.stop(name)
@@ -207,7 +207,7 @@ func TestRemovalThatWouldLeaveNoMajority(t *testing.T) {
 // A voter counts as there if the disk that has its vote is.
 func TestDisksThatWouldBeLeft(t *testing.T) {
 	n := byHand(t)
-	n.links.client.Timeout = servertest.Patience
+	n.links.client.Timeout = servertest.Timeout
 	for id, want := range map[uint64]error{3: nil, 4: ErrRefused} {
 		other := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { fmt.Fprintf(w, `{"id": "%d"}`, id) }))
 		v := &view{Voters: []uint64{n.id, 2, 3}, Members: []state.Member{
@@ -234,7 +234,7 @@ func TestOldCopyTakesNoPart(t *testing.T) {
 	for _, was := range []string{"leader", "follower"} {
 		t.Run(was, func(t *testing.T) {
 			t.Parallel()
-			r := newRig(t, 3, func(c *Config) { c.diskCheckTimeout = servertest.Patience })
+			r := newRig(t, 3, func(c *Config) { c.diskCheckTimeout = servertest.Timeout })
 			leader := r.grant("old")
 			r.same()
 			victim := leader

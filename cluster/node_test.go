@@ -97,7 +97,7 @@ func TestChangedAddresses(t *testing.T) {
 	for name := range r.cfgs {
 		r.start(name)
 	}
-	for end := time.Now().Add(servertest.Patience); ; time.Sleep(time.Millisecond) {
+	for end := time.Now().Add(servertest.Timeout); ; time.Sleep(time.Millisecond) {
 		members := r.leader().view.Load().Members
 		if members[0].Client == "new-n1:1" && members[1].Client == "new-n2:1" {
 			return
@@ -260,7 +260,7 @@ func TestNodesKnowEachOthersHealth(t *testing.T) {
 	health := func(n *running, when string, ok func(name string, h *replica.Health) bool) {
 		t.Helper()
 		var last replica.Status
-		for deadline := time.Now().Add(servertest.Patience); time.Now().Before(deadline); time.Sleep(10 * time.Millisecond) {
+		for deadline := time.Now().Add(servertest.Timeout); time.Now().Before(deadline); time.Sleep(10 * time.Millisecond) {
 			last = n.Status()
 			fits := len(last.Members) == 3
 			for _, m := range last.Members {
@@ -326,7 +326,7 @@ func TestRemovedFromTwo(t *testing.T) {
 	r.remove(gone.cfg.Node)
 	select {
 	case <-gone.stopped:
-	case <-time.After(servertest.Patience):
+	case <-time.After(servertest.Timeout):
 		t.Error("the removed node runs on")
 	}
 	if err := r.stop(gone.cfg.Node); !errors.Is(err, errRemoved) {

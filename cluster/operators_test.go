@@ -72,7 +72,7 @@ func TestQuestionsAreFew(t *testing.T) {
 		if code != http.StatusServiceUnavailable {
 			t.Errorf("one question too many: %d", code)
 		}
-	case <-time.After(servertest.Patience):
+	case <-time.After(servertest.Timeout):
 		t.Errorf("%d questions are answered at once", maxAdminRequests+1)
 	}
 	close(answer)

@@ -95,7 +95,7 @@ func TestPeerConnsThatClose(t *testing.T) {
 // awaitConnected waits until a node has connections to all others.
 func (r *rig) awaitConnected(t *testing.T, n *running, others int) {
 	t.Helper()
-	for end := time.Now().Add(servertest.Patience); time.Now().Before(end); time.Sleep(time.Millisecond) {
+	for end := time.Now().Add(servertest.Timeout); time.Now().Before(end); time.Sleep(time.Millisecond) {
 		conns := 0
 		for _, id := range n.view.Load().Voters {
 			if n.isConnected(id) {

@@ -19,7 +19,7 @@ import (
 const together = 6
 
 func TestMain(m *testing.M) {
-	servertest.Together(together)
+	servertest.SetParallelism(together)
 	os.Exit(m.Run())
 }
 
@@ -67,7 +67,7 @@ func (s *server) Follow(leader string) { s.change(func() { s.leader = leader }) 
 // await waits until ok holds, and fails the test if it does not.
 func (s *server) await(t *testing.T, what string, ok func(*server) bool) {
 	t.Helper()
-	deadline := time.After(servertest.Patience)
+	deadline := time.After(servertest.Timeout)
 	for {
 		s.mu.Lock()
 		done, changed := ok(s), s.changed
@@ -78,7 +78,7 @@ func (s *server) await(t *testing.T, what string, ok func(*server) bool) {
 		select {
 		case <-changed:
 		case <-deadline:
-			t.Fatalf("%s: not after %v", what, servertest.Patience)
+			t.Fatalf("%s: not after %v", what, servertest.Timeout)
 		}
 	}
 }
@@ -203,7 +203,7 @@ func (n *Node) leadsAlone(t *testing.T) {
 // yet does not count.
 func (r *rig) leader() *running {
 	r.t.Helper()
-	for deadline := time.Now().Add(servertest.Patience); time.Now().Before(deadline); time.Sleep(time.Millisecond) {
+	for deadline := time.Now().Add(servertest.Timeout); time.Now().Before(deadline); time.Sleep(time.Millisecond) {
 		term := uint64(0)
 		for _, n := range r.nodes {
 			term = max(term, n.view.Load().Term)
@@ -297,7 +297,7 @@ func (n *running) submit(key string) (epoch, turn uint64) {
 // same waits until all nodes have the same state at the same index.
 func (r *rig) same() replica.Status {
 	r.t.Helper()
-	for deadline := time.Now().Add(servertest.Patience); time.Now().Before(deadline); time.Sleep(5 * time.Millisecond) {
+	for deadline := time.Now().Add(servertest.Timeout); time.Now().Before(deadline); time.Sleep(5 * time.Millisecond) {
 		var all []replica.Status
 		for _, n := range r.nodes {
 			all = append(all, n.Status())

@@ -83,7 +83,7 @@ func (s *site) start(t *testing.T, loops int) {
 // leader waits until one of the sites serves, and returns it.
 func leader(t *testing.T, sites []*site) *site {
 	t.Helper()
-	for end := time.Now().Add(servertest.Patience); time.Now().Before(end); time.Sleep(time.Millisecond) {
+	for end := time.Now().Add(servertest.Timeout); time.Now().Before(end); time.Sleep(time.Millisecond) {
 		for _, s := range sites {
 			if s.srv.Leading() != 0 {
 				return s
@@ -163,7 +163,7 @@ func TestServedThroughLeads(t *testing.T) {
 	for round := range 6 {
 		l := leader(t, sites)
 		before := answered()
-		for end := time.Now().Add(servertest.Patience); answered() < before+50 && time.Now().Before(end); {
+		for end := time.Now().Add(servertest.Timeout); answered() < before+50 && time.Now().Before(end); {
 			time.Sleep(time.Millisecond)
 		}
 		if round%2 == 0 {

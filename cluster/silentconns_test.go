@@ -36,7 +36,7 @@ func TestSilentPeersAreFew(t *testing.T) {
 			if _, err := sendHello(t.Context(), client, n.cfg.scheme()+"://"+n.cfg.listenAddr(), n.hello()); err != nil {
 				t.Errorf("beside them: %v", err)
 			}
-			for end := time.Now().Add(servertest.Patience); len(conns) > MaxSilentConns && time.Now().Before(end); {
+			for end := time.Now().Add(servertest.Timeout); len(conns) > MaxSilentConns && time.Now().Before(end); {
 				conns = slices.DeleteFunc(conns, func(c net.Conn) bool { return hasEnded(c, time.Millisecond) })
 			}
 			if n := len(conns); n > MaxSilentConns || n < MaxSilentConns-1 { // the request beside them took one place
@@ -95,7 +95,7 @@ func TestHalfRequestsEnd(t *testing.T) {
 			if _, err := io.WriteString(c, "POST "+path+" HTTP/1.1\r\nHost: "+servertest.Host+"\r\nContent-Length: 100\r\n\r\n{"); err != nil {
 				t.Fatal(err)
 			}
-			if !hasEnded(c, servertest.Patience) {
+			if !hasEnded(c, servertest.Timeout) {
 				t.Error("it is still open")
 			}
 		})

@@ -19,7 +19,7 @@ import (
 
 // withCertificates gives each node a certificate of one new CA.
 func withCertificates(t *testing.T) func(*Config) {
-	ca := servertest.NewAuthority(t)
+	ca := servertest.NewCA(t)
 	return func(c *Config) {
 		issued := ca.Issue(cmp.Or(c.Node, "foreign"))
 		c.CertFile, c.KeyFile, c.CAFile = issued.CertFile, issued.KeyFile, ca.File
@@ -64,7 +64,7 @@ func TestNodesKnowEachOtherByCertificates(t *testing.T) {
 		},
 	} {
 		err := connect()
-		for end := time.Now().Add(servertest.Patience); os.IsTimeout(err) && time.Now().Before(end); { // the machine is busy
+		for end := time.Now().Add(servertest.Timeout); os.IsTimeout(err) && time.Now().Before(end); { // the machine is busy
 			err = connect()
 		}
 		if _, ok := errors.AsType[*tls.CertificateVerificationError](err); !ok {

@@ -73,7 +73,7 @@ func newManager(t testing.TB, dir string) *manager {
 // awaits waits until something is told that begins with text.
 func (m *manager) awaits(text string) {
 	m.t.Helper()
-	timeout := time.After(servertest.Patience)
+	timeout := time.After(servertest.Timeout)
 	for {
 		select {
 		case got := <-m.told:

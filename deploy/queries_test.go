@@ -27,7 +27,7 @@ type scraped map[string][]string
 // metrics that the others have not.
 func scrape(t *testing.T) scraped {
 	t.Helper()
-	own := servertest.NewAuthority(t).Issue("server")
+	own := servertest.NewCA(t).Issue("server")
 	rules := t.TempDir() + "/access.toml"
 	if err := os.WriteFile(rules, []byte("[quotas.'a/']\nholds = 1\nwaiters = 1"), 0o600); err != nil {
 		t.Fatal(err)

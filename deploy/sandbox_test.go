@@ -276,7 +276,7 @@ func (n *node) login(t *testing.T, secret string) (*bufio.Reader, net.Conn) {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { c.Close() })
-	if err := c.SetReadDeadline(time.Now().Add(servertest.Patience)); err != nil {
+	if err := c.SetReadDeadline(time.Now().Add(servertest.Timeout)); err != nil {
 		t.Fatal(err)
 	}
 	in := bufio.NewReader(c)

@@ -16,7 +16,7 @@ import (
 // service's group may read.
 func TestTLSInItsCell(t *testing.T) {
 	c := newCell(t, readUnit(t))
-	authority := servertest.NewAuthority(t)
+	authority := servertest.NewCA(t)
 	own := authority.Issue("server")
 	for to, from := range map[string]string{c.Etc + "/cert.pem": own.CertFile, c.Etc + "/key.pem": own.KeyFile} {
 		text, err := os.ReadFile(from)

@@ -116,7 +116,7 @@ func (s *session) interest() socket.Interest {
 	switch {
 	case s.state == lingering:
 	case s.pause != running || s.state > open:
-		return socket.ForChange
+		return socket.EdgeTriggered
 	case s.out.blocked:
 		return socket.ForBoth
 	}

@@ -98,7 +98,7 @@ func (l *loop) nextRecord(s *session) []byte {
 			l.breakTLS(s, err)
 		}
 	case s.state == flushing:
-		s.tls.SealEnd()
+		s.tls.SealCloseNotify()
 	}
 	return s.tls.Unsent()
 }

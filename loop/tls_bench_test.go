@@ -33,7 +33,7 @@ func TestMain(m *testing.M) {
 		}
 		return
 	}
-	servertest.Together(8) // parallel tests wait
+	servertest.SetParallelism(8) // parallel tests wait
 	os.Exit(m.Run())
 }
 

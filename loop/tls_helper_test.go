@@ -37,7 +37,7 @@ func serverTLS(t testing.TB) *tls.Config {
 // certificate is one for either side that vouches for itself.
 func certificate(t testing.TB) tls.Certificate {
 	t.Helper()
-	c, err := (&certs.Authority{}).Sign(&x509.Certificate{
+	c, err := (&certs.CA{}).Sign(&x509.Certificate{
 		Subject: pkix.Name{CommonName: "test"}, NotAfter: time.Now().Add(time.Hour), IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1)},
 		IsCA: true, BasicConstraintsValid: true,
 		ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth},

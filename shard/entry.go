@@ -133,7 +133,7 @@ func (s *Shard) remove(t *table, pos, i uint32, e *entry) {
 type entries struct {
 	slab.Slab[entry]
 	cached  []uint32
-	holders slab.Beside[holder]
+	holders slab.SideTable[holder]
 }
 
 // holder identifies who made an attempt. A hold's holder is stored beside its entry, because few requests need
@@ -177,6 +177,6 @@ func (s *entries) put(i uint32, e *entry) {
 func (s *entries) free(i uint32) {
 	before := s.Cap()
 	if s.Free(i); s.Cap() < before {
-		slab.Fit(&s.holders, &s.Slab)
+		slab.TrimSideTable(&s.holders, &s.Slab)
 	}
 }

@@ -30,7 +30,7 @@ func (c *acquireCmd) Run(ctx context.Context, p *process) error {
 	defer cl.Close()
 	c.observerConfig = c.config
 	p.keyboard.Watch()
-	caught, stop := signals.Catch(signals.Ending)
+	caught, stop := signals.Catch(signals.Terminating)
 	defer stop()
 	t, err := c.waitForKeys(ctx, p, cl, []string{c.Key}, caught)
 	if err != nil {

@@ -48,8 +48,8 @@ func (c *clusterApplyCmd) Run(p *process) error {
 	}
 	request := prepare.Request{Dir: c.Dir.Value, Valid: reissuedCertLifetime, DryRun: c.DryRun}
 	err := c.apply(p, request)
-	request.NewFounders = errors.Is(err, apply.ErrNewFounders)
-	if request.NewFounders {
+	request.ResetInitialMembers = errors.Is(err, apply.ErrNewInitialMembers)
+	if request.ResetInitialMembers {
 		fmt.Fprintln(p.stdout, err)
 		return c.apply(p, request)
 	}

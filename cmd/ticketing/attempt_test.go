@@ -41,7 +41,7 @@ func TestLockWaitsForAFullServer(t *testing.T) {
 	s := start(t, nil, "--max-keys=1")
 	holder := servertest.StartJob(t, servertest.ClientCommand(s, nil, "lock", "k", "--", "sh", "-c",
 		`trap "exit 0" USR1; echo ready; while :; do sleep 0.01; done`))
-	holder.Says(0, "ready\n")
+	holder.AwaitStdout(0, "ready\n")
 	r := servertest.StartJob(t, servertest.ClientCommand(s, nil, "lock", "other", "--wait=100s", "--", "echo", "was run"))
 	for {
 		if _, body := s.Get("/metrics"); !strings.Contains(body, `ticketing_acquires_total{result="busy"} 0`) {

@@ -23,7 +23,7 @@ func TestBenchInterrupted(t *testing.T) {
 	s := start(t, nil)
 	path := t.TempDir() + "/result.json"
 	r := servertest.StartJob(t, servertest.ClientCommand(s, nil, "bench", "--duration=10m", "--warmup=0s", "--hold=1ms", "--json="+path))
-	r.Reports(" of 600 s, ")
+	r.AwaitStderr(" of 600 s, ")
 	r.Signal(syscall.SIGINT)
 	stdout, _ := r.Exits(0)
 	if !strings.Contains(stdout, "interrupted") || !strings.Contains(stdout, "verified") || !strings.Contains(stdout, "A granted") {
@@ -48,7 +48,7 @@ func TestBenchSecondSignal(t *testing.T) {
 	go srv.Serve(ln)
 	defer ln.Close()
 	r := servertest.StartJob(t, servertest.ClientCommand(nil, nil, "bench", "--addr="+ln.Addr().String(), "--warmup=0s"))
-	r.Reports(" of 10 s, ")
+	r.AwaitStderr(" of 10 s, ")
 	r.Signal(syscall.SIGTERM)
 	for {
 		select {
@@ -101,7 +101,7 @@ func TestBenchServerGoesAway(t *testing.T) {
 	t.Parallel()
 	s := start(t, nil)
 	r := servertest.StartJob(t, servertest.ClientCommand(s, nil, "bench", "--duration=10m", "--warmup=0s"))
-	r.Reports(" of 600 s, ")
+	r.AwaitStderr(" of 600 s, ")
 	s.Signal(syscall.SIGTERM)
 	stdout, stderr := r.Exits(exitNoSession)
 	if !strings.Contains(stdout, "verified") || !strings.Contains(stdout, "E not_active") ||

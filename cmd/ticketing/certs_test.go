@@ -194,7 +194,7 @@ func TestCertificatesAndTheExpiryOfTheirCA(t *testing.T) {
 	}
 
 	dir = t.TempDir()
-	old, err := certs.NewAuthority("old", time.Now(), 24*time.Hour)
+	old, err := certs.NewCA("old", time.Now(), 24*time.Hour)
 	if err != nil {
 		t.Fatal(err)
 	}

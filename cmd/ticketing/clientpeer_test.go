@@ -118,7 +118,7 @@ func TestLockWhoseReleaseIsNotAnswered(t *testing.T) {
 	p := newPeer(t, nil, scripted.Silent())
 	p.Script(scripted.Grant(7))
 	r := servertest.StartJob(t, servertest.ClientCommand(nil, []string{"TICKETING_ADDR=" + p.addr}, "lock", "k", "--", "sh", "-c", "echo ready; exec sleep 60"))
-	r.Says(0, "ready\n")
+	r.AwaitStdout(0, "ready\n")
 	r.Signal(syscall.SIGINT)
 	p.awaits(t, 2)
 	r.Signal(syscall.SIGINT)

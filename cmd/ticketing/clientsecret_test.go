@@ -80,7 +80,7 @@ func TestCommandKeepsTheApplicationsSecret(t *testing.T) {
 	}
 	// The guard releases the key of a killed lock with the same secret.
 	job := servertest.StartJob(t, servertest.ClientCommand(s, []string{"AUTH_SECRET=of the app"}, "lock", "k", flag, "--", "sh", "-c", "echo ready; exec sleep 600"))
-	job.Says(0, "ready\n")
+	job.AwaitStdout(0, "ready\n")
 	job.Signal(syscall.SIGKILL)
 	servertest.StartJob(t, servertest.ClientCommand(s, nil, "acquire", "k", flag, "--wait=100s")).Exits(exitOK)
 }
@@ -92,7 +92,7 @@ func TestLockRereadsItsSecretFile(t *testing.T) {
 	s := start(t, []string{"MAX_HOLD=1h", "STATE_DIR=" + dir + "/state", "AUTH_SECRET=old"})
 	job := servertest.StartJob(t, servertest.ClientCommand(s, nil, "lock", "k", "--secret-file="+dir+"/secret", "--",
 		"sh", "-c", `echo ready; until [ -e "$0" ]; do sleep 0.1; done`, dir+"/done"))
-	job.Says(0, "ready\n")
+	job.AwaitStdout(0, "ready\n")
 	restart := func(secret string) {
 		s.Signal(syscall.SIGKILL)
 		s.Exits(-1)
@@ -100,7 +100,7 @@ func TestLockRereadsItsSecretFile(t *testing.T) {
 	}
 	writeFile(t, dir+"/secret", "")
 	restart("new")
-	job.Reports("using the last secret")
+	job.AwaitStderr("using the last secret")
 	writeFile(t, dir+"/secret", "new\n")
 	writeFile(t, dir+"/done", "")
 	if _, stderr := job.Exits(exitOK); strings.Count(stderr, "\n") != 1 {

@@ -12,7 +12,7 @@ import (
 
 func TestClientTLS(t *testing.T) {
 	t.Parallel()
-	a, stranger := servertest.NewAuthority(t), servertest.NewAuthority(t)
+	a, stranger := servertest.NewCA(t), servertest.NewCA(t)
 	cfg := &tls.Config{Certificates: []tls.Certificate{a.Issue("server").Certificate}}
 	open := newPeer(t, cfg, scripted.Honest())
 	cfg = cfg.Clone()
@@ -59,7 +59,7 @@ func TestClientTLS(t *testing.T) {
 // The variables do what the flags do.
 func TestClientTLSVariables(t *testing.T) {
 	t.Parallel()
-	a := servertest.NewAuthority(t)
+	a := servertest.NewCA(t)
 	own := a.Issue("both")
 	p := newPeer(t, &tls.Config{Certificates: []tls.Certificate{own.Certificate}, ClientAuth: tls.RequireAndVerifyClientCert, ClientCAs: a.Pool}, scripted.Honest())
 	servertest.StartJob(t, servertest.ClientCommand(nil, []string{
@@ -68,7 +68,7 @@ func TestClientTLSVariables(t *testing.T) {
 }
 
 // startTLS starts a server that a's certificate belongs to.
-func startTLS(t *testing.T, a *servertest.Authority, args ...string) *servertest.Server {
+func startTLS(t *testing.T, a *servertest.CA, args ...string) *servertest.Server {
 	t.Helper()
 	own := a.Issue("server")
 	return start(t, nil, append([]string{"--tls-cert-file=" + own.CertFile, "--tls-key-file=" + own.KeyFile}, args...)...)
@@ -78,7 +78,7 @@ func startTLS(t *testing.T, a *servertest.Authority, args ...string) *servertest
 // wrong when they do not.
 func TestCommandsOverTLS(t *testing.T) {
 	t.Parallel()
-	a, stranger := servertest.NewAuthority(t), servertest.NewAuthority(t)
+	a, stranger := servertest.NewCA(t), servertest.NewCA(t)
 	own, strange := a.Issue("client"), stranger.Issue("stranger")
 	open, closed, plain := startTLS(t, a), startTLS(t, a, "--tls-client-ca-file="+a.File), start(t, nil)
 	ca := "--tls-ca=" + a.File

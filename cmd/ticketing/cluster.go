@@ -119,7 +119,7 @@ func queryNodes(ctx context.Context, addrs []string, token []byte, timeout time.
 	for i, addr := range addrs {
 		queries.Go(func() {
 			answer := &all[i]
-			answer.body, answer.err = api.Ask(ctx, addr, token, http.MethodGet, "/cluster", nil)
+			answer.body, answer.err = api.Do(ctx, addr, token, http.MethodGet, "/cluster", nil)
 			if answer.err == nil && (json.Unmarshal(answer.body, &answer.status) != nil || answer.status.Node == "") {
 				answer.err = errNotTicketingNode
 			}
@@ -207,7 +207,7 @@ func (f *nodesFlags) change(ctx context.Context, what string, body *api.ClusterC
 		return err
 	}
 	for attempt := 1; ; attempt++ {
-		_, err := api.AskLeader(ctx, f.AdminAddr.List(), token, http.MethodPost, "/cluster/"+what, data)
+		_, err := api.DoOnLeader(ctx, f.AdminAddr.List(), token, http.MethodPost, "/cluster/"+what, data)
 		var refused *api.Refusal
 		if !errors.As(err, &refused) || !refused.NotLeader || attempt == maxLeaderAttempts {
 			return adminFailed("cluster "+what, err)

@@ -24,7 +24,7 @@ func TestCompletionInShells(t *testing.T) {
 			run := func(line, says string) {
 				t.Helper()
 				keyboard.Type(line + "\n")
-				at = r.Says(at, says)
+				at = r.AwaitStdout(at, says)
 			}
 			load := map[string]string{
 				"bash": "source <(ticketing completion bash)",

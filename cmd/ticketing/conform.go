@@ -55,7 +55,7 @@ func (c *conformCmd) Run(ctx context.Context, p *process) error {
 		return settingFailed(errors.New("no driver: give it behind two dashes, as in ticketing conform -- ./driver"))
 	}
 	passed, failed, skipped := 0, 0, 0
-	err = conform.Run(ctx, argv, cases, conform.Options{AtOnce: c.AtOnce, Retry: true}, func(o conform.Outcome) {
+	err = conform.Run(ctx, argv, cases, conform.Options{Parallelism: c.AtOnce, Retry: true}, func(o conform.Outcome) {
 		switch {
 		case o.Err != nil:
 			failed++
@@ -83,7 +83,7 @@ func printOutcome(w io.Writer, o conform.Outcome) {
 	switch {
 	case o.Err != nil:
 		fmt.Fprintf(w, "FAIL %3d  %s (%s)\n          %s\n          %s\n", o.Number, o.Name, o.Rule, o.Why, o.Err)
-		for _, line := range o.Talk {
+		for _, line := range o.Transcript {
 			fmt.Fprintf(w, "            %s\n", line)
 		}
 	case o.Skipped != "":

@@ -26,7 +26,7 @@ type connectionsCmd struct {
 // Run lists the client connections of the server, or of the leader.
 func (c *connectionsCmd) Run(ctx context.Context, p *process) error {
 	query := url.Values{"text": {c.Text}, "limit": {strconv.Itoa(int(c.Limit))}, "old_secret": {strconv.FormatBool(c.OldSecret)}}
-	body, err := api.AskLeader(ctx, c.AdminAddr.List(), c.readToken(), http.MethodGet, "/connections?"+query.Encode(), nil)
+	body, err := api.DoOnLeader(ctx, c.AdminAddr.List(), c.readToken(), http.MethodGet, "/connections?"+query.Encode(), nil)
 	var all api.Connections
 	if err == nil && (json.Unmarshal(body, &all) != nil || all.Connections == nil) {
 		err = errNotTicketingNode

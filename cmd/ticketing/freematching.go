@@ -38,7 +38,7 @@ func (c *freeKeyCmd) selection() (*api.FreeMatching, error) {
 func (c *freeKeyCmd) freeMatching(ctx context.Context, p *process, token []byte, want *api.FreeMatching) error {
 	send := func() (answer api.Matching, err error) {
 		body, _ := json.Marshal(want)
-		if body, err = api.AskLeader(ctx, c.AdminAddr.List(), token, http.MethodPost, "/keys/free-matching", body); err == nil {
+		if body, err = api.DoOnLeader(ctx, c.AdminAddr.List(), token, http.MethodPost, "/keys/free-matching", body); err == nil {
 			err = json.Unmarshal(body, &answer)
 		}
 		return answer, adminFailed("keys", err)

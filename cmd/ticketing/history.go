@@ -126,7 +126,7 @@ func (c *topCmd) Run(ctx context.Context, p *process) error {
 // queryAndPrint gets path from the leader's admin endpoint, and prints the response as JSON or with write.
 func queryAndPrint[T any](ctx context.Context, p *process, nodes *nodesFlags, command, path string, asJSON bool, write func(io.Writer, *T)) error {
 	var answer T
-	body, err := api.AskLeader(ctx, nodes.AdminAddr.List(), nodes.readToken(), http.MethodGet, path, nil)
+	body, err := api.DoOnLeader(ctx, nodes.AdminAddr.List(), nodes.readToken(), http.MethodGet, path, nil)
 	if err == nil {
 		err = json.Unmarshal(body, &answer)
 	}

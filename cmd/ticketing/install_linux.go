@@ -45,7 +45,7 @@ func (c *clusterInstallCmd) Run(p *process, command *kong.Context) error {
 	defer apply.Every(apply.Heartbeat, agent.ShowAlive)()
 	node := bundle.Node()
 	return c.run(p, apply.Config{
-		Wanted:  plan.Wanted{Nodes: []plan.Node{node}, Alone: true, Revisions: bundle.Manifest.Revisions, Bootstrapped: bundle.Manifest.Bootstrapped},
+		Wanted:  plan.Wanted{Nodes: []plan.Node{node}, LocalOnly: true, Revisions: bundle.Manifest.Revisions, Bootstrapped: bundle.Manifest.Bootstrapped},
 		Bundles: map[string]*prepare.Bundle{node.Name: bundle},
 		Connect: func(string) (apply.Agent, error) { return agent, nil },
 	})

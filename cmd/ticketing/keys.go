@@ -76,7 +76,7 @@ func (c *listKeysCmd) Run(ctx context.Context, p *process) error {
 
 // readKeys gets /keys from the leader.
 func (f *nodesFlags) readKeys(ctx context.Context, query url.Values, into *api.Keys) (body []byte, err error) {
-	body, err = api.AskLeader(ctx, f.AdminAddr.List(), f.readToken(), http.MethodGet, "/keys?"+query.Encode(), nil)
+	body, err = api.DoOnLeader(ctx, f.AdminAddr.List(), f.readToken(), http.MethodGet, "/keys?"+query.Encode(), nil)
 	if err == nil {
 		err = json.Unmarshal(body, into)
 	}
@@ -109,7 +109,7 @@ func (c *freeKeyCmd) Run(ctx context.Context, p *process) error {
 	if err != nil {
 		return err
 	}
-	if _, err = api.AskLeader(ctx, c.AdminAddr.List(), token, http.MethodPost, "/keys/free", change); err != nil {
+	if _, err = api.DoOnLeader(ctx, c.AdminAddr.List(), token, http.MethodPost, "/keys/free", change); err != nil {
 		return adminFailed("keys", err)
 	}
 	next := "no client waits for it"

@@ -95,7 +95,7 @@ func (c *lockCmd) Run(ctx context.Context, p *process) error {
 	defer cl.Close()
 	c.observerConfig = c.config
 	p.keyboard.Watch()
-	caught, stop := signals.Catch(signals.Ending)
+	caught, stop := signals.Catch(signals.Terminating)
 	defer stop()
 	g, err := guard.Start(p.environ, &p.keyboard, p.printError)
 	if err != nil {
@@ -125,7 +125,7 @@ func (c *lockCmd) Run(ctx context.Context, p *process) error {
 	case report.Failure != 0:
 		releaseKey(releasing, p, t)
 		return startFailure(argv[0], report.Failure)
-	case report.LeaseEnded:
+	case report.LeaseExpired:
 		explainLoss(p, t)
 		t.Release(releasing) // the next client need not wait for the rest of the lease
 		return silentExit(exitLeaseExpired)
@@ -245,7 +245,7 @@ func (c *lockCmd) options() []client.Option {
 
 func (c *lockCmd) job(all client.Tickets, path string, argv, environ []string) guard.Job {
 	lease := c.Lease.Value.Whole()
-	job := guard.Job{Path: path, Argv: argv, Lead: min(lease/10, maxKillMargin), Grace: min(time.Duration(c.Grace), lease/4), Keep: c.Keep != 0}
+	job := guard.Job{Path: path, Argv: argv, KillMargin: min(lease/10, maxKillMargin), Grace: min(time.Duration(c.Grace), lease/4), Keep: c.Keep != 0}
 	job.Linger = time.Duration(c.Linger)
 	var keys, tokens []string
 	for _, t := range all {

@@ -36,7 +36,7 @@ func TestOnlyAConflictIsQuiet(t *testing.T) {
 	lock(exitTimeout, "lease", "short", "-E0", "--lease=5s", "--min-work-budget=5s", "--", "true")
 	s.Kill()
 	lock(exitNoSession, "could not connect", "k", "-E0", "--wait=1s", "--", "true")
-	s = s.Again()
+	s = s.Restart()
 	lock(exitNoSession, "paused after a crash", "free", "-E0", "--", "true")
 	lock(exitNoSession, "paused after a crash", "free", "-E0", "--slots=2", "--", "true")
 }
@@ -73,7 +73,7 @@ func TestWaitingLineNamesTheHolder(t *testing.T) {
 	for flags, key := range map[string]string{"": "m", "--also=a --also=z": "m", "--also=b --also=z --atomic": "m", "--slots=1": "m/1"} {
 		servertest.Conclusive(t, func() bool { // a stalled server leaves the holder out
 			r, _ := servertest.StartOnTerminal(t, s, "exec ticketing lock m --wait=200s "+flags+" -- true")
-			r.Says(r.Says(0, `" until `), "\n")
+			r.AwaitStdout(r.AwaitStdout(0, `" until `), "\n")
 			r.Signal(syscall.SIGTERM)
 			r.Exits(exitSignal + int(syscall.SIGTERM))
 			return strings.Contains(r.Out.String(), `: "`+key+`" is held by "backup"`+"\n")
@@ -92,9 +92,9 @@ func TestWaitingLineWithoutAnAnswer(t *testing.T) {
 		return servertest.Route{Addr: s.Client, Drops: func(data []byte, _ bool) bool { return observer && data != nil }}
 	})
 	r, _ := servertest.StartOnTerminal(t, s, "exec ticketing lock k --wait=200s --addr=$0 -- echo was run", l.Addr().String())
-	r.Says(r.Says(0, `" until `), "\n")
+	r.AwaitStdout(r.AwaitStdout(0, `" until `), "\n")
 	servertest.Release(t, s, nil, "k", strings.TrimSpace(token))
-	r.Says(0, "was run\n")
+	r.AwaitStdout(0, "was run\n")
 	if shown, _ := r.Exits(exitOK); strings.Contains(shown, "held by") {
 		t.Errorf("the question was answered: %s", shown)
 	}

@@ -21,7 +21,7 @@ func TestLockForAsLongAsTheCommandTakes(t *testing.T) {
 	s := start(t, []string{"MAX_HOLD=1h"})
 	path := t.TempDir() + "/done"
 	job := servertest.StartJob(t, servertest.ClientCommand(s, nil, "lock", "k", "--also=l", "--lease=18s", "--grace=0s", "--", "sh", "-c", `echo ready; sleep 25; echo done > "$0"`, path))
-	job.Says(0, "ready\n")
+	job.AwaitStdout(0, "ready\n")
 	var next []*servertest.Job
 	for _, key := range []string{"k", "l"} {
 		next = append(next, servertest.StartJob(t, servertest.ClientCommand(s, nil, "lock", key, "--wait=60s", "--", "cat", path)))
@@ -43,7 +43,7 @@ func TestLockExtendsLater(t *testing.T) {
 	s.MaxHold(time.Hour)
 	s.Script(scripted.Honest())
 	job := servertest.StartJob(t, servertest.ClientCommand(nil, []string{"TICKETING_ADDR=" + s.addr}, "lock", "k", "--lease=25s", "--grace=0s", "--", "sh", "-c", "echo ready; sleep 30"))
-	job.Reports("if this goes on, this command will be terminated after 25 s\n")
+	job.AwaitStderr("if this goes on, this command will be terminated after 25 s\n")
 	s.Otherwise(scripted.Honest())
 	job.Exits(0)
 }
@@ -54,9 +54,9 @@ func TestLockOfAKeyThatIsFreed(t *testing.T) {
 	t.Parallel()
 	s := start(t, []string{"MAX_HOLD=1h"})
 	servertest.Program(t) // else Run builds it, which can take longer than the command lives
-	for begun := time.Now(); time.Since(begun) < servertest.Patience; {
+	for begun := time.Now(); time.Since(begun) < servertest.Timeout; {
 		job := servertest.StartJob(t, servertest.ClientCommand(s, nil, "lock", "k", "--lease=6s", "--", "sh", "-c", "echo ready; sleep 60"))
-		job.Says(0, "ready\n")
+		job.AwaitStdout(0, "ready\n")
 		servertest.Run(t, 0, "keys", "free", "k", "--admin-addr="+s.Admin)
 		if _, stderr := job.Exits(exitLeaseExpired); !strings.Contains(stderr, "does not answer") { // on a busy machine it may be late
 			return
@@ -71,10 +71,10 @@ func TestLockSurvivesACrashOfTheServer(t *testing.T) {
 	s := start(t, []string{"MAX_HOLD=1h", "STATE_DIR=" + servertest.StateDir(t)})
 	path := t.TempDir() + "/done"
 	job := servertest.StartJob(t, servertest.ClientCommand(s, nil, "lock", "k", "--lease=20s", "--grace=0s", "--", "sh", "-c", `echo ready; sleep 25; echo done > "$0"`, path))
-	job.Says(0, "ready\n")
+	job.AwaitStdout(0, "ready\n")
 	s.Signal(syscall.SIGKILL)
 	s.Exits(-1)
-	s = s.Again()
+	s = s.Restart()
 	next := servertest.StartJob(t, servertest.ClientCommand(s, nil, "lock", "k", "--wait=200s", "--", "cat", path))
 	job.Exits(0)
 	if stdout, _ := next.Exits(0); stdout != "done\n" {
@@ -90,7 +90,7 @@ func TestLockWhenExtensionsEnd(t *testing.T) {
 	all := map[string]*servertest.Job{}
 	for _, key := range []string{"limit", "stopped"} {
 		all[key] = servertest.StartJob(t, servertest.ClientCommand(s, nil, "lock", key, "--lease=15s", "--", "sh", "-c", "echo ready; sleep 60"))
-		all[key].Says(0, "ready\n")
+		all[key].AwaitStdout(0, "ready\n")
 	}
 	all["stopped"].Signal(syscall.SIGSTOP)
 	for key, r := range all {
@@ -121,7 +121,7 @@ func TestLockSaysHowLongACommandMayTake(t *testing.T) {
 		t.Errorf("a short command: stderr %q", stderr)
 	}
 	told, known := run("long", "--", "sleep", "60"), run("known", "--lease=250s", "--", "sleep", "60")
-	told.Reports(warning)
+	told.AwaitStderr(warning)
 	for want, r := range map[string]*servertest.Job{warning: told, "": known} {
 		r.Signal(syscall.SIGTERM)
 		if _, stderr := r.Exits(exitSignal + int(syscall.SIGTERM)); stderr != want {
@@ -143,7 +143,7 @@ func TestLockKeep(t *testing.T) {
 			}
 			begun := time.Now()
 			first := host("ok", `echo ran >> "$0"`)
-			first.Says(0, "ready\n")
+			first.AwaitStdout(0, "ready\n")
 			late := host("ok", `echo ran again >> "$0"`)
 			<-late.Ended // with any error: a busy server answers too late
 			if time.Since(begun) >= 9*time.Second {
@@ -158,7 +158,7 @@ func TestLockKeep(t *testing.T) {
 			}
 
 			failing := host("fails", "exit 3")
-			failing.Says(0, "ready\n")
+			failing.AwaitStdout(0, "ready\n")
 			second := host("fails", `echo tried >> "$0"`, "TICKETING_WAIT=8s")
 			failing.Exits(3)
 			second.Exits(0)

@@ -19,7 +19,7 @@ func TestLockSoonNoticesThatItsKeyWasFreed(t *testing.T) {
 	t.Parallel()
 	s := start(t, []string{"MAX_HOLD=1h"})
 	job := servertest.StartJob(t, servertest.ClientCommand(s, nil, "lock", "k", "--", "sh", "-c", "echo ready; sleep 75"))
-	job.Says(0, "ready\n")
+	job.AwaitStdout(0, "ready\n")
 	servertest.StartJob(t, servertest.ClientCommand(s, nil, "keys", "free", "k")).Exits(0)
 	if _, stderr := job.Exits(exitLeaseExpired); !strings.Contains(stderr, "the server no longer has the lock; an operator may have freed it") {
 		t.Errorf("stderr %q", stderr)
@@ -30,7 +30,7 @@ func TestLockNamesARevokedSecret(t *testing.T) {
 	t.Parallel()
 	s := start(t, []string{"MAX_HOLD=1h", "AUTH_SECRET=the-old-secret-of-this-server"})
 	job := servertest.StartJob(t, servertest.ClientCommand(s, []string{"AUTH_SECRET=the-old-secret-of-this-server"}, "lock", "k", "--lease=20s", "--", "sh", "-c", "echo ready; sleep 75"))
-	job.Says(0, "ready\n")
+	job.AwaitStdout(0, "ready\n")
 	s.Signal(syscall.SIGKILL)
 	s.Exits(-1)
 	start(t, []string{"MAX_HOLD=1h", "AUTH_SECRET=the-new-secret-of-this-server", "LISTEN_ADDR=" + s.Client})

@@ -42,8 +42,8 @@ func TestLockJob(t *testing.T) {
 		} {
 			c.Lease.Value = setting.Seconds(lease)
 			job := c.job(all, "/bin/true", []string{"true"}, nil)
-			if job.Lead != want[0] || job.Grace != want[1] {
-				t.Errorf("lease %v: SIGKILL %v before its end, SIGTERM %v before; want %v", lease, job.Lead, job.Grace, want)
+			if job.KillMargin != want[0] || job.Grace != want[1] {
+				t.Errorf("lease %v: SIGKILL %v before its end, SIGTERM %v before; want %v", lease, job.KillMargin, job.Grace, want)
 			}
 			for i, key := range []string{"a", "b"} {
 				want := slices.Concat([]string{"release"}, given, []string{"--", key, fmt.Sprint(all[i].Token())})
@@ -64,7 +64,7 @@ func TestLockSeveralKeys(t *testing.T) {
 	s := start(t, nil)
 	r := servertest.StartJob(t, servertest.ClientCommand(s, nil, "lock", "b", "--also=c,d", "--also=a", "--", "sh", "-c",
 		`echo "$TICKETING_KEY $TICKETING_TOKEN"; echo ready; exec sleep 60`))
-	r.Says(0, "ready\n")
+	r.AwaitStdout(0, "ready\n")
 	for _, key := range []string{"a", "b", "c,d"} {
 		if !s.Holds(key) {
 			t.Errorf("%s is free", key)
@@ -94,13 +94,13 @@ func TestLockSlots(t *testing.T) {
 		return servertest.StartJob(t, servertest.ClientCommand(s, nil, "lock", "k", "--slots=2", wait, "--", "sh", "-c", "echo ready; exec sleep 60"))
 	}
 	first, second := run("--wait=0s"), run("--wait=60s")
-	first.Says(0, "ready\n")
-	second.Says(0, "ready\n")
+	first.AwaitStdout(0, "ready\n")
+	second.AwaitStdout(0, "ready\n")
 	run("--wait=0s").Exits(exitTimeout)
 	third := run("--wait=100s")
 	s.AwaitMetric("ticketing_waiters", 2) // it waits for both
 	first.Signal(syscall.SIGKILL)
-	third.Says(0, "ready\n")
+	third.AwaitStdout(0, "ready\n")
 	s.AwaitMetric("ticketing_waiters", 0)
 	run("--wait=0s").Exits(exitTimeout)
 	for _, r := range []*servertest.Job{second, third} {

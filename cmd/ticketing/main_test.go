@@ -24,7 +24,7 @@ type tests struct{ *testing.M }
 
 func (t tests) Run() int {
 	servertest.RestoreSignals()
-	servertest.Together(16)
+	servertest.SetParallelism(16)
 	return t.M.Run()
 }
 

@@ -27,7 +27,7 @@ func (c *releaseCmd) Run(ctx context.Context, p *process) error {
 		return err
 	}
 	defer cl.Close()
-	caught, stop := signals.Catch(signals.Ending)
+	caught, stop := signals.Catch(signals.Terminating)
 	defer stop()
 	releasing, done := signals.Until(ctx, caught)
 	err = cl.ReleaseSet(releasing, append(c.Also, c.Key), token)

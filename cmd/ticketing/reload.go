@@ -56,6 +56,6 @@ func (c *reloadCmd) requestReload(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	_, err = api.Ask(ctx, string(c.AdminAddr), token, http.MethodPost, "/reload", body)
+	_, err = api.Do(ctx, string(c.AdminAddr), token, http.MethodPost, "/reload", body)
 	return adminFailed("node at "+string(c.AdminAddr), err)
 }

@@ -24,7 +24,7 @@ func (c *resumeCmd) Run(ctx context.Context, p *process) error {
 	if err != nil {
 		return err
 	}
-	body, err := api.Ask(ctx, string(c.AdminAddr), token, http.MethodPost, "/resume", []byte("{}"))
+	body, err := api.Do(ctx, string(c.AdminAddr), token, http.MethodPost, "/resume", []byte("{}"))
 	var answer api.ResumeAnswer
 	if err == nil {
 		err = json.Unmarshal(body, &answer)

@@ -14,7 +14,7 @@ func TestResume(t *testing.T) {
 	s := start(t, []string{"STATE_DIR=" + servertest.StateDir(t)})
 	servertest.StartJob(t, servertest.ClientCommand(s, nil, "acquire", "k", "--lease=250s")).Exits(exitOK)
 	s.Kill()
-	s = s.Again()
+	s = s.Restart()
 	s.Logs(0, "`ticketing resume` cancels the pause")
 	servertest.StartJob(t, servertest.ClientCommand(s, nil, "acquire", "k", "--wait=0s")).Exits(exitNoSession)
 	if out, _ := servertest.StartJob(t, servertest.ClientCommand(s, nil, "status")).Exits(exitOK); !strings.Contains(out, "no key is granted until ") {

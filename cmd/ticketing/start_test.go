@@ -8,7 +8,7 @@ import (
 )
 
 // waitTimeout bounds every wait for an expected event. No test depends on how long anything takes.
-const waitTimeout = servertest.Patience
+const waitTimeout = servertest.Timeout
 
 // start runs ticketing serve on free ports of loopback until the test is over: this test
 // binary, which runs as the program (TestMain).

@@ -22,7 +22,7 @@ type statusCmd struct {
 
 // Run prints the status that the node's admin endpoint reports.
 func (c *statusCmd) Run(ctx context.Context, p *process) error {
-	body, err := api.Ask(ctx, string(c.AdminAddr), c.readToken(), http.MethodGet, "/status", nil)
+	body, err := api.Do(ctx, string(c.AdminAddr), c.readToken(), http.MethodGet, "/status", nil)
 	var status api.Status
 	if err == nil && (json.Unmarshal(body, &status) != nil || status.GoVersion == "") {
 		err = errNotTicketingNode

@@ -42,7 +42,7 @@ func (c *serveCmd) makeThrowaway(command *kong.Context) error {
 			set()
 		}
 	}
-	for !given["max-connections"] && c.MaxConnections > 1 && node.FitFiles(int(c.MaxConnections), int(c.Loops), node.GatewayFiles) != nil {
+	for !given["max-connections"] && c.MaxConnections > 1 && node.EnsureFileLimit(int(c.MaxConnections), int(c.Loops), node.GatewayFiles) != nil {
 		c.MaxConnections /= 2
 	}
 	return nil

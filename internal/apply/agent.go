@@ -42,11 +42,11 @@ type Options struct {
 
 // Response is the result of a request.
 type Response struct {
-	Error    string       `json:"error,omitempty"`
-	Busy     bool         `json:"busy,omitempty"`     // Error is set because another run holds the lock
-	Unloaded string       `json:"unloaded,omitempty"` // why the reload failed, although the files were installed
-	Warnings []string     `json:"warnings,omitempty"`
-	Report   *plan.Report `json:"report,omitempty"` // nil: the node cannot be observed
+	Error       string       `json:"error,omitempty"`
+	Busy        bool         `json:"busy,omitempty"`     // Error is set because another run holds the lock
+	ReloadError string       `json:"unloaded,omitempty"` // why the reload failed, although the files were installed
+	Warnings    []string     `json:"warnings,omitempty"`
+	Report      *plan.Report `json:"report,omitempty"` // nil: the node cannot be observed
 
 	OldConnections int `json:"old_connections,omitempty"` // connections that still use an old or removed secret after a reload
 }

@@ -18,9 +18,9 @@ const (
 	briefWaitTimeout = 5 * time.Second
 )
 
-// ErrNewFounders aborts a run before any change. The caller should make all nodes initial members, which
+// ErrNewInitialMembers aborts a run before any change. The caller should make all nodes initial members, which
 // bootstrap the cluster, and run again.
-var ErrNewFounders = errors.New("an initial member was removed before the first start, so the present nodes bootstrap the cluster")
+var ErrNewInitialMembers = errors.New("an initial member was removed before the first start, so the present nodes bootstrap the cluster")
 
 // Config describes a run.
 type Config struct {
@@ -61,8 +61,8 @@ func Run(cfg Config) error {
 	if err := plan.Refuse(r.Wanted, r.actual); err != nil {
 		return err
 	}
-	if plan.NeedsNewFounders(r.Wanted, r.actual) {
-		return ErrNewFounders
+	if plan.NeedsNewInitialMembers(r.Wanted, r.actual) {
+		return ErrNewInitialMembers
 	}
 	if r.DryRun {
 		r.updateFacts()
@@ -176,7 +176,7 @@ func (r *run) checkNode(node string) (warnings []string) {
 		bundle = bundle.Joining()
 	}
 	response := r.call(node, Request{Check: bundle})
-	r.actual.Nodes[node].Reject(response.Error, r.Wanted.Alone)
+	r.actual.Nodes[node].Reject(response.Error, r.Wanted.LocalOnly)
 	return response.Warnings
 }
 
@@ -285,13 +285,13 @@ func (r *run) execute(steps []plan.Step) {
 		r.actual.Record(step, responses[i].Error)
 		if step.Action == plan.Reload {
 			state := r.actual.Nodes[step.On]
-			state.Unloaded, state.OldConnections = responses[i].Unloaded, responses[i].OldConnections
+			state.ReloadError, state.OldConnections = responses[i].ReloadError, responses[i].OldConnections
 		}
 		if open := responses[i].OldConnections; open > 0 {
 			r.printf("warning of %s: open connections with an old or removed secret: %d. They work until they close; "+
 				"ticketing connections --old-secret on a node lists them, and the dashboard closes them", step.On, open)
 		}
-		if problem := responses[i].Error + responses[i].Unloaded; problem != "" {
+		if problem := responses[i].Error + responses[i].ReloadError; problem != "" {
 			r.printf("%s: %s", step.On, problem)
 		}
 	}
@@ -349,7 +349,7 @@ func (r *run) summarize(outcomes []plan.Outcome) error {
 		if !o.OK && !slices.Contains(failed, o.Name) {
 			failed = append(failed, o.Name)
 		}
-		if o.Exposed && !slices.Contains(exposed, o.Name) {
+		if o.MayAcceptOldSecret && !slices.Contains(exposed, o.Name) {
 			exposed = append(exposed, o.Name)
 		}
 		if o.OldConnections {

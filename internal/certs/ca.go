@@ -14,25 +14,25 @@ import (
 	"time"
 )
 
-// Authority is a private CA: its certificate and key.
-type Authority struct{ tls.Certificate }
+// CA is a private CA: its certificate and key.
+type CA struct{ tls.Certificate }
 
 // clockSkew backdates new certificates, so that a machine whose clock is behind accepts them.
 const clockSkew = time.Hour
 
-// NewAuthority creates a self-signed CA.
-func NewAuthority(name string, now time.Time, valid time.Duration) (*Authority, error) {
+// NewCA creates a self-signed CA.
+func NewCA(name string, now time.Time, valid time.Duration) (*CA, error) {
 	template := &x509.Certificate{
 		Subject:   pkix.Name{CommonName: name},
 		NotBefore: now.Add(-clockSkew), NotAfter: now.Add(valid),
 		IsCA: true, BasicConstraintsValid: true, MaxPathLenZero: true,
 		KeyUsage: x509.KeyUsageCertSign | x509.KeyUsageCRLSign,
 	}
-	own, err := (&Authority{}).Sign(template)
-	return &Authority{own}, err
+	own, err := (&CA{}).Sign(template)
+	return &CA{own}, err
 }
 
-func loadCA(crt, key string) (*Authority, error) {
+func loadCA(crt, key string) (*CA, error) {
 	pair, err := tls.LoadX509KeyPair(crt, key)
 	if err != nil {
 		return nil, fmt.Errorf("%s and %s: %w", crt, key, err)
@@ -40,12 +40,12 @@ func loadCA(crt, key string) (*Authority, error) {
 	if _, ok := pair.PrivateKey.(*ecdsa.PrivateKey); !ok || !pair.Leaf.IsCA {
 		return nil, fmt.Errorf("%s: not a CA that this command generated", crt)
 	}
-	return &Authority{pair}, nil
+	return &CA{pair}, nil
 }
 
 // Issue creates a server certificate for hosts, or a client certificate if there are none. With alsoClient, a
 // server certificate is valid for client authentication too.
-func (a *Authority) Issue(name string, hosts []string, alsoClient bool, now, until time.Time) (tls.Certificate, error) {
+func (a *CA) Issue(name string, hosts []string, alsoClient bool, now, until time.Time) (tls.Certificate, error) {
 	template := &x509.Certificate{
 		Subject:   pkix.Name{CommonName: name},
 		NotBefore: now.Add(-clockSkew), NotAfter: until,
@@ -67,8 +67,8 @@ func (a *Authority) Issue(name string, hosts []string, alsoClient bool, now, unt
 	return a.Sign(template)
 }
 
-// Sign generates a key and signs a certificate for it. On a zero Authority, the certificate is self-signed.
-func (a *Authority) Sign(template *x509.Certificate) (c tls.Certificate, err error) {
+// Sign generates a key and signs a certificate for it. On a zero CA, the certificate is self-signed.
+func (a *CA) Sign(template *x509.Certificate) (c tls.Certificate, err error) {
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
 		return c, err

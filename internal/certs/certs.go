@@ -122,7 +122,7 @@ func (d *directory) make(all []Certificate) error {
 	return nil
 }
 
-func (d *directory) loadOrCreateCA(name string) (*Authority, error) {
+func (d *directory) loadOrCreateCA(name string) (*CA, error) {
 	crt, key := d.path(name+".crt"), d.path(name+".key")
 	_, crtErr := os.Lstat(crt)
 	_, keyErr := os.Lstat(key)
@@ -132,7 +132,7 @@ func (d *directory) loadOrCreateCA(name string) (*Authority, error) {
 	if crtErr == nil || keyErr == nil {
 		return nil, fmt.Errorf("only one of %s and %s exists: restore the other, or move it away for a new CA", crt, key)
 	}
-	issuer, err := NewAuthority("Ticketing "+strings.TrimSuffix(name, "-ca")+" authority", d.now, caValidity)
+	issuer, err := NewCA("Ticketing "+strings.TrimSuffix(name, "-ca")+" authority", d.now, caValidity)
 	if err != nil {
 		return nil, err
 	}
@@ -143,7 +143,7 @@ func (d *directory) loadOrCreateCA(name string) (*Authority, error) {
 	return issuer, nil
 }
 
-func (d *directory) issue(issuer *Authority, w Certificate) error {
+func (d *directory) issue(issuer *CA, w Certificate) error {
 	until := d.now.Add(d.valid)
 	if until.After(issuer.Leaf.NotAfter) {
 		return fmt.Errorf("%s.crt would be valid until %s, but its CA only until %s: shorten --valid, or move the CA away for a new one",

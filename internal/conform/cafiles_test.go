@@ -15,7 +15,7 @@ import (
 func TestCAFiles(t *testing.T) {
 	need.Slow(t)
 	t.Parallel()
-	authority := servertest.NewAuthority(t)
+	authority := servertest.NewCA(t)
 	certificate := authority.Issue("server")
 	s := servertest.Start(t, "TLS_CERT_FILE="+certificate.CertFile, "TLS_KEY_FILE="+certificate.KeyFile)
 	read := func(path string) string {
@@ -25,7 +25,7 @@ func TestCAFiles(t *testing.T) {
 		}
 		return string(data)
 	}
-	ca, other := read(authority.File), read(servertest.NewAuthority(t).File)
+	ca, other := read(authority.File), read(servertest.NewCA(t).File)
 	prefixed := func(prefix string) string {
 		return prefix + strings.ReplaceAll(strings.TrimSpace(ca), "\n", "\n"+prefix) + "\n"
 	}
@@ -92,7 +92,7 @@ func TestCAFiles(t *testing.T) {
 				r.open(unreachable) // there is a client to close
 			}})
 			if o.Err != nil {
-				t.Errorf("%s: %v\n%s", name, o.Err, strings.Join(o.Talk, "\n"))
+				t.Errorf("%s: %v\n%s", name, o.Err, strings.Join(o.Transcript, "\n"))
 			}
 		}
 	}

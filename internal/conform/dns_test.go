@@ -41,12 +41,12 @@ func TestDNSOutage(t *testing.T) {
 	add("recovered", (*namedServer).returnsToTheFirstAddress)
 	add("balancer", (*namedServer).staysWithTheBalancer)
 	add("balancers", (*namedServer).leavesABalancerOfFollowers)
-	err := Run(t.Context(), driverArgs(t), cases, Options{AtOnce: 4, Retry: true}, func(o Outcome) {
+	err := Run(t.Context(), driverArgs(t), cases, Options{Parallelism: 4, Retry: true}, func(o Outcome) {
 		for _, err := range o.Retried {
 			t.Logf("%s was retried: %v", o.Name, err)
 		}
 		if o.Err != nil || o.Skipped != "" {
-			t.Errorf("%s: %v%s\n\t%s", o.Name, o.Err, o.Skipped, strings.Join(o.Talk, "\n\t"))
+			t.Errorf("%s: %v%s\n\t%s", o.Name, o.Err, o.Skipped, strings.Join(o.Transcript, "\n\t"))
 		}
 	})
 	if err != nil {
@@ -76,7 +76,7 @@ type namedServer struct {
 // certify gives the server a certificate of a new CA, and returns that CA's file.
 func (n *namedServer) certify() string {
 	now := time.Now()
-	by, err := certs.NewAuthority("authority", now, time.Hour)
+	by, err := certs.NewCA("authority", now, time.Hour)
 	n.check(err)
 	certificate, err := by.Issue("server", []string{n.host}, false, now, by.Leaf.NotAfter)
 	n.check(err)

@@ -117,11 +117,11 @@ func TestLeaderIsKilled(t *testing.T) {
 		})
 	}
 	allGoOn()
-	leader := cluster.Settled()
+	leader := cluster.AwaitLeader()
 	leader.Kill()
 	allGoOn()
 	leader.Start()
-	cluster.Settled()
+	cluster.AwaitLeader()
 	allGoOn()
 	stop.Store(true)
 	wg.Wait()
@@ -153,11 +153,11 @@ func TestLeaderIsKilledOrFrozenWhileJobsWait(t *testing.T) {
 			allWait()
 			time.Sleep(500 * time.Millisecond) // far more than a loaded machine delays a request
 		}
-		leader := cluster.Settled()
+		leader := cluster.AwaitLeader()
 		leader.Kill()
 		allWait()
 		leader.Start()
-		leader = cluster.Settled()
+		leader = cluster.AwaitLeader()
 		servertest.Pause(t, leader.Pid())
 		defer leader.Signal(syscall.SIGCONT)
 		allWait()
@@ -195,7 +195,7 @@ func BenchmarkSilentLeader(b *testing.B) {
 	}
 	var took []time.Duration
 	for b.Loop() {
-		leader := cluster.Settled()
+		leader := cluster.AwaitLeader()
 		awaitWaiter(nil)
 		time.Sleep(time.Second + rand.N(time.Second)) // any phase of the client's checks
 		begun := time.Now()

@@ -129,10 +129,10 @@ func TestInjectedBugsAreFound(t *testing.T) {
 
 // passesWith runs a case against a client with a mistake, and reports whether it passes.
 func passesWith(t *testing.T, mistake string, argv []string, only []conform.Case) (passes bool) {
-	err := conform.Run(t.Context(), argv, only, conform.Options{AtOnce: 1}, func(o conform.Outcome) {
+	err := conform.Run(t.Context(), argv, only, conform.Options{Parallelism: 1}, func(o conform.Outcome) {
 		passes = o.Err == nil
 		if !passes && strings.Contains(o.Err.Error(), "exited without a report") {
-			t.Errorf("%s: the driver does not run: %s", mistake, strings.Join(o.Talk, "\n"))
+			t.Errorf("%s: the driver does not run: %s", mistake, strings.Join(o.Transcript, "\n"))
 		}
 	})
 	if err != nil {

@@ -109,7 +109,7 @@ func newSite(t *testing.T, name string, dns *servertest.DNS, withTLS, balanced b
 		for _, n := range s.cluster.Nodes {
 			ips = append(ips, net.ParseIP(n.Host))
 		}
-		ca := servertest.NewAuthority(t)
+		ca := servertest.NewCA(t)
 		own := ca.Sign(&x509.Certificate{
 			Subject: pkix.Name{CommonName: name}, DNSNames: []string{name}, IPAddresses: ips,
 			NotBefore: time.Now().Add(-time.Minute), NotAfter: time.Now().Add(time.Hour),
@@ -192,7 +192,7 @@ func (s *site) survive(f mildFault, key string) {
 
 // openClients gives both drivers new clients, whose first address is the leader's.
 func (s *site) openClients(f mildFault) {
-	leader := s.cluster.Settled()
+	leader := s.cluster.AwaitLeader()
 	s.nodes = slices.Insert(slices.DeleteFunc(slices.Clone(s.cluster.Nodes), func(n *servertest.Node) bool { return n == leader }), 0, leader)
 	var hosts []string
 	for _, n := range s.nodes {

@@ -33,16 +33,16 @@ func Cases() []Case {
 // Outcome is the result of one case.
 type Outcome struct {
 	Case
-	Err     error    // nil if the case passed or was skipped
-	Skipped string   // the feature that the driver lacks; empty if the case ran
-	Talk    []string // after a failure: the driver's transcript and the servers' requests
-	Retried []error  // the missed deadlines of earlier tries
-	Took    time.Duration
+	Err        error    // nil if the case passed or was skipped
+	Skipped    string   // the feature that the driver lacks; empty if the case ran
+	Transcript []string // after a failure: the driver's transcript and the servers' requests
+	Retried    []error  // the missed deadlines of earlier tries
+	Took       time.Duration
 }
 
 // Options configures Run.
 type Options struct {
-	AtOnce int // the number of drivers that run in parallel
+	Parallelism int // the number of drivers that run in parallel
 	// Retry reruns a case that missed a deadline, as any can on a busy machine. The case then runs alone,
 	// at most twice. Every other failure is final.
 	Retry bool
@@ -59,7 +59,7 @@ func Run(ctx context.Context, argv []string, cases []Case, o Options, each func(
 	var alone sync.RWMutex // a retried case holds it exclusively
 	var wg sync.WaitGroup
 	defer wg.Wait()
-	for range min(o.AtOnce, len(cases)) {
+	for range min(o.Parallelism, len(cases)) {
 		wg.Go(func() {
 			l := worker{argv: argv}
 			defer l.stopDriver()
@@ -138,7 +138,7 @@ func (l *worker) try(c Case) (o Outcome) {
 		l.stopDriver()
 	}
 	if o.Err != nil {
-		o.Talk = slices.Concat(d.transcript(), r.traffic())
+		o.Transcript = slices.Concat(d.transcript(), r.traffic())
 	}
 	return o
 }

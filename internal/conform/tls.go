@@ -19,7 +19,7 @@ type testCA struct {
 
 func newTestCA() (a testCA, err error) {
 	now := time.Now()
-	by, err := certs.NewAuthority("conform authority", now, 24*time.Hour)
+	by, err := certs.NewCA("conform authority", now, 24*time.Hour)
 	if err != nil {
 		return a, err
 	}

@@ -28,7 +28,7 @@ func TestFailoverBehindNginx(t *testing.T)   { testFailoverBehind(t, "nginx") }
 
 func testFailoverBehind(t *testing.T, proxy string) {
 	cluster, c := startBehind(t, proxy)
-	leader := cluster.Settled()
+	leader := cluster.AwaitLeader()
 	held := c.insist(`{"key":"held","lease_seconds":250}`)
 	for range cluster.Nodes {
 		_, disconnect := c.queue(`{"key":"held","wait_seconds":600}`)
@@ -62,7 +62,7 @@ func testFailoverBehind(t *testing.T, proxy string) {
 		})
 	}
 	cluster.Until("grants", func() bool { return grants.Load() > 50 })
-	cluster.Settled().Kill()
+	cluster.AwaitLeader().Kill()
 	before := grants.Load()
 	cluster.Until("grants after the failover", func() bool { return grants.Load() > before+50 })
 	c.want("timeout", "acquire", `{"key":"held"}`)
@@ -72,7 +72,7 @@ func testFailoverBehind(t *testing.T, proxy string) {
 // No gateway could connect as a client here: the secrets differ, and nothing listens at the advertised address.
 func TestEveryNodeAnswersInASecuredCluster(t *testing.T) {
 	t.Parallel()
-	ca, peers := servertest.NewAuthority(t), servertest.NewAuthority(t)
+	ca, peers := servertest.NewCA(t), servertest.NewCA(t)
 	cert := ca.Issue("server")
 	cluster := servertest.NewCluster(t, 3, "TLS_CERT_FILE="+cert.CertFile, "TLS_KEY_FILE="+cert.KeyFile, "TLS_CLIENT_CA_FILE="+ca.File,
 		"CLUSTER_TLS_CA_FILE="+peers.File, "CLUSTER_ADVERTISE_CLIENT="+servertest.FreeAddr(), "MAX_CONNECTIONS=1")
@@ -87,13 +87,13 @@ func TestEveryNodeAnswersInASecuredCluster(t *testing.T) {
 		callers[n].header.Set("Authorization", "Bearer "+n.Name)
 	}
 	for range 2 {
-		leader := cluster.Settled()
+		leader := cluster.AwaitLeader()
 		for _, c := range callers {
 			c.insist(`{"key":"k","shared":true}`)
 		}
 		cluster.Run("transfer", cluster.Follower(leader).Name)
 	}
-	leader := cluster.Settled()
+	leader := cluster.AwaitLeader()
 	follower := cluster.Follower(leader)
 	callers[follower].insist(`{"key":"before"}`)
 	leader.Signal(syscall.SIGSTOP)

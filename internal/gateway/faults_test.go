@@ -114,7 +114,7 @@ func TestHoldersExtendAfterACrash(t *testing.T) {
 		holds[c.want("ok", "acquire", `{%s,"lease_seconds":250}`, hold).Token] = hold
 	}
 	s.Kill()
-	s.Again()
+	s.Restart()
 	for token, hold := range holds {
 		c.want("ok", "extend", `{%s,"token":"%d","lease_seconds":250}`, hold, token)
 	}
@@ -141,7 +141,7 @@ func TestWaitersOnAFollower(t *testing.T) {
 	for _, n := range cluster.Nodes {
 		n.Start("HTTP_ADDR=" + n.Host + ":5270")
 	}
-	leader := cluster.Settled()
+	leader := cluster.AwaitLeader()
 	follower := cluster.Follower(leader)
 	c := newCaller(t, follower.Host+":5270")
 	held := c.insist(`{"key":"k","lease_seconds":250}`)
@@ -161,7 +161,7 @@ func TestWaitersOnAFollower(t *testing.T) {
 	}
 
 	leader.Start("HTTP_ADDR=" + leader.Host + ":5270")
-	leader = cluster.Settled()
+	leader = cluster.AwaitLeader()
 	follower = cluster.Follower(leader)
 	c = newCaller(t, leader.Host+":5270")
 	stopped, _ := newCaller(t, follower.Host+":5270").queue(`{"key":"k","wait_seconds":600}`)

@@ -82,7 +82,7 @@ func dialWith(t *testing.T, addr, text string) net.Conn {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { conn.Close() })
-	conn.SetDeadline(time.Now().Add(servertest.Patience))
+	conn.SetDeadline(time.Now().Add(servertest.Timeout))
 	io.WriteString(conn, text)
 	return conn
 }
@@ -208,12 +208,12 @@ func TestRestartAndCrash(t *testing.T) {
 	if a := <-answered; a.Code != "unavailable" {
 		t.Errorf("a waiter got %+v", a)
 	}
-	s = s.Again()
+	s = s.Restart()
 	c.want("ok", "extend", `{"key":"k","token":"%d","lease_seconds":200}`, held.Token)
 	c.want("ok", "release", `{"key":"k","token":"%d"}`, held.Token)
 	c.want("ok", "acquire", `{"key":"k","lease_seconds":250}`)
 	s.Kill()
-	s.Again()
+	s.Restart()
 	c.want("unavailable", "acquire", `{"key":"other"}`)
 }
 
@@ -224,13 +224,13 @@ func writeFile(t *testing.T, path, text string) string {
 	return path
 }
 
-func (c *caller) useTLS(ca *servertest.Authority, own ...tls.Certificate) {
+func (c *caller) useTLS(ca *servertest.CA, own ...tls.Certificate) {
 	c.url = strings.Replace(c.url, "http:", "https:", 1)
 	c.client.Transport = &http.Transport{TLSClientConfig: &tls.Config{RootCAs: ca.Pool, Certificates: own}}
 }
 
 func TestRotation(t *testing.T) {
-	ca, next := servertest.NewAuthority(t), servertest.NewAuthority(t)
+	ca, next := servertest.NewCA(t), servertest.NewCA(t)
 	cert, secrets := ca.Issue("server"), writeFile(t, filepath.Join(t.TempDir(), "secrets"), "old\nboth\n")
 	s, c := start(t, "AUTH_SECRET_FILE="+secrets, "TLS_CERT_FILE="+cert.CertFile, "TLS_KEY_FILE="+cert.KeyFile, "TLS_CLIENT_CA_FILE="+ca.File)
 	try := func(codes map[string]string) {
@@ -256,7 +256,7 @@ func TestRotation(t *testing.T) {
 }
 
 func TestExposedAddressNeedsSecretAndTLS(t *testing.T) {
-	cert := servertest.NewAuthority(t).Issue("server")
+	cert := servertest.NewCA(t).Issue("server")
 	encrypted := " --tls-cert-file=" + cert.CertFile + " --tls-key-file=" + cert.KeyFile
 	for flags, code := range map[string]int{"": 2, "--auth-secret=s": 2, encrypted: 2, "--auth-secret=s" + encrypted: 0, "--allow-insecure": 0} {
 		if out := servertest.Run(t, code, strings.Fields("serve --check --http-addr=0.0.0.0:0 "+flags)...); code != 0 && !strings.Contains(out, "HTTP_ADDR") {

@@ -22,7 +22,7 @@ func eachTransport(t *testing.T, f func(t *testing.T, s *servertest.Server, c *c
 	for _, scheme := range []string{"http", "https"} {
 		t.Run(scheme, func(t *testing.T) {
 			t.Parallel()
-			ca := servertest.NewAuthority(t)
+			ca := servertest.NewCA(t)
 			var settings []string
 			if cert := ca.Issue("server"); scheme == "https" {
 				settings = []string{"TLS_CERT_FILE=" + cert.CertFile, "TLS_KEY_FILE=" + cert.KeyFile}

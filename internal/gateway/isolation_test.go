@@ -58,7 +58,7 @@ func BenchmarkBesideAUserAtItsLimits(b *testing.B) {
 	for _, n := range cluster.Nodes {
 		n.Start("HTTP_ADDR=" + n.Host + ":5270")
 	}
-	url := "http://" + cluster.Follower(cluster.Settled()).Host + ":5270/v1/"
+	url := "http://" + cluster.Follower(cluster.AwaitLeader()).Host + ":5270/v1/"
 	ctx, stop := context.WithCancel(b.Context())
 	var pressing sync.WaitGroup
 	defer pressing.Wait()
@@ -98,7 +98,7 @@ func BenchmarkBesideAUserAtItsLimits(b *testing.B) {
 		press(8, func() { locks.Acquire(ctx, "loud/0", 0, client.Wait(200*time.Second)) })
 	}
 	cluster.Until("it is at all of its limits", func() bool {
-		m := cluster.Settled().Metrics()
+		m := cluster.AwaitLeader().Metrics()
 		return m.Sum("ticketing_quota_holds") == 100 && m.Sum("ticketing_quota_waiters") == 50 && m[`ticketing_refusals_total{reason="connections"}`] > 0
 	})
 
@@ -116,5 +116,5 @@ func BenchmarkBesideAUserAtItsLimits(b *testing.B) {
 			b.Fatalf("with the library: %v; over HTTP: %d %s", err, status, a.Detail)
 		}
 	}
-	b.ReportMetric(cluster.Settled().Metrics().Sum("ticketing_quota_refusals_total"), "refusals-of-the-other")
+	b.ReportMetric(cluster.AwaitLeader().Metrics().Sum("ticketing_quota_refusals_total"), "refusals-of-the-other")
 }

@@ -27,7 +27,7 @@ func startBehind(t *testing.T, proxy string, edits ...string) (*servertest.Clust
 		n.Start("HTTP_ADDR=" + n.Host + ":5270")
 		edits = append(edits, fmt.Sprint("10.0.0.", i+1), n.Host)
 	}
-	cluster.Settled()
+	cluster.AwaitLeader()
 	config := example(t, proxy, edits...)
 	args := []string{"-db", "-n", "100", "-f", config}
 	if dir := filepath.Dir(config); proxy == "nginx" {

@@ -41,7 +41,7 @@ type answer struct {
 }
 
 func newCaller(t *testing.T, addr string) *caller {
-	c := &caller{t, "http://" + addr, &http.Client{Transport: &http.Transport{}, Timeout: servertest.Patience}, http.Header{}}
+	c := &caller{t, "http://" + addr, &http.Client{Transport: &http.Transport{}, Timeout: servertest.Timeout}, http.Header{}}
 	t.Cleanup(c.client.CloseIdleConnections)
 	return c
 }

@@ -84,7 +84,7 @@ func BenchmarkRenewalBesideASaturatingUser(b *testing.B) {
 	for _, n := range cluster.Nodes {
 		n.Start("HTTP_ADDR=" + n.Host + ":5270")
 	}
-	leader := cluster.Settled()
+	leader := cluster.AwaitLeader()
 	url := "http://" + cluster.Follower(leader).Host + ":5270/v1/"
 	connect := func(user string) (*client.Client, uint64) {
 		locks, err := client.New(client.Config{Addrs: cluster.ClientAddrs(), Secret: []byte(user)})

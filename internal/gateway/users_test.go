@@ -30,13 +30,13 @@ func TestMemberWithoutTheRulesServesNobody(t *testing.T) {
 	cluster.Nodes[1].Start(rules)
 	cluster.Nodes[2].Start(rules)
 	cluster.Until("it is reported", func() bool {
-		leader := cluster.Settled()
+		leader := cluster.AwaitLeader()
 		return leader != odd && strings.Contains(strings.Join(leader.Status().Mismatches, ";"), "ACCESS_FILE: n1 unset")
 	})
 	newCaller(t, odd.Host+":5270").want("unavailable", "acquire", `{"key": "a/k", "wait_seconds": 1}`)
 	odd.Kill()
 	odd.Start("AUTH_SECRET=admin")
-	cluster.Until("a secret is not enough", func() bool { return strings.Contains(cluster.Settled().Status().Members[0].Unfit, "ACCESS_FILE") })
+	cluster.Until("a secret is not enough", func() bool { return strings.Contains(cluster.AwaitLeader().Status().Members[0].Unfit, "ACCESS_FILE") })
 }
 
 func TestReloadCancelsAWaitForALostPrefix(t *testing.T) {
@@ -62,7 +62,7 @@ func TestUsersThroughAFollower(t *testing.T) {
 	for _, n := range cluster.Nodes {
 		n.Start("HTTP_ADDR=" + n.Host + ":5270")
 	}
-	leader := cluster.Settled()
+	leader := cluster.AwaitLeader()
 	follower := cluster.Follower(leader)
 	as := func(secret string) *caller {
 		c := newCaller(t, follower.Host+":5270")
@@ -83,7 +83,7 @@ func TestUsersThroughAFollower(t *testing.T) {
 	admin.want("busy", "acquire", acquire, "a/3")
 
 	waiting, _ := user.queue(`{"key": "a/1", "wait_seconds": 600}`)
-	cluster.Until("it waits", func() bool { return cluster.Settled().Metrics().Sum("ticketing_quota_waiters") == 1 })
+	cluster.Until("it waits", func() bool { return cluster.AwaitLeader().Metrics().Sum("ticketing_quota_waiters") == 1 })
 	user.want("busy", "acquire", acquire, "a/1")
 	user.want("ok", "extend", `{"key": "a/1", "token": "%d", "lease_seconds": 250}`, held)
 

@@ -12,7 +12,7 @@
 // receives. The guard sends one Report when no descendant is left. Failures are handled as follows:
 //
 //   - The lease is not extended, or ticketing lock is stopped: the guard sends SIGTERM to all
-//     descendants Job.Grace before the last expiry that it knows, and SIGKILL Job.Lead before it.
+//     descendants Job.Grace before the last expiry that it knows, and SIGKILL Job.KillMargin before it.
 //   - ticketing lock is killed: the guard reads EOF, kills all descendants and releases the key. For
 //     this reason the guard stays alive until ticketing lock has released the key.
 //   - The guard is killed, or has not reported shortly before the expiry: ticketing lock kills the

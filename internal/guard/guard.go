@@ -27,7 +27,7 @@ type Guard struct {
 	inherited []int // descendants from before Start, as left by a shell that exec'ed this program; never killed
 }
 
-// expiryPollInterval is how often ticketing lock checks whether the lease expiry has changed. Job.Lead is
+// expiryPollInterval is how often ticketing lock checks whether the lease expiry has changed. Job.KillMargin is
 // used instead if it is shorter.
 const expiryPollInterval = time.Second
 
@@ -118,8 +118,8 @@ func (g *Guard) Run(job Job, leaseExpiry func() time.Time, caught chan os.Signal
 			reports <- report
 		}
 	}()
-	alarm.set(expiry - job.Lead/4)
-	poll := time.NewTicker(min(expiryPollInterval, job.Lead))
+	alarm.set(expiry - job.KillMargin/4)
+	poll := time.NewTicker(min(expiryPollInterval, job.KillMargin))
 	defer poll.Stop()
 	for {
 		var out chan<- any // nil: nothing waits to be sent
@@ -133,7 +133,7 @@ func (g *Guard) Run(job Job, leaseExpiry func() time.Time, caught chan os.Signal
 		case <-poll.C:
 			if next := bootTimeOf(leaseExpiry()); !sameTime(next, expiry) {
 				expiry = next
-				alarm.set(max(expiry, bootTime()+job.Lead) - job.Lead/4) // if the key is lost, expiry is now: the guard still needs time to kill CMD
+				alarm.set(max(expiry, bootTime()+job.KillMargin) - job.KillMargin/4) // if the key is lost, expiry is now: the guard still needs time to kill CMD
 				pending = append(pending, updateMessage{Expiry: expiry})
 			}
 		case s := <-caught:
@@ -147,7 +147,7 @@ func (g *Guard) Run(job Job, leaseExpiry func() time.Time, caught chan os.Signal
 		case <-alarm.fired:
 			g.killAll()
 			g.warn(fmt.Errorf("the lease of %q is expiring and %s does not answer: it is killed, and CMD with it", job.Key, guardName))
-			return Report{LeaseEnded: true}, nil
+			return Report{LeaseExpired: true}, nil
 		}
 	}
 }

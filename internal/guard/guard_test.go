@@ -114,9 +114,9 @@ func outlives(t *testing.T, s *servertest.Server, name string, lease time.Durati
 		mark = fmt.Sprintf("MARK=%d/%s", os.Getpid(), key)
 		r = servertest.StartJob(t, servertest.ClientCommand(s, nil, "lock", key, "--lease="+lease.String(), "--grace=1s", "--linger=0s", "--", "env", mark, "sh", "-c",
 			`setsid probe stubborn & (probe stubborn &) ; trap "exit 5" USR1; echo ready; while :; do sleep 0.01; done`))
-		at := r.Says(0, "ready\n")
-		at = r.Says(at, "ready\n")
-		r.Says(at, "ready\n")
+		at := r.AwaitStdout(0, "ready\n")
+		at = r.AwaitStdout(at, "ready\n")
+		r.AwaitStdout(at, "ready\n")
 		if time.Since(began) < lease/2 || lease == long {
 			break
 		}
@@ -261,7 +261,7 @@ func TestLockInAUnitPassesSignalsOnOnce(t *testing.T) {
 		kill(syscall.SIGCONT, watchers...)
 		slices.Reverse(watchers)
 		r.Signal(syscall.SIGUSR1) // alone
-		at = r.Says(at, "SIGUSR1\n")
+		at = r.AwaitStdout(at, "SIGUSR1\n")
 	}
 	if stdout := r.Out.String(); strings.Count(stdout, "SIGTERM") != 1 || strings.Count(stdout, "SIGHUP") != 1 {
 		t.Errorf("stdout %q", stdout)

@@ -7,23 +7,23 @@ import (
 
 // Job describes CMD, the command to run under a lock.
 type Job struct {
-	Key     string // the locked keys, for messages
-	Path    string // CMD's executable
-	Argv    []string
-	Environ []string
-	Lead    time.Duration // SIGKILL is sent this long before the lease expires
-	Grace   time.Duration // SIGTERM is sent this long before the lease expires
-	Linger  time.Duration // how long descendants may keep running after CMD has exited
-	Release [][]string    // arguments of the "ticketing release" commands that release the keys
-	Keep    bool          // leave the keys locked if CMD succeeds
+	Key        string // the locked keys, for messages
+	Path       string // CMD's executable
+	Argv       []string
+	Environ    []string
+	KillMargin time.Duration // SIGKILL is sent this long before the lease expires
+	Grace      time.Duration // SIGTERM is sent this long before the lease expires
+	Linger     time.Duration // how long descendants may keep running after CMD has exited
+	Release    [][]string    // arguments of the "ticketing release" commands that release the keys
+	Keep       bool          // leave the keys locked if CMD succeeds
 }
 
 // Report is the outcome of a Job.
 type Report struct {
-	Failure     syscall.Errno // why CMD could not be started; 0 if it was
-	Status      syscall.WaitStatus
-	LeaseEnded  bool // the lease expired, or was about to, while CMD still ran
-	Interrupted bool // Ctrl-C was typed while CMD had the foreground
+	Failure      syscall.Errno // why CMD could not be started; 0 if it was
+	Status       syscall.WaitStatus
+	LeaseExpired bool // the lease expired, or was about to, while CMD still ran
+	Interrupted  bool // Ctrl-C was typed while CMD had the foreground
 }
 
 // startMessage is the first message from ticketing lock to the guard process.

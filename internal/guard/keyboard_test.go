@@ -14,10 +14,10 @@ func inScript(t *testing.T, s *servertest.Server, shell, line, cue string) strin
 	r, keyboard := servertest.StartOnTerminal(t, s, `trap : INT; cd "$2"; HOME=$2 "$0" -c "$1"; echo "over $?"; read end`,
 		shell, line+"\necho next $?", t.TempDir())
 	if cue != "" {
-		r.Says(0, cue)
+		r.AwaitStdout(0, cue)
 		keyboard.Type(ctrlC)
 	}
-	r.Says(r.Says(0, "over "), "\n")
+	r.AwaitStdout(r.AwaitStdout(0, "over "), "\n")
 	shown := r.Out.String()
 	if !servertest.Until(func() bool { return !s.Holds("k") }) {
 		t.Error("the key was not released")
@@ -107,8 +107,8 @@ func TestOnlyCtrlCStopsAScript(t *testing.T) {
 func TestCtrlCAtAPrompt(t *testing.T) {
 	t.Parallel()
 	r, keyboard := servertest.StartOnTerminal(t, servertest.Start(t), `set -m; ticketing lock k -- probe signals 1 5; echo "code $?"`)
-	r.Says(0, "ready\n")
+	r.AwaitStdout(0, "ready\n")
 	keyboard.Type(ctrlC)
-	r.Says(0, "code 5\n")
+	r.AwaitStdout(0, "code 5\n")
 	r.Exits(0)
 }

@@ -45,7 +45,7 @@ func TestLeaseEndsTheCommand(t *testing.T) {
 			args := []string{"lock", c.name, shortLease, "--grace=" + c.grace, "--"}
 			args[1] = strings.ReplaceAll(c.name, " ", "-")
 			r := servertest.StartJob(t, servertest.ClientCommand(s, nil, slices.Concat(args, c.command)...))
-			r.Says(0, "ready\n")
+			r.AwaitStdout(0, "ready\n")
 			all = append(all, r)
 		}
 		for i, c := range cases {

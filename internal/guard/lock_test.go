@@ -24,7 +24,7 @@ func lockUp(t *testing.T, s *servertest.Server, flags []string, command ...strin
 	t.Helper()
 	args := append([]string{"lock", "k"}, flags...)
 	r := servertest.StartJob(t, servertest.ClientCommand(s, nil, append(append(args, "--"), command...)...))
-	r.Says(0, "ready\n")
+	r.AwaitStdout(0, "ready\n")
 	return r
 }
 
@@ -103,7 +103,7 @@ func TestLockPassesSignalsOn(t *testing.T) {
 	at := 0
 	for _, sig := range sent {
 		r.Signal(sig)
-		at = r.Says(at, unix.SignalName(sig)+"\n")
+		at = r.AwaitStdout(at, unix.SignalName(sig)+"\n")
 	}
 	if _, stderr := r.Exits(7); stderr != "" {
 		t.Errorf("stderr %q", stderr)
@@ -119,7 +119,7 @@ func TestSignalByKey(t *testing.T) {
 	s := servertest.Start(t)
 	key := fmt.Sprintf("key-of-%d", os.Getpid())
 	r := servertest.StartJob(t, servertest.ClientCommand(s, nil, "lock", key, "--", "probe", "signals", "1", "0"))
-	r.Says(0, "ready\n")
+	r.AwaitStdout(0, "ready\n")
 	lists, _ := filepath.Glob("/proc/[0-9]*/cmdline")
 	for _, list := range lists {
 		if line, _ := os.ReadFile(list); bytes.Contains(line, []byte(key)) {
@@ -127,7 +127,7 @@ func TestSignalByKey(t *testing.T) {
 			syscall.Kill(pid, syscall.SIGTERM)
 		}
 	}
-	r.Says(0, "SIGTERM\n")
+	r.AwaitStdout(0, "SIGTERM\n")
 	r.Exits(0)
 }
 
@@ -150,9 +150,9 @@ func TestLockSignalsTheWholeGroup(t *testing.T) {
 	s := servertest.Start(t)
 	r := lockUp(t, s, nil, "probe", "forks", "signals", "2", "0")
 	r.Signal(syscall.SIGCONT) // which leaves the leader be
-	at := r.Says(0, "SIGCONT\n")
+	at := r.AwaitStdout(0, "SIGCONT\n")
 	r.Signal(syscall.SIGINT) // which ends it
-	r.Says(at, "SIGINT\n")
+	r.AwaitStdout(at, "SIGINT\n")
 	r.Exits(exitSignal + int(syscall.SIGINT))
 }
 
@@ -186,7 +186,7 @@ func TestLockKeepsIgnoredSignals(t *testing.T) {
 	cmd := servertest.ClientCommand(s, nil)
 	cmd.Path, cmd.Args = "/bin/sh", []string{"sh", "-c", `trap "" HUP; exec ticketing lock k -- sh -c 'probe ignored; exec probe signals 1 0'`}
 	r := servertest.StartJob(t, cmd)
-	r.Says(0, "ready\n")
+	r.AwaitStdout(0, "ready\n")
 	r.Signal(syscall.SIGHUP)
 	r.Signal(syscall.SIGUSR1)
 	if stdout, _ := r.Exits(0); stdout != "SIGHUP\nready\nSIGUSR1\n" {

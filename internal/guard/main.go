@@ -50,7 +50,7 @@ func Main(ctx context.Context, args []string, warn func(error), run func(context
 	}
 	unix.CloseOnExec(fd)
 	os.WriteFile("/proc/self/comm", []byte(guardName), 0) // killall matches this name
-	direct, _ := signals.Catch(slices.Concat(signals.Ending, nonTerminating))
+	direct, _ := signals.Catch(slices.Concat(signals.Terminating, nonTerminating))
 	signals.Catch([]syscall.Signal{syscall.SIGPIPE}) // see lockCmd.Run in cmd/ticketing
 	conn, err := net.FileConn(os.NewFile(uintptr(fd), "ticketing lock"))
 	if err != nil {
@@ -115,9 +115,9 @@ func watchCommand(job *startMessage, warn func(error), direct <-chan os.Signal, 
 	// Pdeathsig kills CMD when the thread that started it exits, so this goroutine keeps its thread for good.
 	runtime.LockOSThread()
 	w := &watcher{warn: warn, job: job, alarm: alarm, updates: updates, direct: direct, tty: openTerminal(os.Getppid())}
-	if bootTime() >= job.Expiry-job.Lead {
+	if bootTime() >= job.Expiry-job.KillMargin {
 		warn(fmt.Errorf("the lease of %q expired before CMD started", job.Key))
-		return Report{LeaseEnded: true}, nil
+		return Report{LeaseExpired: true}, nil
 	}
 	if w.tty.fd >= 0 {
 		w.witness.start()

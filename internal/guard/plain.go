@@ -82,14 +82,14 @@ func (g *Guard) Run(job Job, leaseExpiry func() time.Time, caught chan os.Signal
 		case <-clock.C:
 			expiry := bootTimeOf(leaseExpiry())
 			switch now := bootTime(); {
-			case now >= expiry-job.Lead:
+			case now >= expiry-job.KillMargin:
 				cmd.Process.Kill()
-				if !report.LeaseEnded {
-					report.LeaseEnded = true
+				if !report.LeaseExpired {
+					report.LeaseExpired = true
 					g.warn(fmt.Errorf("the lease of %q is expiring and CMD still runs: it is killed", job.Key))
 				}
-			case now >= expiry-job.Grace && !report.LeaseEnded:
-				report.LeaseEnded = true
+			case now >= expiry-job.Grace && !report.LeaseExpired:
+				report.LeaseExpired = true
 				cmd.Process.Signal(syscall.SIGTERM) // fails on Windows, which has no SIGTERM
 				g.warn(fmt.Errorf("the lease of %q is expiring and CMD still runs: it is killed at expiry", job.Key))
 			}

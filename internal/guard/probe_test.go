@@ -41,9 +41,9 @@ func probe() {
 	awaitWitness()
 	switch os.Args[1] {
 	case "signals":
-		probeSignals(slices.Concat(signals.Ending, nonTerminating), os.Args[2], os.Args[3])
+		probeSignals(slices.Concat(signals.Terminating, nonTerminating), os.Args[2], os.Args[3])
 	case "ends":
-		probeSignals(signals.Ending, "1", "0")
+		probeSignals(signals.Terminating, "1", "0")
 	case "finishes":
 		signals := make(chan os.Signal, 1)
 		signal.Notify(signals, syscall.SIGTERM)
@@ -69,7 +69,7 @@ func probe() {
 		fmt.Println("ready")
 		select {}
 	case "ignored":
-		for _, s := range slices.Concat(signals.Ending, nonTerminating) {
+		for _, s := range slices.Concat(signals.Terminating, nonTerminating) {
 			if signal.Ignored(s) {
 				fmt.Println(unix.SignalName(s))
 			}
@@ -171,12 +171,12 @@ func probeFloods() {
 		}
 		over.Store(true)
 	}()
-	report, err := g.Run(Job{Key: "k", Path: program, Argv: []string{"sleep", "600"}, Lead: 100 * time.Millisecond}, func() time.Time {
+	report, err := g.Run(Job{Key: "k", Path: program, Argv: []string{"sleep", "600"}, KillMargin: 100 * time.Millisecond}, func() time.Time {
 		if over.Load() {
 			return time.Now()
 		}
 		return time.Now().Add(time.Hour)
 	}, caught)
 	left, _ := descendants(nil)
-	fmt.Println(report.LeaseEnded, len(left), err)
+	fmt.Println(report.LeaseExpired, len(left), err)
 }

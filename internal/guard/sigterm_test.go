@@ -33,7 +33,7 @@ func startDeployment(t *testing.T, s *servertest.Server, before string, flags ..
 func (d *deployment) allSay(what string) {
 	d.t.Helper()
 	for _, place := range places {
-		d.Says(0, place+" "+what+"\n")
+		d.AwaitStdout(0, place+" "+what+"\n")
 	}
 }
 
@@ -167,7 +167,7 @@ func TestDescendantsAreTerminated(t *testing.T) {
 				s := servertest.Start(t, "MAX_HOLD=1h")
 				d := startDeployment(t, s, "echo $TICKETING_TOKEN; ", "--linger="+c.linger, "--grace=0s", "--lease=20s")
 				c.stop(d, s)
-				d.Ends()
+				d.AwaitExit()
 				if strings.Contains(d.Err.String(), guardIsLate) { // on a busy machine it may be late
 					return false
 				}

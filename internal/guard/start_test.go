@@ -11,7 +11,7 @@ import (
 )
 
 // waitTimeout bounds every wait for an expected event. No test depends on how long anything takes.
-const waitTimeout = servertest.Patience
+const waitTimeout = servertest.Timeout
 
 // Exit codes of ticketing lock; docs/reference/cli.md lists them.
 const (
@@ -33,7 +33,7 @@ type tests struct{ *testing.M }
 
 func (t tests) Run() int {
 	servertest.RestoreSignals()
-	servertest.Together(16)
+	servertest.SetParallelism(16)
 	servertest.AddToPath()
 	return t.M.Run()
 }

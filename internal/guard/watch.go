@@ -16,7 +16,7 @@ import (
 // watcher is the event loop of the guard process (doc.go). It forwards signals to CMD, the command under
 // the lock, does job control for it, and kills CMD and its descendants before the lease expires.
 //
-//	            Job.Grace before expiry:           Job.Lead before expiry:
+//	            Job.Grace before expiry:           Job.KillMargin before expiry:
 //	running ──── SIGTERM ────────▶ terminating ──── SIGKILL ────────▶ killing
 //	   │                              ▲                                  ▲
 //	   │ descendants outlive          │                                  │
@@ -84,7 +84,7 @@ func (w *watcher) run() Report {
 			switch {
 			case !more:
 				interrupted := w.witness.sawCtrlC && (!w.wasShell || w.status.Signaled())
-				return Report{Status: w.status, LeaseEnded: w.leaseExpired, Interrupted: interrupted}
+				return Report{Status: w.status, LeaseExpired: w.leaseExpired, Interrupted: interrupted}
 			case e.stopSignal != 0:
 				w.handleStop(e.stopSignal)
 			default:
@@ -134,7 +134,7 @@ func (w *watcher) setExpiry(expiry time.Duration) {
 	if w.state != watchRunning {
 		return
 	}
-	at := expiry - max(w.job.Grace, w.job.Lead)
+	at := expiry - max(w.job.Grace, w.job.KillMargin)
 	if w.exited {
 		at = min(at, w.lingerDeadline)
 	}
@@ -158,11 +158,11 @@ func (w *watcher) step() {
 	}
 	w.leaseExpired = true
 	what, err := "it gets SIGKILL", error(nil)
-	if w.job.Grace <= w.job.Lead {
+	if w.job.Grace <= w.job.KillMargin {
 		err = w.kill()
 	} else {
 		what = "it gets SIGTERM now, and SIGKILL at expiry"
-		err = w.terminate(w.job.Expiry - w.job.Lead)
+		err = w.terminate(w.job.Expiry - w.job.KillMargin)
 	}
 	if err != nil {
 		what = "it cannot be killed: " + err.Error()
@@ -217,7 +217,7 @@ func (w *watcher) terminateLeftovers() {
 	} else if now < w.lingerDeadline {
 		why = "the lease is expiring"
 	}
-	w.terminate(min(now+w.job.Grace, w.job.Expiry-w.job.Lead))
+	w.terminate(min(now+w.job.Grace, w.job.Expiry-w.job.KillMargin))
 	if len(names) > 0 {
 		w.warn(fmt.Errorf("terminating processes that CMD left running: %s; %s", strings.Join(names, ", "), why))
 	}
@@ -266,7 +266,7 @@ func (w *watcher) forward(s syscall.Signal) {
 	}
 	names := descendantNames()
 	w.signalAll(s)
-	if w.state == watchRunning && len(names) > 0 && slices.Contains(signals.Ending, s) {
+	if w.state == watchRunning && len(names) > 0 && slices.Contains(signals.Terminating, s) {
 		w.warn(fmt.Errorf("passing %s to processes that CMD left running: %s", signals.Name(s), strings.Join(names, ", ")))
 	}
 }

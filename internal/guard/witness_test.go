@@ -16,7 +16,7 @@ import (
 // waits for a line. It returns the process of ticketing lock and both witnesses.
 func startWitnessed(t *testing.T, s *servertest.Server, command string) (r *servertest.Job, lock int, witnesses []int) {
 	r, _ = servertest.StartOnTerminal(t, s, `ticketing lock witnessed -- sh -c "$0"; echo "next $?"; read end`, command)
-	r.Says(0, "ready\n")
+	r.AwaitStdout(0, "ready\n")
 	lock = readChildren(r.Cmd.Process.Pid)[0]
 	return r, lock, awaitWitnesses(t, lock)
 }
@@ -67,7 +67,7 @@ func TestStoppedWitnessesDoNotHoldUpTheEnd(t *testing.T) {
 	r, _, witnesses := startWitnessed(t, servertest.Start(t), awaitsFile(done))
 	servertest.Pause(t, witnesses...)
 	writeFile(t, done, "")
-	r.Says(0, "next 0\n")
+	r.AwaitStdout(0, "next 0\n")
 }
 
 func TestCtrlCSparesALockOnAnotherTerminal(t *testing.T) {
@@ -78,7 +78,7 @@ func TestCtrlCSparesALockOnAnotherTerminal(t *testing.T) {
 		inScript(t, s, "sh", "ticketing lock k -- probe stays"+input, "ready")
 	}
 	writeFile(t, done, "")
-	r.Says(0, "next 0\n")
+	r.AwaitStdout(0, "next 0\n")
 }
 
 // Under flock, an interactive shell moves to a group of its own, so Ctrl-C at its prompt reaches nobody else.
@@ -90,7 +90,7 @@ func TestCtrlCInAnInteractiveShellSparesTheScript(t *testing.T) {
 		for _, lock := range []string{"flock k", "ticketing lock k --"} {
 			r, keyboard := servertest.StartOnTerminal(t, s, `trap 'echo interrupted' INT; cd "$0"; HOME=$0 `+lock+" "+shell+`; echo "next $?"; exec sleep 600`, t.TempDir())
 			keyboard.Type("PS1=prompt$((1+1))\n")
-			at := r.Says(0, "prompt2")
+			at := r.AwaitStdout(0, "prompt2")
 			var witnesses []int
 			if lock != "flock k" {
 				witnesses = awaitWitnesses(t, readChildren(r.Cmd.Process.Pid)[0])
@@ -107,7 +107,7 @@ func TestCtrlCInAnInteractiveShellSparesTheScript(t *testing.T) {
 				time.Sleep(100 * time.Millisecond)
 				return strings.Contains(r.Out.String(), "next ")
 			})
-			r.Says(r.Says(at, "next "), "\n")
+			r.AwaitStdout(r.AwaitStdout(at, "next "), "\n")
 			if shown := r.Out.String(); strings.Contains(shown, "interrupted") || !strings.Contains(shown, "next 0") {
 				t.Errorf("%s %s:\n%s", lock, shell, shown)
 			}

@@ -14,7 +14,7 @@ func (c *Config) LoadSecrets() (*auth.Secrets, *access.Policy, error) {
 	if err != nil {
 		return nil, nil, err
 	}
-	c.WarnOfComments(c.Secrets.File.Value)
+	c.WarnIfSecretIsComment(c.Secrets.File.Value)
 	if c.Access == nil {
 		return secrets, nil, nil
 	}
@@ -26,13 +26,13 @@ func (c *Config) LoadSecrets() (*auth.Secrets, *access.Policy, error) {
 		if !filepath.IsAbs(file) {
 			file = filepath.Join(filepath.Dir(c.Access.Path), file)
 		}
-		c.WarnOfComments(file)
+		c.WarnIfSecretIsComment(file)
 	}
 	return policy.Secrets, policy, nil
 }
 
-// WarnOfComments logs a warning for each file whose secret looks like a comment. Empty paths are skipped.
-func (c *Config) WarnOfComments(paths ...string) {
+// WarnIfSecretIsComment logs a warning for each file whose secret looks like a comment. Empty paths are skipped.
+func (c *Config) WarnIfSecretIsComment(paths ...string) {
 	for _, path := range paths {
 		if credentials.IsLikelyComment(path) {
 			c.Logger.Warn("the only line of a secret file looks like a comment, and is accepted as the secret: put a secret into the file", "file", path)

@@ -124,7 +124,7 @@ func TestHungLoop(t *testing.T) {
 			probes := func(want int) {
 				for _, path := range []string{"/healthz", "/readyz"} {
 					c.Until(path+" changes", func() bool {
-						code, _, _ := (&servertest.Process{Admin: n.AdminAddr()}).Ask(path)
+						code, _, _ := (&servertest.Process{Admin: n.AdminAddr()}).Fetch(path)
 						return code == want
 					})
 				}
@@ -134,9 +134,9 @@ func TestHungLoop(t *testing.T) {
 			servertest.Run(t, 0, "acquire", "held", "--lease=250s", "--addr="+others+","+n.ClientAddr())
 			logOnLoop(t, n.ClientAddr())
 			probes(503)
-			c.Settled() // among the other two
+			c.AwaitLeader() // among the other two
 			elect()
-			c.Settled()
+			c.AwaitLeader()
 			servertest.Run(t, 0, "acquire", "free", "--addr="+others)
 			servertest.Run(t, 10, "acquire", "held", "--wait=0s", "--addr="+others)
 			if end == "recovers" {

@@ -11,12 +11,12 @@ import (
 )
 
 func TestMain(m *testing.M) {
-	servertest.Together(16)
+	servertest.SetParallelism(16)
 	os.Exit(m.Run())
 }
 
 // waitTimeout bounds every wait for an expected event. No test depends on how long anything takes.
-const waitTimeout = servertest.Patience
+const waitTimeout = servertest.Timeout
 
 // server is a ticketing serve process of a test.
 type server struct {

@@ -117,7 +117,7 @@ func TestFullStateDir(t *testing.T) {
 		s.Exits(end.code)
 		fill()
 		servertest.Run(t, 0, "serve", "--check", "--state-dir="+dir)
-		s.Server = s.Again()
+		s.Server = s.Restart()
 	}
 	s.wantLocks(held, free)
 }

@@ -18,7 +18,7 @@ import (
 // live on, and what does not load changes nothing.
 func TestReloadTLS(t *testing.T) {
 	t.Parallel()
-	a, b := servertest.NewAuthority(t), servertest.NewAuthority(t)
+	a, b := servertest.NewCA(t), servertest.NewCA(t)
 	own := a.Issue("server")
 	s := start(t, command(t, nil, "--tls-cert-file="+own.CertFile, "--tls-key-file="+own.KeyFile, "--tls-client-ca-file="+a.File))
 	talk := func(c *tls.Conn) error {
@@ -28,7 +28,7 @@ func TestReloadTLS(t *testing.T) {
 		_, err := c.Read(make([]byte, 64))
 		return err
 	}
-	dial := func(trusts *servertest.Authority, shows *servertest.Certificate) (*tls.Conn, error) {
+	dial := func(trusts *servertest.CA, shows *servertest.Certificate) (*tls.Conn, error) {
 		d := tls.Dialer{NetDialer: &net.Dialer{Timeout: waitTimeout}, Config: &tls.Config{RootCAs: trusts.Pool, Certificates: []tls.Certificate{shows.Certificate}}}
 		nc, err := d.Dial("tcp", s.Client)
 		if err != nil {
@@ -87,7 +87,7 @@ func TestReloadTLS(t *testing.T) {
 // A certificate that no client accepts is served, and said aloud.
 func TestExpiredCertificate(t *testing.T) {
 	t.Parallel()
-	a := servertest.NewAuthority(t)
+	a := servertest.NewCA(t)
 	own := a.Sign(&x509.Certificate{
 		Subject: pkix.Name{CommonName: "old"}, NotAfter: time.Now().Add(-time.Hour),
 	})
@@ -98,7 +98,7 @@ func TestExpiredCertificate(t *testing.T) {
 // stands, and what ALLOW_INSECURE permits is said.
 func TestTLSIsNoSecret(t *testing.T) {
 	t.Parallel()
-	a := servertest.NewAuthority(t)
+	a := servertest.NewCA(t)
 	own := a.Issue("server")
 	args := []string{"--tls-cert-file=" + own.CertFile, "--tls-key-file=" + own.KeyFile, "--tls-client-ca-file=" + a.File, "--listen-addr=0.0.0.0:0"}
 	if stderr := failsToStart(t, command(t, nil, args...), 2); !strings.Contains(stderr, "not loopback; allowed only with") {

@@ -108,7 +108,7 @@ func (b *Bundle) Node() plan.Node {
 			n.Peer = addr
 		}
 		if s.Bootstraps() {
-			n.Founders = append(n.Founders, name)
+			n.InitialMembers = append(n.InitialMembers, name)
 		}
 	}
 	return n

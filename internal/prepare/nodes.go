@@ -30,7 +30,7 @@ func (p *preparation) updateNodes() error {
 	for _, m := range r.Nodes {
 		round = max(round, m.Round+1)
 	}
-	if p.NewFounders {
+	if p.ResetInitialMembers {
 		r.Removals = nil
 		for _, m := range r.Nodes {
 			m.Round, m.Peers, m.Unseen = 0, nil, false

@@ -43,13 +43,13 @@ const (
 
 // Request describes the changes to make. Nodes that it does not name are kept.
 type Request struct {
-	Dir         string
-	Nodes       []Node
-	Remove      []string      // done first, so that a name can be used again
-	Renew       bool          // reissue all certificates
-	Valid       time.Duration // validity period of new certificates
-	NewFounders bool          // the cluster has never run, and all present nodes are to bootstrap it
-	DryRun      bool          // do not even repair file modes
+	Dir                 string
+	Nodes               []Node
+	Remove              []string      // done first, so that a name can be used again
+	Renew               bool          // reissue all certificates
+	Valid               time.Duration // validity period of new certificates
+	ResetInitialMembers bool          // the cluster has never run, and all present nodes are to bootstrap it
+	DryRun              bool          // do not even repair file modes
 
 	// Check validates a node's settings as the server would. File paths in them point into Dir. If complete
 	// is false, some of the files exist only on the node.

@@ -34,7 +34,7 @@ type interruption struct{ signal syscall.Signal }
 
 func (i *interruption) Error() string { return Name(i.signal) }
 
-// Until returns a context that is canceled by the first terminating signal (see Ending) from the channel.
+// Until returns a context that is canceled by the first terminating signal (see Terminating) from the channel.
 // Other signals before that are dropped. After stop, signals stay in the channel.
 func Until(ctx context.Context, signals <-chan os.Signal) (_ context.Context, stop func()) {
 	ctx, cancel := context.WithCancelCause(ctx)
@@ -44,7 +44,7 @@ func Until(ctx context.Context, signals <-chan os.Signal) (_ context.Context, st
 		for {
 			select {
 			case s := <-signals:
-				if s := s.(syscall.Signal); slices.Contains(Ending, s) {
+				if s := s.(syscall.Signal); slices.Contains(Terminating, s) {
 					cancel(&interruption{s})
 					return
 				}

@@ -11,8 +11,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Ending lists the catchable signals that ask a process to terminate.
-var Ending = []syscall.Signal{
+// Terminating lists the catchable signals that ask a process to terminate.
+var Terminating = []syscall.Signal{
 	syscall.SIGINT, syscall.SIGTERM, syscall.SIGHUP, syscall.SIGQUIT,
 	syscall.SIGUSR1, syscall.SIGUSR2, syscall.SIGALRM,
 }

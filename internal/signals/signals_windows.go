@@ -2,8 +2,8 @@ package signals
 
 import "syscall"
 
-// Ending lists the signals that ask a process to terminate: Ctrl-C, and the closing of its console window.
-var Ending = []syscall.Signal{syscall.SIGINT, syscall.SIGTERM}
+// Terminating lists the signals that ask a process to terminate: Ctrl-C, and the closing of its console window.
+var Terminating = []syscall.Signal{syscall.SIGINT, syscall.SIGTERM}
 
 // Name returns the name of a signal.
 func Name(s syscall.Signal) string { return s.String() }

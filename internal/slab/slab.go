@@ -216,14 +216,14 @@ func (s *Slab[T]) trim() {
 	}
 }
 
-// Beside is a side table with a second item for each index of a Slab. It holds rarely read fields, so that the
+// SideTable is a side table with a second item for each index of a Slab. It holds rarely read fields, so that the
 // Slab's items stay small. T must hold no pointers. The zero value is ready to use.
-type Beside[T any] struct {
+type SideTable[T any] struct {
 	chunks []*[ChunkItems]T
 }
 
 // At returns the item for an index. It has the value last written there, or zero; Slab.Alloc does not clear it.
-func (b *Beside[T]) At(i uint32) *T {
+func (b *SideTable[T]) At(i uint32) *T {
 	c := int(i >> chunkShift)
 	if c >= len(b.chunks) || b.chunks[c] == nil {
 		b.grow(c)
@@ -231,15 +231,15 @@ func (b *Beside[T]) At(i uint32) *T {
 	return &b.chunks[c][i&chunkMask]
 }
 
-func (b *Beside[T]) grow(c int) {
+func (b *SideTable[T]) grow(c int) {
 	for c >= len(b.chunks) {
 		b.chunks = append(b.chunks, nil)
 	}
 	b.chunks[c] = new([ChunkItems]T)
 }
 
-// Fit releases the chunks of b for which s has no chunk.
-func Fit[T, U any](b *Beside[U], s *Slab[T]) {
+// TrimSideTable releases the chunks of b for which s has no chunk.
+func TrimSideTable[T, U any](b *SideTable[U], s *Slab[T]) {
 	for c := range b.chunks {
 		if c >= len(s.chunks) || s.chunks[c] == nil {
 			b.chunks[c] = nil

@@ -59,7 +59,7 @@ func (p *Poller) Add(fd int, i Interest) error {
 	if i == ForInput {
 		return p.epoll.AddRead(&netpoll.PollAttachment{FD: fd}, false)
 	}
-	return p.epoll.AddReadWrite(&netpoll.PollAttachment{FD: fd}, i == ForChange)
+	return p.epoll.AddReadWrite(&netpoll.PollAttachment{FD: fd}, i == EdgeTriggered)
 }
 
 // Change replaces the interest in a socket.
@@ -67,7 +67,7 @@ func (p *Poller) Change(fd int, i Interest) error {
 	if i == ForInput {
 		return p.epoll.ModRead(&netpoll.PollAttachment{FD: fd}, false)
 	}
-	return p.epoll.ModReadWrite(&netpoll.PollAttachment{FD: fd}, i == ForChange)
+	return p.epoll.ModReadWrite(&netpoll.PollAttachment{FD: fd}, i == EdgeTriggered)
 }
 
 // Delete undoes Add.
@@ -109,7 +109,7 @@ func Now() (Epoch, error) {
 	return Epoch(ts.Nano()), nil
 }
 
-// Alarm is a timerfd. Add it to a Poller with ForChange.
+// Alarm is a timerfd. Add it to a Poller with EdgeTriggered.
 type Alarm struct {
 	FD   int
 	spec unix.ItimerSpec // a field, so that Set allocates nothing

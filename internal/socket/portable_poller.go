@@ -78,7 +78,7 @@ func (p *Poller) Run(handle func(fd int, events Events, _ Flags) error) error {
 }
 
 // deliver passes the events of f to handle. If f is still ready afterwards, it is queued again, unless it is
-// edge-triggered (ForChange).
+// edge-triggered (EdgeTriggered).
 func (p *Poller) deliver(f *file, handle func(int, Events, Flags) error) error {
 	table.Lock()
 	if f.poller != p {
@@ -91,7 +91,7 @@ func (p *Poller) deliver(f *file, handle func(int, Events, Flags) error) error {
 	err := handle(f.fd, events, Flags{})
 	table.Lock()
 	defer table.Unlock()
-	if f.interest != ForChange && f.events() != (Events{}) {
+	if f.interest != EdgeTriggered && f.events() != (Events{}) {
 		f.markReady()
 	}
 	return err
@@ -142,7 +142,7 @@ type Signal int
 // NewSignal returns a Signal that p reports.
 func (p *Poller) NewSignal() (Signal, error) {
 	fd := open(nil)
-	return Signal(fd), p.Add(fd, ForChange)
+	return Signal(fd), p.Add(fd, EdgeTriggered)
 }
 
 // Send wakes the Poller. It must not be called after Close.
@@ -157,7 +157,7 @@ type Epoch time.Time
 // Now reads the clock.
 func Now() (Epoch, error) { return Epoch(time.Now()), nil }
 
-// Alarm is a timer. Add it to a Poller with ForChange.
+// Alarm is a timer. Add it to a Poller with EdgeTriggered.
 type Alarm struct{ FD int }
 
 // NewAlarm returns an Alarm that is not set.

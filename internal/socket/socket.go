@@ -15,9 +15,9 @@ import "syscall"
 type Interest uint8
 
 const (
-	ForInput  Interest = iota // readable; level-triggered
-	ForBoth                   // readable or writable; level-triggered
-	ForChange                 // readable, writable or closed; edge-triggered
+	ForInput      Interest = iota // readable; level-triggered
+	ForBoth                       // readable or writable; level-triggered
+	EdgeTriggered                 // readable, writable or closed; edge-triggered
 )
 
 // WouldBlock is the error of a Read without input, and of a Write without room.

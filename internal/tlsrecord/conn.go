@@ -100,8 +100,8 @@ func (c *Conn) Seal(data []byte) error {
 	return err
 }
 
-// SealEnd is Seal for close_notify, which tells the client that nothing was cut off.
-func (c *Conn) SealEnd() {
+// SealCloseNotify is Seal for close_notify, which tells the client that nothing was cut off.
+func (c *Conn) SealCloseNotify() {
 	if c.pipe.out == nil && !c.writeClosed {
 		c.writeClosed = true
 		_ = c.conn.CloseWrite()

@@ -63,8 +63,8 @@ func callers(server *process, count, keys int, newPair func() (pairFunc, error))
 			if err != nil {
 				return nil, fmt.Errorf("%w: %w", errDisturbed, err)
 			}
-		case <-time.After(servertest.Patience):
-			return nil, fmt.Errorf("a caller still waits %v after its turn", servertest.Patience)
+		case <-time.After(servertest.Timeout):
+			return nil, fmt.Errorf("a caller still waits %v after its turn", servertest.Timeout)
 		}
 		for i := range all {
 			t.latency.Merge(all[i].latency)

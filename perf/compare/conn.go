@@ -140,13 +140,13 @@ func (c *conn) Ended(err error) {
 
 // dial returns a connected non-blocking socket. greet, unless nil, performs the handshake.
 func dial(addr string, greet func(net.Conn) error) (int, error) {
-	dialer := net.Dialer{Timeout: servertest.Patience, KeepAlive: -1}
+	dialer := net.Dialer{Timeout: servertest.Timeout, KeepAlive: -1}
 	raw, err := dialer.Dial("tcp4", addr)
 	if err != nil {
 		return -1, err
 	}
 	if greet != nil {
-		err := raw.SetDeadline(time.Now().Add(servertest.Patience))
+		err := raw.SetDeadline(time.Now().Add(servertest.Timeout))
 		if err == nil {
 			err = greet(raw)
 		}
@@ -165,7 +165,7 @@ func prepare(p preparer, g *generator) error {
 		return err
 	}
 	defer conn.Close()
-	if err := conn.SetDeadline(time.Now().Add(servertest.Patience)); err != nil {
+	if err := conn.SetDeadline(time.Now().Add(servertest.Timeout)); err != nil {
 		return err
 	}
 	return p.prepare(conn, g)

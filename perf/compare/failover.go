@@ -75,7 +75,7 @@ func (v failoverCluster) killLeader(serving time.Duration) (time.Duration, error
 func (v failoverCluster) firstGrant(prefix string) (time.Time, error) {
 	var attempts sync.WaitGroup
 	defer attempts.Wait()
-	ctx, cancel := context.WithTimeout(context.Background(), servertest.Patience)
+	ctx, cancel := context.WithTimeout(context.Background(), servertest.Timeout)
 	defer cancel()
 	granted := make(chan time.Time, 1)
 	for i := 0; ctx.Err() == nil; i++ {
@@ -93,7 +93,7 @@ func (v failoverCluster) firstGrant(prefix string) (time.Time, error) {
 		case <-time.After(10 * time.Millisecond):
 		}
 	}
-	return time.Time{}, fmt.Errorf("no grant within %v %s the kill", servertest.Patience, prefix)
+	return time.Time{}, fmt.Errorf("no grant within %v %s the kill", servertest.Timeout, prefix)
 }
 
 func startTicketingCluster(r *rig) (failoverCluster, error) {

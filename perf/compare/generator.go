@@ -172,8 +172,8 @@ func (g *generator) run(warmup, d time.Duration) (*trial, error) {
 		if g.recording && g.now >= end && g.completed()+t.pairs > 0 && t.cpu+g.server.CPU() > 0 && g.latency.TotalCount() > 0 {
 			break
 		}
-		if g.now > start+int64(d+servertest.Patience) {
-			return nil, fmt.Errorf("%s: nothing done within %v", g.server.name, servertest.Patience)
+		if g.now > start+int64(d+servertest.Timeout) {
+			return nil, fmt.Errorf("%s: nothing done within %v", g.server.name, servertest.Timeout)
 		}
 		for g.halfLoad && 2*int64(g.server.CPU()-cpu) > nanotime()-g.since { // a sleep would be too coarse
 			runtime.Gosched()

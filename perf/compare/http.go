@@ -36,7 +36,7 @@ func (r *rig) dialHTTP(addr string) (*httpConn, error) {
 
 func (c *httpConn) send(path, format string, args ...any) error {
 	body := fmt.Sprintf(format, args...)
-	_ = c.SetDeadline(time.Now().Add(servertest.Patience))
+	_ = c.SetDeadline(time.Now().Add(servertest.Timeout))
 	_, err := fmt.Fprintf(c, "POST %s HTTP/1.1\r\nHost: localhost\r\nContent-Type: application/json\r\nContent-Length: %d\r\n\r\n%s", path, len(body), body)
 	return err
 }

@@ -42,7 +42,7 @@ func (r *rig) startCluster(binary string, settings ...string) (*cluster, error) 
 }
 
 func (c *cluster) findLeader() error {
-	for end := time.Now().Add(servertest.Patience); time.Now().Before(end); time.Sleep(20 * time.Millisecond) {
+	for end := time.Now().Add(servertest.Timeout); time.Now().Before(end); time.Sleep(20 * time.Millisecond) {
 		for _, c.leader = range c.nodes {
 			if c.leader.gauge("cluster_leads") == 1 {
 				return nil

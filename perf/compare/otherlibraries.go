@@ -242,6 +242,6 @@ func (r *rig) startPostgres() (addr string, err error) {
 // stopPostgres uses SIGINT: a kill would leave shared memory behind, and SIGTERM waits for the clients.
 func stopPostgres(p *servertest.Process) {
 	_ = p.Signal(syscall.SIGINT) // the process may have exited
-	_ = p.Wait(servertest.Patience)
+	_ = p.Wait(servertest.Timeout)
 	p.Kill()
 }

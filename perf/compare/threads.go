@@ -96,7 +96,7 @@ func (s *saturation) prepare(batches int) error {
 
 // exchange sends one batch, and checks that every reply has the op want.
 func exchange(c net.Conn, requests, replies []byte, want codec.Op) error {
-	_ = c.SetDeadline(time.Now().Add(servertest.Patience))
+	_ = c.SetDeadline(time.Now().Add(servertest.Timeout))
 	_, err := c.Write(requests)
 	if err == nil {
 		_, err = io.ReadFull(c, replies)

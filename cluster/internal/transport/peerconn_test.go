@@ -21,7 +21,7 @@ func connPair(t *testing.T, encrypted bool) (a, b *PeerConn) {
 	t.Helper()
 	var server, client *tls.Config
 	if encrypted {
-		ca := servertest.NewAuthority(t)
+		ca := servertest.NewCA(t)
 		client = &tls.Config{RootCAs: ca.Pool, Certificates: []tls.Certificate{ca.Issue("node").Certificate}}
 		server = client.Clone()
 		client.ServerName = servertest.Host
@@ -91,7 +91,7 @@ func TestPeerConnCarriesMessages(t *testing.T) {
 			}
 			next, refused := 0, 0
 			var got []*raftpb.Message
-			for end := time.Now().Add(servertest.Patience); len(got) < len(sizes) && time.Now().Before(end); {
+			for end := time.Now().Add(servertest.Timeout); len(got) < len(sizes) && time.Now().Before(end); {
 				for next < len(sizes) {
 					if !a.add(messages[next]) {
 						refused++ // the buffer is full
@@ -140,7 +140,7 @@ func TestPeerConnRefusesOtherBytes(t *testing.T) {
 			t.Fatal(errno)
 		}
 		var err error
-		for end := time.Now().Add(servertest.Patience); err == nil && time.Now().Before(end); {
+		for end := time.Now().Add(servertest.Timeout); err == nil && time.Now().Before(end); {
 			err = b.receive(func(m *raftpb.Message) { t.Errorf("%q is taken for %v", bad, m) })
 		}
 		if err == nil {
@@ -177,7 +177,7 @@ func TestPeerConnIsReadInPieces(t *testing.T) {
 			if got > maxReceive {
 				t.Errorf("%d bytes are read at once, want %d at most", got, maxReceive)
 			}
-			for end := time.Now().Add(servertest.Patience); got < sent && time.Now().Before(end); {
+			for end := time.Now().Add(servertest.Timeout); got < sent && time.Now().Before(end); {
 				if err := errors.Join(a.flush(), b.receive(func(*raftpb.Message) { got += size })); err != nil {
 					t.Fatal(err)
 				}

@@ -48,10 +48,10 @@ type ConnectError struct{ error }
 
 func (e *ConnectError) Unwrap() error { return e.error }
 
-// Ask sends a request to one node's admin endpoint, with the admin token if there is one, and returns the
+// Do sends a request to one node's admin endpoint, with the admin token if there is one, and returns the
 // response body. The error is a Refusal if the node refuses, or if a change was sent and its outcome is
 // unknown.
-func Ask(ctx context.Context, addr string, token []byte, method, path string, body []byte) ([]byte, error) {
+func Do(ctx context.Context, addr string, token []byte, method, path string, body []byte) ([]byte, error) {
 	connected := false
 	ctx = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{GotConn: func(httptrace.GotConnInfo) { connected = true }})
 	lost := func(err error) error {
@@ -97,13 +97,13 @@ func Ask(ctx context.Context, addr string, token []byte, method, path string, bo
 	return nil, &refused
 }
 
-// AskLeader tries the nodes one after another, skipping those that are not the leader or do not answer. If it
+// DoOnLeader tries the nodes one after another, skipping those that are not the leader or do not answer. If it
 // skips all, it returns the most important error: an unknown outcome, then "not the leader", then a node that
 // is unreachable.
-func AskLeader(ctx context.Context, addrs []string, token []byte, method, path string, body []byte) ([]byte, error) {
+func DoOnLeader(ctx context.Context, addrs []string, token []byte, method, path string, body []byte) ([]byte, error) {
 	var lost, notLeader, unreachable error
 	for _, addr := range responsiveFirst(ctx, addrs) {
-		answer, err := Ask(ctx, addr, token, method, path, body)
+		answer, err := Do(ctx, addr, token, method, path, body)
 		if err == nil {
 			return answer, nil
 		}
@@ -137,7 +137,7 @@ func responsiveFirst(ctx context.Context, addrs []string) []string {
 	answers := make(chan string, len(addrs))
 	for _, addr := range addrs {
 		go func() {
-			if _, err := Ask(ctx, addr, nil, http.MethodGet, "/healthz", nil); err != nil {
+			if _, err := Do(ctx, addr, nil, http.MethodGet, "/healthz", nil); err != nil {
 				addr = ""
 			}
 			answers <- addr

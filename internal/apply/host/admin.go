@@ -63,18 +63,18 @@ func (a adminClient) status() (ready bool, cluster *replica.Status) {
 	defer cancel()
 	for _, token := range [][]byte{a.token, a.readToken} {
 		var status api.Status
-		if body, err := api.Ask(ctx, a.addr, token, http.MethodGet, "/status", nil); err == nil && json.Unmarshal(body, &status) == nil {
+		if body, err := api.Do(ctx, a.addr, token, http.MethodGet, "/status", nil); err == nil && json.Unmarshal(body, &status) == nil {
 			return status.Ready && !status.Draining, status.Cluster
 		}
 	}
-	_, err := api.Ask(ctx, a.addr, nil, http.MethodGet, "/readyz", nil)
+	_, err := api.Do(ctx, a.addr, nil, http.MethodGet, "/readyz", nil)
 	return err == nil, nil
 }
 
 // oldConnections counts the connections with an old or removed secret, which a reload leaves open.
 func (a adminClient) oldConnections() int {
 	var all api.Connections
-	body, err := api.Ask(context.Background(), a.addr, a.token, http.MethodGet, "/connections?limit=1", nil)
+	body, err := api.Do(context.Background(), a.addr, a.token, http.MethodGet, "/connections?limit=1", nil)
 	if err != nil || json.Unmarshal(body, &all) != nil || all.OldSecret == nil {
 		return 0
 	}
@@ -87,7 +87,7 @@ func (a adminClient) post(path string, request any) error {
 	}
 	body, err := json.Marshal(request)
 	if err == nil {
-		_, err = api.Ask(context.Background(), a.addr, a.token, http.MethodPost, path, body)
+		_, err = api.Do(context.Background(), a.addr, a.token, http.MethodPost, path, body)
 	}
 	return err
 }

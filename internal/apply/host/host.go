@@ -66,7 +66,7 @@ func (h *Host) Do(request apply.Request) (response apply.Response, _ error) {
 		h.checked = err == nil
 	case request.Step != nil:
 		h.record.Bootstrapped = h.record.Bootstrapped || request.Bootstrapped
-		response.Unloaded, err = h.execute(*request.Step)
+		response.ReloadError, err = h.execute(*request.Step)
 	}
 	if h.bundle != nil {
 		err = cmp.Or(h.report(request, &response), err)

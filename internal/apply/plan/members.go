@@ -108,24 +108,24 @@ func (s *planner) startBlocker(n Node) string {
 		return "the member that it replaces is not removed yet"
 	case n.Expired != "" && state.Running:
 		return n.Expired + " has expired: run ticketing cluster prepare --renew, or replace your own certificate"
-	case state.HasData, s.Alone && state.Awaited:
+	case state.HasData, s.LocalOnly && state.Awaited:
 		return ""
 	case m != nil && (m.ID == "" || m.ID == state.Disk): // the cluster expects this node to join
-		if n.Founders == nil || slices.ContainsFunc(n.Founders, s.runsWithData) {
+		if n.InitialMembers == nil || slices.ContainsFunc(n.InitialMembers, s.runsWithData) {
 			return ""
 		}
 		return "its data directory is empty, and it cannot find the cluster, since no initial member runs with data: " +
 			"replace the member, at the same address if you like; see " + seeMembers
-	case m != nil || n.Founders != nil && s.viewIsCurrent:
+	case m != nil || n.InitialMembers != nil && s.viewIsCurrent:
 		return "its data directory is empty, and the cluster exists: put its data back, or replace the member; see " + seeMembers
-	case n.Founders != nil && s.Bootstrapped:
+	case n.InitialMembers != nil && s.Bootstrapped:
 		return "its data directory is empty, and it could bootstrap a second cluster: see " + seeMembers +
 			" if the other members have their data, or else " + seeRecover
-	case s.Alone:
+	case s.LocalOnly:
 		return ""
-	case n.Founders == nil && s.Bootstrapped && s.view == nil:
+	case n.InitialMembers == nil && s.Bootstrapped && s.view == nil:
 		return "it is not added to the cluster yet, or has lost its data, and no member answers: if their data is lost, see " + seeRecover
-	case n.Founders == nil:
+	case n.InitialMembers == nil:
 		return "it is not added to the cluster yet"
 	}
 	if gone := s.removedInitialMembers(n); len(gone) > 0 {
@@ -140,21 +140,21 @@ func (s *planner) runsWithData(name string) bool {
 }
 
 func (s *planner) removedInitialMembers(n Node) []string {
-	return slices.DeleteFunc(slices.Clone(n.Founders), func(name string) bool {
+	return slices.DeleteFunc(slices.Clone(n.InitialMembers), func(name string) bool {
 		other := s.wanted(name)
-		return other != nil && other.Founders != nil
+		return other != nil && other.InitialMembers != nil
 	})
 }
 
-// NeedsNewFounders reports whether an initial member was removed before the first start, so that the wanted
+// NeedsNewInitialMembers reports whether an initial member was removed before the first start, so that the wanted
 // nodes must bootstrap the cluster instead. That is safe only if none of them has seen the cluster, and the
 // removed members cannot form a quorum.
-func NeedsNewFounders(w Wanted, a Actual) bool {
+func NeedsNewInitialMembers(w Wanted, a Actual) bool {
 	s := newPlanner(w, a)
 	reached := s.nodesWhere(func(Node, *State) bool { return true })
-	return !s.Alone && !s.Bootstrapped && len(reached) == len(w.Nodes) && slices.ContainsFunc(w.Nodes, func(n Node) bool {
+	return !s.LocalOnly && !s.Bootstrapped && len(reached) == len(w.Nodes) && slices.ContainsFunc(w.Nodes, func(n Node) bool {
 		gone := len(s.removedInitialMembers(n))
-		return gone > 0 && gone <= len(n.Founders)/2
+		return gone > 0 && gone <= len(n.InitialMembers)/2
 	})
 }
 
@@ -178,7 +178,7 @@ func (s *planner) joiningNodes() []Node {
 	return slices.DeleteFunc(slices.Clone(s.Wanted.Nodes), func(n Node) bool {
 		m := s.member(n.Name)
 		hasVote := m != nil && m.Voter && !s.isLeaving(n.Name)
-		return n.Founders != nil || hasVote && s.hasJoined(m)
+		return n.InitialMembers != nil || hasVote && s.hasJoined(m)
 	})
 }
 
@@ -230,7 +230,7 @@ func (s *planner) removalBlocker(r Removal) string {
 // changeMembers returns the next membership change, if any. It removes lost members first, so that they no
 // longer count towards the quorum, then adds nodes, and removes working voters last.
 func (s *planner) changeMembers() []Step {
-	if s.Alone || !s.viewIsCurrent {
+	if s.LocalOnly || !s.viewIsCurrent {
 		return nil
 	}
 	var lost, added, working []Step
@@ -263,7 +263,7 @@ func (s *planner) changeMembers() []Step {
 
 // unlistedMembers returns the members that are neither wanted nor being removed.
 func (s *planner) unlistedMembers() (names []string) {
-	if s.Alone || s.view == nil {
+	if s.LocalOnly || s.view == nil {
 		return nil
 	}
 	for _, m := range s.view.Members {

@@ -161,12 +161,12 @@ func (s *planner) awaitReady() (steps []Step) {
 		case s.needsRestart(*n, state): // the restart may be what makes it ready
 			outage, _ := s.outage(name)
 			step.Brief = outage == "" || state.Status != nil && state.Status.QuorumLost
-		case state.Status != nil && state.Status.QuorumLost && (s.Alone || len(running) <= len(s.voters())/2):
+		case state.Status != nil && state.Status.QuorumLost && (s.LocalOnly || len(running) <= len(s.voters())/2):
 			continue
 		case s.Bootstrapped:
-		case s.Alone:
-			step.Brief = len(n.Founders) > 1
-		case slices.ContainsFunc(n.Founders, func(other string) bool { return !slices.Contains(running, other) }):
+		case s.LocalOnly:
+			step.Brief = len(n.InitialMembers) > 1
+		case slices.ContainsFunc(n.InitialMembers, func(other string) bool { return !slices.Contains(running, other) }):
 			continue
 		}
 		steps = append(steps, step)
@@ -213,7 +213,7 @@ func (s *planner) restart() []Step {
 	switch {
 	case outage == "" || s.AllowOutage:
 		return []Step{{Action: Restart, On: name, AwaitReady: recovers, Why: outage}}
-	case s.Alone && len(s.voters()) >= 3 && !s.state(name).TimedOut: // the outage may be only one late reply
+	case s.LocalOnly && len(s.voters()) >= 3 && !s.state(name).TimedOut: // the outage may be only one late reply
 		return []Step{{Action: Wait, On: name, Why: outage, Brief: true}}
 	}
 	return nil
@@ -282,7 +282,7 @@ func (s *planner) awaitAgreement() (steps []Step) {
 // isConverged reports whether all changes are complete, so that members should no longer differ in settings.
 func (s *planner) isConverged() bool {
 	hasOtherMembers := s.unlistedMembers() != nil || len(s.pendingRemovals()) > 0
-	isPartialRun := s.Alone || s.NoStart
+	isPartialRun := s.LocalOnly || s.NoStart
 	return !isPartialRun && !hasOtherMembers && !slices.ContainsFunc(s.Wanted.Nodes, func(n Node) bool { return s.problem(n) != "" })
 }
 

@@ -11,9 +11,9 @@ import (
 
 // Outcome is the state of one node or member at the end of a run.
 type Outcome struct {
-	Name, Text string
-	OK         bool
-	Exposed    bool // the node is not known to be up to date, so it may still accept a removed secret
+	Name, Text         string
+	OK                 bool
+	MayAcceptOldSecret bool // the node is not known to be up to date, so it may still accept a removed secret
 	// OldConnections is set if open connections use a secret that is being rotated out or was removed.
 	OldConnections bool
 	MayBootstrap   bool // the node is an initial member without a known CLUSTER_JOIN, so it could bootstrap a second cluster
@@ -26,11 +26,11 @@ func Outcomes(w Wanted, a Actual) (all []Outcome) {
 	converged := s.isConverged()
 	for _, n := range w.Nodes {
 		state := s.state(n.Name)
-		o := Outcome{Name: n.Name, Text: s.problem(n), Exposed: state.mayAcceptOldSecret(w.NoStart)}
+		o := Outcome{Name: n.Name, Text: s.problem(n), MayAcceptOldSecret: state.mayAcceptOldSecret(w.NoStart)}
 		lacksJoin := state.LacksJoin || state.Unreachable != "" || slices.Contains(state.Outdated, Join) && !state.isMember()
-		o.MayBootstrap = s.Bootstrapped && n.Founders != nil && lacksJoin
-		if s.Alone && state.isWrongHost() { // the command ran on another node's host, so it says nothing about this node
-			o.Exposed, o.MayBootstrap = false, false
+		o.MayBootstrap = s.Bootstrapped && n.InitialMembers != nil && lacksJoin
+		if s.LocalOnly && state.isWrongHost() { // the command ran on another node's host, so it says nothing about this node
+			o.MayAcceptOldSecret, o.MayBootstrap = false, false
 		}
 		o.OldConnections = state.Running && state.OldConnections > 0
 		if converged {
@@ -46,7 +46,7 @@ func Outcomes(w Wanted, a Actual) (all []Outcome) {
 		return all
 	}
 	for _, name := range s.unlistedMembers() {
-		all = append(all, Outcome{Name: name, Exposed: true,
+		all = append(all, Outcome{Name: name, MayAcceptOldSecret: true,
 			Text: "a member that the directory does not list, and left alone: add it with cluster prepare, or run ticketing cluster remove on a node"})
 	}
 	for _, r := range s.pendingRemovals() {
@@ -57,13 +57,13 @@ func Outcomes(w Wanted, a Actual) (all []Outcome) {
 		} else if s.viewIsCurrent {
 			why = "only its host can tell it from its replacement"
 		}
-		all = append(all, Outcome{Name: r.Name, Exposed: true, Text: "not removed yet: " + cmp.Or(s.Refused[r.Name], why)})
+		all = append(all, Outcome{Name: r.Name, MayAcceptOldSecret: true, Text: "not removed yet: " + cmp.Or(s.Refused[r.Name], why)})
 	}
 	return all
 }
 
 func (s *State) mayAcceptOldSecret(noStart bool) bool {
-	return s.Unreachable != "" || !s.Installed || s.Running && (noStart || s.Unloaded != "" || s.OldSecrets)
+	return s.Unreachable != "" || !s.Installed || s.Running && (noStart || s.ReloadError != "" || s.OldSecrets)
 }
 
 func (s *State) isWrongHost() bool {
@@ -113,13 +113,13 @@ func (s *planner) localProblem(n Node) string {
 		return "stopped: see journalctl -u ticketing there"
 	case state.Outdated != nil:
 		return now + "needs a restart for " + strings.Join(state.Outdated, ", ") + s.whyNotRestarted(n.Name)
-	case state.Unloaded != "":
-		return now + state.Unloaded
+	case state.ReloadError != "":
+		return now + state.ReloadError
 	case state.Changed != nil:
 		return now + "its files differ: " + strings.Join(state.Changed, ", ")
 	case !state.Ready && !s.waitsForOthers(n, state):
 		if !s.Bootstrapped {
-			return now + "the cluster bootstraps once all of " + strings.Join(n.Founders, ", ") + " run and reach each other's peer port"
+			return now + "the cluster bootstraps once all of " + strings.Join(n.InitialMembers, ", ") + " run and reach each other's peer port"
 		}
 		if s.viewIsCurrent && state.Isolated && !state.HasData {
 			return now + state.whyNotReady() + "; its check has reached no member's peer port: is a firewall in the way?"
@@ -132,7 +132,7 @@ func (s *planner) localProblem(n Node) string {
 // waitsForOthers reports whether a node of a single-node run is merely waiting for its peers. That is not a
 // failure: the operator installs the other hosts next.
 func (s *planner) waitsForOthers(n Node, state *State) bool {
-	return s.Alone && (!s.Bootstrapped && len(n.Founders) > 1 || state.Status != nil && state.Status.QuorumLost)
+	return s.LocalOnly && (!s.Bootstrapped && len(n.InitialMembers) > 1 || state.Status != nil && state.Status.QuorumLost)
 }
 
 func (s *planner) whyNotRestarted(name string) string {
@@ -177,7 +177,7 @@ func (a Actual) Record(step Step, failure string) {
 		state.Installed, state.SettingsInstalled = true, step.Action == Install
 	default:
 		state.Started, state.Restarted = step.Action == Start, step.Action == Restart
-		state.Unloaded, state.OldConnections, state.TimedOut = "", 0, false
+		state.ReloadError, state.OldConnections, state.TimedOut = "", 0, false
 	}
 	if slices.Contains([]Action{Start, Restart}, step.Action) && failure == "" {
 		for _, other := range a.Nodes { // the started node may be what the others were waiting for

@@ -27,7 +27,7 @@ func healthy(size int) *world {
 		names = append(names, fmt.Sprint("n", i+1))
 	}
 	for _, name := range names {
-		w.Wanted.Nodes = append(w.Wanted.Nodes, Node{Name: name, Peer: name + ":1", Founders: names})
+		w.Wanted.Nodes = append(w.Wanted.Nodes, Node{Name: name, Peer: name + ":1", InitialMembers: names})
 		w.status.Members = append(w.status.Members, replica.Member{Name: name, Peer: name + ":1", ID: "disk-" + name, Voter: true, Health: &replica.Health{}})
 		w.Actual.Nodes[name] = &State{Report: Report{Revision: Revision{1, "a"}, Disk: "disk-" + name, HasData: true, Running: true, Ready: true, Status: w.status}}
 	}
@@ -73,8 +73,8 @@ func (w *world) joined() {
 func (w *world) recovered(founders int) {
 	for i := range w.Wanted.Nodes {
 		n, m := &w.Wanted.Nodes[i], &w.status.Members[i]
-		if n.Founders = n.Founders[:founders]; i >= founders {
-			n.Founders = nil
+		if n.InitialMembers = n.InitialMembers[:founders]; i >= founders {
+			n.InitialMembers = nil
 		}
 		if i < len(w.Wanted.Nodes)-1 {
 			w.wipe(n.Name)
@@ -115,7 +115,7 @@ func (w *world) stuck(name, peer string) {
 	w.status.Members = append(w.status.Members, replica.Member{Name: name, Peer: peer})
 }
 
-func (w *world) alone() { w.Alone, w.Wanted.Nodes = true, w.Wanted.Nodes[:1] }
+func (w *world) alone() { w.LocalOnly, w.Wanted.Nodes = true, w.Wanted.Nodes[:1] }
 
 func summary(steps []Step) string {
 	var words []string
@@ -162,8 +162,8 @@ func TestPlans(t *testing.T) {
 		{"one member", 1, func(w *world) { w.outdate("n1"); w.AllowOutage = true }, "restart n1", ""},
 		{"a failed restart ends the others", 3, func(w *world) { w.outdate(all); w.node("n2").Failed = "port in use" }, "", "not tried after the failure of n2"},
 		{"so does a failed check", 3, func(w *world) { w.outdate(all); w.node("n2").Rejected = "bad" }, "", "not tried after the failure of n2"},
-		{"a failed reload", 3, func(w *world) { w.node("n2").Unloaded = "reload failed" }, "", "n2: serves; reload failed"},
-		{"a restart makes up for it", 3, func(w *world) { w.node("n2").Unloaded = "reload failed"; w.outdate("n2") }, "restart n2", ""},
+		{"a failed reload", 3, func(w *world) { w.node("n2").ReloadError = "reload failed" }, "", "n2: serves; reload failed"},
+		{"a restart makes up for it", 3, func(w *world) { w.node("n2").ReloadError = "reload failed"; w.outdate("n2") }, "restart n2", ""},
 		{"a started node has exited", 3, func(w *world) { w.stop("n2"); w.node("n2").Started = true }, "stop n2", "n2: stopped"},
 
 		{"one disk is empty", 3, func(w *world) { w.wipe("n3") }, "", "members.md"},
@@ -182,7 +182,7 @@ func TestPlans(t *testing.T) {
 		{"a removal outlasts a recovery", 3, func(w *world) { w.recovered(3); w.remove("n2"); w.add("n4", "n4:1") }, "start n1, remove n2, add n4, start n4", ""},
 		{"the only founder is replaced, and joins", 3, func(w *world) {
 			w.recovered(1)
-			w.Wanted.Nodes[0].Founders, w.Removals = nil, []Removal{{"n1", "n1:1", "disk-n1"}}
+			w.Wanted.Nodes[0].InitialMembers, w.Removals = nil, []Removal{{"n1", "n1:1", "disk-n1"}}
 		}, "start n1, start n2", ""},
 		{"a hanging disk awaits nobody", 3, func(w *world) { w.wipe("n3"); w.status.Applied, w.status.Members[2].ID = 0, "" }, "", "is empty"},
 
@@ -302,7 +302,7 @@ func TestPlans(t *testing.T) {
 		{"alone: it serves from another data directory, and tells no status", 3, func(w *world) {
 			w.outdate("n1")
 			w.alone()
-			w.Wanted.Nodes[0].Founders, w.node("n1").HasData, w.node("n1").Status = nil, false, nil
+			w.Wanted.Nodes[0].InitialMembers, w.node("n1").HasData, w.node("n1").Status = nil, false, nil
 		}, "", "--allow-outage"},
 		{"alone: a restart", 3, func(w *world) { w.outdate("n1"); w.alone() }, "restart n1", ""},
 		{"alone: a member is far behind", 3, func(w *world) { w.outdate("n1"); w.alone(); w.status.Members[1].Health.Behind = maxBehind }, "", "--allow-outage"},
@@ -333,7 +333,7 @@ func TestReloadsComeFirstAndExposedNodesAreNamed(t *testing.T) {
 	}
 	_, outcomes := Preview(w.Wanted, w.Actual)
 	for i, want := range []bool{false, true, true, true, false} {
-		if outcomes[i].Exposed != want {
+		if outcomes[i].MayAcceptOldSecret != want {
 			t.Errorf("%+v", outcomes[i])
 		}
 	}
@@ -355,10 +355,10 @@ func TestSystemdMustNotStartAnEmptyNode(t *testing.T) {
 func TestAFailedReloadLeavesANodeExposed(t *testing.T) {
 	w := healthy(3)
 	w.outdate("n3")
-	w.node("n1").Unloaded, w.node("n2").OldConnections, w.node("n3").OldConnections = "failed", 1, 1
+	w.node("n1").ReloadError, w.node("n2").OldConnections, w.node("n3").OldConnections = "failed", 1, 1
 	_, outcomes := Preview(w.Wanted, w.Actual)
 	for i, o := range outcomes { // n2 is up to date, as in the middle of a rotation; n3 restarts
-		if o.Exposed != (i == 0) || o.OldConnections != (i == 1) {
+		if o.MayAcceptOldSecret != (i == 0) || o.OldConnections != (i == 1) {
 			t.Errorf("%+v", o)
 		}
 	}
@@ -506,7 +506,7 @@ func TestARemovalIsKeptUntilItIsDone(t *testing.T) {
 	}
 }
 
-func TestNewFounders(t *testing.T) {
+func TestNewInitialMembers(t *testing.T) {
 	for name, change := range map[string]func(*world){
 		"":                          func(*world) {},
 		"the cluster was seen":      func(w *world) { w.Bootstrapped = true },
@@ -518,7 +518,7 @@ func TestNewFounders(t *testing.T) {
 		w.wipe("n1 n2")
 		w.replace("new:1", "")
 		change(w)
-		if NeedsNewFounders(w.Wanted, w.Actual) != (name == "") {
+		if NeedsNewInitialMembers(w.Wanted, w.Actual) != (name == "") {
 			t.Errorf("wrong if %q", name)
 		}
 	}
@@ -547,7 +547,7 @@ func TestAnyState(t *testing.T) {
 				usable++
 			}
 			switch state := w.node(step.On); {
-			case step.Action == Start && !state.HasData && w.Wanted.Nodes[step.On[1]-'1'].Founders != nil:
+			case step.Action == Start && !state.HasData && w.Wanted.Nodes[step.On[1]-'1'].InitialMembers != nil:
 				t.Fatalf("an empty founder starts: %s", summary(steps))
 			case step.Action == Restart && usable-1 <= len(w.Wanted.Nodes)/2:
 				t.Fatalf("a restart costs the quorum: %s", summary(steps))
@@ -603,7 +603,7 @@ func TestAnotherNodesHost(t *testing.T) {
 		w.node("n1").Reject("stop it", alone)
 		_, outcomes := Preview(w.Wanted, w.Actual)
 		advice, _, _ := strings.Cut(outcomes[0].Text, "stop it")
-		if o := outcomes[0]; o.OK || o.Exposed == alone || !strings.Contains(advice, want) || strings.Contains(o.Text, "stopped") {
+		if o := outcomes[0]; o.OK || o.MayAcceptOldSecret == alone || !strings.Contains(advice, want) || strings.Contains(o.Text, "stopped") {
 			t.Errorf("%+v", o)
 		}
 	}

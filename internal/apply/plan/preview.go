@@ -58,11 +58,11 @@ func (s *planner) predict(steps []Step) {
 	running := s.nodesWhere(func(_ Node, state *State) bool { return state.Running })
 	if s.view == nil { // no node reports the members, so assume the nodes with data, or the initial members of a new cluster
 		for _, n := range s.Wanted.Nodes {
-			if state := s.state(n.Name); state.HasData || !s.Bootstrapped && n.Founders != nil {
+			if state := s.state(n.Name); state.HasData || !s.Bootstrapped && n.InitialMembers != nil {
 				view.Members = append(view.Members, replica.Member{Name: n.Name, Peer: n.Peer, ID: state.Disk, Voter: true, Health: &replica.Health{}})
 			}
 		}
-		if len(view.Members) == 0 || !s.Alone && slices.ContainsFunc(view.Members, func(m replica.Member) bool { return !slices.Contains(running, m.Name) }) {
+		if len(view.Members) == 0 || !s.LocalOnly && slices.ContainsFunc(view.Members, func(m replica.Member) bool { return !slices.Contains(running, m.Name) }) {
 			return
 		}
 	}

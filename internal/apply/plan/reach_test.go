@@ -54,7 +54,7 @@ func TestAMemberThatNobodyReaches(t *testing.T) {
 		{"it has taken a member's name, and the next one stays", func(w *world) {
 			w.remove("n2")
 			w.add("n2", "new:1")
-			w.Wanted.Nodes[1].Founders = nil
+			w.Wanted.Nodes[1].InitialMembers = nil
 			w.hear("n1", "n3", nil)
 		}, "", "n3", "n2: not removed yet: it still works, and n3 has not joined yet"},
 		{"the cluster shrinks to one added node", func(w *world) { w.votes("n4"); w.remove("n1 n2 n3") }, "remove n1, remove n2, remove n3", "", ""},

@@ -21,7 +21,7 @@ type Wanted struct {
 	Revisions    []string // the IDs of the directory's revisions, oldest first
 	Bootstrapped bool     // the cluster is known to exist
 
-	Alone         bool // "cluster install": Nodes has only the local node, and the membership is not changed
+	LocalOnly     bool // "cluster install": Nodes has only the local node, and the membership is not changed
 	NoStart       bool
 	AllowOutage   bool
 	AllowRollback bool
@@ -30,7 +30,7 @@ type Wanted struct {
 // Node is a wanted member.
 type Node struct {
 	Name, Peer, Client string
-	Founders           []string // the initial members that the node bootstraps the cluster with; nil if it joins
+	InitialMembers     []string // the initial members that the node bootstraps the cluster with; nil if it joins
 	TakesSlot          bool     // the node serves wire protocol 3, and takes a vacant slot number when it joins
 	Readded            bool     // the node was last named without --remove, which may cancel a pending removal
 	Expired            string   // the name of an expired certificate in the node's folder, if any
@@ -88,7 +88,7 @@ type State struct {
 	Unreachable string // why the node is unreachable; Report is then invalid
 	Rejected    string // why the check of its files failed
 	Failed      string // why a step failed
-	Unloaded    string // why the reload failed
+	ReloadError string // why the reload failed
 
 	OldConnections int // connections that still use an old or removed secret after the reload
 

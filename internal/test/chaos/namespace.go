@@ -78,7 +78,7 @@ func inside(text string) error {
 	if err := json.Unmarshal([]byte(text), &cfg); err != nil {
 		return err
 	}
-	if err := servertest.Settle(); err != nil {
+	if err := servertest.SetUpNamespaces(); err != nil {
 		return err
 	}
 	if err := syscall.Mount("proc", "/proc", "proc", 0, ""); err != nil { // strace finds threads there

@@ -56,7 +56,7 @@ func newNemesis(c *cluster, w *watch, seed uint64, clients int, only []string, s
 // timeout returns d, plus a generous allowance if the machine is busy.
 func (n *nemesis) timeout(d time.Duration) time.Duration {
 	if n.busy {
-		return d + servertest.Patience
+		return d + servertest.Timeout
 	}
 	return d
 }

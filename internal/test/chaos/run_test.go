@@ -97,7 +97,7 @@ exec '%s' "$@"
 	if err := os.WriteFile(once, []byte(script), 0o755); err != nil {
 		t.Fatal(err)
 	}
-	r, err := runIn(t, Config{Binary: once, Duration: servertest.Patience, Only: []string{"kill"}, Busy: true})
+	r, err := runIn(t, Config{Binary: once, Duration: servertest.Timeout, Only: []string{"kill"}, Busy: true})
 	if !errors.Is(err, ErrFound) {
 		t.Fatalf("%v, want %v", err, ErrFound)
 	}

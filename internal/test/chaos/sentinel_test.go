@@ -55,7 +55,7 @@ func TestSentinelHearsM(t *testing.T) {
 		t.Fatal(err)
 	}
 	close(tell)
-	if said, _, err := s.awaitReply(servertest.Patience); said != "M127.0.1.2:5225" || err != nil {
+	if said, _, err := s.awaitReply(servertest.Timeout); said != "M127.0.1.2:5225" || err != nil {
 		t.Errorf("told %q, %v", said, err)
 	}
 }

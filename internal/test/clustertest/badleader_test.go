@@ -36,20 +36,20 @@ func TestStallingLeaderHandsOverToTheSoundDisk(t *testing.T) {
 // stallingLeaderHandsOver returns false if the machine may have caused an election or a stall.
 func stallingLeaderHandsOver(t *testing.T, followers string, stall time.Duration) bool {
 	c := started(t, 3)
-	leader := c.Settled()
+	leader := c.AwaitLeader()
 	for _, n := range c.Nodes {
 		defer func() { n.Kill() }()
 		if n != leader && followers != "" {
 			stopAsPlanned(n.Server)
 			startAs(t, n, followers)
-			c.Settled()
+			c.AwaitLeader()
 		}
 	}
 	cl, hiccup := dial(t, c), c.Follower(leader)
 	term := leader.Status().Term
 	stallOnce(t, cl, hiccup, 600*time.Millisecond)
 	time.Sleep(time.Second) // for its hello
-	if c.Settled() != leader {
+	if c.AwaitLeader() != leader {
 		return false
 	}
 	stalls := 0
@@ -64,7 +64,7 @@ func stallingLeaderHandsOver(t *testing.T, followers string, stall time.Duration
 			time.Sleep(100 * time.Millisecond)
 		}
 	}
-	next := c.Settled()
+	next := c.AwaitLeader()
 	if strings.Contains(leader.Log.String(), context.DeadlineExceeded.Error()) {
 		t.Error("the leader's own stall has failed the transfer")
 	}
@@ -76,7 +76,7 @@ func stallingLeaderHandsOver(t *testing.T, followers string, stall time.Duration
 func TestLeaderWhoseWriteHangsIsReplaced(t *testing.T) {
 	t.Parallel()
 	c := started(t, 3)
-	leader, cl := c.Settled(), dial(t, c)
+	leader, cl := c.AwaitLeader(), dial(t, c)
 	hiccup := c.Follower(leader)
 	stallOnce(t, cl, hiccup, 600*time.Millisecond)
 	time.Sleep(time.Second) // for its hello

@@ -28,12 +28,12 @@ func TestBehindLoadBalancer(t *testing.T) {
 		do  func()
 	}{
 		{"transfer", func() { servertest.Run(t, 0, "cluster", "transfer", "--admin-addr="+c.AdminAddrs()) }},
-		{"failover", func() { c.Settled().Kill() }},
+		{"failover", func() { c.AwaitLeader().Kill() }},
 	} {
 		token := acquire(t, addr, step.key)
 		lock(t, cl, "before-"+step.key)
 		step.do()
-		c.Settled()
+		c.AwaitLeader()
 		servertest.Run(t, 10, "acquire", step.key, "--wait=0s", "--addr="+addr)
 		if last := lock(t, cl, "after-"+step.key).Token(); last <= token {
 			t.Errorf("%s: token %d after %d", step.key, last, token)

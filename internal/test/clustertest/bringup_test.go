@@ -18,7 +18,7 @@ func TestBringUp(t *testing.T) {
 	t.Parallel()
 	var leader *servertest.Node
 	c := undisturbed(t, func(c *servertest.Cluster) (moves uint64, err error) {
-		leader = c.Settled()
+		leader = c.AwaitLeader()
 		for _, n := range c.Nodes {
 			awaitReadiness(c, n, 200, "ready")
 			if got := strings.Join(n.Members(), " "); got != "n1 n2 n3" {
@@ -96,7 +96,7 @@ func TestBringUp(t *testing.T) {
 func TestTwoClustersDoNotMix(t *testing.T) {
 	t.Parallel()
 	c := started(t, 3)
-	c.Settled()
+	c.AwaitLeader()
 	outsider := c.Add()
 	outsider.Start("CLUSTER_JOIN=true", "CLUSTER_LISTEN="+outsider.PeerAddr(), "CLUSTER_NAME=other")
 	outsider.Logs(0, `is of cluster \"ticketing\"`)

@@ -29,7 +29,7 @@ func undisturbed(t *testing.T, scenario func(c *servertest.Cluster) (moves uint6
 			return c
 		}
 		t.Log(err)
-		if c.Settled(); try == 3 || c.LeadersSeen() == seen+moves*3 {
+		if c.AwaitLeader(); try == 3 || c.LeadersSeen() == seen+moves*3 {
 			t.FailNow()
 		}
 		for _, n := range c.Nodes {

@@ -18,7 +18,7 @@ func TestUpgradeOfCommands(t *testing.T) {
 	for client, server := range map[string]string{previous: present, present: previous} {
 		c := servertest.NewCluster(t, 1, "MAX_HOLD=1h", "AUTH_SECRET=s3cret")
 		startAs(t, c.Nodes[0], server)
-		n := c.Settled()
+		n := c.AwaitLeader()
 		run := func(code int, args, want string) string {
 			cmd := exec.Command(client, strings.Fields(args)...)
 			cmd.Env = servertest.Environ("TICKETING_ADDR="+n.ClientAddr(), "ADMIN_ADDR="+n.AdminAddr(), "AUTH_SECRET=s3cret")

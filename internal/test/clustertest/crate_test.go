@@ -61,12 +61,12 @@ func crateOnOneNode(t *testing.T) {
 }
 
 func crateWithCredentials(t *testing.T) {
-	addr, ca, secret := servertest.FreeAddr(), servertest.NewAuthority(t), filepath.Join(t.TempDir(), "secret")
+	addr, ca, secret := servertest.FreeAddr(), servertest.NewCA(t), filepath.Join(t.TempDir(), "secret")
 	writeFile(t, secret, crateSecret)
 	cert := ca.Issue("server")
 	s := servertest.Start(t, "LOOPS=3", "V3_ADDR="+addr, "AUTH_SECRET_FILE="+secret, "TLS_CERT_FILE="+cert.CertFile, "TLS_KEY_FILE="+cert.KeyFile)
 	env := []string{"ADDRS=" + addr, "CA=" + ca.File}
-	crate(t, append(env, "SECRET=not-"+crateSecret), "acquire", "30", "key").Reports("Error: Auth")
+	crate(t, append(env, "SECRET=not-"+crateSecret), "acquire", "30", "key").AwaitStderr("Error: Auth")
 	transfersBalance(t, append(env, "SECRET="+crateSecret),
 		client.Config{Addrs: []string{s.Client}, Secret: []byte(crateSecret), TLS: &tls.Config{RootCAs: ca.Pool}}, func() {})
 }
@@ -89,7 +89,7 @@ func crateWaits(t *testing.T) {
 	s.AwaitMetric("ticketing_waiters", 1)
 	s.Signal(syscall.SIGTERM)
 	s.Exits(0)
-	s.Again()
+	s.Restart()
 	waiter.Exits(0)
 }
 
@@ -100,12 +100,12 @@ func crateInFailover(t *testing.T) {
 		addrs = append(addrs, n.Host+":5226")
 		n.Start("V3_ADDR=" + addrs[i])
 	}
-	leader := c.Settled()
+	leader := c.AwaitLeader()
 	c.Until("all members support sets", func() bool { return leader.Status().ExtendedRecords })
 	fingerprint := regexp.MustCompile(`[0-9a-f]{64}`).FindString(servertest.Run(t, 0, "status", "--admin-addr="+leader.AdminAddr()))
 	c.Until("the status shows the slots", func() bool { return strings.Contains(c.Run("status"), "slots: n1=0 n2=1 n3=2") })
 	transfersBalance(t, []string{"ADDRS=" + strings.Join(addrs, ","), "FINGERPRINT=" + fingerprint},
-		client.Config{Addrs: c.ClientAddrs()}, func() { c.Settled().Kill() })
+		client.Config{Addrs: c.ClientAddrs()}, func() { c.AwaitLeader().Kill() })
 }
 
 func crate(t *testing.T, env []string, args ...string) *servertest.Job {

@@ -28,7 +28,7 @@ func BenchmarkDistantNodes(b *testing.B) {
 				servertest.Relay(b, l, func(int) servertest.Route { return servertest.Route{Addr: behind, Delay: roundTrip / 2} })
 				n.Start("CLUSTER_LISTEN=" + behind)
 			}
-			locks, err := client.New(client.Config{Addrs: []string{c.Settled().ClientAddr()}})
+			locks, err := client.New(client.Config{Addrs: []string{c.AwaitLeader().ClientAddr()}})
 			if err != nil {
 				b.Fatal(err)
 			}

@@ -28,7 +28,7 @@ func TestUpgradeAndBackWithAWaiter(t *testing.T) {
 	}
 	hasSemaphores := strings.Contains(string(help), "--limit")
 	c := started(t, 3)
-	leader, cl := c.Settled(), dial(t, c)
+	leader, cl := c.AwaitLeader(), dial(t, c)
 	c.Until("extended records are allowed", func() bool { return leader.Status().ExtendedRecords })
 	plain, token := dialRaw(t, leader), uint64(0)
 	if hasSemaphores {
@@ -49,10 +49,10 @@ func TestUpgradeAndBackWithAWaiter(t *testing.T) {
 			n.Signal(syscall.SIGTERM)
 			n.Exits(0)
 			startAs(t, n, previous)
-			c.Settled()
+			c.AwaitLeader()
 		}
 	}
-	conn := dialRaw(t, c.Settled())
+	conn := dialRaw(t, c.AwaitLeader())
 	_, _ = conn.Write(codec.AppendRelease(nil, token, "pool"))
 	if got := conn.Frame(14); !strings.HasPrefix(got, "R") {
 		t.Fatalf("the release gets %q", got)
@@ -60,7 +60,7 @@ func TestUpgradeAndBackWithAWaiter(t *testing.T) {
 	for i := range 3 { // each commit makes the followers apply the one before
 		lock(t, cl, fmt.Sprint("after", i))
 	}
-	if c.Settled(); hasSemaphores {
+	if c.AwaitLeader(); hasSemaphores {
 		return
 	}
 	select {
@@ -68,7 +68,7 @@ func TestUpgradeAndBackWithAWaiter(t *testing.T) {
 		if !errors.Is(err, client.ErrUnsupported) {
 			t.Errorf("the waiter gets %v", err)
 		}
-	case <-time.After(servertest.Patience):
+	case <-time.After(servertest.Timeout):
 		t.Error("the waiter gets no answer")
 	}
 }

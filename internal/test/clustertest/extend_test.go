@@ -27,9 +27,9 @@ func TestAJobOutlivesTwoLeaders(t *testing.T) {
 		}
 	}()
 	for range 2 {
-		leader := c.Settled()
+		leader := c.AwaitLeader()
 		leader.Kill()
-		c.Settled()
+		c.AwaitLeader()
 		select {
 		case <-time.After(lease + time.Second):
 		case <-held.Done():

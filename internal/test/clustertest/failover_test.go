@@ -35,14 +35,14 @@ func TestCrashedLeaderIsReplacedEarly(t *testing.T) {
 	t.Parallel()
 	servertest.Conclusive(t, func() bool {
 		c := started(t, 3)
-		leader := c.Settled()
+		leader := c.AwaitLeader()
 		token := acquire(t, leader.ClientAddr(), "held")
 		frozen := c.Follower(leader)
 		servertest.Pause(t, frozen.Pid())
 		leader.Kill()
 		noticed := servertest.Until(func() bool { return electedEarly(c) == 1 }) // unless it had deposed a stalled leader
 		frozen.Signal(syscall.SIGCONT)
-		servertest.Run(t, 0, "release", "held", fmt.Sprint(token), "--addr="+c.Settled().ClientAddr())
+		servertest.Run(t, 0, "release", "held", fmt.Sprint(token), "--addr="+c.AwaitLeader().ClientAddr())
 		return noticed
 	})
 }
@@ -94,7 +94,7 @@ func TestRestartOfAProxyCausesNoEarlyElection(t *testing.T) {
 		n.Start("CLUSTER_LISTEN=" + behind(n))
 	}
 	for range 3 {
-		c.Settled()
+		c.AwaitLeader()
 		for _, p := range proxies { // all, because either end may have opened a wire
 			p.stop()
 		}
@@ -147,7 +147,7 @@ type failover struct {
 
 // transfer asks the admin API itself, because the start of a command would be measured too.
 func transfer(b *testing.B, leader *servertest.Node) {
-	if _, err := api.Ask(b.Context(), leader.AdminAddr(), nil, http.MethodPost, "/cluster/transfer", []byte("{}")); err != nil {
+	if _, err := api.Do(b.Context(), leader.AdminAddr(), nil, http.MethodPost, "/cluster/transfer", []byte("{}")); err != nil {
 		b.Fatal(err)
 	}
 }
@@ -173,7 +173,7 @@ func (f failover) prepare(b *testing.B, program string) (measure func() time.Dur
 		start(n)
 	}
 	return func() time.Duration {
-		leader := c.Settled()
+		leader := c.AwaitLeader()
 		locks, err := client.New(client.Config{Addrs: c.ClientAddrs()})
 		if err != nil {
 			b.Fatal(err)

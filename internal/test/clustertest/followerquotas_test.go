@@ -14,13 +14,13 @@ func TestFollowerShowsTheLeadersQuotas(t *testing.T) {
 	c := servertest.NewCluster(t, 2, "ACCESS_FILE="+putFile(t, dir, "access.toml", billingRules+"[quotas.\"billing/\"]\nholds = 1\n"))
 	c.StartAll()
 	c.Until("a grant", func() bool {
-		_, code := servertest.Output(t, "acquire", "billing/a", "--lease=250s", "--wait=0s", "--addr="+c.Settled().ClientAddr(), "--secret-file="+secret)
+		_, code := servertest.Output(t, "acquire", "billing/a", "--lease=250s", "--wait=0s", "--addr="+c.AwaitLeader().ClientAddr(), "--secret-file="+secret)
 		return code == 0 || code == 10
 	})
 	for _, n := range c.Nodes {
 		shows(t, n.Server, "status", `holds of billing/ +1 +1 +closed`)
 	}
-	leader := c.Settled()
+	leader := c.AwaitLeader()
 	follower := c.Follower(leader)
 	leader.Kill()
 	c.Until("without a leader, no quota is shown", func() bool {

@@ -55,7 +55,7 @@ func TestFreedKeyOfUnknownHoldersIsRecorded(t *testing.T) {
 	s := servertest.Start(t, "STATE_DIR="+t.TempDir())
 	servertest.Run(t, 0, "acquire", "other", "--lease=250s", "--addr="+s.Client)
 	s.Kill()
-	s = s.Again()
+	s = s.Restart()
 	locks, _ := namedClient(t, s.Client)
 	go locks.Acquire(t.Context(), "k", 0, client.Wait(250*time.Second))
 	shows(t, s, "keys free k", "k is free.* an unknown client")

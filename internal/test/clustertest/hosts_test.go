@@ -33,7 +33,7 @@ func slowDisk(t *testing.T, n *servertest.Node, by time.Duration) (end func()) {
 func TestSlowDisks(t *testing.T) {
 	t.Parallel()
 	c := started(t, 3)
-	leader, cl := c.Settled(), dial(t, c)
+	leader, cl := c.AwaitLeader(), dial(t, c)
 	for _, n := range c.Nodes {
 		if n != leader {
 			slowDisk(t, n, 1100*time.Millisecond)
@@ -57,7 +57,7 @@ func TestSlowDisks(t *testing.T) {
 func TestLeaderWhoseDiskDegradesIsReplaced(t *testing.T) {
 	t.Parallel()
 	c := started(t, 3)
-	leader := c.Settled()
+	leader := c.AwaitLeader()
 	follower, began := c.Follower(leader), time.Now()
 	term := follower.Status().Term
 	leads := func() bool { s := follower.Status(); return s.Term == term && s.Leader == leader.Name }
@@ -95,7 +95,7 @@ func TestLeaderStaysWhileAllDisksAreSlow(t *testing.T) {
 func TestLaggingFollowerIsNotReady(t *testing.T) {
 	t.Parallel()
 	c := started(t, 3)
-	n := c.Follower(c.Settled())
+	n := c.Follower(c.AwaitLeader())
 	awaitReadiness(c, n, http.StatusOK, "ready")
 	end := slowDisk(t, n, time.Hour)
 	lock(t, dial(t, c), "key")
@@ -160,11 +160,11 @@ func TestSlowDNSAndProxy(t *testing.T) {
 		return dns.Queries.Load() == before
 	})
 	dns.Delay(time.Hour)
-	leader := c.Settled()
+	leader := c.AwaitLeader()
 	n := c.Follower(leader)
 	n.Kill()
 	n.Start("CLUSTER_LISTEN=" + n.PeerAddr())
-	c.Settled()
+	c.AwaitLeader()
 	leader.Kill()
 	lock(t, dial(t, c), "without-dns")
 }
@@ -209,7 +209,7 @@ func TestSettingsMismatch(t *testing.T) {
 			for _, n := range c.Nodes {
 				n.Start(setting)
 			}
-			c.Settled()
+			c.AwaitLeader()
 			odd := c.Nodes[0]
 			restart(odd)
 			for _, n := range c.Nodes {
@@ -219,28 +219,30 @@ func TestSettingsMismatch(t *testing.T) {
 			if out := c.Run("status"); !strings.Contains(out, name+": n1 ") || !strings.Contains(out, "n1 does not serve clients") {
 				t.Errorf("status:\n%s", out)
 			}
-			c.Settled()
+			c.AwaitLeader()
 			servertest.Run(t, 1, "cluster", "transfer", odd.Name, "--admin-addr="+c.AdminAddrs())
 
 			// It gets the longer log, so only it can win the next election.
 			c.Nodes[1].Kill()
-			c.Settled()
+			c.AwaitLeader()
 			c.Run("add", "n9", "--peer="+servertest.FreeAddr(), "--client="+servertest.FreeAddr())
 			c.Nodes[2].Kill()
 			c.Nodes[1].Start(setting)
-			if leader := c.Settled(); leader == odd || odd.Status().Counts.Elections == 0 {
+			if leader := c.AwaitLeader(); leader == odd || odd.Status().Counts.Elections == 0 {
 				t.Fatalf("%s serves; n1: %+v", leader.Name, odd.Status())
 			}
 
 			restart(c.Nodes[2])
-			c.Until("the majority is without it", func() bool { return c.Settled().Status().Members[0].Unfit == "" && odd.Status().Members[0].Unfit == "" })
+			c.Until("the majority is without it", func() bool {
+				return c.AwaitLeader().Status().Members[0].Unfit == "" && odd.Status().Members[0].Unfit == ""
+			})
 			c.Until("it leads", func() bool {
 				c.Run("transfer", odd.Name)
-				return c.Settled() == odd
+				return c.AwaitLeader() == odd
 			})
 			acquire(t, odd.ClientAddr(), "key")
 			restart(c.Nodes[2], setting)
-			c.Until("it gives up leadership", func() bool { return c.Settled() != odd })
+			c.Until("it gives up leadership", func() bool { return c.AwaitLeader() != odd })
 			restart(odd, setting)
 			c.Nodes[1].AwaitMetric("ticketing_cluster_settings_mismatches", 0)
 		})

@@ -18,14 +18,14 @@ import (
 // The target is at most twice etcd's. Use -benchtime 30x: an iteration is a second.
 func BenchmarkIdle(b *testing.B) {
 	etcd := startEtcd(b)
-	ca := servertest.NewAuthority(b)
+	ca := servertest.NewCA(b)
 	c := servertest.NewCluster(b, 3, "CLUSTER_TLS_CA_FILE="+ca.File)
 	var ours []*servertest.Process
 	for _, n := range c.Nodes {
 		cert := ca.Sign(&x509.Certificate{Subject: pkix.Name{CommonName: n.Name}, IPAddresses: []net.IP{net.ParseIP(n.Host)}, NotAfter: time.Now().Add(time.Hour)})
 		ours = append(ours, n.Start("CLUSTER_TLS_CERT_FILE="+cert.CertFile, "CLUSTER_TLS_KEY_FILE="+cert.KeyFile).Process)
 	}
-	c.Settled()
+	c.AwaitLeader()
 	if !servertest.SmokeRun() {
 		time.Sleep(5 * time.Second) // both finish starting
 	}

@@ -28,12 +28,12 @@ func TestIncidentThroughAFollower(t *testing.T) {
 
 // incident may fail if the leader changes, because waits and their history are the leader's.
 func incident(t *testing.T, c *servertest.Cluster) (err error) {
-	c.Until("semaphores are granted", func() bool { return c.Settled().Status().ExtendedRecords })
+	c.Until("semaphores are granted", func() bool { return c.AwaitLeader().Status().ExtendedRecords })
 	ask := func(code int, want string, args ...string) {
 		if err != nil {
 			return
 		}
-		out, got := servertest.Output(t, append(args, "--admin-addr="+c.Follower(c.Settled()).AdminAddr())...)
+		out, got := servertest.Output(t, append(args, "--admin-addr="+c.Follower(c.AwaitLeader()).AdminAddr())...)
 		if got != code || !regexp.MustCompile(want).MatchString(out) {
 			err = fmt.Errorf("%v: exit code %d, want %d and %s in\n%s", args, got, code, want, out)
 		}
@@ -57,7 +57,7 @@ func incident(t *testing.T, c *servertest.Cluster) (err error) {
 		_, err := sound.AcquireSet(t.Context(), []string{"0", "b/7"}, 0, long, client.LongWait(time.Hour))
 		granted <- err
 	}()
-	c.Until("it waits", func() bool { return len(granted) > 0 || c.Settled().Metrics()["ticketing_waiters"] == 1 })
+	c.Until("it waits", func() bool { return len(granted) > 0 || c.AwaitLeader().Metrics()["ticketing_waiters"] == 1 })
 
 	ask(0, `b/7 +\S+ +0 +1\n`, "top", "--holder=sound")
 	ask(0, `no client waits now`, "top", "--prefix=c/")

@@ -18,7 +18,7 @@ import (
 func TestTransfer(t *testing.T) {
 	t.Parallel()
 	undisturbed(t, func(c *servertest.Cluster) (moves uint64, err error) {
-		old := c.Settled()
+		old := c.AwaitLeader()
 		next := c.Follower(old)
 		seen := c.LeadersSeen()
 		waiters := func(n *servertest.Node, want float64) { // unless the lead has moved by itself
@@ -53,7 +53,7 @@ func TestTransfer(t *testing.T) {
 		if got, want := byHand.Rest(), "M"+next.ClientAddr()+"\n"; got != want {
 			return moves, fmt.Errorf("the client that waited by hand got %q, want %q", got, want)
 		}
-		if leader := c.Settled(); leader != next {
+		if leader := c.AwaitLeader(); leader != next {
 			return moves, fmt.Errorf("%s leads, want %s", leader.Name, next.Name)
 		}
 		waiters(next, 1) // the official client's
@@ -70,7 +70,7 @@ func TestTransfer(t *testing.T) {
 		}
 		c.Run("transfer", old.Name, "--admin-addr="+old.AdminAddr())
 		moves++
-		if leader := c.Settled(); leader != old {
+		if leader := c.AwaitLeader(); leader != old {
 			return moves, fmt.Errorf("%s leads, want %s", leader.Name, old.Name)
 		}
 		return moves, nil
@@ -82,7 +82,7 @@ func TestTransfer(t *testing.T) {
 func TestFollowersNameTheLeader(t *testing.T) {
 	t.Parallel()
 	undisturbed(t, func(c *servertest.Cluster) (moves uint64, err error) {
-		old := c.Settled()
+		old := c.AwaitLeader()
 		next := c.Follower(old)
 		clients := map[*servertest.Node]*servertest.Raw{}
 		for _, n := range c.Nodes {
@@ -95,7 +95,7 @@ func TestFollowersNameTheLeader(t *testing.T) {
 			}
 		}
 		c.Run("transfer", next.Name)
-		c.Settled()
+		c.AwaitLeader()
 		lock(t, dial(t, c), "served") // the node that leads answers, too
 		for n, r := range clients {
 			if n == next {
@@ -125,7 +125,7 @@ func TestFailOver(t *testing.T) {
 	}()
 	var old *servertest.Node
 	c.Until("a client waits at the leader", func() bool {
-		old = c.Settled()
+		old = c.AwaitLeader()
 		return old.Metrics()["ticketing_waiters"] == 1 || len(waits) > 0 // it has lost another leader already
 	})
 	old.Kill()
@@ -146,8 +146,8 @@ func TestFailOver(t *testing.T) {
 	<-released
 	lockAgain(t, cl, held.Key()) // the clients that waited there are not in a queue any more
 	old.Start()
-	c.Settled()
-	c.Until("the old leader has caught up", func() bool { return old.Status().Applied >= c.Settled().Status().Commit })
+	c.AwaitLeader()
+	c.Until("the old leader has caught up", func() bool { return old.Status().Applied >= c.AwaitLeader().Status().Commit })
 }
 
 // worker takes and releases keys until ctx is done, and counts what came of it.

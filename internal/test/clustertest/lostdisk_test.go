@@ -99,7 +99,7 @@ func TestLeaseEndsThoughTheLeaderChanges(t *testing.T) {
 		if changes == 15 {
 			t.Fatalf("%v after a grant for %v the key is still held", time.Since(asked), lease)
 		}
-		leader := c.Settled()
+		leader := c.AwaitLeader()
 		leader.Kill()
 		leader.Start()
 	}

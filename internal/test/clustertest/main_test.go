@@ -13,7 +13,7 @@ import (
 const together = 3
 
 func TestMain(m *testing.M) {
-	servertest.Together(together)
+	servertest.SetParallelism(together)
 	need.SlowPackage()
 	os.Exit(m.Run())
 }

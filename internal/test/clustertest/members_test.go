@@ -17,7 +17,7 @@ import (
 func TestWipedDisk(t *testing.T) {
 	t.Parallel()
 	c := started(t, 3)
-	leader := c.Settled()
+	leader := c.AwaitLeader()
 	victim := c.Follower(leader)
 	victim.Signal(syscall.SIGTERM)
 	victim.Exits(0)
@@ -66,7 +66,7 @@ func TestSemaphoresAfterARestartWithoutOneMember(t *testing.T) {
 	c.Nodes[0].Start()
 	c.Nodes[1].Start()
 	c.Until("a semaphore is granted", func() bool {
-		_, code := servertest.Output(t, "lock", "pool", "--limit=100", "--addr="+c.Settled().ClientAddr(), "--", "true")
+		_, code := servertest.Output(t, "lock", "pool", "--limit=100", "--addr="+c.AwaitLeader().ClientAddr(), "--", "true")
 		return code == 0
 	})
 }
@@ -79,7 +79,7 @@ func endsSoon(t *testing.T, n *servertest.Node) (log string) {
 	p, err := servertest.Launch(cmd)
 	if err == nil {
 		defer p.Kill()
-		err = p.Wait(servertest.Patience)
+		err = p.Wait(servertest.Timeout)
 		log = p.Log.String()
 	} else if failed := (*servertest.StartError)(nil); errors.As(err, &failed) {
 		log = failed.Log
@@ -104,7 +104,7 @@ func TestJoinAndRemove(t *testing.T) {
 	newest := c.Nodes[4]
 	c.Until(newest.Name+" leads", func() bool {
 		c.Run("transfer", newest.Name)
-		return c.Settled() == newest
+		return c.AwaitLeader() == newest
 	})
 	release(t, held) // at a leader that was not there when it was granted
 
@@ -114,7 +114,7 @@ func TestJoinAndRemove(t *testing.T) {
 			t.Errorf("a node that was removed says\n%s", log)
 		}
 	}
-	leader := c.Settled()
+	leader := c.AwaitLeader()
 	if out := servertest.Run(t, 1, "cluster", "remove", "n9", "--admin-addr="+leader.AdminAddr()); !strings.Contains(out, "n9 is not a member") {
 		t.Error(out)
 	}
@@ -129,13 +129,13 @@ func TestJoinAndRemove(t *testing.T) {
 func TestTheLastNodeStartsAlone(t *testing.T) {
 	t.Parallel()
 	c := started(t, 2)
-	leader := c.Settled()
+	leader := c.AwaitLeader()
 	other := c.Follower(leader)
 	c.Run("remove", other.Name)
 	leader.Kill()
 	other.Kill()
 	leader.Start()
-	c.Settled()
+	c.AwaitLeader()
 	lock(t, dial(t, c), "k")
 }
 

@@ -61,7 +61,7 @@ func TestRecoveryOnTwoNodes(t *testing.T) {
 		servertest.Run(t, 0, recoverOn(n)...)
 	}
 	c.Nodes[0].Start()
-	c.Settled()
+	c.AwaitLeader()
 	servertest.Conclusive(t, func() bool {
 		p, err := servertest.Launch(c.Nodes[1].Command())
 		if err != nil {

@@ -28,7 +28,7 @@ func TestOperatorSeesWhoUsesTheOldSecret(t *testing.T) {
 			hold := func(secret string) (name string) {
 				cmd := exec.Command(servertest.Program(t), "lock", "billing/"+secret, "--addr="+s.Client, "--", "sh", "-c", "echo holding; exec sleep 600")
 				cmd.Env = servertest.Environ("AUTH_SECRET="+secret, "PATH=/usr/bin:/bin")
-				servertest.StartJob(t, cmd).Says(0, "holding")
+				servertest.StartJob(t, cmd).AwaitStdout(0, "holding")
 				return fmt.Sprintf("sh[%d]", cmd.Process.Pid)
 			}
 			listed := func(want string) {

@@ -16,7 +16,7 @@ import (
 func TestOperatorsAskAnyNode(t *testing.T) {
 	t.Parallel()
 	undisturbed(t, func(c *servertest.Cluster) (moves uint64, err error) {
-		leader := c.Settled()
+		leader := c.AwaitLeader()
 		follower := c.Follower(leader)
 		seen := c.LeadersSeen()
 		dead := dialRaw(t, leader)
@@ -41,7 +41,7 @@ func TestOperatorsAskAnyNode(t *testing.T) {
 			return 0, errors.New(out)
 		}
 		c.Run("transfer", follower.Name, at)
-		c.Settled()
+		c.AwaitLeader()
 		if out := keys(); !strings.HasPrefix(out, "held keys: 1") || !strings.Contains(out, "an unknown client  unknown") {
 			return 1, fmt.Errorf("the next leader knows of:\n%s", out)
 		}
@@ -57,7 +57,7 @@ func TestOperatorsAskAnyNode(t *testing.T) {
 func TestWebPagesAskNoNode(t *testing.T) {
 	t.Parallel()
 	c := started(t, 3)
-	leader := c.Settled()
+	leader := c.AwaitLeader()
 	ask := func(method, path, host string, header ...string) int {
 		t.Helper()
 		req, err := http.NewRequest(method, "http://"+leader.PeerAddr()+path, strings.NewReader("{}"))
@@ -77,7 +77,7 @@ func TestWebPagesAskNoNode(t *testing.T) {
 	}
 	keys, transfer, hello := "/ticketing/operators/keys", "/ticketing/operators/cluster/transfer", "/ticketing/hello"
 	c.Until("a node reads the keys of the leader", func() bool {
-		leader = c.Settled()
+		leader = c.AwaitLeader()
 		return ask("GET", keys, leader.PeerAddr()) == 200
 	})
 	for what, code := range map[string]int{

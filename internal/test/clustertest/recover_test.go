@@ -24,7 +24,7 @@ func contains(t *testing.T, out, want string) {
 
 func notGranted(t *testing.T, c *servertest.Cluster, key string) {
 	t.Helper()
-	c.Settled()
+	c.AwaitLeader()
 	if out, code := servertest.Output(t, "acquire", key, "--wait=0s", "--addr="+addrs(c)); code == 0 {
 		t.Fatalf("%s is granted: %s", key, out)
 	}
@@ -35,11 +35,11 @@ func failOver(c *servertest.Cluster) {
 	for _, n := range c.Nodes {
 		c.Until("all vote", func() bool { return slices.Equal(n.Members(), []string{"n1", "n2", "n3"}) })
 	}
-	leader := c.Settled()
+	leader := c.AwaitLeader()
 	leader.Kill()
-	c.Settled()
+	c.AwaitLeader()
 	leader.Start()
-	c.Settled()
+	c.AwaitLeader()
 }
 
 func loseAll(t *testing.T, c *servertest.Cluster) {
@@ -70,7 +70,7 @@ func TestImportFromASingleNode(t *testing.T) {
 		failOver(c)
 		notGranted(t, c, "held")
 		if signal == syscall.SIGKILL {
-			servertest.Run(t, 0, "resume", "--admin-addr="+c.Settled().AdminAddr())
+			servertest.Run(t, 0, "resume", "--admin-addr="+c.AwaitLeader().AdminAddr())
 		} else {
 			servertest.Run(t, 0, "release", "held", fmt.Sprint(token), "--addr="+addrs(c))
 		}
@@ -102,7 +102,7 @@ func TestRecover(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	c.Settled()
+	c.AwaitLeader()
 	servertest.Run(t, 0, "release", "missed", fmt.Sprint(stale), "--addr="+addrs(c))
 	missed := acquire(t, addrs(c), "missed")
 	restore()
@@ -124,7 +124,7 @@ func TestRecover(t *testing.T) {
 		_, err := cl.Acquire(t.Context(), "missed", 0, client.Wait(2*time.Second))
 		waiter <- err
 	}()
-	c.Until("a client waits", func() bool { return len(waiter) > 0 || c.Settled().Metrics().Sum("ticketing_waiters") > 0 })
+	c.Until("a client waits", func() bool { return len(waiter) > 0 || c.AwaitLeader().Metrics().Sum("ticketing_waiters") > 0 })
 	servertest.Run(t, 0, "release", "missed", fmt.Sprint(stale), "--addr="+addrs(c))
 	if <-waiter == nil {
 		t.Fatal("an outdated hold was handed over during the pause")
@@ -132,11 +132,11 @@ func TestRecover(t *testing.T) {
 	notGranted(t, c, "missed")
 	contains(t, c.Run("status"), "ticketing resume")
 	c.Until("a follower shows the pause, and whose figures it has", func() bool {
-		n := c.Follower(c.Settled())
+		n := c.Follower(c.AwaitLeader())
 		_, status := n.Get("/status")
 		return strings.Contains(status, "paused_until") && strings.Contains(servertest.Run(t, 0, "status", "--admin-addr="+n.AdminAddr()), "of the follower "+n.Name)
 	})
-	servertest.Run(t, 0, "resume", "--admin-addr="+c.Follower(c.Settled()).AdminAddr())
+	servertest.Run(t, 0, "resume", "--admin-addr="+c.Follower(c.AwaitLeader()).AdminAddr())
 	first := acquire(t, addrs(c), "missed")
 	failOver(c)
 	notGranted(t, c, "known")
@@ -165,7 +165,7 @@ func TestFirstToken(t *testing.T) {
 		c.Nodes[0].Start()
 		c.Nodes[1].Start()
 		c.Nodes[2].Start(first) // not the node that bootstraps
-		c.Settled()
+		c.AwaitLeader()
 		s := servertest.Start(t, "STATE_DIR="+dir, first)
 		for _, addr := range []string{addrs(c), s.Client} {
 			if token := acquire(t, addr, first); round == 0 && token != 5000 || round == 1 && (token <= 5000 || token >= 1<<53) {

@@ -21,7 +21,7 @@ func rolling(t *testing.T, c *servertest.Cluster, programs ...string) {
 	cl := dial(t, c)
 	ctx, stop := context.WithCancel(t.Context())
 	defer stop()
-	term := c.Settled().Status().Term
+	term := c.AwaitLeader().Status().Term
 	var w worker
 	var running sync.WaitGroup
 	for i := range 4 {
@@ -33,7 +33,7 @@ func rolling(t *testing.T, c *servertest.Cluster, programs ...string) {
 	}
 	handed := 0
 	for _, program := range programs {
-		n := c.Settled()
+		n := c.AwaitLeader()
 		granted := w.granted.Load()
 		c.Until("there is load", func() bool { return w.granted.Load() > granted+20 || t.Failed() })
 		n.Signal(syscall.SIGTERM)
@@ -46,7 +46,7 @@ func rolling(t *testing.T, c *servertest.Cluster, programs ...string) {
 	c.Until("it goes on", func() bool { return w.granted.Load() > granted+20 || t.Failed() })
 	stop()
 	running.Wait()
-	planned := c.Settled().Status().Term == term+uint64(len(programs)) && handed == len(programs)
+	planned := c.AwaitLeader().Status().Term == term+uint64(len(programs)) && handed == len(programs)
 	t.Logf("%d grants, %d refused, %d indeterminate; leadership transferred %d times", w.granted.Load(), w.refused.Load(), w.unknown.Load(), handed)
 	if planned && w.unknown.Load() != 0 {
 		t.Errorf("the lead moved as planned, and %d answers did not come", w.unknown.Load())
@@ -83,7 +83,7 @@ func TestUpgradeAndBack(t *testing.T) {
 	for _, n := range c.Nodes {
 		startAs(t, n, previous)
 	}
-	c.Settled()
+	c.AwaitLeader()
 	help, err := exec.Command(previous, "lock", "--help").Output()
 	if err != nil {
 		t.Fatal(err)
@@ -91,7 +91,7 @@ func TestUpgradeAndBack(t *testing.T) {
 	hasNames := strings.Contains(string(help), "--name")
 	change := func(program string, nodes ...*servertest.Node) {
 		for _, n := range nodes {
-			if !hasNames && c.Settled().Status().ExtendedRecords {
+			if !hasNames && c.AwaitLeader().Status().ExtendedRecords {
 				t.Fatal("extended records are allowed beside an old member")
 			}
 			for n.Cmd.Path != program {
@@ -103,7 +103,7 @@ func TestUpgradeAndBack(t *testing.T) {
 	change(present, c.Nodes[:2]...)
 	change(previous, c.Nodes[:2]...)
 	change(present, c.Nodes...)
-	c.Until("extended records are allowed", func() bool { return c.Settled().Status().ExtendedRecords })
+	c.Until("extended records are allowed", func() bool { return c.AwaitLeader().Status().ExtendedRecords })
 	lock(t, dial(t, c), "named")
 	if hasNames {
 		change(previous, c.Nodes...)
@@ -111,7 +111,7 @@ func TestUpgradeAndBack(t *testing.T) {
 	}
 	old := c.Add()
 	c.Run("add", old.Name, "--peer="+old.PeerAddr(), "--client="+old.ClientAddr())
-	c.Settings = []string{"CLUSTER_JOIN=true", "CLUSTER_PEERS=" + servertest.Peers(&c.Settled().Member, &old.Member)}
+	c.Settings = []string{"CLUSTER_JOIN=true", "CLUSTER_PEERS=" + servertest.Peers(&c.AwaitLeader().Member, &old.Member)}
 	startAs(t, old, previous)
 	contains(t, old.Exits(1), "runs an older release")
 }
@@ -126,7 +126,7 @@ func TestUpgradeAndBackByReplacement(t *testing.T) {
 		c := servertest.NewCluster(t, 1)
 		first, second := c.Nodes[0], c.Add()
 		startAs(t, first, programs[0])
-		c.Settled()
+		c.AwaitLeader()
 		c.Run("add", second.Name, "--peer="+second.PeerAddr(), "--client="+second.ClientAddr())
 		c.Settings = []string{"CLUSTER_JOIN=true", "CLUSTER_PEERS=" + servertest.Peers(&first.Member, &second.Member)}
 		startAs(t, second, programs[1])

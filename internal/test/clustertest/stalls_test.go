@@ -47,7 +47,7 @@ func eachLoad(b *testing.B, f func(b *testing.B, c *servertest.Cluster)) {
 // different times. The target is at most one. Use -benchtime 6x: an iteration is 6 s.
 func BenchmarkStallingDisks(b *testing.B) {
 	eachLoad(b, func(b *testing.B, c *servertest.Cluster) {
-		term := c.Settled().Status().Term
+		term := c.AwaitLeader().Status().Term
 		for b.Loop() {
 			for _, n := range c.Nodes {
 				next := time.After(2 * time.Second)
@@ -58,7 +58,7 @@ func BenchmarkStallingDisks(b *testing.B) {
 				<-next
 			}
 		}
-		elections := c.Settled().Status().Term - term
+		elections := c.AwaitLeader().Status().Term - term
 		if b.ReportMetric(float64(elections), "elections"); elections > 1 {
 			b.Errorf("%d elections", elections)
 		}
@@ -73,7 +73,7 @@ func BenchmarkSlowLeader(b *testing.B) {
 			eachLoad(b, func(b *testing.B, c *servertest.Cluster) {
 				var longest time.Duration
 				for b.Loop() {
-					leader := c.Settled()
+					leader := c.AwaitLeader()
 					follower, began := c.Follower(leader), time.Now()
 					end, err := leader.SlowDisk(sync)
 					need.Require(b, err)

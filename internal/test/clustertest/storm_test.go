@@ -57,9 +57,9 @@ func runReconnectStorm(b *testing.B, fault stormFault) {
 		size, lease = 20, 3*time.Second
 	}
 	c := servertest.NewCluster(b, fault.nodes, "MAX_CONNECTIONS=8192", "MAX_HOLD=1h")
-	var ca *servertest.Authority
+	var ca *servertest.CA
 	if !fault.plaintext {
-		ca = servertest.NewAuthority(b)
+		ca = servertest.NewCA(b)
 		var ips []net.IP
 		for _, n := range c.Nodes {
 			ips = append(ips, net.ParseIP(n.Host))
@@ -77,7 +77,7 @@ func runReconnectStorm(b *testing.B, fault stormFault) {
 		start = startClientProgram
 	}
 	clients := start(b, size, lease, ca, addrs)
-	leader := c.Settled()
+	leader := c.AwaitLeader()
 	accepted := func() (sum float64) {
 		for _, n := range c.Nodes {
 			if n != leader {
@@ -108,7 +108,7 @@ type clientGroup struct {
 	lost    func() int // counts the clients that have lost their first key
 }
 
-func startGoClients(b *testing.B, size int, lease time.Duration, ca *servertest.Authority, addrs []string) clientGroup {
+func startGoClients(b *testing.B, size int, lease time.Duration, ca *servertest.CA, addrs []string) clientGroup {
 	cfg := client.Config{Addrs: addrs}
 	if ca != nil {
 		cfg.TLS = &tls.Config{RootCAs: ca.Pool}
@@ -148,7 +148,7 @@ func startGoClients(b *testing.B, size int, lease time.Duration, ca *servertest.
 // startClientProgram runs clients of another library. The program's arguments are their number, the lease in seconds,
 // the CA file, which is empty without TLS, and the addresses. It has three steps, and reads a line between them:
 // each client takes a key; each takes another; it counts the lost leases. After each step it prints a number.
-func startClientProgram(b *testing.B, size int, lease time.Duration, ca *servertest.Authority, addrs []string) clientGroup {
+func startClientProgram(b *testing.B, size int, lease time.Duration, ca *servertest.CA, addrs []string) clientGroup {
 	caFile := ""
 	if ca != nil {
 		caFile = ca.File

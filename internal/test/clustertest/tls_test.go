@@ -47,7 +47,7 @@ func TestTLSBetweenNodes(t *testing.T) {
 		t.Fatal(err)
 	}
 	third.Start(settings(third, dir)...)
-	c.Settled()
+	c.AwaitLeader()
 	lock(t, dial(t, c), "k")
 
 	for name, cfg := range map[string]*tls.Config{
@@ -93,12 +93,12 @@ func pair(t *testing.T, dir, name string) tls.Certificate {
 // TLS.
 func speak(t *testing.T, addr string, cfg *tls.Config) string {
 	t.Helper()
-	conn, err := net.DialTimeout("tcp", addr, servertest.Patience)
+	conn, err := net.DialTimeout("tcp", addr, servertest.Timeout)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer conn.Close()
-	conn.SetDeadline(time.Now().Add(servertest.Patience))
+	conn.SetDeadline(time.Now().Add(servertest.Timeout))
 	if cfg != nil {
 		cfg.ServerName, _, _ = net.SplitHostPort(addr)
 		conn = tls.Client(conn, cfg)

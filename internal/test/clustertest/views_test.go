@@ -87,7 +87,7 @@ func TestViewsOfSetsSharesAndNames(t *testing.T) {
 	if strings.Count(string(lines), `"ended":"freed"`) != 3 || !strings.Contains(log, `"name":"second"`) || strings.Contains(log+string(lines), override) {
 		t.Errorf("logs:\n%s%s", log, lines)
 	}
-	s = s.Again()
+	s = s.Restart()
 	shows(t, s, "keys done", `held by `+shownName+`.* \[kept\]\n`)
 	must(locks.Acquire(ctx, "reconnect", 0))
 	shows(t, s, "keys pool", `held by `+shownName+` at \S+ \[limit 3\]\n`)
@@ -97,7 +97,7 @@ func TestViewsAcrossLeaders(t *testing.T) {
 	t.Parallel()
 	c := servertest.NewCluster(t, 3)
 	first := c.StartAll()
-	c.Until("names are replicated", func() bool { return c.Settled().Status().ExtendedRecords })
+	c.Until("names are replicated", func() bool { return c.AwaitLeader().Status().ExtendedRecords })
 	locks, must := namedClient(t, c.ClientAddrs()...)
 	must(locks.Acquire(t.Context(), "k", 0, client.Lease(250*time.Second)))
 	second := c.Follower(first)
@@ -107,7 +107,7 @@ func TestViewsAcrossLeaders(t *testing.T) {
 			return client.ClassOf(err) == client.ClassNotGranted
 		})
 		c.Run("transfer", next.Name)
-		c.Settled()
+		c.AwaitLeader()
 	}
 	for _, n := range c.Nodes {
 		shows(t, n.Server, "history k", `^events: [2-9]; in progress: 1\n(n\d: covered since .*\n){3}`)

@@ -140,7 +140,7 @@ func TestProfilesDoNotBlock(t *testing.T) {
 		stop := s.keepServing(t, 4)
 		together(t, 3, func(i int) error {
 			path := []string{"/debug/pprof/profile?seconds=1", "/debug/pprof/trace?seconds=1", "/debug/pprof/goroutine?debug=2"}[i]
-			status, body, err := s.Ask(path)
+			status, body, err := s.Fetch(path)
 			if err != nil || status != 200 || len(body) < 100 {
 				return fmt.Errorf("%s: %d, %d bytes, %v", path, status, len(body), err)
 			}

@@ -268,7 +268,7 @@ func TestDrainIsBounded(t *testing.T) {
 		p.ends(shuttingDown)
 		ready := 0
 		for s.Running() {
-			status, _, err := s.Ask("/readyz")
+			status, _, err := s.Fetch("/readyz")
 			if err != nil {
 				break // it has gone
 			}

@@ -18,6 +18,6 @@ func TestMain(m *testing.M) {
 	if os.Getenv(mortalAddr) != "" {
 		os.Exit(mortalMain())
 	}
-	servertest.Together(sleepers)
+	servertest.SetParallelism(sleepers)
 	os.Exit(m.Run())
 }

@@ -19,7 +19,7 @@ import (
 )
 
 // waitTimeout bounds every wait for something that must happen.
-const waitTimeout = servertest.Patience
+const waitTimeout = servertest.Timeout
 
 var lastOwner atomic.Uint64
 

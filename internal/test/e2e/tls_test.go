@@ -19,12 +19,12 @@ import (
 // certified is a server's certificate for 127.0.0.1, and the authority that vouches for it.
 type certified struct {
 	*servertest.Certificate
-	by *servertest.Authority
+	by *servertest.CA
 }
 
 func newCertified(t testing.TB) *certified {
 	t.Helper()
-	by := servertest.NewAuthority(t)
+	by := servertest.NewCA(t)
 	return &certified{by.Issue("server"), by}
 }
 

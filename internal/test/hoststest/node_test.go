@@ -47,7 +47,7 @@ func (s *site) expireCertificates() {
 			s.t.Fatal(err)
 		}
 		end := time.Now().Add(-time.Minute)
-		expired, err := (&certs.Authority{Certificate: pair}).Issue("n1", []string{"10.0.0.1"}, true, end, end)
+		expired, err := (&certs.CA{Certificate: pair}).Issue("n1", []string{"10.0.0.1"}, true, end, end)
 		if err != nil {
 			s.t.Fatal(err)
 		}

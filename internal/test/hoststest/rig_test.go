@@ -26,7 +26,7 @@ const (
 )
 
 func TestMain(m *testing.M) {
-	servertest.Together(3)
+	servertest.SetParallelism(3)
 	need.SlowPackage()
 	os.Exit(m.Run())
 }

@@ -68,18 +68,18 @@ func TestFollowTheLeader(t *testing.T) {
 		section(t, "recipes.md", followTitle, "python")+"for leader in leaders('api'): print(leader)", s.Client)
 	cmd.Env = append(os.Environ(), "PYTHONPATH="+pythonClient)
 	follower := servertest.StartJob(t, cmd)
-	at := follower.Says(0, "nobody\n")
+	at := follower.AwaitStdout(0, "nobody\n")
 	servertest.Run(t, 0, "acquire", "api", "--name=10.0.0.7:8080", "--lease=250s", "--addr="+s.Client)
-	led := follower.Says(at, "10.0.0.7:8080\n")
+	led := follower.AwaitStdout(at, "10.0.0.7:8080\n")
 	s.Kill()
-	s = s.Again()
+	s = s.Restart()
 	at = len(follower.Out.String())
 	for range 3 {
-		at = follower.Says(at, "unknown\n")
+		at = follower.AwaitStdout(at, "unknown\n")
 	}
 	if seen := follower.Out.String()[led:]; strings.Contains(seen, "nobody") {
 		t.Errorf("in the pause after a crash: %q", seen)
 	}
 	servertest.StartJob(t, servertest.ClientCommand(s, nil, "resume")).Exits(0)
-	follower.Says(at, "nobody\n")
+	follower.AwaitStdout(at, "nobody\n")
 }

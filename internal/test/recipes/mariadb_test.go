@@ -56,7 +56,7 @@ func TestFenceInMariaDB(t *testing.T) {
 	}
 	first := servertest.StartJob(t, cmd)
 	io.WriteString(input, fence("open", newer))
-	first.Says(0, newer)
+	first.AwaitStdout(0, newer)
 	late := begin(fence("open", older) + "COMMIT")
 	if !servertest.Until(func() bool {
 		out, _ := session("-e", "SHOW GLOBAL STATUS LIKE 'Innodb_row_lock_current_waits'").Output()

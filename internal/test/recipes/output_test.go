@@ -50,7 +50,7 @@ func TestOutputOfKeysAndHistory(t *testing.T) {
 	s := servertest.Start(t, "MAX_HOLD=24h")
 	start := func(script string) *servertest.Job { return servertest.StartJob(t, shell(s, script)) }
 	start("ticketing lock deploy --name=ci-41 -- sleep 1.1").Exits(0) // the history omits shorter holds
-	start("exec ticketing lock deploy --name=ci-42 -- sh -c 'echo held; exec sleep 600'").Says(0, "held")
+	start("exec ticketing lock deploy --name=ci-42 -- sh -c 'echo held; exec sleep 600'").AwaitStdout(0, "held")
 	start("ticketing lock deploy --name=ci-43 --wait=1s -- true").Exits(10)
 	start("exec ticketing lock deploy --name=ci-44 --wait=1h -- true")
 	start("ticketing lock nightly-report --name=web-7 --keep=10m -- true").Exits(0)
@@ -73,7 +73,7 @@ func TestOutputOfASingleNode(t *testing.T) {
 	servertest.Run(t, 0, "acquire", "k", "--lease=250s", "--addr="+s.Client)
 	s.Kill()
 	pause := manual.Blocks(t, "operating/restart.md", "After a crash", "text")[0]
-	example{"ticketing status", "...\n" + pause + "...\n"}.await(t, s.Again())
+	example{"ticketing status", "...\n" + pause + "...\n"}.await(t, s.Restart())
 }
 
 func TestOutputOfBench(t *testing.T) {
@@ -90,10 +90,10 @@ func TestOutputOfARecovery(t *testing.T) {
 	n1, n2, n3 := c.Nodes[0], c.Nodes[1], c.Nodes[2]
 	c.StartAll()
 	servertest.Conclusive(t, func() bool {
-		if c.Settled() != n1 {
+		if c.AwaitLeader() != n1 {
 			c.Run("transfer", "n1")
 		}
-		return c.Settled() == n1
+		return c.AwaitLeader() == n1
 	})
 	n3.Kill()
 	status := examples(t, page, "Recover a cluster")[0]

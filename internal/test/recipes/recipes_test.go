@@ -23,7 +23,7 @@ import (
 func TestMain(m *testing.M) {
 	need.SlowPackage()
 	servertest.AddToPath()
-	servertest.Together(5)
+	servertest.SetParallelism(5)
 	m.Run()
 	os.RemoveAll(pythonEnv)
 }
@@ -92,7 +92,7 @@ func testRecipes(t *testing.T, way string) {
 	server := blocks(sections[0], "sh")[0]
 	t.Run("server down", func(t *testing.T) { outage(t, recipes, way) })
 	t.Run("secret missing", func(t *testing.T) {
-		servertest.StartJob(t, exec.Command("ticketing", "serve", "--auth-secret=hush", "--max-connections=100")).Says(0, "client 127.0.0.1:5225\n")
+		servertest.StartJob(t, exec.Command("ticketing", "serve", "--auth-secret=hush", "--max-connections=100")).AwaitStdout(0, "client 127.0.0.1:5225\n")
 		outage(t, recipes, way)
 	})
 
@@ -162,7 +162,7 @@ func testRecipes(t *testing.T, way string) {
 			cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 			serving := servertest.StartJob(t, cmd)
 			defer syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL)
-			serving.Says(0, "client 127.0.0.1:5225\n")
+			serving.AwaitStdout(0, "client 127.0.0.1:5225\n")
 			if !slices.Contains(withoutOwnWork, title) {
 				newKitchen(t, r, way).reportsFailedWork()
 			}

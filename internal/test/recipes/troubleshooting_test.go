@@ -162,6 +162,6 @@ func (m mistake) run(t *testing.T) (printed string, exit int) {
 	cmd := shell(s, variables.Replace(m.script))
 	cmd.Env = append(cmd.Env, "SERVER="+strconv.Itoa(s.Cmd.Process.Pid))
 	job := servertest.StartJob(t, cmd)
-	job.Ends()
+	job.AwaitExit()
 	return job.Out.String() + job.Err.String(), cmd.ProcessState.ExitCode()
 }

@@ -14,14 +14,14 @@ import (
 )
 
 // scraper closes each connection, which would otherwise count among the server's open files.
-var scraper = &http.Client{Timeout: Patience, Transport: &http.Transport{DisableKeepAlives: true}}
+var scraper = &http.Client{Timeout: Timeout, Transport: &http.Transport{DisableKeepAlives: true}}
 
-// Ask gets a page of the admin endpoint.
-func (p *Process) Ask(path string) (status int, body string, err error) {
-	return ask(p.Admin, path)
+// Fetch gets a page of the admin endpoint.
+func (p *Process) Fetch(path string) (status int, body string, err error) {
+	return fetch(p.Admin, path)
 }
 
-func ask(addr, path string) (status int, body string, err error) {
+func fetch(addr, path string) (status int, body string, err error) {
 	resp, err := scraper.Get("http://" + addr + path)
 	if err != nil {
 		return 0, "", err
@@ -50,8 +50,8 @@ func (m Metrics) Sum(name string) (sum float64) {
 func (p *Process) ReadMetrics() (Metrics, error) {
 	for begin := time.Now(); ; {
 		asked := time.Now()
-		status, body, err := p.Ask("/metrics")
-		if errors.Is(err, io.EOF) && p.Running() && time.Since(begin) < Patience {
+		status, body, err := p.Fetch("/metrics")
+		if errors.Is(err, io.EOF) && p.Running() && time.Since(begin) < Timeout {
 			continue
 		}
 		if err != nil {
@@ -73,7 +73,7 @@ func (p *Process) ReadMetrics() (Metrics, error) {
 		if oldest <= time.Since(asked).Seconds() {
 			return m, nil
 		}
-		if time.Since(begin) > Patience {
+		if time.Since(begin) > Timeout {
 			return nil, fmt.Errorf("/metrics: a loop has told nothing for %v s", oldest)
 		}
 	}
@@ -98,7 +98,7 @@ func parseMetrics(text string) (Metrics, error) {
 
 // clusterStatus fetches a node's status. It returns the zero value if the node does not answer.
 func clusterStatus(addr string) (s replica.Status) {
-	if _, body, err := ask(addr, "/cluster"); err != nil || json.Unmarshal([]byte(body), &s) != nil {
+	if _, body, err := fetch(addr, "/cluster"); err != nil || json.Unmarshal([]byte(body), &s) != nil {
 		return replica.Status{}
 	}
 	return s

@@ -149,7 +149,7 @@ func (c *Cluster) StartAll() (leader *Node) {
 	for _, n := range c.Nodes {
 		n.Start()
 	}
-	return c.Settled()
+	return c.AwaitLeader()
 }
 
 // Until polls until ok returns true.
@@ -161,11 +161,11 @@ func (c *Cluster) Until(what string, ok func() bool) {
 	for _, n := range c.Nodes {
 		c.t.Logf("%s: %+v", n.Name, n.Status())
 	}
-	c.t.Fatalf("not after %v: %s", Patience, what)
+	c.t.Fatalf("not after %v: %s", Timeout, what)
 }
 
-// Settled waits until a leader serves and all running nodes know it, and returns the leader.
-func (c *Cluster) Settled() (leader *Node) {
+// AwaitLeader waits until a leader serves and all running nodes know it, and returns the leader.
+func (c *Cluster) AwaitLeader() (leader *Node) {
 	c.t.Helper()
 	c.Until("one leader that all follow", func() bool {
 		leader = nil
@@ -242,7 +242,7 @@ func (c *Cluster) Run(args ...string) string {
 		}
 		late := strings.Contains(out, "no majority") || strings.Contains(out, "no quorum") || // the last release has other words
 			strings.Contains(out, "take the lead") || strings.Contains(out, "can become leader") || strings.Contains(out, "transfer timed out") || strings.Contains(out, "no answer within")
-		if c.Settled(); try == 3 || !late && c.LeadersSeen() == seen {
+		if c.AwaitLeader(); try == 3 || !late && c.LeadersSeen() == seen {
 			c.t.Fatalf("ticketing %v: exit code %d\n%s", args, code, out)
 		}
 		args = append(args, all)

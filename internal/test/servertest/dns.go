@@ -22,7 +22,7 @@ type DNS struct {
 }
 
 // StartDNS starts the server and mounts a resolv.conf, kept in dir, that names it. Only a process
-// that has called [Settle] may do so.
+// that has called [SetUpNamespaces] may do so.
 func StartDNS(dir string) (*DNS, error) {
 	conf := filepath.Join(dir, "resolv.conf")
 	if err := os.WriteFile(conf, []byte("nameserver 127.0.0.53\n"), 0o644); err != nil {

@@ -131,8 +131,8 @@ func (k *Keyboard) Type(keys string) {
 	}
 }
 
-// Says waits for text on stdout after the offset from, and returns the offset of its end.
-func (j *Job) Says(from int, text string) int {
+// AwaitStdout waits for text on stdout after the offset from, and returns the offset of its end.
+func (j *Job) AwaitStdout(from int, text string) int {
 	j.t.Helper()
 	behind, ok := j.Out.Await(from, text)
 	if !ok {
@@ -141,8 +141,8 @@ func (j *Job) Says(from int, text string) int {
 	return behind
 }
 
-// Reports waits for text on stderr.
-func (j *Job) Reports(text string) {
+// AwaitStderr waits for text on stderr.
+func (j *Job) AwaitStderr(text string) {
 	j.t.Helper()
 	if _, ok := j.Err.Await(0, text); !ok {
 		j.t.Fatalf("%q does not come; there is %q", text, j.Err)
@@ -156,21 +156,21 @@ func (j *Job) Signal(s syscall.Signal) {
 	}
 }
 
-// Ends waits until the process, and every process that shares its stdout or stderr, has exited.
-func (j *Job) Ends() {
+// AwaitExit waits until the process, and every process that shares its stdout or stderr, has exited.
+func (j *Job) AwaitExit() {
 	j.t.Helper()
 	select {
 	case <-j.Ended:
-	case <-time.After(Patience):
+	case <-time.After(Timeout):
 		j.t.Fatal("does not end")
 	}
 }
 
-// Exits calls Ends and checks the exit code. It filters stderr with [WithoutOutages], because
+// Exits calls AwaitExit and checks the exit code. It filters stderr with [WithoutOutages], because
 // on a busy machine any command may have to wait for a connection.
 func (j *Job) Exits(code int) (stdout, stderr string) {
 	j.t.Helper()
-	j.Ends()
+	j.AwaitExit()
 	if got := j.Cmd.ProcessState.ExitCode(); got != code {
 		j.t.Fatalf("exit code %d (%v), want %d", got, j.Cmd.ProcessState, code)
 	}

@@ -33,9 +33,9 @@ func (l *Log) String() string {
 }
 
 // Await waits until text appears after the offset from, and returns the offset of its end.
-// ok is false if that takes longer than Patience.
+// ok is false if that takes longer than Timeout.
 func (l *Log) Await(from int, text string) (behind int, ok bool) {
-	timeout := time.After(Patience)
+	timeout := time.After(Timeout)
 	for {
 		l.mu.Lock()
 		all := l.text.String()

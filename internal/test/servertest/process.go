@@ -15,9 +15,9 @@ import (
 	"time"
 )
 
-// Patience bounds every wait for something that must happen. It only stops a test
+// Timeout bounds every wait for something that must happen. It only stops a test
 // that hangs: no result depends on how long anything takes.
-const Patience = time.Minute
+const Timeout = time.Minute
 
 // Host is the loopback address of this process's servers. It is random, so that test packages do not collide.
 var Host = fmt.Sprintf("127.%d.%d.1", 1+rand.IntN(250), rand.IntN(250))
@@ -105,7 +105,7 @@ func launch(cmd *exec.Cmd, serves func() bool) (*Process, error) {
 	}()
 	if !Until(func() bool { return serves() || !p.Running() }) {
 		p.Kill()
-		return nil, fmt.Errorf("%v does not serve after %v:\n%s", cmd.Args, Patience, p.Log)
+		return nil, fmt.Errorf("%v does not serve after %v:\n%s", cmd.Args, Timeout, p.Log)
 	}
 	if !serves() {
 		<-p.ended

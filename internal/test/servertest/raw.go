@@ -22,12 +22,12 @@ type Raw struct {
 // DialRaw connects, and leaves the greeting unread.
 func DialRaw(t testing.TB, addr string) *Raw {
 	t.Helper()
-	conn, err := net.DialTimeout("tcp", addr, Patience)
+	conn, err := net.DialTimeout("tcp", addr, Timeout)
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { conn.Close() })
-	conn.SetDeadline(time.Now().Add(Patience))
+	conn.SetDeadline(time.Now().Add(Timeout))
 	return &Raw{conn, t, bufio.NewReader(conn)}
 }
 

@@ -35,7 +35,7 @@ func Relay(t testing.TB, l net.Listener, route func(n int) Route) {
 
 func (r Route) serve(front net.Conn, over <-chan struct{}) {
 	defer front.Close()
-	back, err := net.DialTimeout("tcp", r.Addr, Patience)
+	back, err := net.DialTimeout("tcp", r.Addr, Timeout)
 	if err != nil {
 		return
 	}

@@ -66,8 +66,8 @@ func (s *Server) checkLog() {
 	}
 }
 
-// Again restarts a server that has exited, with the same addresses and settings, plus the given ones.
-func (s *Server) Again(settings ...string) *Server {
+// Restart restarts a server that has exited, with the same addresses and settings, plus the given ones.
+func (s *Server) Restart(settings ...string) *Server {
 	s.t.Helper()
 	cmd := exec.Command(s.Cmd.Path)
 	cmd.Args, cmd.Dir = s.Cmd.Args, s.Cmd.Dir
@@ -101,8 +101,8 @@ func (s *Server) Signal(sig syscall.Signal) {
 // Exits waits for the process to exit, checks its exit code (-1 means a signal), and returns the log.
 func (s *Server) Exits(code int) string {
 	s.t.Helper()
-	if err := s.Wait(Patience); err == ErrHung {
-		s.t.Fatalf("the server still runs after %v", Patience)
+	if err := s.Wait(Timeout); err == ErrHung {
+		s.t.Fatalf("the server still runs after %v", Timeout)
 	}
 	if got := s.Cmd.ProcessState; got.ExitCode() != code {
 		s.t.Fatalf("the server ended with %v, want exit code %d", got, code)
@@ -123,7 +123,7 @@ func (s *Server) Logs(from int, text string) int {
 // Get gets a page of the admin endpoint.
 func (s *Server) Get(path string) (status int, body string) {
 	s.t.Helper()
-	status, body, err := s.Ask(path)
+	status, body, err := s.Fetch(path)
 	if err != nil {
 		s.t.Fatal(err)
 	}
@@ -149,9 +149,9 @@ func (s *Server) AwaitMetric(series string, want float64) {
 	}
 }
 
-// Until polls until ok returns true. It returns false if that takes longer than Patience.
+// Until polls until ok returns true. It returns false if that takes longer than Timeout.
 func Until(ok func() bool) bool {
-	for end := time.Now().Add(Patience); !ok(); time.Sleep(5 * time.Millisecond) {
+	for end := time.Now().Add(Timeout); !ok(); time.Sleep(5 * time.Millisecond) {
 		if time.Now().After(end) {
 			return false
 		}

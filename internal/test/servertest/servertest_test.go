@@ -51,7 +51,7 @@ func TestServer(t *testing.T) {
 	s.AwaitMetric("ticketing_ready", 1)
 	s.Kill()
 	s.Exits(-1)
-	again := s.Again("LOG_FORMAT=json")
+	again := s.Restart("LOG_FORMAT=json")
 	if again.Client != s.Client || again.Admin != s.Admin {
 		t.Errorf("first on %s and %s, then on %s and %s", s.Client, s.Admin, again.Client, again.Admin)
 	}

@@ -26,7 +26,7 @@ func (p *Process) SlowDisk(by time.Duration) (end func(), err error) {
 // KillWhileReopening starts a cluster node and kills it when it has truncated a file of its log and
 // is about to extend it again. It needs strace.
 func KillWhileReopening(node *exec.Cmd, file string) error {
-	ctx, cancel := context.WithTimeout(context.Background(), Patience)
+	ctx, cancel := context.WithTimeout(context.Background(), Timeout)
 	defer cancel()
 	cmd := exec.CommandContext(ctx, "strace", "-f", "-P", file, "-e", "trace=fallocate", "-e", "inject=fallocate:error=EIO:signal=KILL", node.Path, "serve")
 	cmd.Env, cmd.SysProcAttr = node.Env, &syscall.SysProcAttr{Setpgid: true}

@@ -12,9 +12,9 @@ import (
 	"ticketing.example/internal/signals"
 )
 
-// Together is for TestMain: it sets how many parallel tests run at once, unless -parallel is
+// SetParallelism is for TestMain: it sets how many parallel tests run at once, unless -parallel is
 // given. Go's default is one per CPU, which is too few for tests that mostly wait for a server.
-func Together(tests int) {
+func SetParallelism(tests int) {
 	flag.Parse()
 	chosen := false
 	flag.Visit(func(f *flag.Flag) { chosen = chosen || f.Name == "test.parallel" })
@@ -43,7 +43,7 @@ func AddToPath() {
 // RestoreSignals gives child processes the default disposition of terminating signals. Under
 // `nohup make test`, they would otherwise ignore SIGHUP.
 func RestoreSignals() {
-	for _, s := range signals.Ending {
+	for _, s := range signals.Terminating {
 		if signal.Ignored(s) {
 			signal.Notify(make(chan os.Signal, 1), s) // exec resets a caught signal to its default, but keeps an ignored one
 		}

@@ -22,7 +22,7 @@ func (f Footprint) String() string {
 
 // Footprint measures the server after a garbage collection.
 func (p *Process) Footprint() (f Footprint, err error) {
-	if _, _, err := p.Ask("/debug/pprof/heap?gc=1"); err != nil {
+	if _, _, err := p.Fetch("/debug/pprof/heap?gc=1"); err != nil {
 		return f, err
 	}
 	m, err := p.ReadMetrics()

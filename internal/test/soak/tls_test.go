@@ -19,17 +19,17 @@ import (
 
 // authority vouches for the certificates of one server, which change all the time.
 type authority struct {
-	*certs.Authority
+	*certs.CA
 	client *tls.Config // trusts this certificate
 	hello  []byte      // a ClientHello
 }
 
 func newAuthority() (*authority, error) {
-	by, err := certs.NewAuthority("soak", time.Now(), 100*time.Hour)
+	by, err := certs.NewCA("soak", time.Now(), 100*time.Hour)
 	if err != nil {
 		return nil, err
 	}
-	a := &authority{Authority: by}
+	a := &authority{CA: by}
 	pool := x509.NewCertPool()
 	pool.AddCert(by.Leaf)
 	a.client = &tls.Config{RootCAs: pool, ServerName: "127.0.0.1", ClientSessionCache: tls.NewLRUClientSessionCache(8)}

@@ -13,14 +13,14 @@ import (
 	"ticketing.example/internal/certs"
 )
 
-// Authority is a test's CA. It issues certificates and writes them to files.
-type Authority struct {
+// CA is a test's CA. It issues certificates and writes them to files.
+type CA struct {
 	File string // path of the CA certificate
 	Pool *x509.CertPool
 
 	t    testing.TB
 	dir  string
-	made *certs.Authority
+	made *certs.CA
 }
 
 // Certificate is a key pair with the paths of its PEM files.
@@ -29,12 +29,12 @@ type Certificate struct {
 	CertFile, KeyFile string
 }
 
-// NewAuthority creates a CA whose files are removed when the test finishes.
-func NewAuthority(t testing.TB) *Authority {
+// NewCA creates a CA whose files are removed when the test finishes.
+func NewCA(t testing.TB) *CA {
 	t.Helper()
-	a := &Authority{t: t, dir: t.TempDir(), Pool: x509.NewCertPool()}
+	a := &CA{t: t, dir: t.TempDir(), Pool: x509.NewCertPool()}
 	var err error
-	if a.made, err = certs.NewAuthority("authority", time.Now(), time.Hour); err != nil {
+	if a.made, err = certs.NewCA("authority", time.Now(), time.Hour); err != nil {
 		t.Fatal(err)
 	}
 	a.Pool.AddCert(a.made.Leaf)
@@ -43,7 +43,7 @@ func NewAuthority(t testing.TB) *Authority {
 }
 
 // Issue creates a client and server certificate that is valid for 127.0.0.1 and [Host].
-func (a *Authority) Issue(name string) *Certificate {
+func (a *CA) Issue(name string) *Certificate {
 	a.t.Helper()
 	return a.Sign(&x509.Certificate{
 		Subject: pkix.Name{CommonName: name}, NotAfter: time.Now().Add(time.Hour), IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1), net.ParseIP(Host)},
@@ -53,7 +53,7 @@ func (a *Authority) Issue(name string) *Certificate {
 }
 
 // Sign issues a certificate from any template.
-func (a *Authority) Sign(template *x509.Certificate) *Certificate {
+func (a *CA) Sign(template *x509.Certificate) *Certificate {
 	a.t.Helper()
 	c, err := a.made.Sign(template)
 	if err != nil {
@@ -62,7 +62,7 @@ func (a *Authority) Sign(template *x509.Certificate) *Certificate {
 	return a.write(template.Subject.CommonName, c)
 }
 
-func (a *Authority) write(name string, c tls.Certificate) *Certificate {
+func (a *CA) write(name string, c tls.Certificate) *Certificate {
 	a.t.Helper()
 	cert, key, err := certs.EncodePEM(&c)
 	if err != nil {

@@ -39,9 +39,9 @@ func CanIsolate() error {
 	return nil
 }
 
-// Settle sets up the namespaces of an [Isolated] process, from inside: it makes the mounts
+// SetUpNamespaces sets up the namespaces of an [Isolated] process, from inside: it makes the mounts
 // private and brings the loopback interface up.
-func Settle() error {
+func SetUpNamespaces() error {
 	if err := unix.Mount("", "/", "", unix.MS_REC|unix.MS_PRIVATE, ""); err != nil {
 		return fmt.Errorf("making mounts private: %w", err)
 	}
@@ -70,7 +70,7 @@ const insideVariable = "TEST_ISOLATED"
 func Isolate(t *testing.T) (inside bool) {
 	t.Helper()
 	if os.Getenv(insideVariable) != "" {
-		if err := Settle(); err != nil {
+		if err := SetUpNamespaces(); err != nil {
 			t.Fatal(err)
 		}
 		return true
