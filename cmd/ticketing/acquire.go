@@ -16,7 +16,7 @@ type acquireCmd struct {
 	attemptFlags
 }
 
-// Run acquires the key and prints its fencing token. The key stays locked after the process exits.
+// Run acquires the key and prints its fencing token. The lock outlives the process, until release or expiry.
 func (c *acquireCmd) Run(ctx context.Context, p *process) error {
 	if err := c.checkKind(false); err != nil {
 		return settingFailed(err)

@@ -28,7 +28,7 @@ func TestLockWaitsOverARestart(t *testing.T) {
 	connected := len(r.Err.String()) // a busy server may have kept it waiting for a connection before
 	s.Signal(syscall.SIGKILL)
 	s.Exits(-1)
-	r.Err.Await(connected, s.Client) // it says where it tries to connect
+	r.Err.Await(connected, s.Client) // lock reports the address that it tries
 	start(t, nil, "--listen-addr="+s.Client, "--admin-addr="+s.Admin)
 	stdout, _ := r.Exits(0)
 	if stderr := r.Err.String()[connected:]; stdout != "was run\n" || strings.Count(stderr, "\n") != 1 || !strings.Contains(stderr, "; trying until ") {
@@ -45,7 +45,7 @@ func TestLockWaitsForAFullServer(t *testing.T) {
 	r := servertest.StartJob(t, servertest.ClientCommand(s, nil, "lock", "other", "--wait=100s", "--", "echo", "was run"))
 	for {
 		if _, body := s.Get("/metrics"); !strings.Contains(body, `ticketing_acquires_total{result="busy"} 0`) {
-			break // it was refused
+			break // the server has refused the acquire
 		}
 	}
 	holder.Signal(syscall.SIGUSR1)
@@ -159,7 +159,7 @@ func TestLockStoppedWhileItWaits(t *testing.T) {
 	servertest.Release(t, s, nil, "k", first)
 	second := acquire("--lease=250s") // after the 7 s
 	r.Signal(syscall.SIGCONT)
-	s.AwaitMetric("ticketing_waiters", 1) // it asks again
+	s.AwaitMetric("ticketing_waiters", 1) // the resumed client acquires again
 	if out := r.Out.String(); out != "" {
 		t.Errorf("stdout %q while another client has the key", out)
 	}
@@ -192,9 +192,9 @@ func TestSignalledGroupLeavesNoKeyLocked(t *testing.T) {
 		}
 		s.AwaitMetric("ticketing_waiters", 8)
 		servertest.Release(t, s, nil, key, string(token))
-		time.Sleep(time.Duration(round) * 10 * time.Millisecond) // they get it one after another
+		time.Sleep(time.Duration(round) * 10 * time.Millisecond) // the clients get the key one after another
 		signalled := time.Now()
-		syscall.Kill(-group[0].Cmd.Process.Pid, syscall.SIGTERM) // it fails when all have ended
+		syscall.Kill(-group[0].Cmd.Process.Pid, syscall.SIGTERM) // fails if all have exited
 		for _, r := range group {
 			<-r.Ended
 		}

@@ -188,8 +188,8 @@ func (f *attemptFlags) waitForKeys(ctx context.Context, p *process, cl *client.C
 	return t, nil
 }
 
-// acquireWithRetries acquires the keys within --wait. The client's LongWait already survives outages. This
-// loop also retries if the server is busy, or a grant arrived with less lease left than the work budget.
+// acquireWithRetries acquires the keys within --wait. client.LongWait already retries across outages. This
+// loop also retries if the server is busy, or a grant arrived with less lease left than --min-work-budget.
 func (f *attemptFlags) acquireWithRetries(ctx context.Context, p *process, cl *client.Client, keys []string, opts []client.Option) (client.Tickets, error) {
 	opts = append(opts, client.Lease(time.Duration(f.Lease.Value)), client.Name(f.Name))
 	if f.Limit > 0 {

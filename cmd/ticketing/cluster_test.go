@@ -171,7 +171,7 @@ n4      awaited   10.0.0.4:5290  10.0.0.4:5225  never        -               -  
 			t.Errorf("%s, want %s", out.String(), says)
 		}
 	}
-	// Of several nodes, those that are up are shown.
+	// The command shows the nodes that are up, although one is down.
 	stdout, stderr, code := runCommand(t, nil, "cluster", "status", "--admin-addr="+down+","+addr)
 	if code != exitNoSession || !strings.Contains(stdout, "n1 leads") || !strings.Contains(stderr, down) {
 		t.Errorf("exit %d\n%s%s", code, stdout, stderr)

@@ -20,7 +20,7 @@ const (
 	exitBusy          = 11 // the server is at one of its limits
 	exitNotHeld       = 12
 	exitIndeterminate = 13  // the request may or may not have been executed
-	exitNoSession     = 14  // no request reached a server
+	exitNoSession     = 14  // no request reached a server; also used by the admin commands and bench
 	exitLeaseExpired  = 15  // lock: the lease expired while CMD still ran
 	exitDenied        = 16  // the user may not use the key
 	exitSignal        = 128 // plus the number of the terminating signal

@@ -145,7 +145,7 @@ func TestLockKeep(t *testing.T) {
 			first := host("ok", `echo ran >> "$0"`)
 			first.AwaitStdout(0, "ready\n")
 			late := host("ok", `echo ran again >> "$0"`)
-			<-late.Ended // with any error: a busy server answers too late
+			<-late.Ended // any error will do: a busy server answers too late
 			if time.Since(begun) >= 9*time.Second {
 				return false
 			}

@@ -98,7 +98,7 @@ func TestLockSlots(t *testing.T) {
 	second.AwaitStdout(0, "ready\n")
 	run("--wait=0s").Exits(exitTimeout)
 	third := run("--wait=100s")
-	s.AwaitMetric("ticketing_waiters", 2) // it waits for both
+	s.AwaitMetric("ticketing_waiters", 2) // the third client waits for both slots
 	first.Signal(syscall.SIGKILL)
 	third.AwaitStdout(0, "ready\n")
 	s.AwaitMetric("ticketing_waiters", 0)

@@ -29,7 +29,7 @@ func (t tests) Run() int {
 }
 
 func TestScripts(t *testing.T) {
-	s := start(t, nil) // of the client commands
+	s := start(t, nil) // the server for the scripts' client commands
 	testscript.Run(t, testscript.Params{
 		Dir: "testdata/script",
 		Setup: func(env *testscript.Env) error {

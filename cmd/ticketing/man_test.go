@@ -18,7 +18,7 @@ func TestManualPage(t *testing.T) {
 		t.Fatal(err)
 	}
 	if version, _ := exec.Command(need.Tool(t, "man"), "--version").Output(); !strings.HasPrefix(string(version), "man ") {
-		need.Missing(t, "no man here") // in some containers it only says so
+		need.Missing(t, "no man here") // some containers have only a stub of man
 	}
 	cmd := exec.Command("man", "--warnings", "-E", "ascii", "-l", "-")
 	cmd.Stdin = strings.NewReader(string(source))

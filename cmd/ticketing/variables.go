@@ -43,8 +43,8 @@ func checkVariables(app *kong.Node, environ []string) error {
 // misspeltVariable pairs an unknown variable with the setting that it resembles.
 type misspeltVariable struct{ given, meant string }
 
-// misspelt returns the variables that differ from a setting of a command in a letter or
-// two, as MAX_CONECTIONS does.
+// misspelt returns the variables that differ from a setting of a command in at most one letter in six, as
+// MAX_CONECTIONS does.
 func misspelt(command *kong.Node, environ []string) (all []misspeltVariable) {
 	names := variablesOf(command)
 	for _, entry := range environ {

@@ -111,7 +111,7 @@ func New(cfg Config) *Gateway {
 // SetSecrets replaces the secrets from the next request on.
 func (g *Gateway) SetSecrets(secrets *auth.Secrets) { g.secrets.Store(secrets) }
 
-// SetTLS replaces the certificates for new connections.
+// SetTLS replaces the certificates that new connections use.
 func (g *Gateway) SetTLS(cfg *tls.Config) {
 	cfg = cfg.Clone()
 	cfg.NextProtos = []string{"http/1.1"} // one request per connection, so one limit bounds both
@@ -159,7 +159,8 @@ func (g *Gateway) Serve(ctx context.Context, ln net.Listener) error {
 	return nil
 }
 
-// connect creates the Go client. It is Supervised, because its connection closes when the leader changes.
+// connect creates the Go client. Supervised tells it that the connection closes when the leader changes, so it
+// need not give up on slow replies.
 func (g *Gateway) connect() (err error) {
 	g.locks, err = client.New(client.Config{Addrs: []string{"leader:1"}, DialContext: g.dial, Name: g.cfg.Name, Sessions: 1, Supervised: true})
 	return err

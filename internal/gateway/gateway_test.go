@@ -128,7 +128,7 @@ func TestBadInput(t *testing.T) {
 			t.Errorf("GET %s: %v, %v; want %d", path, resp, err, want)
 		}
 	}
-	c.header.Set("Origin", c.url) // as after DNS rebinding
+	c.header.Set("Origin", c.url) // a page's own origin, as after DNS rebinding
 	c.want("forbidden", "acquire", `{"key":"page"}`)
 }
 

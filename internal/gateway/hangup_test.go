@@ -69,7 +69,7 @@ func TestPresentCallerStaysWhateverItSent(t *testing.T) {
 	eachTransport(t, func(t *testing.T, s *servertest.Server, c *caller, wait func(key, behind string) (net.Conn, uint64)) {
 		for key, behind := range map[string]string{"pipelined": "\r\n" + pipelined, "flood": strings.Repeat(flood, 16)} {
 			conn, token := wait(key, behind)
-			gone, _ := wait(key+"-gone", "\r\n") // its departure shows that the callers were checked
+			gone, _ := wait(key+"-gone", "\r\n") // this waiter's removal shows that the callers were checked
 			gone.Close()
 			awaitWaiters(t, s, key+"-gone", 0)
 			c.want("ok", "release", `{"key":%q,"token":"%d"}`, key, token)

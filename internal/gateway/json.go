@@ -9,8 +9,8 @@ import (
 	"unicode/utf8"
 )
 
-// objectMembers yields the names and raw values of a valid JSON object, duplicates included. Doing this with
-// a json.Decoder would take a tenth of the whole request's CPU time.
+// objectMembers yields the names and raw values of a valid JSON object, duplicates included, for request.parse.
+// Doing this with a json.Decoder would take a tenth of the whole request's CPU time.
 func objectMembers(object []byte) iter.Seq2[string, []byte] {
 	return func(yield func(string, []byte) bool) {
 		from, colon, depth, quoted := 1, 0, 0, false

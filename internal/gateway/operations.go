@@ -92,7 +92,7 @@ func (g *Gateway) acquire(w http.ResponseWriter, r *http.Request, req *request) 
 		err = errRevoked
 	}
 	stopWatching()
-	if errors.Is(err, errStopping) || errors.Is(err, client.ErrClosed) { // the client cancels the attempt
+	if errors.Is(err, errStopping) || errors.Is(err, client.ErrClosed) { // the client cancels the acquire at the leader
 		return notExecuted(errStopping)
 	} else if err != nil {
 		return err

@@ -14,10 +14,11 @@ type pools struct {
 	mu          sync.Mutex
 	waits       pool // connections of acquires that may wait
 	others      pool // connections of all other requests
-	unbounded   pool // waiting acquires that no quota limits; they must leave waiters for the binary ports
+	unbounded   pool // waiting acquires that no quota limits; part of MAX_TOTAL_WAITERS must remain for non-HTTP clients
 	largeBodies pool
 }
 
+// pool is one limit, and how much of it each user holds. It is guarded by pools.mu.
 type pool struct {
 	capacity int
 	sibling  *pool // shares this pool's resource, so its permits are not free either; may be nil

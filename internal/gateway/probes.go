@@ -9,8 +9,8 @@ import (
 )
 
 // While an acquire waits, the Go client periodically sends a probe: a release of token 0 for the same key.
-// Its reply shows that the grant had not happened yet, so the lease can be counted from when the probe was
-// sent (client rules §2.11). That is at least three probes per key and lease.
+// A reply before the grant shows that the grant had not happened yet, so the lease can be counted from when
+// the probe was sent (client rules §2.11). The interval is a tenth to a third of the lease.
 //
 // A probe costs the leader as much as any request, so it goes through its user's queue of acquires
 // (queue.go). Delaying it is safe: the lease is then counted from an earlier instant.
@@ -64,7 +64,7 @@ func (c *attributingConn) queueProbe(command *codec.Command, frame []byte) bool 
 	first, _, _ := strings.Cut(string(command.Keys), " ")
 	frame = bytes.Clone(frame)
 	go func() {
-		// The reply is not seen here, so queue.reclaim releases the permit.
+		// Only the client sees the reply, so queue.reclaim releases the permit.
 		if _, err := c.g.acquires.enter(c.ctx, user, first, seconds(codec.MaxLongWait)); err == nil {
 			c.lock()
 			defer c.unlock()

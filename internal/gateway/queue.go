@@ -23,9 +23,9 @@ const (
 	// gets half of queueCapacity, which stays below 256 for both queues together.
 	queueCapacity, minUserPermits = 224, 4
 
-	queueTimeout = 5 * time.Second // or the request's own wait, if that is longer
+	queueTimeout = 5 * time.Second // bounds the wait for a permit, unless the request's wait_seconds is longer
 
-	// reclaim waits this long for replies before it sends a barrier: while requests are queued, and otherwise.
+	// reclaim waits for replies before it sends a barrier: briefly while requests are queued, otherwise longer.
 	congestedBarrierDelay, idleBarrierDelay = 5 * time.Millisecond, 250 * time.Millisecond
 )
 

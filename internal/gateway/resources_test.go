@@ -50,7 +50,7 @@ type teams struct {
 	a, b     *caller
 	requests sync.WaitGroup
 	flooded  int          // requests that flood has sent
-	answered atomic.Int64 // of those
+	answered atomic.Int64 // flood's requests that were answered
 
 	mu      sync.Mutex
 	held    bool
@@ -167,7 +167,7 @@ func (w *teams) fillWaits() {
 
 func (w *teams) fillConnections() {
 	w.hold(true)
-	for range 11 { // in pieces, because connections that have sent nothing yet make room for others
+	for range 11 { // batches are needed, because connections that have sent nothing yet make room for others
 		w.flood(100, "acquire", `{"key": "a/k", "wait_seconds": 600}`)
 	}
 	w.flood(100, "release", `{"key": "a/k", "token": "99"}`)
@@ -195,7 +195,7 @@ func (w *teams) fillLargeBodies() {
 // fillLeaderConnection wants the requests of b in the log while none of a is committed.
 func (w *teams) fillLeaderConnection() bool {
 	token := w.b.want("ok", "acquire", `{"key": "open/held", "lease_seconds": 250}`).Token
-	w.flood(1, "acquire", `{"key": "open/held", "wait_seconds": 600}`) // its probes queue behind a's requests, but b's release must not
+	w.flood(1, "acquire", `{"key": "open/held", "wait_seconds": 600}`) // this acquire's probes queue behind a's requests, but b's release must not
 	w.until("a waits", new(sync.Mutex), func() bool { lock, _, _, _ := w.srv.Lock(w.Context(), "open/held", 0); return lock.Waiters == 1 })
 	w.hold(true)
 	w.until("", &w.mu, func() bool { w.records = ""; return true })

@@ -39,9 +39,9 @@ func (k *Keyboard) sawCtrlC() bool {
 }
 
 // StopScript must be called just before the process exits, and does nothing unless Ctrl-C was typed. It sends
-// SIGINT to the process group if the terminal has not, and makes this process die of SIGINT. handled says
-// that CMD did not exit because of SIGINT. A group leader is not part of a script, so with handled it returns
-// instead, and keeps CMD's exit code.
+// SIGINT to the process group if the terminal has not, and makes this process die of SIGINT. handled means
+// that CMD did not exit because of SIGINT. If so, and this process leads its group and thus is not part of a
+// script, StopScript returns instead, which preserves CMD's exit code.
 func (k *Keyboard) StopScript(handled bool) {
 	if !k.witness.finish() && !k.groupMissedCtrlC {
 		return

@@ -149,9 +149,9 @@ func TestLockSignalsTheWholeGroup(t *testing.T) {
 	t.Parallel()
 	s := servertest.Start(t)
 	r := lockUp(t, s, nil, "probe", "forks", "signals", "2", "0")
-	r.Signal(syscall.SIGCONT) // which leaves the leader be
+	r.Signal(syscall.SIGCONT) // the group leader survives this signal
 	at := r.AwaitStdout(0, "SIGCONT\n")
-	r.Signal(syscall.SIGINT) // which ends it
+	r.Signal(syscall.SIGINT) // the group leader dies of this signal
 	r.AwaitStdout(at, "SIGINT\n")
 	r.Exits(exitSignal + int(syscall.SIGINT))
 }

@@ -36,7 +36,7 @@ func IsMain() bool { return filepath.Base(os.Args[0]) == guardName }
 
 // Main is the entry point of the guard process. It receives a job from ticketing lock, supervises it, and
 // sends back a Report. Normally ticketing lock then releases the keys and kills the guard. If ticketing lock
-// is killed instead, Main releases the keys by passing each of Job.Release to run.
+// is killed instead, Main releases the keys by passing each of Job.Release to run, unless Job.Keep applies.
 //
 // The only argument is the socket's file descriptor. The key is left out so that "pkill -f KEY" does not
 // match the guard.

@@ -78,7 +78,7 @@ func probe() {
 		probeReads()
 	case "forks":
 		child := exec.Command("/proc/self/exe", os.Args[2:]...)
-		child.Args[0] = os.Args[0] // by which the test binary knows that it is the probe
+		child.Args[0] = os.Args[0] // this name tells the test binary that it is the probe
 		child.Stdin, child.Stdout, child.Stderr = os.Stdin, os.Stdout, os.Stderr
 		if err := child.Start(); err != nil {
 			fmt.Println(err)

@@ -15,7 +15,8 @@ import (
 	"syscall"
 )
 
-// processState holds fields of /proc/PID/stat; see proc_pid_stat(5).
+// processState holds fields of /proc/PID/stat; see proc_pid_stat(5). The guard reads /proc to find and signal
+// the descendants of the command under the lock (doc.go).
 type processState struct {
 	state                  byte // 'Z' or 'X' means that the process has exited
 	parent, group, session int

@@ -95,7 +95,7 @@ func TestSIGTERMReachesEachDescendantOnce(t *testing.T) {
 			if !s.Holds("k") {
 				t.Error("the key is free while descendants work")
 			}
-			d.Signal(syscall.SIGUSR1) // it comes after any SIGTERM that the guard holds
+			d.Signal(syscall.SIGUSR1) // this signal is forwarded after any SIGTERM that the guard holds
 			stdout, _ := d.Exits(exitSignal + int(syscall.SIGTERM))
 			d.wantEach(stdout, "SIGTERM", c.times)
 			d.wantEach(stdout, "finished", 1)

@@ -13,7 +13,7 @@ import (
 // and receives its signals. The command under the lock (CMD) has its own group, so it has to borrow the
 // foreground from ticketing lock's group.
 //
-// If stdin, stdout and stderr are all terminals, CMD starts in the foreground. Otherwise ticketing lock may
+// If stdin, stdout and stderr are all terminals, CMD borrows it from the start. Otherwise ticketing lock may
 // be part of a pipeline that needs the terminal, as in "ticketing lock k -- make | less". CMD then starts in
 // the background, ticketing lock forwards the terminal's signals, and CMD is lent the foreground only when it
 // is stopped by SIGTTIN or SIGTTOU.

@@ -16,14 +16,15 @@ import (
 // watcher is the event loop of the guard process (doc.go). It forwards signals to CMD, the command under
 // the lock, does job control for it, and kills CMD and its descendants before the lease expires.
 //
-//	            Job.Grace before expiry:           Job.KillMargin before expiry:
+//	        Job.Grace before expiry       Job.KillMargin before expiry
 //	running ──── SIGTERM ────────▶ terminating ──── SIGKILL ────────▶ killing
 //	   │                              ▲                                  ▲
 //	   │ descendants outlive          │                                  │
 //	   ├── CMD by Job.Linger ─────────┘        ticketing lock was killed │
 //	   └─────────────────────────────────────────────────────────────────┘
 //
-// In any state, the watcher returns as soon as the guard has no descendants left.
+// If Job.Grace is no longer than Job.KillMargin, a CMD that still runs gets only SIGKILL. In any state, the
+// watcher returns as soon as the guard has no descendants left.
 type watcher struct {
 	warn    func(error)
 	job     *startMessage
@@ -170,8 +171,8 @@ func (w *watcher) step() {
 	w.warn(fmt.Errorf("the lease of %q is expiring and CMD still runs: %s", w.job.Key, what))
 }
 
-// handleExit records CMD's exit. Its descendants may linger under the lock, as the xz in "tee >(xz)" must,
-// unless a signal killed CMD. A SIGTERM for the whole job is the exception to that.
+// handleExit records CMD's exit. Its descendants may linger under the lock, as the xz in "tee >(xz)" must.
+// If a signal killed CMD, they are terminated at once, unless it was a SIGTERM meant for all of them too.
 func (w *watcher) handleExit(status syscall.WaitStatus) {
 	now := bootTime()
 	w.exited, w.status, w.lingerDeadline = true, status, now+w.job.Linger
@@ -193,8 +194,9 @@ func (w *watcher) handleExit(status syscall.WaitStatus) {
 	w.setExpiry(w.job.Expiry)
 }
 
-// handleDeathBySIGTERM lets the descendants stop gracefully if the SIGTERM that killed CMD was meant for the
-// whole job. Each gets the signal only once, because many programs exit immediately on a second one.
+// handleDeathBySIGTERM decides what happens to the descendants after SIGTERM has killed CMD. If ticketing lock
+// or the guard received a SIGTERM too, they may linger to stop gracefully; otherwise they are terminated. Each
+// gets the signal only once, because many programs exit immediately on a second one.
 func (w *watcher) handleDeathBySIGTERM() {
 	switch {
 	case w.state != watchRunning: // all are being terminated
@@ -271,8 +273,9 @@ func (w *watcher) forward(s syscall.Signal) {
 	}
 }
 
-// handleStop does job control for a CMD that was stopped by a signal. It lends CMD the terminal if CMD needs
-// that and the job has it. Otherwise it stops the whole job, as Ctrl-Z should.
+// handleStop does job control for a CMD that was stopped by a signal. If CMD needs the terminal and ticketing
+// lock's group has it, CMD borrows it. Otherwise, as after Ctrl-Z, that group is stopped too, provided that a
+// shell can continue it. SIGSTOP is left to its sender.
 func (w *watcher) handleStop(by syscall.Signal) {
 	foreground := w.tty.foreground()
 	switch needsTerminal := by == syscall.SIGTTIN || by == syscall.SIGTTOU; {
@@ -311,8 +314,8 @@ type heldSignal struct {
 	ticks  int // remaining until the signal is forwarded
 }
 
-// The delay is counted in ticks rather than in time. A ticker drops the ticks that a starved process misses,
-// and a starved guard has not handled its own copy of the signal yet either.
+// The delay is counted in ticks rather than in time. A guard that gets no CPU misses ticks, so the delay
+// grows while the guard cannot handle its own copy of the signal.
 const (
 	holdTick        = 10 * time.Millisecond
 	holdTicks       = 10
@@ -351,7 +354,7 @@ func (p *signalFilter) addDirect(s syscall.Signal, now time.Time) {
 	p.direct[s] = now
 }
 
-// ticks returns the ticker's channel, or nil while nothing is held.
+// ticks returns the ticker's channel, or nil if there is no ticker.
 func (p *signalFilter) ticks() <-chan time.Time {
 	if p.ticker == nil {
 		return nil

@@ -240,9 +240,9 @@ func (n *node) handleSignals(ctx context.Context, drain func(), signals <-chan o
 			}
 			n.log.Info("ended")
 			return nil
-		case err := <-failed: // unanswered requests can no longer complete, so there is no drain
+		case err := <-failed: // unanswered requests can no longer complete, so a drain would be pointless
 			if errors.Is(err, loop.ErrStopped) {
-				memberErr = err // either leadership arrived at the very end of a drain, or ended is about to deliver the cause
+				memberErr = err // either this node was elected as its drain finished, or the server's own error follows on ended
 				continue
 			}
 			return err

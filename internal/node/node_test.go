@@ -153,7 +153,7 @@ func TestBrokenLogPipe(t *testing.T) {
 	s := start(t, cmd)
 	writer.Close()
 	reader.Close()
-	s.Signal(syscall.SIGHUP) // which is logged
+	s.Signal(syscall.SIGHUP) // the reload writes to the log
 	s.dial().refused()
 	s.Signal(syscall.SIGTERM)
 	s.Exits(0)

@@ -10,8 +10,8 @@
 // in a system call for 20 µs, which costs each fdatasync several thread switches.
 //
 // Other work (accepting, HTTP, handshakes) would have to wait until a loop sleeps. So it calls Enter, which
-// raises GOMAXPROCS until the work is done. Before Enter, Go polls the network for such work only every 10
-// ms, so the HTTP API keeps a spare processor between requests (LeaveSpare).
+// raises GOMAXPROCS until the work is done. Without an idle processor, Go may take 10 ms to notice the network
+// input that starts such work, so the HTTP API keeps a spare processor between requests (LeaveSpare).
 //
 // The package measures nothing: its callers say when they work.
 package procs

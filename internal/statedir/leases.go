@@ -164,7 +164,8 @@ func (b *database) put(s *leaseTable, ids []leaseID, now time.Duration, fill flo
 	return tx.Commit()
 }
 
-// commitEmpty makes the empty commit that updates the second meta page. The caller syncs it.
+// commitEmpty makes the empty commit that updates the second meta page. The caller syncs it. It also turns on
+// bbolt's own syncs, which are off while fill runs.
 func (b *database) commitEmpty() error {
 	tx, err := b.db.Begin(true)
 	if err != nil {

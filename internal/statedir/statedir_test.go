@@ -185,7 +185,7 @@ func TestErrorsSayWhatToDo(t *testing.T) {
 		if path == "/proc/state" { // only root may write there, and Check tells that to others
 			continue
 		}
-		seen := path != used // what Check can tell
+		seen := path != used // Check cannot detect that a directory is in use
 		if err := Check(path); (err != nil) != seen || seen && !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: Check: %v", path, err)
 		}

@@ -429,7 +429,7 @@ func TestLeasesFillTheDisk(t *testing.T) {
 		t.Fatalf("%d leases fit; full: %v", count, d.Full())
 	}
 	refused := keptRange(count+1, count+9000)
-	extended := keptRange(11, 20) // they were confirmed before, so they stay
+	extended := keptRange(11, 20) // these leases were confirmed before, so they stay
 	if err := d.Update(Plan{Tokens: 1 << 40}, 0, slices.Concat(released(keptRange(1, 10)), extended, refused)); !errors.Is(err, unix.ENOSPC) {
 		t.Fatal(err)
 	}

@@ -7,8 +7,8 @@ import (
 )
 
 // A cluster may bootstrap in a single node's directory only if that node has never granted a key. The file
-// "unused" records this, as an exact copy of the state. It is a separate file so that older releases can
-// still read the state. If one of them runs, it rewrites the state, and the copy no longer matches.
+// "unused" records this, as an exact copy of the file "state". It is separate so that older releases can
+// still read the state. If such a release runs, it rewrites the state, and the copy no longer matches.
 
 func (d *Dir) markUnused(p Plan) error {
 	if err := overwrite(d.file(unusedFile), version, p, nil, 0); err != nil {
