@@ -126,7 +126,7 @@ func TestSystemdSocketGone(t *testing.T) {
 
 // Signs of life stop as soon as one loop does not answer.
 func TestAlive(t *testing.T) {
-	const patience = time.Minute
+	const timeout = time.Minute
 	for name, c := range map[string]struct {
 		ages    []time.Duration
 		stopped bool
@@ -147,7 +147,7 @@ func TestAlive(t *testing.T) {
 			}
 			return snap
 		})
-		if got := s.alive(context.Background(), patience); got != c.want {
+		if got := s.alive(context.Background(), timeout); got != c.want {
 			t.Errorf("%s: %v", name, got)
 		}
 	}
