@@ -12,7 +12,7 @@ const testNonce = "aZ09-_xy"
 
 var testSecrets = [][]byte{[]byte("first"), []byte("second, longer than one block of SHA-256: " + strings.Repeat("s", 64)), []byte("\x00third")}
 
-// refHandshake reads a stream a byte at a time and returns the verdict and how
+// refHandshake reads a stream a byte at a time and returns the outcome and how
 // many bytes must be there for it. right are the lines that open the
 // connection, without '\n'.
 func refHandshake(stream []byte, right []string) (decided int, v Verdict) {
@@ -34,8 +34,8 @@ func refHandshake(stream []byte, right []string) (decided int, v Verdict) {
 	return 0, NeedMore
 }
 
-// checkHandshake is the runner of every test of Step: it holds the verdict on
-// each prefix of the stream, and with it on every split, against the reference.
+// checkHandshake is the runner of every test of Step: it compares the outcome for
+// each prefix of the stream, and so for every split, with the reference.
 func checkHandshake(t testing.TB, stream []byte, all [][]byte) {
 	t.Helper()
 	secrets, err := NewSecrets(all...)

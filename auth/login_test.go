@@ -20,7 +20,7 @@ func TestLogin(t *testing.T) {
 		name, secret, server string
 		says                 string // the client's answer
 		err                  error  // nil: none, or of another kind
-		text                 string // in the error
+		text                 string // text that the error must contain
 	}{
 		{"a secret on both sides", "hush", "SHA-256 aZ09-_xy\n", right, nil, ""},
 		{"no secret on either side", "", OpenGreeting, "", nil, ""},

@@ -46,7 +46,7 @@ func TestParseSecrets(t *testing.T) {
 	for _, c := range []struct {
 		name, file string
 		secrets    []string
-		err        string // what the error must name
+		err        string // text that the error must contain
 	}{
 		{"one", "hush\n", []string{"hush"}, ""},
 		{"one, no newline at the end", "hush", []string{"hush"}, ""},

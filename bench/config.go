@@ -86,7 +86,7 @@ func Defaults() Config {
 
 // ConfigError describes an invalid field of a Config.
 type ConfigError struct {
-	Field   string // "KeySize"
+	Field   string // the field's name, such as "KeySize"
 	Value   string
 	Problem string // describes the allowed values
 }

@@ -40,7 +40,7 @@ type slot struct {
 // An owner is the ID of one acquire. From high to low bits it packs ownerMark, the connection's ID, a sequence
 // number per connection, and the slot index.
 const (
-	slotBits = 12 // MaxPipeline
+	slotBits = 12 // enough for MaxPipeline slots
 	seqBits  = 38
 
 	ownerMark = 1 << 63 // keeps the server from mistaking an acquire for the legacy format (§1.11)

@@ -7,8 +7,9 @@
 // acquire, hold, release. In closed-loop mode, a free slot starts its next attempt at once. In open-loop mode,
 // attempts start on a fixed schedule, and latency counts from the scheduled time.
 //
-// Every reply is verified (verify.go), using only this process's clock. There are no false positives: a
-// correct server cannot cause a [Violation], however slow it, the network or this process is.
+// Every reply is verified (verify.go), using only this process's clock. A correct server cannot cause a
+// [Violation], however slow it, the network or this process is. The exception is [Lost], which is reported for
+// any reply that is later than Config.Patience allows.
 //
 // In each round, a worker waits for replies, reads and verifies all of them, and only then timestamps and
 // writes the resulting requests. So a release counts as sent just before it is written, and a conflicting

@@ -205,5 +205,5 @@ func (l *liar) write(c *liarConn, r codec.Reply) {
 	default:
 		frame = append(append([]byte{byte(r.Op)}, r.Text...), '\n')
 	}
-	_, _ = c.conn.Write(frame) // who has gone is told nothing
+	_, _ = c.conn.Write(frame) // the client may have disconnected
 }

@@ -44,7 +44,7 @@ func TestLies(t *testing.T) {
 		says  string
 		load  func(*Config)
 		tells func(l *liar)
-		also  []Kind // what else may follow from it
+		also  []Kind // other violations that the lie may cause
 	}{
 		"a held key is granted to another": {TwoHolders, "was not released", heldKey, func(l *liar) {
 			// Again and again: a holder that has sent its release by then cannot tell.
@@ -94,7 +94,7 @@ func TestLies(t *testing.T) {
 				if l.at(a.key).token != 0 {
 					return false
 				}
-				l.grantAs(a, l.token) // of the grant before this one
+				l.grantAs(a, l.token) // repeat the previous grant's token
 				return true
 			})
 			l.acquire = func(_ *liar, next *liarAttempt) bool { a = next; return told() }
@@ -218,7 +218,7 @@ func TestLies(t *testing.T) {
 					lie.load(&cfg)
 				}
 				if lie.kind == Lost || slices.Contains(lie.also, Lost) {
-					cfg.Patience = 300 * time.Millisecond // which a server that is merely slow may exceed
+					cfg.Patience = 300 * time.Millisecond // a server that is merely slow may exceed this
 				}
 				var err error
 				if result, err = Run(t.Context(), cfg); err != nil {
@@ -305,7 +305,7 @@ func swapOwners(chance int, fits func(a, b *liarAttempt) bool) func(*liar) {
 // A lease that has ended does not come back to life by a release.
 func TestReleasedAfterTheLease(t *testing.T) {
 	t.Parallel()
-	cfg := lying(newLiar(t, nil)) // which knows no leases
+	cfg := lying(newLiar(t, nil)) // this fake server never expires a lease
 	cfg.Lease, cfg.Hold, cfg.Ops, cfg.Keys = time.Second, 1100*time.Millisecond, 4, 100
 	result, err := Run(t.Context(), cfg)
 	if err != nil {

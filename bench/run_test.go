@@ -74,7 +74,7 @@ func TestHonestServer(t *testing.T) {
 		"open loop":               func(c *Config) { c.Rate, c.Ops = 20_000, 2000 },
 		"open loop, held":         func(c *Config) { c.Rate, c.Ops, c.Hold = 2000, 400, time.Millisecond },
 		"warm-up":                 func(c *Config) { c.Warmup = 30 * time.Millisecond },
-		"late after the warm-up": func(c *Config) { // what was due in the warm-up is no measured attempt
+		"late after the warm-up": func(c *Config) { // an attempt that was due in the warm-up is not measured
 			c.Connections, c.Pipeline, c.Threads, c.Warmup = 1, 1, 1, 100*time.Millisecond
 			c.Rate, c.Ops, c.Hold = 2000, 50, 2*time.Millisecond
 		},

@@ -46,8 +46,8 @@ func TestVerifierOverlap(t *testing.T) {
 	lease := int64(time.Second) * 999 / 1000 // less what clocks may differ by
 	for _, c := range []struct {
 		what     string
-		released int64 // of the first grant, sent at 10 ms, received at 20 ms
-		received int64 // of the second
+		released int64 // release time of the first grant, which was sent at 10 ms and received at 20 ms
+		received int64 // arrival time of the second grant
 		kinds    []Kind
 	}{
 		{"not released", 0, 30 * ms, []Kind{TwoHolders}},
@@ -63,7 +63,7 @@ func TestVerifierOverlap(t *testing.T) {
 			if c.released != 0 {
 				v.releasing(3, 5, c.released)
 			}
-			v.releasing(3, 4, 1) // of another token: it is nothing to this one
+			v.releasing(3, 4, 1) // the release of another token has no effect
 			v.give(3, 7, 0, 12*ms, c.received)
 			want(t, c.what, took(), c.kinds...)
 		}
@@ -156,7 +156,7 @@ func TestVerifierEnds(t *testing.T) {
 	want(t, "T when it may have ended", took())
 }
 
-// Of each kind some are kept, and all are counted.
+// Some violations of each kind are kept, and all are counted.
 func TestViolationsAreCounted(t *testing.T) {
 	var found violations
 	for range keptViolations + 5 {
@@ -168,7 +168,7 @@ func TestViolationsAreCounted(t *testing.T) {
 	}
 }
 
-// Of two attempts of one connection for a key, the one sent first is granted first.
+// One connection's attempts on a key must be granted in the order in which they were sent.
 func TestVerifierTurns(t *testing.T) {
 	for _, c := range []struct {
 		what         string

@@ -129,7 +129,8 @@ func (w *worker) startSlots() {
 	}
 }
 
-// flush completes a round: it checks the round's tokens for repeats, and writes the queued requests.
+// flush completes a round, one pass of work's loop: it checks the round's tokens for repeats, and writes the
+// queued requests.
 func (w *worker) flush() {
 	if len(w.grants) > 0 {
 		w.verify.checkRepeats(w.grants)

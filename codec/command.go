@@ -22,7 +22,7 @@ const (
 	VerbInspect
 )
 
-// Command is a protocol-independent request. A field whose comment names verbs is set only for those.
+// Command is a protocol-independent request. A field whose comment names verbs is meaningful only for those.
 type Command struct {
 	Keys          []byte // one key, or a key set (see JoinKeys); valid as long as the input
 	ID            uint64 // owner, token or request ID; echoed in the Result
@@ -34,7 +34,7 @@ type Command struct {
 	Verb          Verb
 	Tag           uint8  // protocol 3: the request's op; otherwise 0. Echoed in the Result
 	Keep          bool   // extend: the work is done, and the key stays locked
-	TellOtherKeys bool   // release: the protocol distinguishes StatusOtherKeys from StatusNotHeld
+	TellOtherKeys bool   // release: the protocol tells StatusOtherKeys from StatusNotHeld; neither reply has keys
 	Fault         Status // VerbInvalid: the status to answer with
 
 	WaitedMillis, ClockMillis uint32 // acquire: see Attempt
@@ -71,7 +71,7 @@ const (
 	StatusBadToken
 
 	// Statuses of level 2. Below level 2, a refused lease extension is answered like StatusNotHeld.
-	StatusWelcome2 // Keys is the name of the user, if there is one
+	StatusWelcome2 // answers the second hello; Keys is the user's name, if any
 	StatusAboveMaxHold
 	StatusNotStored
 	StatusInspected // Keys is what AppendInspection wrote

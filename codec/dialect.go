@@ -8,11 +8,12 @@ type Dialect uint8
 const (
 	// Standard has one byte each for wait and lease.
 	Standard Dialect = iota
-	// Undecided waits for the first acquire, and tries Wide first if the frame looks like it.
+	// Undecided waits for the first acquire, and tries Wide first if the frame looks like it (LEGACY_CLIENTS=true).
 	Undecided
 	// Wide has two bytes each for wait and lease.
 	Wide
-	// PreferStandard is like Undecided, but chooses Standard if the first acquire is valid in both formats.
+	// PreferStandard, the default after a digest, is like Undecided, but chooses Standard if the first acquire is
+	// valid in both formats.
 	PreferStandard
 )
 

@@ -45,7 +45,7 @@ func TestDialect(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			d := c.began
-			for n := range len(c.in) { // in pieces nothing else comes of it
+			for n := range len(c.in) { // every proper prefix is an incomplete frame
 				if size, reason := d.ParseRequest([]byte(c.in[:n]), &Request{}); size != 0 || reason != ReasonNone {
 					t.Fatalf("%q: n=%d %v, want need more", c.in[:n], size, reason)
 				}

@@ -38,7 +38,7 @@ const (
 	MaxLimit     = 65534                   // most holders of a semaphore
 	LimitShared  = 65535                   // the limit that requests a read lock
 
-	// MaxExtendedFrame is the longest frame in either direction, with its '\n'.
+	// MaxExtendedFrame is the longest frame of level 1 in either direction, with its '\n'.
 	MaxExtendedFrame = grantedHead + MaxKeySet + 1
 
 	acquireWithHead = 1 + 4 + 1 + 2 + 8 // op wait lease limit owner
@@ -97,8 +97,8 @@ func AppendCancel[K ~string | ~[]byte](dst []byte, owner uint64, keys K) []byte 
 	return appendIDFrame(dst, OpCancel, owner, keys)
 }
 
-// parseExtension parses a frame that the parser of protocol 1 has rejected. If the op is not one of the
-// extensions either, it returns refused, that parser's reason.
+// parseExtension parses a frame that the parser of protocol 1 has rejected: an op of the extensions, or the
+// release of a key set. For any other op it returns refused, that parser's reason.
 func (w *Wire) parseExtension(b []byte, c *Command, refused Reason) (n int, reason Reason) {
 	var head int
 	switch op := Op(b[0]); {

@@ -70,7 +70,7 @@ func ParseHello2(text []byte) (channel, generation uint32, ok bool) {
 type Attempt struct {
 	Owner        uint64 // unique ID of this attempt
 	WaitMillis   uint32
-	WaitedMillis uint32 // time since the caller's first attempt; restores the queue position (E10)
+	WaitedMillis uint32 // time since the caller's first attempt, 0 in the first; restores the queue position (E10)
 	ClockMillis  uint32 // the client's monotonic clock when it measured WaitedMillis; 0: not stated
 	Limit        uint16 // maximum number of holders
 	LeaseSeconds uint8
@@ -112,7 +112,7 @@ func AppendRefused[K ~string | ~[]byte](dst []byte, id uint64, request Op, why R
 // Inspection is the state of a key (E11).
 type Inspection struct {
 	Names        []string // names of the oldest MaxInspected holders; unnamed holders are omitted
-	LeftMillis   uint64   // time until the last lease of those holders expires
+	LeftMillis   uint64   // time until the last lease of those holders expires; if Reserved, the set's remaining wait
 	Holders      uint16
 	Waiters      uint16
 	Limit        uint16 // smallest limit among the holders: 1 if exclusive, 0 without a holder
@@ -120,7 +120,7 @@ type Inspection struct {
 	Kept         bool // those holders are done, and keep the key locked on purpose
 	Reserved     bool // the key has no holder, but is reserved by a waiting key set, whose client is in Names
 	Own          bool // one of those holders, or that set, belongs to the asking client
-	Paused       bool // the server has crashed, and there may be holders that it does not know
+	Paused       bool // the server is in its pause after a crash, and may not know all holders
 }
 
 func (i *Inspection) flags() [4]*bool { return [4]*bool{&i.Kept, &i.Reserved, &i.Own, &i.Paused} }

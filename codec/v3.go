@@ -6,8 +6,8 @@ import (
 )
 
 // This file has the server's side of protocol 3, which the Rust client speaks. A frame is an op, a two-byte
-// body length, and a body that starts with an 8-byte request ID. A slot is a node's index in the client's
-// address list.
+// body length, and a body that starts with an 8-byte request ID (except in OpLeader). A slot is a node's index
+// in the client's address list.
 
 // Ops that only protocol 3 has (docs/reference/protocol-3.md).
 const (

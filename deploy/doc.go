@@ -1,9 +1,8 @@
-// Package deploy holds what an operator installs beside the binary: the systemd
-// unit, manifests for Kubernetes, kernel settings, Prometheus rules and a dashboard
-// for Grafana. docs/operating/install.md says how.
+// Package deploy holds the files that an operator installs beside the binary: the systemd unit, Kubernetes
+// manifests, kernel settings, Prometheus rules and a Grafana dashboard. See docs/operating/install.md.
 //
-// It owns these files and has no code. Its tests hold them against the real
-// binary: it is run under the limits of the unit as far as that goes without
-// systemd, and asked for the metrics that rules and dashboard speak of. Nothing
+// The package has only tests, which check these files against the real binary. They run it under the unit's
+// limits, as far as that is possible without systemd, and check that it exports the metrics that the rules and
+// the dashboard use.
 // imports it.
 package deploy

@@ -102,7 +102,7 @@ func callGroups(t *testing.T) map[string][]string {
 		case line[0] == ' ' && group != "":
 			groups[group] = append(groups[group], entry)
 		default:
-			group = "" // what systemd cannot place is in no group
+			group = "" // a call that systemd does not classify is in no group
 		}
 	}
 	return groups

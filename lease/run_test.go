@@ -34,7 +34,7 @@ type model struct {
 type timer struct {
 	id    Timer
 	value uint32
-	at    Instant // its deadline
+	at    Instant // the timer's deadline
 	from  Instant // when Expire may take it: the end of the deadline's tick, or at once
 }
 
@@ -71,7 +71,7 @@ type machine struct {
 	model model
 	value uint32
 	idle  int // wake-ups at Next that took no timer
-	moves int // as many there may be: what the added timers need
+	moves int // upper bound on idle: the cascades that the added timers need
 }
 
 func run(t tester, p program) {
@@ -111,7 +111,7 @@ func (m *machine) add() {
 	at := m.now + m.p.span()
 	switch m.p.byte() % 4 {
 	case 0:
-		at = max(1, m.now-m.p.span()) // it has passed
+		at = max(1, m.now-m.p.span()) // a deadline in the past
 	case 1:
 		at = (at/Instant(Tick) + Instant(m.p.byte()%2)) * Instant(Tick) // on the edge of a tick
 	}
@@ -195,7 +195,7 @@ func (m *machine) expire() (taken int) {
 		m.compare()
 		switch m.p.byte() % 8 {
 		case 0:
-			if len(m.p) > 0 { // it ends with the program
+			if len(m.p) > 0 { // adding stops when the input program is used up
 				m.add()
 			}
 		case 1:

@@ -155,7 +155,7 @@ func TestMemoryLimit(t *testing.T) {
 			}
 			start := func() (*exec.Cmd, map[string]string) {
 				cmd := exec.Command("sh", "-c", `echo $$ >"$0/cgroup.procs" && exec "$1" serve`, group, ticketing)
-				cmd.Env = []string{"LOOPS=16", "DRAIN_TIMEOUT=0s"} // as on a large host
+				cmd.Env = []string{"LOOPS=16", "DRAIN_TIMEOUT=0s"} // simulate a large host
 				for key, value := range set.environment(t, "ticketing-0", readObject(t, "", "settings.yaml").Data) {
 					if host, _, _ := net.SplitHostPort(value); host != "" {
 						value = freeAddress(t)

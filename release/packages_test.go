@@ -124,7 +124,7 @@ func TestDebianPackage(t *testing.T) {
 	m.put(deb, "/tmp/ticketing.deb")
 	m.put(newer(t, deb), "/tmp/next.deb")
 
-	m.run("rm", "-f", "/var/lib/man-db/auto-update") // which takes half a minute, each time
+	m.run("rm", "-f", "/var/lib/man-db/auto-update") // updating man-db takes half a minute each time
 
 	m.run("dpkg", "-i", "/tmp/ticketing.deb")
 	m.enable()

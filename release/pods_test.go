@@ -47,7 +47,7 @@ func (p *pods) command(o *object, i int, flag string) []string {
 	args := []string{"systemd-run", "--quiet", "--collect", flag,
 		fmt.Sprint("--uid=", spec.SecurityContext.RunAsUser), fmt.Sprint("--gid=", spec.SecurityContext.RunAsGroup)}
 	for _, mount := range o.container().VolumeMounts {
-		from, optional := "/tmp/"+mount.Name+"-"+pod, "" // from the claim template
+		from, optional := "/tmp/"+mount.Name+"-"+pod, "" // the default is a volume from the claim template
 		for _, v := range spec.Volumes {
 			if v.Name == mount.Name && v.Secret.SecretName == "" {
 				from = "/tmp/" + v.PersistentVolumeClaim.ClaimName

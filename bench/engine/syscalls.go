@@ -10,7 +10,7 @@ import (
 )
 
 // Reads and writes here never block, so they are raw system calls. Otherwise Go's scheduler would hand the
-// goroutine's P to another thread whenever a call takes slightly longer.
+// goroutine's processor (its P) to another thread whenever a call takes slightly longer.
 
 func read(fd int, b []byte) (int, error)  { return rawIO(unix.SYS_READ, fd, b) }
 func write(fd int, b []byte) (int, error) { return rawIO(unix.SYS_WRITE, fd, b) }

@@ -10,7 +10,7 @@ import (
 
 type fakeConn struct {
 	net.Conn
-	name   string // its first letter is the host
+	name   string // the name's first letter is the host
 	closed *[]string
 }
 

@@ -216,8 +216,8 @@ func (s *Slab[T]) trim() {
 	}
 }
 
-// SideTable is a side table with a second item for each index of a Slab. It holds rarely read fields, so that the
-// Slab's items stay small. T must hold no pointers. The zero value is ready to use.
+// SideTable holds a second item for each index of a Slab. It is for rarely read fields, so that the Slab's
+// items stay small. T must hold no pointers. The zero value is ready to use.
 type SideTable[T any] struct {
 	chunks []*[ChunkItems]T
 }

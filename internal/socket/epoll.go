@@ -17,8 +17,8 @@ import (
 const Portable = false
 
 // Sockets are non-blocking, so reads and writes are raw system calls. Otherwise Go's scheduler could hand the
-// goroutine's P to another thread during the call. recvfrom and sendto bypass the kernel's file layer, which
-// read and write go through.
+// goroutine's processor (its P) to another thread during the call. recvfrom and sendto bypass the kernel's file
+// layer, which read and write go through.
 
 // Read reads into b. It returns 0 bytes and no error when the client has sent its last byte.
 func Read(fd int, b []byte) (int, syscall.Errno) { return transfer(unix.SYS_RECVFROM, fd, b) }

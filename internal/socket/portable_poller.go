@@ -77,8 +77,8 @@ func (p *Poller) Run(handle func(fd int, events Events, _ Flags) error) error {
 	}
 }
 
-// deliver passes the events of f to handle. If f is still ready afterwards, it is queued again, unless it is
-// edge-triggered (EdgeTriggered).
+// deliver passes the events of f to handle. If f is still ready afterwards, it is queued again, unless its
+// interest is EdgeTriggered.
 func (p *Poller) deliver(f *file, handle func(int, Events, Flags) error) error {
 	table.Lock()
 	if f.poller != p {

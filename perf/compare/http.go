@@ -145,7 +145,8 @@ func (r *rig) queueHTTP(p *process, addr string, waiters int) error {
 }
 
 // occasionalRequest times one HTTP acquire near the end of each trial of binary-protocol load. The variant
-// with besideWaiter is the control: a request that waits throughout keeps CPUs available to the gateway.
+// with besideWaiter is the control: while a request waits, the server keeps processors of Go's scheduler
+// (GOMAXPROCS) available to the gateway.
 func occasionalRequest(besideWaiter bool) contestant {
 	return func(r *rig) (load, error) {
 		p, addr, err := r.startGateway()

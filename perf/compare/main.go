@@ -163,7 +163,7 @@ func measure(o *options, chosen []string, docs string) error {
 		}
 		if table := all.table(); docs != "" && table != "" {
 			err := publish(docs, part.name, table)
-			if err == nil && part.name == "libraries" { // a run of another part may find a different etcd
+			if err == nil && part.name == "libraries" { // only this part publishes the versions: a run of another may find a different etcd
 				err = errors.Join(publish(docs, "machine", machine()), publishIn(filepath.Join(docs, "../../README.md"), "headlines", headlines(all)))
 			}
 			if err == nil && part.name == "failover" {

@@ -62,7 +62,7 @@ func TestCompare(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, part := range parts {
-		if part.name == "before" { // it needs another binary
+		if part.name == "before" { // this part needs another binary
 			continue
 		}
 		t.Run(part.name, func(t *testing.T) {

@@ -87,7 +87,7 @@ func (r *rig) startSelf(variables ...string) (*process, error) {
 	return r.launch("floor", cmd)
 }
 
-// startBareLoop limits the baseline server to one CPU, like a Ticketing server with one event loop.
+// startBareLoop runs the baseline server with GOMAXPROCS=1, like a Ticketing server with one event loop.
 func startBareLoop(r *rig) (*process, error) {
 	return r.startSelf(floorVariable+"=poller", "GOMAXPROCS=1")
 }

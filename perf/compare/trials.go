@@ -7,6 +7,9 @@ import (
 	"time"
 )
 
+// This file runs a comparison. compete starts each contestant on a rig, and calls the contestants' loads in
+// alternation. Each call yields a trial, and a contestant's trials form a series.
+
 // load runs one trial against a server: it warms up, then measures for d. It sends nothing between trials.
 type load func(warmup, d time.Duration) (*trial, error)
 

@@ -181,7 +181,8 @@ func archive(binary, licences string, modified time.Time) ([]byte, error) {
 	return archive.Bytes(), err
 }
 
-// writeDockerManifest adds the manifest.json that "docker load" needs to the layout. It lists only the given image.
+// writeDockerManifest adds the manifest.json that "docker load" needs to the layout. It lists only the given
+// image, which is that of the first platform.
 func writeDockerManifest(out string, image v1.Image, tags ...string) error {
 	blob := func(h v1.Hash) string { return "blobs/" + h.Algorithm + "/" + h.Hex }
 	name, err := image.ConfigName()

@@ -24,7 +24,7 @@ import (
 const (
 	crateDir    = "../../../clients/rust/"
 	crateSecret = "sixteen-bytes-ok"
-	accounts    = 24 // as in main.rs
+	accounts    = 24 // must match main.rs
 )
 
 // TestCrate runs the program in clients/rust, which uses the published Rust client.

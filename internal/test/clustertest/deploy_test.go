@@ -89,7 +89,7 @@ func TestQuickStart(t *testing.T) {
 		t.Fatal(err)
 	}
 	gone := func() bool { return exec.Command("sh", "-c", "kill -0 "+pid[1]).Run() != nil }
-	if !servertest.Until(gone) { // it has its ports until then
+	if !servertest.Until(gone) { // the process keeps its ports until it exits
 		t.Fatal("n2 lives after SIGKILL")
 	}
 	again := exec.Command(localScript, "n2")
@@ -147,7 +147,7 @@ func TestCompose(t *testing.T) {
 		t.Fatalf("%v: %s", err, out)
 	}
 	shared, services := map[string]string{}, map[string]map[string]string{}
-	files := map[string]map[string]string{} // by service: path in the container → directory here
+	files := map[string]map[string]string{} // maps a service, then a path in its container, to a local directory
 	service := ""
 	for line := range strings.Lines(string(text)) {
 		line = strings.TrimSuffix(line, "\n")

@@ -41,7 +41,7 @@ func TestBootstrapAfterASingleNode(t *testing.T) {
 				}
 				s.Signal(syscall.SIGTERM)
 				s.Exits(0)
-				if life == "older" { // it neither writes nor removes the mark
+				if life == "older" { // an older release neither writes nor removes the mark
 					if err := os.WriteFile(filepath.Join(n.Data, "unused"), mark, 0o600); err != nil {
 						t.Fatal(err)
 					}

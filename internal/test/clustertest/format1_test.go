@@ -44,7 +44,7 @@ func TestFormat1OpensWhole(t *testing.T) {
 	c.StartAll()
 	acquire(t, addrs, "after-upgrade")
 	for _, n := range c.Nodes {
-		n.Kill() // with both formats in the WAL
+		n.Kill() // the WAL now has both formats
 	}
 	leader := c.StartAll()
 	servertest.Run(t, 10, "acquire", "after-upgrade", "--wait=0s", "--addr="+addrs)

@@ -222,7 +222,7 @@ func TestSettingsMismatch(t *testing.T) {
 			c.AwaitLeader()
 			servertest.Run(t, 1, "cluster", "transfer", odd.Name, "--admin-addr="+c.AdminAddrs())
 
-			// It gets the longer log, so only it can win the next election.
+			// The odd node gets the longer log, so only that node can win the next election.
 			c.Nodes[1].Kill()
 			c.AwaitLeader()
 			c.Run("add", "n9", "--peer="+servertest.FreeAddr(), "--client="+servertest.FreeAddr())

@@ -73,7 +73,7 @@ func TestRecoveryOnTwoNodes(t *testing.T) {
 	})
 	acquire(t, c.Nodes[0].ClientAddr(), "key")
 
-	// It starts while it cannot reach the first.
+	// The second node starts while it cannot reach the first.
 	servertest.Pause(t, c.Nodes[0].Pid())
 	awaitReadiness(c, c.Nodes[1].Start(), http.StatusOK, "ready")
 	c.Nodes[0].Signal(syscall.SIGCONT)

@@ -56,12 +56,12 @@ func TestImportFromASingleNode(t *testing.T) {
 	t.Parallel()
 	for _, signal := range []syscall.Signal{syscall.SIGTERM, syscall.SIGKILL} {
 		c := servertest.NewCluster(t, 3)
-		dir := c.Nodes[1].Data // as in the package, one directory is both
+		dir := c.Nodes[1].Data // one directory is both STATE_DIR and CLUSTER_DATA_DIR, as in the package
 		s := servertest.Start(t, "STATE_DIR="+dir)
 		token := acquire(t, s.Client, "held")
 		args := []string{"cluster", "import", "--state-dir=" + dir, "--cluster-data-dir=" + dir, "--cluster-node-id=n2",
 			"--cluster-peers=" + servertest.Peers(&c.Nodes[0].Member, &c.Nodes[1].Member, &c.Nodes[2].Member)}
-		servertest.Run(t, 1, args...) // it still runs
+		servertest.Run(t, 1, args...) // the server still runs
 		s.Signal(signal)
 		<-s.Ended()
 		servertest.Run(t, 0, args...)

@@ -68,7 +68,7 @@ func runReconnectStorm(b *testing.B, fault stormFault) {
 		c.Settings = append(c.Settings, "TLS_CERT_FILE="+cert.CertFile, "TLS_KEY_FILE="+cert.KeyFile)
 	}
 	c.StartAll()
-	addrs := c.ClientAddrs() // as cluster prepare writes them
+	addrs := c.ClientAddrs() // the order is the one that cluster prepare writes
 	if fault.reversed {
 		slices.Reverse(addrs)
 	}

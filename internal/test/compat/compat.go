@@ -1,5 +1,5 @@
-// Package compat compares the public surface with that of the last release, which testdata
-// holds. Removals and incompatible changes fail; additions pass. `make baseline` records the
+// Package compat compares the project's public interfaces with those of the last release, which testdata
+// lists, one fact per line. Removals and incompatible changes fail; additions pass. `make baseline` records the
 // additions at a release.
 package compat
 

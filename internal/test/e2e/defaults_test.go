@@ -29,7 +29,7 @@ func TestDefaultLimits(t *testing.T) {
 	}
 	p.refused('B', 250, "k0")
 	last := fmt.Sprint("k", total/perKey)
-	p.refused('B', 250, last) // its queue has room, the server has none
+	p.refused('B', 250, last) // the key's queue has room, but the server has none
 	s.awaitMetrics(t, samples{
 		"ticketing_waiters":                              total,
 		`ticketing_refusals_total{reason="waiters"}`:     2,
@@ -38,7 +38,7 @@ func TestDefaultLimits(t *testing.T) {
 		`ticketing_limit{resource="acquires_in_flight"}`: 4096,
 		`ticketing_limit{resource="releases_in_flight"}`: 512,
 	})
-	peers := s.dials(t, 1023) // with p 1024
+	peers := s.dials(t, 1023) // p is the 1024th connection
 	for _, q := range peers {
 		if !q.served(t) {
 			t.Fatal("one of 1024 connections was turned away")

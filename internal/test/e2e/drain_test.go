@@ -31,7 +31,7 @@ func TestDrainEndsWaiters(t *testing.T) {
 					p.queue(250, 250, fmt.Sprint("k", i%5)) // one E, however many attempts
 				}
 				cutIn := s.dial(t)
-				cutIn.send([]byte("A\x0a")) // in the middle of a frame
+				cutIn.send([]byte("A\x0a")) // stop in the middle of a frame
 				s.pace(t)
 				s.Signal(sig)
 				for _, p := range waiting {
@@ -163,7 +163,7 @@ func TestDrainInFlight(t *testing.T) {
 		for i := range sides {
 			me, other := &sides[i], &sides[i^1]
 			if servertest.CutOff(me.err, signalled) || servertest.CutOff(other.err, signalled) {
-				continue // what they were told last is lost
+				continue // the last replies are lost
 			}
 			if me.err != nil {
 				t.Errorf("side %d: %v", i, me.err)
@@ -270,7 +270,7 @@ func TestDrainIsBounded(t *testing.T) {
 		for s.Running() {
 			status, _, err := s.Fetch("/readyz")
 			if err != nil {
-				break // it has gone
+				break // the server has gone
 			}
 			if status != 503 {
 				t.Errorf("/readyz is %d in the drain", status)

@@ -156,7 +156,7 @@ func TestErrorAnswersWhatCameBefore(t *testing.T) {
 			for i := range n {
 				b = append(b, acquire(uint64(i), 0, 30, fmt.Sprint("k", round, "-", i))...)
 			}
-			if round%2 == 1 { // as many as fit in a read of 4096 bytes
+			if round%2 == 1 { // send as many requests as fit in a read of 4096 bytes
 				b, n = nil, 330
 				for i := range n {
 					b = append(b, release(0, fmt.Sprintf("%02x", i%256))...)

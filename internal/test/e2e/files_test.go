@@ -47,7 +47,7 @@ func (s *server) lowestFree(t *testing.T) (n uint64) {
 func TestOutOfFiles(t *testing.T) {
 	need.Slow(t)
 	dials := 400
-	if text, err := os.ReadFile("/proc/sys/net/core/somaxconn"); err == nil { // they wait there to be accepted
+	if text, err := os.ReadFile("/proc/sys/net/core/somaxconn"); err == nil { // the connections wait in the accept queue
 		most, _ := strconv.Atoi(strings.TrimSpace(string(text)))
 		dials = min(dials, most/2)
 	}

@@ -39,7 +39,7 @@ func TestAcquireFlood(t *testing.T) {
 					busy.Add(1)
 				}
 			}
-			for j, op := range outcome { // what was refused is free
+			for j, op := range outcome { // a key whose acquire was refused is free
 				if op != 'B' {
 					continue
 				}

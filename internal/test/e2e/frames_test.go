@@ -121,7 +121,7 @@ func TestBadOp(t *testing.T) {
 				t.Fatalf("op %#x: %v", op, err)
 			}
 		}
-		// It comes before everything else that is wrong with the input.
+		// bad_op takes precedence over every other error in the input.
 		for name, b := range map[string][]byte{
 			"a line":                       []byte("GET / HTTP/1.1\r\n\r\n"),
 			"too long":                     []byte("a" + text(400) + "\n"),

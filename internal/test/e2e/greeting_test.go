@@ -124,7 +124,7 @@ func TestPublishedClients(t *testing.T) {
 					p.send(wide(first, 30, 30, key))
 					token := p.expect('A', first, key).token
 					q.send(wide(second, 0, 250, key), release(0, key))
-					q.expect('N', 0, key) // it waits: a wait of 0 would have been answered before
+					q.expect('N', 0, key) // the acquire waits: a wait of 0 would have been answered first
 					p.unlock(token, key)
 					q.unlock(q.expect('A', second, key).token, key)
 				}

@@ -153,7 +153,7 @@ func TestAgainstModel(t *testing.T) {
 					if len(k.tokens) > 0 && rnd.IntN(2) == 0 {
 						token = k.tokens[rnd.IntN(len(k.tokens))]
 					}
-					if k.held && k.token == 0 { // it could be the unknown one
+					if k.held && k.token == 0 { // the random token could be the holder's, which the model does not know
 						token = 0
 					}
 					b = append(b, release(token, key)...)

@@ -106,7 +106,7 @@ func TestNoise(t *testing.T) {
 					p.write(acquire(1, 0, 1, fmt.Sprint("lock", i, round)))
 				case 2: // waits
 					p.write(acquire(1, 250, 1, "held"), acquire(2, 250, 1, "held"))
-				case 3: // in a frame
+				case 3: // stop inside a frame
 					p.write(good[:1+rnd.IntN(len(good)-1)])
 				case 4: // after an error
 					p.write([]byte("?"))

@@ -24,7 +24,7 @@ const waitTimeout = servertest.Timeout
 var lastOwner atomic.Uint64
 
 // newOwner gives an owner no other attempt of this process has, so that a
-// reply that strays to another connection is always noticed.
+// reply that goes to the wrong connection is always noticed.
 func newOwner() uint64 { return 1<<40 + lastOwner.Add(1) }
 
 // acquire is a request A (§1).

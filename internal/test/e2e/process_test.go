@@ -52,7 +52,7 @@ func TestRestartAfterKill(t *testing.T) {
 // wait, a server does nothing.
 func TestIdleUsesNoCPU(t *testing.T) {
 	need.Slow(t)
-	const conns, most = 2000, 200 * time.Millisecond // in 2 s: a tenth of a processor
+	const conns, most = 2000, 200 * time.Millisecond // 200 ms in 2 s is a tenth of a CPU
 	onLoopsParallel(t, func(t *testing.T, s *server) {
 		peers := s.dials(t, conns)
 		for i, p := range peers {

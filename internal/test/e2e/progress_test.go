@@ -20,7 +20,7 @@ const progress = 5 * time.Second
 func (p *peer) timesOut(sent time.Time) error {
 	err := p.endsForDelay(sent)
 	if servertest.CutOff(err, sent.Add(progress)) {
-		return nil // it still writes
+		return nil // the client was still writing
 	}
 	return err
 }

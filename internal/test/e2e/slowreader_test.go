@@ -84,7 +84,7 @@ func TestUnsentReplies(t *testing.T) {
 				`ticketing_connections_closed_total{reason="slow_reader"}`: 0,
 				`ticketing_releases_total{result="not_held"}`:              float64(replies),
 			})
-			for _, r := range p.collect(replies) { // it is slow, and nothing was lost
+			for _, r := range p.collect(replies) { // the client is slow, and no reply was lost
 				if !r.is('N', 1, key) {
 					t.Fatalf("got %v", r)
 				}
@@ -127,7 +127,7 @@ func TestNeverReads(t *testing.T) {
 		})
 		stop()
 		s.awaitMetrics(t, samples{"ticketing_connections": 0})
-		m := s.Metrics() // what is full first, what it sends or what it is sent, is up to the machine
+		m := s.Metrics() // the machine decides whether the input or the output fills up first
 		if n := m[closedFor("slow_reader")] + m[closedFor("backlog")]; n != deaf {
 			t.Errorf("%v of %d clients were closed because they never read", n, deaf)
 		}

@@ -41,7 +41,7 @@ func queues(t testing.TB, local, remote *net.TCPAddr) (receive, send int) {
 	host.PutUint16(b[6:], unix.NLM_F_REQUEST)
 	r := b[header:]
 	r[0], r[1] = unix.AF_INET, unix.IPPROTO_TCP
-	host.PutUint32(r[4:], 0xffffffff) // in any state
+	host.PutUint32(r[4:], 0xffffffff) // match any TCP state
 	binary.BigEndian.PutUint16(r[8:], uint16(local.Port))
 	binary.BigEndian.PutUint16(r[10:], uint16(remote.Port))
 	copy(r[12:], local.IP.To4())
@@ -52,9 +52,9 @@ func queues(t testing.TB, local, remote *net.TCPAddr) (receive, send int) {
 	answer := make([]byte, 4096)
 	n, _, err := unix.Recvfrom(fd, answer, 0)
 	fail(err)
-	const rqueue, wqueue = header + 56, header + 60 // in inet_diag_msg
+	const rqueue, wqueue = header + 56, header + 60 // offsets in inet_diag_msg
 	if n < wqueue+4 || host.Uint16(answer[4:]) != unix.SOCK_DIAG_BY_FAMILY {
-		return 0, 0 // that end is gone
+		return 0, 0 // the socket no longer exists
 	}
 	return int(host.Uint32(answer[rqueue:])), int(host.Uint32(answer[wqueue:]))
 }

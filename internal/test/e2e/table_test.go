@@ -167,9 +167,9 @@ func TestSameOwnerTwice(t *testing.T) {
 		p.send(acquire(o, 0, 250, "k"))
 		first := p.expect('A', o, "k").token
 		p.send(acquire(o, 0, 250, "k"))
-		p.expect('T', o, "k") // it does not get the token again
+		p.expect('T', o, "k") // the same owner does not get the token again
 		p.send(acquire(o, 9, 250, "k"), acquire(o, 9, 250, "k"), release(0, "k"))
-		p.expect('N', 0, "k") // it queues, twice
+		p.expect('N', 0, "k") // the same owner queues twice
 		q.send(acquire(o, 0, 250, "k"))
 		q.expect('T', o, "k")
 		q.unlock(first, "k")

@@ -127,7 +127,7 @@ func (p *peer) judged(owner uint64, lease byte, key string) (granted reply, err 
 // when it ends (§3.6). Three in a row on each key, each with a lease of its own.
 func TestLeaseEnds(t *testing.T) {
 	const keys = 60
-	leases := [4]byte{3, 1, 1, 250} // in seconds; the others queue during the first lease, except on a slow machine
+	leases := [4]byte{3, 1, 1, 250} // seconds; the others queue during the first lease, except on a slow machine
 	onLoopsParallel(t, func(t *testing.T, s *server) {
 		var late lateness
 		together(t, keys, func(i int) error {

@@ -125,7 +125,7 @@ func TestTLSImplementations(t *testing.T) {
 				c.says("^rekey^\n")
 			}
 			c.asks(0, "k", 'T')
-			if version == "1.3" { // it says so with the next answer
+			if version == "1.3" { // gnutls-cli reports the key update with the next reply
 				c.shows("the new key", "Rekey was completed")
 			}
 			c.says("?\n")
@@ -159,13 +159,13 @@ func TestTLSSilence(t *testing.T) {
 	began := time.Now()
 	silent := s.dials(t, 300)
 	for i, p := range silent {
-		if i%2 == 1 { // it stops in the middle
+		if i%2 == 1 { // this client stops inside a record
 			p.send([]byte{22, 3, 1, 1, 0, 1, 0})
 		}
 	}
 	for i := range 300 {
 		plain := s.dial(t)
-		plain.greeted = true // it is not: the server waits for TLS
+		plain.greeted = true // no greeting comes, because the server waits for TLS
 		plain.send(acquire(newOwner(), 0, 30, "plain"))
 		plain.ends("\x15\x03\x03\x00\x02\x02\x46") // a TLS alert, and no RST
 		plain.close()

@@ -88,7 +88,7 @@ func (s *site) loseDirectory() {
 	s.fails("rm -r prod; "+prepare+three+"; "+apply+" --allow-rollback", "n1 has another CA.*stop all nodes.*recover.md")
 	s.run("tar -C prod -c n1 | ssh root@10.0.0.1 'rm -r n1; tar -x'")
 	s.hosts[1].fails("systemctl stop ticketing; ticketing cluster install --dir=n1 --allow-rollback", "n1 has another CA")
-	s.run("tar -C prod -c n1 | ssh root@10.0.0.5 tar -x") // as if n1 were installed anew
+	s.run("tar -C prod -c n1 | ssh root@10.0.0.5 tar -x") // simulate a fresh installation of n1
 	s.hosts[5].fails("for n in 1 2 3; do ip route del unreachable 10.0.0.$n; done; rm -r /etc/ticketing; ticketing cluster install --dir=n1",
 		"n1 reaches a node that has another CA")
 	if s.each(first, "cat /etc/ticketing/*") != before {

@@ -161,7 +161,7 @@ func TestImportAndInstallHostByHost(t *testing.T) {
 	s.hosts[1].run(blocks(t, "cluster.md", "From a single server")[0])
 	s.run(prepare + "; tar -C prod -c n1 n2 | tee folders | ssh root@10.0.0.1 tar -x; ssh root@10.0.0.2 tar -x <folders")
 	s.hosts[1].run("ticketing cluster install --dir=n1", "^n1: serves")
-	s.hosts[2].run("ticketing cluster install --dir=n2", "^n2: serves") // it is empty, and the cluster waits for it
+	s.hosts[2].run("ticketing cluster install --dir=n2", "^n2: serves") // n2 is empty, and the cluster waits for it
 	s.run(apply, allServe, allJoin)
 	s.each(first, joins)
 	s.hosts[2].eventually("ticketing keys held | grep -w " + token)

@@ -9,7 +9,8 @@ import (
 	"ticketing.example/internal/test/need"
 )
 
-// result counts tests and subtests. Those that the quick level leaves to make test-all do not count.
+// result counts the tests and subtests of a part (a make target; see main.go). Tests that are deferred to make
+// test-all do not count.
 type result struct {
 	Passed, Failed, Skipped int
 	Missing                 map[string][]string // the skipped tests, by what the machine lacks
@@ -59,7 +60,7 @@ func parse(part, output string, failed bool) (r result, log string) {
 		var e event
 		if json.Unmarshal([]byte(line), &e) != nil || e.Action == "" {
 			e = event{Output: line}
-			if strings.HasPrefix(line, need.Lacking) { // from .ci/skip
+			if strings.HasPrefix(line, need.Lacking) { // the script .ci/skip prints such lines
 				r.skip(part, line)
 			}
 		}

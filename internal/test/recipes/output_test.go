@@ -97,7 +97,7 @@ func TestOutputOfARecovery(t *testing.T) {
 	})
 	n3.Kill()
 	status := examples(t, page, "Recover a cluster")[0]
-	status.await(t, n1.Server, `term \d+`, `\d+ \S+( \S+)? \S+ .B, \d+ %$`) // from ENTRIES BEHIND on
+	status.await(t, n1.Server, `term \d+`, `\d+ \S+( \S+)? \S+ .B, \d+ %$`) // ignore ENTRIES BEHIND and the later columns
 
 	n2.Kill()
 	lost := manual.Blocks(t, page, "Lost quorum", "text")

@@ -114,7 +114,7 @@ func testRecipes(t *testing.T, way string) {
 			}
 		},
 		"Free a dead holder's lock quickly": func(t *testing.T, k *kitchen) {
-			syscall.Kill(-k.holdsOn().Process.Pid, syscall.SIGSTOP)     // it releases nothing, like a dead host
+			syscall.Kill(-k.holdsOn().Process.Pid, syscall.SIGSTOP)     // the holder releases nothing, like a dead host
 			servertest.Run(t, 0, "acquire", "thumbnails", "--wait=26s") // less than any default lease
 		},
 		"Leader election": func(t *testing.T, k *kitchen) { k.leads() },
@@ -362,7 +362,7 @@ func (k *kitchen) holdsOn() *exec.Cmd {
 func (k *kitchen) leads() {
 	k.lasts("600")
 	for try := 1; ; try++ {
-		begun := time.Now().Round(0) // by the clock that goes on while the machine is suspended
+		begun := time.Now().Round(0) // use the wall clock, which advances while the machine is suspended
 		if k.leadsAlone() {
 			return
 		}

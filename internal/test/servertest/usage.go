@@ -51,7 +51,7 @@ func (p *Process) Resident() (bytes int, err error) {
 // CPU returns the CPU time of all threads of the process, including those that have exited.
 func (p *Process) CPU() time.Duration {
 	var ts unix.Timespec
-	clock := int32(^p.Pid()<<3 | 2) // what clock_getcpuclockid makes of a pid
+	clock := int32(^p.Pid()<<3 | 2) // the clock ID that clock_getcpuclockid computes
 	if err := unix.ClockGettime(clock, &ts); err != nil {
 		return 0 // the process has exited
 	}

@@ -11,8 +11,8 @@ import (
 	"time"
 )
 
-// The kernels notice a dropped connection after these times: the server's by its TCP_USER_TIMEOUT,
-// the client's by the keep-alive of a dialer with Go's defaults.
+// Each end notices a dropped connection after one of these times: the server by its TCP_USER_TIMEOUT, and the
+// client by the keep-alive of a dialer with Go's defaults.
 const (
 	ServerTimeout = 60 * time.Second
 	clientTimeout = 150 * time.Second

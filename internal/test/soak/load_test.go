@@ -38,7 +38,7 @@ func (s *server) verified(ctx context.Context, j *judge, connections int) {
 		r, err := bench.Run(ctx, cfg)
 		s.loaded.Store(false)
 		if r == nil {
-			j.count("verified runs without connections") // it dialled while there were no descriptors
+			j.count("verified runs without connections") // the run dialled while there were no descriptors
 			if err != nil && !errors.Is(err, bench.ErrNoSession) && ctx.Err() == nil {
 				j.object("bench: %v", err)
 			}
@@ -132,7 +132,7 @@ func (s *server) locker(j *judge, random *rand.Rand) error {
 			}
 			return nil
 		case leave < 4:
-			c.halfClose(random) // what waits is given up; what is decided still comes
+			c.halfClose(random) // waiting acquires are cancelled; replies already decided still arrive
 			err := s.answers(c, j, open, releases, random, true)
 			if errors.Is(err, errLost) && short() {
 				j.count("half-closed in a shortage, answers lost")

@@ -60,7 +60,7 @@ func (w *world) reload() {
 	w.writeAccess()
 	for _, n := range w.members {
 		if p := n.process.Load(); p != nil {
-			_ = p.srv.SetAccess(w.access.policy.Load()) // it may be stopping
+			_ = p.srv.SetAccess(w.access.policy.Load()) // the server may be stopping
 			if p.gateway != nil {
 				p.gateway.SetAccess(w.access.policy.Load())
 			}

@@ -213,7 +213,7 @@ func (c *caller) acquireOnce(ctx context.Context, who string) {
 	w.rely(claim, w.now())
 	w.wantLease(claim, w.at(t.Deadline()))
 	if w.intn(10) == 0 {
-		return // it has died
+		return // the caller dies
 	}
 	time.Sleep(w.upTo(pick(w, ms, sec)))
 	asked = w.now()

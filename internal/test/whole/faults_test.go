@@ -34,7 +34,7 @@ type faultKind uint8
 const (
 	lasting  faultKind = iota // an outage for as long as it lasts
 	instant                   // an outage of no length
-	minority                  // in a cluster, an outage of no length; else lasting
+	minority                  // like instant in a cluster, and like lasting otherwise
 	harmless                  // no outage
 )
 

@@ -174,7 +174,7 @@ func (w *world) httpJob(ctx context.Context, who string) {
 		} else if errors.Is(err, client.ErrNotHeld) && w.now() < until {
 			w.deny(c, "an extension")
 		}
-		if err != nil { // it may still be executed, after the next one
+		if err != nil { // the request may still be executed, after the next one
 			w.rely(c, until)
 			time.Sleep(w.upTo(c.lease))
 			break

@@ -67,7 +67,7 @@ func (w *world) crashedSince(t history.Instant) (crashed bool) {
 
 // outage is the time of some faults.
 type outage struct {
-	from, to history.Instant // as the promise counts it; to is forever while it lasts
+	from, to history.Instant // the outage as the promise counts it; to is forever while it lasts
 	over     history.Instant // all nodes serve again, and any pause has ended
 	onlyDrop bool
 	ofDisk   bool

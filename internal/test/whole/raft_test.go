@@ -44,7 +44,7 @@ func (d *raftDisk) save(r *core.Ready) {
 type member struct {
 	core       *core.Core  // belongs to drive
 	inbox      chan func() // for drive
-	calls      chan func() // to the server, in order
+	calls      chan func() // calls to the server, run in order
 	lead, term atomic.Uint64
 }
 
@@ -180,7 +180,7 @@ func (p *process) refuse(n *node) {
 
 // transfer gives leadership away, and waits for that as long as a node that stops does.
 func (p *process) transfer() {
-	p.do(func() { _ = p.core.Transfer(0) }) // it may not lead
+	p.do(func() { _ = p.core.Transfer(0) }) // the node may not be the leader
 	for end := time.Now().Add(3 * sec); (p.lead.Load() == p.id || p.lead.Load() == 0) && time.Now().Before(end); {
 		time.Sleep(10 * ms)
 	}
@@ -198,7 +198,7 @@ func (p *process) hear(n core.Notice) {
 			keys = append(keys, replica.Held{Key: h.Key, Token: h.Token, Lease: h.Lease, Elapsed: h.Lease - left, Terms: h.Terms})
 		}
 		s := replica.State{Counter: c.Machine().Counter(), Keys: slices.Values(keys)}
-		p.calls <- func() { _ = p.srv.Lead(n.Epoch, s) } // it may be stopping
+		p.calls <- func() { _ = p.srv.Lead(n.Epoch, s) } // the server may be stopping
 	case core.NoticeDepose:
 		p.w.trace("n%d is deposed", p.id)
 		p.calls <- func() { p.srv.Depose(n.Epoch, replica.Deposed{Proposed: n.Proposed, Leader: n.Leader}) }
