@@ -88,8 +88,8 @@ func newConn(w *worker, id uint32, l socketFD) (*conn, error) {
 	if cfg.SetSize > 1 {
 		c.sets = make([]uint32, cfg.Pipeline*cfg.SetSize)
 	}
-	room := min(max(4096, cfg.Pipeline*(grantedHead+cfg.KeySize+1)*2), 256<<10)
-	return c, w.engine.Add(&c.Conn, int(l), room, c)
+	bufferSize := min(max(4096, cfg.Pipeline*(grantedHead+cfg.KeySize+1)*2), 256<<10)
+	return c, w.engine.Add(&c.Conn, int(l), bufferSize, c)
 }
 
 func powerOfTwo(atLeast int) int {

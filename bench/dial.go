@@ -50,11 +50,11 @@ func (r *run) dialAll(ctx context.Context) (sockets []socketFD, err error) {
 	var work sync.WaitGroup
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	room := make(chan struct{}, maxConcurrentDials)
+	permits := make(chan struct{}, maxConcurrentDials)
 	for i := 1; i < len(sockets); i++ {
-		room <- struct{}{}
+		permits <- struct{}{}
 		work.Go(func() {
-			defer func() { <-room }()
+			defer func() { <-permits }()
 			if ctx.Err() != nil {
 				return
 			}

@@ -169,7 +169,7 @@ func TestViolationsAreCounted(t *testing.T) {
 }
 
 // One connection's attempts on a key must be granted in the order in which they were sent.
-func TestVerifierTurns(t *testing.T) {
+func TestVerifierOrder(t *testing.T) {
 	for _, c := range []struct {
 		what         string
 		first, later uint64 // owners, in the order of their grants

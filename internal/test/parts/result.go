@@ -47,7 +47,7 @@ type event struct{ Action, Package, Test, Output string }
 // transcript is the output of one test or package.
 type transcript struct {
 	strings.Builder
-	sound bool // the test passed or was skipped
+	passedOrSkipped bool // the test passed or was skipped
 }
 
 // parse counts the tests in a part's output. The returned log has the lines that are not test events, and
@@ -73,7 +73,7 @@ func parse(part, output string, failed bool) (r result, log string) {
 		if !strings.HasPrefix(e.Output, "=== ") {
 			t.WriteString(e.Output)
 		}
-		t.sound = t.sound || e.Action == "pass" || e.Action == "skip"
+		t.passedOrSkipped = t.passedOrSkipped || e.Action == "pass" || e.Action == "skip"
 		switch {
 		case e.Test == "":
 		case e.Action == "pass":
@@ -91,7 +91,7 @@ func parse(part, output string, failed bool) (r result, log string) {
 	}
 	var failures strings.Builder
 	for _, t := range inOrder {
-		if !t.sound {
+		if !t.passedOrSkipped {
 			failures.WriteString(t.String())
 		}
 	}

@@ -25,8 +25,8 @@ import (
 )
 
 const (
-	variable = "SEED"
-	kept     = "testdata/seeds"
+	variable  = "SEED"
+	seedsFile = "testdata/seeds"
 )
 
 // fresh is true for SEED=new, and single is n for SEED=n. Without SEED, both are zero.
@@ -67,13 +67,13 @@ func All(t testing.TB, n int) (seeds []uint64) {
 			seeds = append(seeds, uint64(i+1))
 		}
 	}
-	return append(seeds, failed(t)...)
+	return append(seeds, savedSeeds(t)...)
 }
 
-// failed returns the test's entries in testdata/seeds.
-func failed(t testing.TB) (seeds []uint64) {
+// savedSeeds returns the test's entries in testdata/seeds.
+func savedSeeds(t testing.TB) (seeds []uint64) {
 	t.Helper()
-	text, err := os.ReadFile(kept)
+	text, err := os.ReadFile(seedsFile)
 	if os.IsNotExist(err) {
 		return nil
 	}
@@ -88,11 +88,11 @@ func failed(t testing.TB) (seeds []uint64) {
 			continue
 		}
 		if len(fields) != 2 {
-			t.Fatalf("%s: %q, want the name of a test and a seed", kept, line)
+			t.Fatalf("%s: %q, want the name of a test and a seed", seedsFile, line)
 		}
 		seed, err := strconv.ParseUint(fields[1], 10, 64)
 		if err != nil {
-			t.Fatalf("%s: %v", kept, err)
+			t.Fatalf("%s: %v", seedsFile, err)
 		}
 		if fields[0] == test {
 			seeds = append(seeds, seed)
@@ -115,5 +115,5 @@ func Each(t *testing.T, n int, run func(t *testing.T, seed uint64)) {
 // Advice says how to repeat a failure and how to keep it.
 func Advice(t testing.TB, seed uint64) string {
 	test, _, _ := strings.Cut(t.Name(), "/")
-	return fmt.Sprintf("again with %s=%d go test -run '^%s$'; add the line %q to %s", variable, seed, test, fmt.Sprint(test, " ", seed), kept)
+	return fmt.Sprintf("again with %s=%d go test -run '^%s$'; add the line %q to %s", variable, seed, test, fmt.Sprint(test, " ", seed), seedsFile)
 }

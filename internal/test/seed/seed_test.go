@@ -21,7 +21,7 @@ func TestAll(t *testing.T) {
 		t.Fatal(err)
 	}
 	text := "# test and seed\n\nTestAll 17 # why\nTestOther 18\nTestAll 4711\n"
-	if err := os.WriteFile(kept, []byte(text), 0o644); err != nil {
+	if err := os.WriteFile(seedsFile, []byte(text), 0o644); err != nil {
 		t.Fatal(err)
 	}
 	if got := All(t, 1); !slices.Equal(got, []uint64{1, 17, 4711}) {

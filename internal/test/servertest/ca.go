@@ -18,9 +18,9 @@ type CA struct {
 	File string // path of the CA certificate
 	Pool *x509.CertPool
 
-	t    testing.TB
-	dir  string
-	made *certs.CA
+	t      testing.TB
+	dir    string
+	issuer *certs.CA
 }
 
 // Certificate is a key pair with the paths of its PEM files.
@@ -34,11 +34,11 @@ func NewCA(t testing.TB) *CA {
 	t.Helper()
 	a := &CA{t: t, dir: t.TempDir(), Pool: x509.NewCertPool()}
 	var err error
-	if a.made, err = certs.NewCA("authority", time.Now(), time.Hour); err != nil {
+	if a.issuer, err = certs.NewCA("authority", time.Now(), time.Hour); err != nil {
 		t.Fatal(err)
 	}
-	a.Pool.AddCert(a.made.Leaf)
-	a.File = a.write("authority", a.made.Certificate).CertFile
+	a.Pool.AddCert(a.issuer.Leaf)
+	a.File = a.write("authority", a.issuer.Certificate).CertFile
 	return a
 }
 
@@ -47,7 +47,7 @@ func (a *CA) Issue(name string) *Certificate {
 	a.t.Helper()
 	return a.Sign(&x509.Certificate{
 		Subject: pkix.Name{CommonName: name}, NotAfter: time.Now().Add(time.Hour), IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1), net.ParseIP(Host)},
-		NotBefore:   a.made.Leaf.NotBefore, // rustls refuses the zero time
+		NotBefore:   a.issuer.Leaf.NotBefore, // rustls refuses the zero time
 		ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth},
 	})
 }
@@ -55,7 +55,7 @@ func (a *CA) Issue(name string) *Certificate {
 // Sign issues a certificate from any template.
 func (a *CA) Sign(template *x509.Certificate) *Certificate {
 	a.t.Helper()
-	c, err := a.made.Sign(template)
+	c, err := a.issuer.Sign(template)
 	if err != nil {
 		a.t.Fatal(err)
 	}

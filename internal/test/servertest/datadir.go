@@ -7,14 +7,14 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// memory is a tmpfs. On a busy machine, a disk can take seconds to sync a file.
-const memory = "/dev/shm"
+// tmpfsPath is a tmpfs. On a busy machine, a disk can take seconds to sync a file.
+const tmpfsPath = "/dev/shm"
 
 // DataDir returns a temporary directory for a cluster's WALs, which grow in steps of 64 MiB.
 // It is in memory if there is room.
 func DataDir(t testing.TB) string {
 	t.Helper()
-	return quickDir(t, 4<<30)
+	return tempDirInMemory(t, 4<<30)
 }
 
 // SocketDir returns a temporary directory for Unix sockets, whose paths must be short.
@@ -35,16 +35,16 @@ func SocketDir(t testing.TB) string {
 // StateDir returns a temporary directory for STATE_DIR. It is in memory if there is room.
 func StateDir(t testing.TB) string {
 	t.Helper()
-	return quickDir(t, 16<<20)
+	return tempDirInMemory(t, 16<<20)
 }
 
-func quickDir(t testing.TB, room uint64) string {
+func tempDirInMemory(t testing.TB, minFree uint64) string {
 	t.Helper()
 	var fs unix.Statfs_t
-	if err := unix.Statfs(memory, &fs); err != nil || fs.Bavail*uint64(fs.Bsize) < room {
+	if err := unix.Statfs(tmpfsPath, &fs); err != nil || fs.Bavail*uint64(fs.Bsize) < minFree {
 		return t.TempDir()
 	}
-	dir, err := os.MkdirTemp(memory, "ticketing-test-")
+	dir, err := os.MkdirTemp(tmpfsPath, "ticketing-test-")
 	if err != nil {
 		return t.TempDir()
 	}

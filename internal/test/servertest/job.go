@@ -134,11 +134,11 @@ func (k *Keyboard) Type(keys string) {
 // AwaitStdout waits for text on stdout after the offset from, and returns the offset of its end.
 func (j *Job) AwaitStdout(from int, text string) int {
 	j.t.Helper()
-	behind, ok := j.Out.Await(from, text)
+	end, ok := j.Out.Await(from, text)
 	if !ok {
 		j.t.Fatalf("%q does not come; there is %q", text, j.Out)
 	}
-	return behind
+	return end
 }
 
 // AwaitStderr waits for text on stderr.

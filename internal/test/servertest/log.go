@@ -34,7 +34,7 @@ func (l *Log) String() string {
 
 // Await waits until text appears after the offset from, and returns the offset of its end.
 // ok is false if that takes longer than Timeout.
-func (l *Log) Await(from int, text string) (behind int, ok bool) {
+func (l *Log) Await(from int, text string) (end int, ok bool) {
 	timeout := time.After(Timeout)
 	for {
 		l.mu.Lock()

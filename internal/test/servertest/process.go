@@ -52,11 +52,11 @@ type Process struct {
 // Launch starts a server and returns when it serves. The server is killed when this
 // process exits, at the latest.
 func Launch(cmd *exec.Cmd) (*Process, error) {
-	told := &announcement{done: make(chan struct{})}
-	cmd.Stdout = told
+	announced := &announcement{done: make(chan struct{})}
+	cmd.Stdout = announced
 	p, err := launch(cmd, func() bool {
 		select {
-		case <-told.done:
+		case <-announced.done:
 			return true
 		default:
 			return false
@@ -65,7 +65,7 @@ func Launch(cmd *exec.Cmd) (*Process, error) {
 	if err != nil {
 		return nil, err
 	}
-	p.Client, p.Admin = told.client, told.admin
+	p.Client, p.Admin = announced.client, announced.admin
 	return p, nil
 }
 

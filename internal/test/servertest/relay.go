@@ -41,8 +41,8 @@ func (r Route) serve(front net.Conn, over <-chan struct{}) {
 	}
 	defer back.Close()
 	ended := make(chan bool, 2)
-	go func() { ended <- r.carry(back, front, true) }()
-	go func() { ended <- r.carry(front, back, false) }()
+	go func() { ended <- r.forward(back, front, true) }()
+	go func() { ended <- r.forward(front, back, false) }()
 	for open := 2; open > 0; {
 		select {
 		case passedOn := <-ended:
@@ -55,8 +55,8 @@ func (r Route) serve(front net.Conn, over <-chan struct{}) {
 	}
 }
 
-// carry copies one direction of a connection, and reports whether it has forwarded the end of the stream.
-func (r Route) carry(to, from net.Conn, toServer bool) bool {
+// forward copies one direction of a connection, and reports whether it has forwarded the end of the stream.
+func (r Route) forward(to, from net.Conn, toServer bool) bool {
 	type chunk struct {
 		data []byte
 		due  time.Time

@@ -13,9 +13,9 @@ import (
 	"ticketing.example/internal/test/need"
 )
 
-// manyFiles is how many open files the largest server of a test needs. Where fewer are
+// maxOpenFiles is how many open files the largest server of a test needs. Where fewer are
 // permitted, the test is skipped.
-const manyFiles = 16384
+const maxOpenFiles = 16384
 
 // Server is a test's server process. Its methods fail the test on error.
 type Server struct {
@@ -37,7 +37,7 @@ func StartCommand(t testing.TB, cmd *exec.Cmd) *Server {
 	var files unix.Rlimit
 	switch {
 	case err == nil:
-	case strings.Contains(err.Error(), "RLIMIT_NOFILE allows") && unix.Getrlimit(unix.RLIMIT_NOFILE, &files) == nil && files.Max < manyFiles:
+	case strings.Contains(err.Error(), "RLIMIT_NOFILE allows") && unix.Getrlimit(unix.RLIMIT_NOFILE, &files) == nil && files.Max < maxOpenFiles:
 		need.Require(t, err)
 	default:
 		t.Fatal(err)
@@ -113,11 +113,11 @@ func (s *Server) Exits(code int) string {
 // Logs waits for text in the log after the offset from, and returns the offset of its end.
 func (s *Server) Logs(from int, text string) int {
 	s.t.Helper()
-	behind, ok := s.Log.Await(from, text)
+	end, ok := s.Log.Await(from, text)
 	if !ok {
 		s.t.Fatalf("the log never has %q behind byte %d", text, from)
 	}
-	return behind
+	return end
 }
 
 // Get gets a page of the admin endpoint.

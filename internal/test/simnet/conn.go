@@ -27,23 +27,23 @@ type packet struct {
 type Conn struct {
 	Name string // the name given to Dial, for traces
 
-	net      *Network
-	addr     netip.AddrPort
-	peer     *Conn
-	changed  sync.Cond // wakes Read
-	flight   []packet  // packets in flight to this end
-	stalled  time.Time // no packet is delivered to this end before this time
-	received []byte
-	deadline time.Time   // the read deadline; zero means none
-	alarm    *time.Timer // wakes Read at the deadline
-	broken   error
+	net          *Network
+	addr         netip.AddrPort
+	peer         *Conn
+	changed      sync.Cond // wakes Read
+	inFlight     []packet  // packets in flight to this end
+	stalledUntil time.Time // no packet is delivered to this end before this time
+	received     []byte
+	deadline     time.Time   // the read deadline; zero means none
+	alarm        *time.Timer // wakes Read at the deadline
+	broken       error
 
 	eof, closed bool
-	mute        bool // nothing more leaves this end
+	muted       bool // nothing more leaves this end
 }
 
 func (c *Conn) send(p packet) {
-	if c.mute {
+	if c.muted {
 		return
 	}
 	if n := len(p.data); n > 1 && c.net.random.IntN(10) == 0 {
@@ -51,7 +51,7 @@ func (c *Conn) send(p packet) {
 		c.send(packet{data: p.data[:at]})
 		p.data = p.data[at:]
 	}
-	c.peer.flight = append(c.peer.flight, p)
+	c.peer.inFlight = append(c.peer.inFlight, p)
 	time.AfterFunc(c.net.latency(), c.peer.arrive)
 }
 
@@ -59,12 +59,12 @@ func (c *Conn) send(p packet) {
 func (c *Conn) arrive() {
 	c.net.mu.Lock()
 	defer c.net.mu.Unlock()
-	if wait := max(time.Until(c.stalled), c.net.outage(c.addr.Addr(), c.peer.addr.Addr())); wait > 0 {
+	if wait := max(time.Until(c.stalledUntil), c.net.outage(c.addr.Addr(), c.peer.addr.Addr())); wait > 0 {
 		time.AfterFunc(wait, c.arrive)
 		return
 	}
-	p := c.flight[0]
-	c.flight = c.flight[1:]
+	p := c.inFlight[0]
+	c.inFlight = c.inFlight[1:]
 	switch {
 	case c.broken != nil:
 	case p.rst:
@@ -79,7 +79,7 @@ func (c *Conn) arrive() {
 
 func (c *Conn) abort() {
 	c.send(packet{rst: true})
-	c.broken, c.mute = syscall.ECONNRESET, true
+	c.broken, c.muted = syscall.ECONNRESET, true
 	c.changed.Broadcast()
 }
 
@@ -101,10 +101,10 @@ func (c *Conn) Stall(d time.Duration, from, towards bool) {
 	c.net.mu.Lock()
 	defer c.net.mu.Unlock()
 	if from {
-		c.peer.stalled = later(c.peer.stalled, d)
+		c.peer.stalledUntil = later(c.peer.stalledUntil, d)
 	}
 	if towards {
-		c.stalled = later(c.stalled, d)
+		c.stalledUntil = later(c.stalledUntil, d)
 	}
 }
 
@@ -113,7 +113,7 @@ func (c *Conn) Stall(d time.Duration, from, towards bool) {
 func (c *Conn) Drop() {
 	c.net.mu.Lock()
 	defer c.net.mu.Unlock()
-	c.mute, c.peer.mute = true, true
+	c.muted, c.peer.muted = true, true
 	time.AfterFunc(clientTimeout, c.timeOut)
 	time.AfterFunc(ServerTimeout, c.peer.timeOut)
 }
