@@ -205,7 +205,7 @@ func TestDuration(t *testing.T) {
 	}
 }
 
-// What is asked of a server beyond what it can do waits for its turn, and that
+// What is asked of a server beyond what it can do has to queue, and that
 // waiting is in the latencies.
 func TestOverload(t *testing.T) {
 	t.Parallel()

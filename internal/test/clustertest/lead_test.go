@@ -126,7 +126,7 @@ func TestFailOver(t *testing.T) {
 	var old *servertest.Node
 	c.Until("a client waits at the leader", func() bool {
 		old = c.AwaitLeader()
-		return old.Metrics()["ticketing_waiters"] == 1 || len(waits) > 0 // or the waiter has already lost another leader
+		return old.Metrics()["ticketing_waiters"] == 1 || len(waits) > 0 // or an earlier leader change has ended the wait
 	})
 	old.Kill()
 	start := time.Now()
