@@ -214,9 +214,9 @@ func (r *run) updateFacts() plan.Facts {
 	for _, name := range facts.Kept {
 		r.printf("%s: not removed, because its host has the member's data", name)
 	}
-	isNews := facts.Bootstrapped && !r.Wanted.Bootstrapped
+	firstSeen := facts.Bootstrapped && !r.Wanted.Bootstrapped
 	r.Wanted.Bootstrapped, r.Wanted.Removals = facts.Bootstrapped, facts.Removals
-	if isNews {
+	if firstSeen {
 		r.forEachAgent(func(node string, _ Agent) { r.checkNode(node) })
 	}
 	return facts
@@ -342,28 +342,28 @@ func (r *run) preview() error {
 }
 
 func (r *run) summarize(outcomes []plan.Outcome) error {
-	var failed, exposed, connected, unguarded []string
+	var failed, mayAcceptOldSecret, connected, mayBootstrap []string
 	r.printf("")
 	for _, o := range outcomes {
 		r.printf("%s: %s", o.Name, o.Text)
 		if !o.OK && !slices.Contains(failed, o.Name) {
 			failed = append(failed, o.Name)
 		}
-		if o.MayAcceptOldSecret && !slices.Contains(exposed, o.Name) {
-			exposed = append(exposed, o.Name)
+		if o.MayAcceptOldSecret && !slices.Contains(mayAcceptOldSecret, o.Name) {
+			mayAcceptOldSecret = append(mayAcceptOldSecret, o.Name)
 		}
 		if o.OldConnections {
 			connected = append(connected, o.Name)
 		}
 		if o.MayBootstrap {
-			unguarded = append(unguarded, o.Name)
+			mayBootstrap = append(mayBootstrap, o.Name)
 		}
 	}
-	if unguarded != nil {
-		r.printf("not known to have CLUSTER_JOIN=true, so a start without data may bootstrap a second cluster on: %s", strings.Join(unguarded, ", "))
+	if mayBootstrap != nil {
+		r.printf("not known to have CLUSTER_JOIN=true, so a start without data may bootstrap a second cluster on: %s", strings.Join(mayBootstrap, ", "))
 	}
-	if exposed != nil {
-		r.printf("not known to be up to date, so any secret that was removed may still work on: %s", strings.Join(exposed, ", "))
+	if mayAcceptOldSecret != nil {
+		r.printf("not known to be up to date, so any secret that was removed may still work on: %s", strings.Join(mayAcceptOldSecret, ", "))
 	}
 	if connected != nil {
 		r.printf("open connections use an old secret, which is no longer first in its file or was removed, on: %s", strings.Join(connected, ", "))

@@ -19,8 +19,8 @@ import (
 // just before the step (observe.go), and h.wanted has the settings to put into effect.
 
 // reload installs the files, and has a running node load them even if none has changed. If the files are
-// installed but the reload fails or is not confirmed, unloaded says why.
-func (h *Host) reload(obs *observation) (unloaded string, err error) {
+// installed but the reload fails or is not confirmed, reloadError says why.
+func (h *Host) reload(obs *observation) (reloadError string, err error) {
 	if err := h.install(obs, obs.Running && !obs.settingsDiffer); err != nil {
 		return "", err
 	}
@@ -38,18 +38,18 @@ func (h *Host) reload(obs *observation) (unloaded string, err error) {
 	}
 	h.activity.Store("waiting for the reload")
 	if err := newAdminClient(obs).post("/reload", api.Reload{PID: obs.unit.pid()}); err != nil {
-		unloaded = err.Error()
-		if !strings.HasPrefix(unloaded, api.ReloadFailed) {
-			unloaded = "the reload is not confirmed: " + unloaded
+		reloadError = err.Error()
+		if !strings.HasPrefix(reloadError, api.ReloadFailed) {
+			reloadError = "the reload is not confirmed: " + reloadError
 			_, _ = runWithTimeout("systemctl", "kill", "--kill-who=main", fmt.Sprintf("--signal=%d", syscall.SIGHUP), unitName) // an unconfirmed reload is better than none
 		}
 	}
-	if unloaded == "" && !obs.settingsDiffer && h.record.Fallback == nil {
+	if reloadError == "" && !obs.settingsDiffer && h.record.Fallback == nil {
 		if err := h.prune(); err != nil {
 			return "", err
 		}
 	}
-	return unloaded, h.enable(obs.unit)
+	return reloadError, h.enable(obs.unit)
 }
 
 func (h *Host) enable(u unit) error {
@@ -64,9 +64,9 @@ func (h *Host) enable(u unit) error {
 // rolled back to its previous settings, and any other node is left stopped.
 func (h *Host) restart(obs *observation, step plan.Step) error {
 	if step.Action == plan.Start && obs.Running && obs.Outdated == nil { // systemd has already started it
-		unloaded, err := h.reload(obs)
-		if unloaded != "" {
-			return errors.New(unloaded)
+		reloadError, err := h.reload(obs)
+		if reloadError != "" {
+			return errors.New(reloadError)
 		}
 		return err
 	}

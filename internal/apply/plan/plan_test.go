@@ -70,10 +70,10 @@ func (w *world) joined() {
 }
 
 // recovered has the last node be the only one with data, after the first nodes have bootstrapped the cluster.
-func (w *world) recovered(founders int) {
+func (w *world) recovered(initialMembers int) {
 	for i := range w.Wanted.Nodes {
 		n, m := &w.Wanted.Nodes[i], &w.status.Members[i]
-		if n.InitialMembers = n.InitialMembers[:founders]; i >= founders {
+		if n.InitialMembers = n.InitialMembers[:initialMembers]; i >= initialMembers {
 			n.InitialMembers = nil
 		}
 		if i < len(w.Wanted.Nodes)-1 {

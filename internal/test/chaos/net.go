@@ -19,18 +19,18 @@ type network struct {
 // A rule is what happens to the packets from one address to another.
 type rule struct {
 	from, to string
-	what     string // an nftables verdict, with its match
+	action   string // an nftables verdict, with its match
 }
 
 func newNetwork() *network { return &network{rules: map[rule]int{}} }
 
-// Values of rule.what.
+// Values of rule.action.
 const (
 	dropAll = "drop"
 	reject  = "tcp flags & rst == 0 reject with tcp reset" // the resets themselves pass
 )
 
-// dropPercent returns a rule.what that drops packets at random.
+// dropPercent returns a rule.action that drops packets at random.
 func dropPercent(percent int) string { return fmt.Sprintf("numgen random mod 100 < %d drop", percent) }
 
 // add installs rules. The returned function removes them.
@@ -58,9 +58,9 @@ func (n *network) load() error {
 	var b strings.Builder
 	b.WriteString("flush ruleset\ntable ip chaos {\n chain out {\n  type filter hook output priority 0; policy accept;\n")
 	for _, r := range slices.SortedFunc(maps.Keys(n.rules), func(a, b rule) int {
-		return strings.Compare(a.from+a.to+a.what, b.from+b.to+b.what)
+		return strings.Compare(a.from+a.to+a.action, b.from+b.to+b.action)
 	}) {
-		fmt.Fprintf(&b, "  ip saddr %s ip daddr %s %s\n", r.from, r.to, r.what)
+		fmt.Fprintf(&b, "  ip saddr %s ip daddr %s %s\n", r.from, r.to, r.action)
 	}
 	b.WriteString(" }\n}\n")
 	return runTool(b.String(), "nft", "-f", "-")

@@ -165,16 +165,16 @@ func (p *keyHistory) put(a action, token uint64, call, last Instant) {
 
 func (p *keyHistory) add(ops []*Op) {
 	var grants []*Op
-	loose := map[uint64]Instant{} // each token's earliest instant at which the hold can end unseen
-	unknown := Never              // the call time of the first indeterminate acquire
+	unseenEndFrom := map[uint64]Instant{} // each token's earliest instant at which the hold can end unseen
+	firstIndeterminate := Never           // the call time of the first indeterminate acquire
 	for _, o := range ops {
 		switch {
 		case o.Return < p.from || o.Call > p.to:
 		case o.Outcome == Granted:
 			grants = append(grants, o)
-			loose[o.Token] = p.b.earliestEnd(o)
+			unseenEndFrom[o.Token] = p.b.earliestEnd(o)
 		case o.Kind == Acquire && o.Outcome == Indeterminate:
-			unknown = min(unknown, o.Call)
+			firstIndeterminate = min(firstIndeterminate, o.Call)
 		}
 	}
 	for _, o := range ops {
@@ -192,16 +192,16 @@ func (p *keyHistory) add(ops []*Op) {
 			}
 		case o.Outcome == Released && seen:
 			p.put(freed, o.Token, o.Call, o.Return)
-			delete(loose, o.Token) // the token held the key until this release
+			delete(unseenEndFrom, o.Token) // the token held the key until this release
 		case o.Outcome == NotHeld && seen && o.Retried:
 			p.put(maybeFreed, o.Token, o.Call, o.Return)
 		case o.Outcome == NotHeld && seen:
 			p.put(notHeld, o.Token, o.Call, o.Return)
 		case o.Kind == Release && o.Outcome != NotExecuted:
-			if since, ok := loose[o.Token]; ok {
-				loose[o.Token] = min(since, o.Call)
+			if since, ok := unseenEndFrom[o.Token]; ok {
+				unseenEndFrom[o.Token] = min(since, o.Call)
 			}
-		case o.Outcome == TimedOut && seen && o.Return < unknown:
+		case o.Outcome == TimedOut && seen && o.Return < firstIndeterminate:
 			// The key was held when the wait timed out.
 			p.put(held, 0, min(o.Call.Add(o.wait()), o.Return), o.Return)
 		}
@@ -210,7 +210,7 @@ func (p *keyHistory) add(ops []*Op) {
 	slices.SortFunc(grants, func(a, b *Op) int { return cmp.Compare(a.Token, b.Token) })
 	next := Never
 	for _, o := range slices.Backward(grants) {
-		if since, ok := loose[o.Token]; ok && since <= next {
+		if since, ok := unseenEndFrom[o.Token]; ok && since <= next {
 			p.put(maybeFreed, o.Token, since, next)
 		}
 		if s := p.b.decided(o); s.last <= p.to {
