@@ -42,8 +42,8 @@ const (
 
 // Source is the lock server as this package sees it. *loop.Server implements it.
 type Source interface {
-	// Snapshot returns the figures that the event loops last published, including each loop's longest queues,
-	// at most queues of them. It never blocks a loop.
+	// Snapshot asks the event loops for their figures, and for up to queues of each loop's longest queues. A
+	// loop that does not answer in time contributes its previous figures. No loop is blocked.
 	Snapshot(ctx context.Context, queues int) loop.Snapshot
 	// Ready reports whether new work is accepted: not starting, not draining.
 	Ready() bool
@@ -81,7 +81,7 @@ type Config struct {
 	Token         auth.Secret     // allows changes from other machines; empty: there is none
 	TokenForReads bool            // every request but the health checks needs Token, or ReadToken
 	ReadToken     auth.Secret     // allows only reads; empty: there is none
-	Processors    *procs.Governor // is told of requests, so that an event loop does not keep the CPU from them
+	Processors    *procs.Governor // raises GOMAXPROCS during requests, so that they need not wait for a loop
 
 	History         *history.Recorder // nil: none is recorded
 	Hung            func() bool       // reports whether an event loop is unresponsive; may be nil

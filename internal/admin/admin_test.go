@@ -234,7 +234,7 @@ func TestConnectionsAreLimited(t *testing.T) {
 			t.Fatalf("connection %d of %d was not served", i+1, MaxConnections)
 		}
 		kept = append(kept, c)
-		s.awaitIdle(t, i+1) // which is a moment after the answer
+		s.awaitIdle(t, i+1) // the connection becomes idle a moment after the answer
 	}
 	if !answered(dial()) {
 		t.Fatal("idle connections keep a health check away")

@@ -19,7 +19,7 @@ import (
 // This file serves /history/events and /history/top. Each node records its own history (package history), so
 // a response merges the records of all members with the holds and waits still in progress.
 
-// memberTimeout limits the wait for the other members' responses.
+// memberTimeout limits the wait for the other members' responses, and the listing of what is in progress.
 const memberTimeout = 3 * time.Second
 
 var errNoHistory = errors.New("no history is recorded: HISTORY is false")

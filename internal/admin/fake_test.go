@@ -25,9 +25,9 @@ type fakeSource struct {
 	snap    func(queues int) loop.Snapshot
 	asked   atomic.Int64 // snapshots taken
 	locks   []loop.Lock
-	queue   []loop.Waiting // of every lock
+	queue   []loop.Waiting // every lock has this queue
 	freed   []string
-	err     error // of Locks, Lock and Free
+	err     error // returned by Locks, Lock and Free
 }
 
 func (f *fakeSource) FreeAll(_ context.Context, holds []loop.Lock) (int, error) {
@@ -161,7 +161,7 @@ func newServer(t *testing.T, source Source) *Server {
 	s, err := New(Config{
 		Source: source,
 		Build:  api.Build{Version: "v1.2.3", Commit: "abc123", GoVersion: "go1.26"},
-		Hosts:  []string{"example.com"}, // of httptest.NewRequest
+		Hosts:  []string{"example.com"}, // the default host of httptest.NewRequest
 		Logger: slog.New(slog.NewTextHandler(testWriter{t}, nil)),
 	})
 	if err != nil {

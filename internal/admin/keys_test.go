@@ -67,7 +67,7 @@ func TestSearchKeys(t *testing.T) {
 		for text, matching := range map[string]int{"": 1000, "tenant-3/": 143, "job-999": 1, "nothing": 0} {
 			seen := map[string]bool{}
 			for len(seen) < matching {
-				var last api.Key // of this page: ages grow from one to the next
+				var last api.Key // compared only within a page, because ages grow between requests
 				page := readKeys(t, s, fmt.Sprintf("/keys?sort=%s&text=%s&offset=%d&limit=%d", order, text, len(seen), 130))
 				if page.Held != 1000 || page.Matching != matching || page.Offset != len(seen) || len(page.Keys) != min(130, matching-len(seen)) {
 					t.Fatalf("%s %q: %d keys of %d at %d, %d held", order, text, len(page.Keys), page.Matching, page.Offset, page.Held)

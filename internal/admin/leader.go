@@ -11,6 +11,9 @@ import (
 	"ticketing.example/internal/admin/api"
 )
 
+// In a cluster only the leader has the locks. This file lets an operator use any node's admin endpoint: a
+// follower forwards such requests to the leader over the peer port.
+
 // fromNodeKey marks the context of a request that another node has forwarded. That node has already
 // authorized the request.
 type fromNodeKey struct{}

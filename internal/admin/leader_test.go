@@ -61,7 +61,7 @@ func TestFollowerAsksLeader(t *testing.T) {
 			t.Errorf("%s is passed on: %d", path, code)
 		}
 	}
-	f.leader = nil // it dies while it is asked
+	f.leader = nil // the leader dies during the request
 	if code, answer := change("127.0.0.1:5", "/cluster/remove", `{"name":"n3"}`); code != 502 || !strings.Contains(answer, `"unknown": true`) {
 		t.Errorf("a change without an answer: %d %s", code, answer)
 	}

@@ -154,7 +154,7 @@ func TestMetricsTellTheSnapshot(t *testing.T) {
 	for reason := range loop.EndReasons {
 		want["ticketing_connections_closed_total{reason="+reason.String()+"}"] = 2 * float64(reason)
 	}
-	want["ticketing_connections_closed_total{reason=tls}"] += 1000 // in their handshakes
+	want["ticketing_connections_closed_total{reason=tls}"] += 1000 // connections closed during the handshake
 	want["ticketing_connections_closed_total{reason=plaintext}"] += 2000
 	for id, value := range want {
 		if v, ok := got[id]; !ok || v != value {

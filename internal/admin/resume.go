@@ -14,6 +14,7 @@ func (s *Server) handleResume(w http.ResponseWriter, r *http.Request) {
 		writeJSON(w, code, api.ResumeAnswer{Error: why})
 		return
 	}
+	// In a cluster the pause is replicated, so cancel it there first.
 	if cluster, ok := s.cluster.(interface{ Resume(context.Context) error }); ok {
 		ctx, cancel := context.WithTimeout(r.Context(), changeTimeout)
 		defer cancel()

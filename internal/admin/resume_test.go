@@ -59,7 +59,7 @@ func TestWhoMayResume(t *testing.T) {
 	for name, c := range map[string]struct {
 		remote string
 		header string
-		token  string // of the server
+		token  string // the server's admin token
 		code   int
 	}{
 		"this machine":              {"127.0.0.1:5000", "", "", 200},

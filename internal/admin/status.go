@@ -26,6 +26,7 @@ const (
 	quotasTimeout = time.Second // limits the query to the leader: /status must work without one
 )
 
+// handleStatus serves GET /status, a JSON summary of the node's limits, counters and longest queues.
 func (s *Server) handleStatus(w http.ResponseWriter, r *http.Request) {
 	queues := defaultQueues
 	if text := r.URL.Query().Get("queues"); text != "" {

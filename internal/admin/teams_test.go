@@ -59,7 +59,7 @@ func TestQuotaMetrics(t *testing.T) {
 func TestPrivatePageOfTeamsInABrowser(t *testing.T) {
 	path, s := chromium(t), newServer(t, newShared())
 	s.token, s.tokenForReads = []byte("sésame"), true
-	// It signs in and reloads. Then it searches, and notes where else the token could be.
+	// The script signs in and reloads. Then it searches, and notes where else the token could be.
 	const signIn = `<script>(async () => {
 	  const shown = async (selector) => { while (!document.querySelector(selector)) await new Promise((r) => setTimeout(r, 50)); };
 	  if (!window.name) {

@@ -8,6 +8,7 @@ import (
 	"syscall"
 )
 
+// lockDir takes an flock on the directory itself. It returns errLocked if another run has the lock.
 func lockDir(dir string) (unlock func(), err error) {
 	f, err := os.Open(dir)
 	if err != nil {

@@ -7,6 +7,8 @@ import (
 	"golang.org/x/sys/windows"
 )
 
+// lockDir locks a directory by opening a file in it exclusively. It returns errLocked if another run has the
+// file open.
 func lockDir(dir string) (unlock func(), err error) {
 	path, err := windows.UTF16PtrFromString(filepath.Join(dir, ".lock"))
 	if err != nil {

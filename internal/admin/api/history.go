@@ -7,8 +7,8 @@ import (
 	"time"
 )
 
-// Event records a finished hold or a wait that timed out. Releases after a wait and a hold of under a second
-// each are not recorded. A key set has one event for each key.
+// Event records a finished hold or a wait that timed out. A normal release is recorded only if the hold or its
+// wait lasted at least a second. The hold of a key set has one event for each key.
 type Event struct {
 	Time          time.Time `json:"time"` // when it ended
 	Key           string    `json:"key"`

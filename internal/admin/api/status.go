@@ -57,7 +57,7 @@ type V3 struct {
 
 // Gauge is the use of one limit.
 type Gauge struct {
-	Name  string `json:"name"` // waiters, keys, acquires_in_flight, releases_in_flight or connections
+	Name  string `json:"name"` // the limit's name, such as waiters, keys or connections
 	Used  int    `json:"used"`
 	Limit int    `json:"limit"`
 	Open  bool   `json:"open"` // false while the server refuses new requests for this resource

@@ -18,6 +18,9 @@ import (
 	"ticketing.example/internal/prepare"
 )
 
+// This file validates a bundle, the configuration files that "cluster prepare" generated for this node, before
+// anything is installed.
+
 // stagingDir holds a copy of the new files during the check. It is in memory, and the run's lock protects it.
 const stagingDir = "/run/ticketing-install"
 

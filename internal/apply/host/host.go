@@ -93,7 +93,7 @@ func (h *Host) report(request apply.Request, response *apply.Response) error {
 	return nil
 }
 
-// execute performs a step. reloadError is why the reload failed, if only that did.
+// execute performs a step. If the files were installed and only the reload failed, reloadError says why.
 func (h *Host) execute(step plan.Step) (reloadError string, err error) {
 	if h.DryRun || !h.checked && step.Action != plan.Add && step.Action != plan.Remove {
 		return "", fmt.Errorf("%s needs a passed check, and no dry run", step.Action)

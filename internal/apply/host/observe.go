@@ -130,7 +130,7 @@ func (h *Host) findOutdated(obs *observation) {
 }
 
 // loadedBy returns what the process read at its start. Without a record of that, it trusts only files whose
-// ctime is before the start: unlike the mtime, tar and cp cannot set it back.
+// ctime is before the start, because tar and cp can backdate a file's mtime but not its ctime.
 func (h *Host) loadedBy(obs *observation) loadedFiles {
 	if h.record.Loaded.Invocation == obs.unit["InvocationID"] {
 		return h.record.Loaded

@@ -19,7 +19,7 @@ type Action string
 // All actions but Wait are requests to a node's agent.
 const (
 	Install Action = "install" // install all files, without a reload or restart
-	Reload  Action = "reload"  // install all files but the settings, and reload if the node runs
+	Reload  Action = "reload"  // install all files but changed settings, and reload if the node runs
 	Start   Action = "start"   // install the settings, start and enable; do not wait for the cluster
 	Restart Action = "restart" // like Start, but roll back to the previous settings on failure
 	Stop    Action = "stop"    // stop the service of a node that exited after its start, and report the cause

@@ -187,8 +187,8 @@ func (a Actual) Record(step Step, failure string) {
 }
 
 // Observe stores a node's report. lacksSettings means that the cluster exists and the node's environment file
-// differs from the wanted one. A member is not restarted for CLUSTER_JOIN alone. Both rules serve nodes of
-// release 0.5.0, which do not report Joins, and list that setting as outdated.
+// differs from the wanted one. Nodes of release 0.5.0 do not report Joins, so lacksSettings is the only hint
+// there. They also list CLUSTER_JOIN as outdated, which alone is no reason to restart a member.
 func (s *State) Observe(r Report, lacksSettings bool) {
 	s.Report, s.LacksJoin = r, lacksSettings && !r.Joins
 	if s.isMember() && slices.Equal(s.Outdated, []string{Join}) {

@@ -534,7 +534,7 @@ func TestAnyState(t *testing.T) {
 			w.replace(rapid.SampledFrom([]string{"n3:1", "new:1"}).Draw(t, "peer"), rapid.SampledFrom([]string{"", "disk-n3"}).Draw(t, "id"))
 			w.joined()
 		}
-		usable := 0 // as voters, once they are started
+		usable := 0 // nodes that can vote once they are started
 		for _, n := range w.Wanted.Nodes {
 			rapid.SampledFrom([]func(string){w.outdate, w.outdate, w.stop, w.wipe, w.cutOff}).Draw(t, n.Name)(n.Name)
 			if w.node(n.Name).HasData {

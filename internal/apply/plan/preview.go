@@ -7,8 +7,8 @@ import (
 	"ticketing.example/cluster/replica"
 )
 
-// Preview simulates a run in which no step fails, for --dry-run. It returns the steps, without waits, and the
-// outcomes.
+// Preview simulates a run of "cluster apply" in which no step fails, for --dry-run. It calls Next on a copy of
+// the nodes' states, and predicts each step's effect. It returns the steps, without waits, and the outcomes.
 func Preview(w Wanted, now Actual) (all []Step, end []Outcome) {
 	a := Actual{Nodes: map[string]*State{}, Refused: map[string]string{}}
 	maps.Copy(a.Refused, now.Refused)

@@ -7,8 +7,8 @@ import (
 )
 
 // This file detects members whose peer port is blocked. A node behind a firewall can still dial out, so it
-// joins, votes and reports ready; but once it is the leader, clients may be unable to reach it. Only the
-// other members, the witnesses, can tell: each checks its peer port twice a second.
+// joins, votes and reports ready. But the firewall may block clients too, which matters once the node is the
+// leader. Only the other members, the witnesses, can tell: each checks that peer port twice a second.
 
 // healthSeenBy returns m's health as witness knows it, or nil if m has never answered witness. canTell is
 // false if witness reports no status, or is not another member that knows m.

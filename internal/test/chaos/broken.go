@@ -56,8 +56,8 @@ func FindMistakes(ctx context.Context, cfg Config, named string, out io.Writer) 
 	return nil
 }
 
-// find builds a server with the bug, and reports whether a run detects a violation in
-// what clients were told. A server that merely crashes does not count.
+// find builds a server with the bug, and reports whether a run detects a violation in what clients were
+// told. A server that merely crashes does not count, except for the refusal that RefusedByState expects.
 func (m *mistake) find(ctx context.Context, cfg Config, out io.Writer) (bool, error) {
 	dir, err := os.MkdirTemp(cfg.Dir, "")
 	if err != nil {

@@ -7,6 +7,9 @@ import (
 	"time"
 )
 
+// This file has the disk faults. Each returns a description, and a function that heals it (see fault in
+// nemesis.go).
+
 // fullDisk fills a node's disk. The node may exit with an error, and may fail to start
 // while the disk is full.
 func fullDisk(ctx context.Context, n *nemesis) (string, func() error, error) {

@@ -7,7 +7,8 @@ import (
 	"time"
 )
 
-// faults lists every fault that the nemesis can inject.
+// faults lists every fault that the nemesis, the fault injector of nemesis.go, can choose. Each inject function
+// returns a description for the log, and a function that heals the fault, or nil if it is already over.
 var faults = []fault{
 	{name: "cut one way", networkOnly: true, inject: cutOneWay},
 	{name: "cut both ways", networkOnly: true, inject: cutBothWays},
@@ -236,6 +237,7 @@ func transfer(ctx context.Context, n *nemesis) (string, func() error, error) {
 		waiter.conn.Close()
 		return what + ", refused: " + err.Error(), nil, nil // a refusal is no violation
 	}
+	// The reply must be a redirect (M), a notice of the new leader (L), or the error no_leader.
 	said, took, err := waiter.awaitReply(n.timeout(noticeTimeout))
 	if err != nil || said == "" || said[0] != 'M' && said[0] != 'L' && said != "Eno_leader" {
 		n.problem("leadership moved from %s, and a waiter there was told %q, %v, after %v", leader.Name, said, err, took)

@@ -13,7 +13,8 @@ import (
 	"ticketing.example/internal/test/servertest"
 )
 
-// These faults are ordinary conditions of a host. The cluster must keep granting during each.
+// These faults are ordinary conditions of a host, during which the cluster must keep granting locks. Each
+// returns a description, and a function that heals it (see fault in nemesis.go).
 
 // useDNS makes the nodes address each other by name. It also sets a dead HTTP proxy, which they must ignore.
 func (c *cluster) useDNS() (err error) {
@@ -99,7 +100,7 @@ func newAddress(ctx context.Context, n *nemesis) (string, func() error, error) {
 	return one.Name, stop, err
 }
 
-// otherSettings restarts a node without MAX_HOLD.
+// otherSettings restarts a node without MAX_HOLD, and kills another, so that the quorum needs the first.
 func otherSettings(ctx context.Context, n *nemesis) (string, func() error, error) {
 	one := n.victim()
 	stop, err := n.restartWith(ctx, one, "MAX_HOLD=0s")

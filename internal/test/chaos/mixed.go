@@ -12,6 +12,9 @@ import (
 	"ticketing.example/internal/test/chaos/history"
 )
 
+// This file has the workers' operations that mix plain locks, key sets, semaphores and read locks on the same
+// few keys.
+
 const (
 	mixedKeys = 10 // these keys keep their names, so the final sweep finds any that stays blocked
 	extension = 3  // seconds; no lease is longer, so no extension shortens one
@@ -79,7 +82,7 @@ func (w *worker) pipelined(ctx context.Context) {
 	}
 	conn.Write(codec.AppendHello(nil, [codec.ClientIDSize]byte{1, byte(w.id)}, "in line"))
 	replies := sentinel{conn: conn}
-	if r, err := replies.read(); err != nil || r.Op != 'H' {
+	if r, err := replies.read(); err != nil || r.Op != 'H' { // only the leader answers a hello with H
 		return
 	}
 	var ops [5]history.Op

@@ -19,7 +19,7 @@ type network struct {
 // A rule is what happens to the packets from one address to another.
 type rule struct {
 	from, to string
-	action   string // an nftables verdict, with its match
+	action   string // the rest of the nftables rule, such as dropAll
 }
 
 func newNetwork() *network { return &network{rules: map[rule]int{}} }

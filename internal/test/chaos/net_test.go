@@ -97,7 +97,7 @@ func TestLoss(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	// Of 400 it is less than 100 or more than 300 once in 10^20 times.
+	// Fewer than 100 or more than 300 of 400 packets arrive once in 10^20 runs.
 	if got := arrived(t, a, b, 400); got < 100 || got > 300 {
 		t.Errorf("of 400 packets %d arrived at a loss of 50 %%", got)
 	}

@@ -8,7 +8,9 @@ import (
 	"ticketing.example/client"
 )
 
-// Hot keys are contended, warm keys rarely. Cold keys are used by one worker only, and have no limit.
+// This file has the operations that the load's workers (load.go) perform at random.
+
+// Hot keys are often contended, and warm keys rarely. A cold key has a fresh name that only one worker uses.
 const (
 	hotKeys  = 3
 	warmKeys = 64
@@ -83,7 +85,7 @@ func (w *worker) twice(ctx context.Context) {
 // abandonHot acquires a contended key and lets its lease expire.
 func (w *worker) abandonHot(ctx context.Context) { w.acquire(ctx, w.hot(), w.seconds(1, 4), 1) }
 
-// abandonWarm does the same with a warm key.
+// abandonWarm acquires a warm key and lets its lease expire.
 func (w *worker) abandonWarm(ctx context.Context) { w.acquire(ctx, w.warm(), 0, w.seconds(1, 3)) }
 
 // releaseLate releases a key just before or after its lease expires.

@@ -260,7 +260,7 @@ func (r *run) finish() error {
 	})
 }
 
-// sweep acquires every key of the last epoch. All calls have returned, and all leases
+// sweep acquires the keys that were last in use (see lastKeys). All calls have returned, and all leases
 // expire within the wait, so a key that is not granted is stuck.
 func (r *run) sweep(ctx context.Context) error {
 	keys := r.load.lastKeys()

@@ -45,7 +45,7 @@ func newSentinel(ctx context.Context, n *node, key string) (*sentinel, error) {
 	}
 	conn := s.conn
 	conn.Write(codec.AppendAcquire(nil, 1, 0, 250, []byte(key)))
-	if r, err := s.read(); err != nil || r.Op != 'A' {
+	if r, err := s.read(); err != nil || r.Op != 'A' { // A: granted
 		conn.Close()
 		return nil, fmt.Errorf("a sentinel was not granted its key: %q %w", string(rune(r.Op))+string(r.Text), err)
 	}

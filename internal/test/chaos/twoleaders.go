@@ -48,7 +48,7 @@ func twoLeaders(ctx context.Context, n *nemesis) (string, func() error, error) {
 	if err == nil {
 		said = string(rune(reply.Op)) + string(reply.Text)
 	}
-	if reply.Op == 'N' {
+	if reply.Op == 'N' { // N: not held
 		n.found = append(n.found, history.Violation{Check: "reads", What: fmt.Sprintf(
 			"%s granted %q to token %d, and %s, which led before, said that this does not hold it", next.Name, key, token, old.Name)})
 	}
@@ -77,7 +77,7 @@ func grantedAt(ctx context.Context, at *node, key string) (uint64, error) {
 	defer s.conn.Close()
 	s.conn.Write(codec.AppendAcquire(nil, 1, 0, 3, []byte(key)))
 	reply, err := s.read()
-	if err == nil && reply.Op != 'A' {
+	if err == nil && reply.Op != 'A' { // A: granted
 		err = fmt.Errorf("it says %c%s", reply.Op, reply.Text)
 	}
 	return reply.Token, err

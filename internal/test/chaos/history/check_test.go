@@ -128,7 +128,7 @@ func TestBoundsFromOtherKeys(t *testing.T) {
 	}
 }
 
-// Of a long history only what shows the contradiction is told.
+// A violation lists only the calls that show it, even in a long history.
 func TestWindowIsNarrow(t *testing.T) {
 	var ops []Op
 	for i := range 200 {

@@ -8,6 +8,7 @@
 //	Order      are pipelined acquires of a key granted first in, first out?
 //	Hashes     did replicas that applied the same entries come to the same state?
 //	Durations  did every call return in time?
+//	Claims     do the holds that a library or the HTTP API reported never conflict?
 //
 // A call with an unknown outcome may have taken effect at any time after it began, or
 // never. The checkers assume whatever favours the server, so a reported violation is

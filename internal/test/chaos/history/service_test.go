@@ -65,7 +65,7 @@ func (s *service) call(op Op) {
 		}
 	}
 	s.keys[op.Key] = h
-	if s.random.IntN(20) == 0 { // it is never answered
+	if s.random.IntN(20) == 0 { // the call is never answered
 		if op.Token > 0 && op.Kind == Acquire {
 			op.Token, op.Ends = 0, 0
 		}
