@@ -16,39 +16,39 @@ import (
 // The wait (option Wait, 30 s) covers local queueing, connecting, sending and the server's queue. A reply that
 // is in flight at the deadline is awaited up to 1.25 s longer (§2.7). If ctx is done, Acquire returns at once.
 func (c *Client) Acquire(ctx context.Context, key string, minWorkBudget time.Duration, opts ...Option) (*Ticket, error) {
-	t, err := validateParams(key, minWorkBudget, opts, acquireFlags{})
+	params, err := validateParams(key, minWorkBudget, opts, acquireFlags{})
 	if err != nil {
 		return nil, acquireError(key, ClassNotExecuted, err, nil)
 	}
-	return c.acquire(ctx, key, t, minWorkBudget, c.deadline(t))
+	return c.acquire(ctx, key, params, minWorkBudget, c.deadline(params))
 }
 
 // deadline returns the deadline of an acquire that begins now, including all its retries (§2.1).
-func (c *Client) deadline(t acquireParams) instant {
-	if t.wait == 0 {
+func (c *Client) deadline(params acquireParams) instant {
+	if params.wait == 0 {
 		return c.now().add(immediateTimeout)
 	}
-	return c.now().add(t.wait)
+	return c.now().add(params.wait)
 }
 
 // acquire is Acquire for validated parameters.
-func (c *Client) acquire(ctx context.Context, key string, t acquireParams, minWorkBudget time.Duration, deadline instant) (*Ticket, error) {
+func (c *Client) acquire(ctx context.Context, key string, params acquireParams, minWorkBudget time.Duration, deadline instant) (*Ticket, error) {
 	c.pending.Add(1) // Close waits, because a grant that no caller gets has to be released
 	defer c.endPending()
-	if t.keep > 0 && t.wait >= t.keep {
+	if params.keep > 0 && params.wait >= params.keep {
 		c.log.Warn("ticketing: Wait is not less than Keep: a waiting caller will do the work again", "key", key)
 	}
-	if t.slots > 0 {
-		return c.acquireSlot(ctx, key, t, minWorkBudget, deadline)
+	if params.slots > 0 {
+		return c.acquireSlot(ctx, key, params, minWorkBudget, deadline)
 	}
-	w := waiter{c: c, key: key, acquireParams: t, budget: minWorkBudget, deadline: deadline, start: c.now()}
-	w.flags.shortLease = t.flags.shortLease && t.wait > 0 && t.lease > shortLease
+	w := waiter{c: c, key: key, acquireParams: params, budget: minWorkBudget, deadline: deadline, start: c.now()}
+	w.flags.shortLease = params.flags.shortLease && params.wait > 0 && params.lease > shortLease
 	return w.run(ctx)
 }
 
 // attempt sends one acquire request with a new owner ID, and waits for its outcome.
 func (w *waiter) attempt(ctx context.Context) (*Ticket, error) {
-	c, key, t := w.c, w.key, &w.acquireParams
+	c, key, params := w.c, w.key, &w.acquireParams
 	if ctx.Err() != nil {
 		return nil, unsentContextError(ctx, key)
 	}
@@ -57,10 +57,10 @@ func (w *waiter) attempt(ctx context.Context) (*Ticket, error) {
 		return nil, acquireError(key, ClassNotExecuted, ErrOwnersExhausted, nil)
 	}
 	k := c.newCall(kindAcquire, owner, key, w.deadline)
-	k.leaseSeconds, k.immediate, k.ctxDeadline = uint8(t.lease/time.Second), t.wait == 0, never
-	k.limit, k.holderName, k.flags = t.limit, t.holderName, t.flags
-	k.waitStart, k.isRetry, k.minMaxHold, k.queriedMaxHold = w.start, w.isRetry, t.requiredMaxHold(), w.queriedMaxHold
-	if t.limit > 1 || t.wait > maxWait && !t.flags.isHold || t.holderName != "" || c.cfg.Name != "" {
+	k.leaseSeconds, k.immediate, k.ctxDeadline = uint8(params.lease/time.Second), params.wait == 0, never
+	k.limit, k.holderName, k.flags = params.limit, params.holderName, params.flags
+	k.waitStart, k.isRetry, k.minMaxHold, k.queriedMaxHold = w.start, w.isRetry, params.requiredMaxHold(), w.queriedMaxHold
+	if params.limit > 1 || params.wait > maxWait && !params.flags.isHold || params.holderName != "" || c.cfg.Name != "" {
 		k.minLevel = levelExtended
 	}
 	if end, ok := ctx.Deadline(); ok {
@@ -80,15 +80,15 @@ func (w *waiter) attempt(ctx context.Context) (*Ticket, error) {
 		c.awaitOutcome(k) // the call completed first
 	}
 	w.isRetry = k.isRetry
-	if k.outcome == outcomeIndeterminate && t.flags.survives {
+	if k.outcome == outcomeIndeterminate && params.flags.survives {
 		w.cancelAcks = append(w.cancelAcks, k.cancelAck)
 	}
 	first, budget := time.Duration(k.firstLease)*time.Second, w.budget
-	if first < t.lease {
+	if first < params.lease {
 		budget = 0 // prepare checks the budget, after extending the lease
 	}
 	ticket, err := c.issueTicket(ctx, k, first, budget)
-	if err != nil || first == t.lease && !t.autoExtend {
+	if err != nil || first == params.lease && !params.autoExtend {
 		return ticket, err
 	}
 	if err := w.prepare(ctx, ticket); err != nil {

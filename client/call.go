@@ -163,7 +163,7 @@ type request struct {
 	extends       *Ticket // the ticket that this call extends, or nil
 	batch         uint64  // number of the session's Write that carries the frame
 	frameOffset   int     // position of the frame in that Write
-	next          *call   // next call with the same id in session.releases
+	next          *call   // next call with the same id in session.resendable
 
 	background bool // Close does not wait for this release (maybeResendRelease)
 

@@ -34,7 +34,7 @@ func (s *session) encodeCancels() {
 		s.c.pending.Add(1)
 		k.state.Store(callInFlight)
 		k.batch, k.frameOffset = s.batch+1, len(s.controlFrames)
-		s.controlFrames = s.encodeRelease(k, s.c.now(), s.controlFrames)
+		s.controlFrames = s.encodeResendable(k, s.c.now(), s.controlFrames)
 		s.nextDue = min(s.nextDue, k.overdueAt)
 		s.active++
 	}

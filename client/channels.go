@@ -25,36 +25,36 @@ type staleConn struct {
 	refused             bool            // a full server has refused the takeover; cancels no longer wait for it
 }
 
-func (c *Client) addStaleConn(u *staleConn) {
-	if u != nil {
+func (c *Client) addStaleConn(stale *staleConn) {
+	if stale != nil {
 		c.mu.Lock()
-		c.staleConns, c.queue.holdCancels = append(c.staleConns, u), true
+		c.staleConns, c.queue.holdCancels = append(c.staleConns, stale), true
 		c.mu.Unlock()
 	}
 }
 
 // nextTakeoverLocked returns a stale connection whose takeover is awaited and has not begun, or nil.
 func (c *Client) nextTakeoverLocked() *staleConn {
-	for _, u := range c.staleConns {
-		if c.isAwaitedLocked(u) && !slices.ContainsFunc(c.live, u.isTakenOverBy) {
-			return u
+	for _, stale := range c.staleConns {
+		if c.isAwaitedLocked(stale) && !slices.ContainsFunc(c.live, stale.isTakenOverBy) {
+			return stale
 		}
 	}
 	return nil
 }
 
-// isAwaitedLocked reports whether an extension or a cancel depends on the takeover of u.
-func (c *Client) isAwaitedLocked(u *staleConn) bool {
-	if u.refused {
+// isAwaitedLocked reports whether an extension or a cancel depends on the takeover of stale.
+func (c *Client) isAwaitedLocked(stale *staleConn) bool {
+	if stale.refused {
 		return c.seqWaiters > 0
 	}
-	return len(u.seqs) > 0 || c.queue.cancels.len() > 0
+	return len(stale.seqs) > 0 || c.queue.cancels.len() > 0
 }
 
-func (u *staleConn) holdsCancels() bool { return !u.refused }
+func (stale *staleConn) holdsCancels() bool { return !stale.refused }
 
-func (u *staleConn) isTakenOverBy(s *session) bool {
-	return u.channel == s.channel && u.generation < s.generation
+func (stale *staleConn) isTakenOverBy(s *session) bool {
+	return stale.channel == s.channel && stale.generation < s.generation
 }
 
 // assignChannelLocked gives a new session its channel and generation. It never reuses the channel of a session
@@ -67,14 +67,14 @@ func (c *Client) assignChannelLocked(s *session) {
 	for other := range c.all {
 		taken[other.channel] = true
 	}
-	u := c.nextTakeoverLocked()
-	free := slices.IndexFunc(c.staleConns, func(u *staleConn) bool { return !taken[u.channel] })
-	if u == nil && free >= 0 {
+	stale := c.nextTakeoverLocked()
+	free := slices.IndexFunc(c.staleConns, func(stale *staleConn) bool { return !taken[stale.channel] })
+	if stale == nil && free >= 0 {
 		// The call that wanted a takeover may have left during the dial. s must then still be takeoverOnly.
-		u = c.staleConns[free]
+		stale = c.staleConns[free]
 	}
-	if u != nil {
-		s.channel, s.takeoverOnly = u.channel, len(c.live) > 0 && !c.isOverloadedLocked()
+	if stale != nil {
+		s.channel, s.takeoverOnly = stale.channel, len(c.live) > 0 && !c.isOverloadedLocked()
 		return
 	}
 	for s.channel = 1; taken[s.channel]; s.channel++ {
@@ -85,13 +85,13 @@ func (c *Client) assignChannelLocked(s *session) {
 // deactivates s if it is surplus. A server below level 2 has closed nothing, but offers no better guarantee.
 func (c *Client) takeoverDone(s *session) {
 	c.mu.Lock()
-	c.staleConns = slices.DeleteFunc(c.staleConns, func(u *staleConn) bool {
-		if u.isTakenOverBy(s) {
-			for _, t := range u.seqs {
-				c.seqs.unref(t)
+	c.staleConns = slices.DeleteFunc(c.staleConns, func(stale *staleConn) bool {
+		if stale.isTakenOverBy(s) {
+			for _, seq := range stale.seqs {
+				c.seqs.unref(seq)
 			}
 		}
-		return u.isTakenOverBy(s)
+		return stale.isTakenOverBy(s)
 	})
 	c.queue.holdCancels = slices.ContainsFunc(c.staleConns, (*staleConn).holdsCancels)
 	if !s.retired.Load() {

@@ -25,19 +25,19 @@ func (c *Client) runConnector() {
 			c.route.resetBackoff()
 			c.mu.Unlock()
 		}
-		for kicked := true; c.connectOnce(kicked); kicked = false {
+		for justWoken := true; c.connectOnce(justWoken); justWoken = false {
 		}
 	}
 }
 
 // connectOnce waits for the backoff and then opens a session; a change of target interrupts it. It returns
-// false if no session is needed. kicked means that the connector was just woken, so the need is not checked
+// false if no session is needed. justWoken means that the connector was just woken, so the need is not checked
 // again.
-func (c *Client) connectOnce(kicked bool) bool {
+func (c *Client) connectOnce(justWoken bool) bool {
 	ctx, cancel := context.WithCancel(c.ctx)
 	defer cancel()
 	c.mu.Lock()
-	c.dialing, c.route.cancelDial = kicked && c.mayDialLocked() || c.wantDialLocked(), cancel
+	c.dialing, c.route.cancelDial = justWoken && c.mayDialLocked() || c.wantDialLocked(), cancel
 	delay, wanted := c.route.delay(), c.dialing
 	if c.search.polls[c.route.target] != nil { // a leader poll is already connecting there
 		delay = 0

@@ -50,14 +50,14 @@ func (t *Ticket) keep(ctx context.Context, d time.Duration) (left time.Duration,
 		}
 		return 0, err
 	}
-	maxHold, unknown := t.c.lastMaxHold(ctx)
+	maxHold, maxHoldErr := t.c.lastMaxHold(ctx)
 	t.keepMu.Lock()
 	defer t.keepMu.Unlock()
 	before, ok := t.beginKeep()
 	if !ok {
 		return 0, &CallError{Op: "keep", Key: t.key, Class: ClassNotExecuted, Err: ErrNotHeld, Cause: t.lossText()}
 	}
-	left, err = t.sendKeep(ctx, d, maxHold, unknown)
+	left, err = t.sendKeep(ctx, d, maxHold, maxHoldErr)
 	t.endKeep(before, err)
 	return left, err
 }
@@ -101,9 +101,9 @@ func (t *Ticket) endKeep(before ticketState, err error) {
 }
 
 // sendKeep sets the expiry by a lease extension if maxHold allows. Otherwise it relies on the current lease,
-// and returns the delay until a release is due, if one is. unknown is the error of the MAX_HOLD query.
-func (t *Ticket) sendKeep(ctx context.Context, d, maxHold time.Duration, unknown error) (time.Duration, error) {
-	c, until, extends := t.c, t.receivedAt.add(d), unknown == nil && d <= maxHold
+// and returns the delay until a release is due, if one is. maxHoldErr is the error of the MAX_HOLD query.
+func (t *Ticket) sendKeep(ctx context.Context, d, maxHold time.Duration, maxHoldErr error) (time.Duration, error) {
+	c, until, extends := t.c, t.receivedAt.add(d), maxHoldErr == nil && d <= maxHold
 	t.mu.Lock()
 	e, reserve := t.renewer, time.Duration(0)
 	if t.renews && t.job.Load() != nil {
@@ -135,9 +135,9 @@ func (t *Ticket) sendKeep(ctx context.Context, d, maxHold time.Duration, unknown
 		}
 	case t.grantedAfter.add(d) > end.add(t.margin):
 		if extends {
-			unknown = ErrNotHeld // the ticket has expired, and must not be extended (protocol §3.11)
+			maxHoldErr = ErrNotHeld // the ticket has expired, and must not be extended (protocol §3.11)
 		}
-		return 0, t.keepError(ClassNotExecuted, cmp.Or[error](unknown, &MaxHoldError{d, max(t.lease, maxHold)}))
+		return 0, t.keepError(ClassNotExecuted, cmp.Or[error](maxHoldErr, &MaxHoldError{d, max(t.lease, maxHold)}))
 	}
 	if until >= end.add(t.margin) { // the lease covers d, and expires before a release would arrive
 		return 0, nil

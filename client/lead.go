@@ -43,8 +43,8 @@ func (c *Client) Lead(ctx context.Context, key string, fn func(context.Context, 
 func (t *Ticket) lead(ctx context.Context, fn func(context.Context, *Ticket) error) (again bool, err error) {
 	j := t.c.beginJob(ctx, formLead, t)
 	t.applyExpiryMargin()
-	asking, stop := context.WithTimeout(ctx, t.expiry().sub(t.c.now())/2) // the other half of the lease is for fn
-	if err := t.startExtending(asking); err != nil && !errors.Is(err, ErrNoExtensions) {
+	queryCtx, stop := context.WithTimeout(ctx, t.expiry().sub(t.c.now())/2) // the other half of the lease is for fn
+	if err := t.startExtending(queryCtx); err != nil && !errors.Is(err, ErrNoExtensions) {
 		t.c.log.Warn("ticketing: leadership lasts for one lease", "key", t.key, "reason", err)
 	}
 	stop()

@@ -37,11 +37,11 @@ type noMaxHoldAnswer struct{ error }
 func (e noMaxHoldAnswer) Unwrap() []error { return []error{e.error, ErrUnavailable} }
 
 // requiredMaxHold returns the least MAX_HOLD that the options need.
-func (t *acquireParams) requiredMaxHold() time.Duration {
+func (p *acquireParams) requiredMaxHold() time.Duration {
 	switch {
-	case t.keep > t.lease:
-		return t.keep
-	case t.autoExtend || t.flags.isHold:
+	case p.keep > p.lease:
+		return p.keep
+	case p.autoExtend || p.flags.isHold:
 		return anyMaxHold
 	}
 	return 0
@@ -127,19 +127,19 @@ func (c *Client) MaxHold(ctx context.Context) (time.Duration, error) {
 	if c.untilClose.Err() != nil {
 		return 0, ErrClosed
 	}
-	asking, cancel := context.WithTimeout(ctx, releaseTimeout)
+	queryCtx, cancel := context.WithTimeout(ctx, releaseTimeout)
 	defer cancel()
 	defer context.AfterFunc(c.untilClose, cancel)()
 	err := errNoAnswer
 	select {
 	case c.maxHoldQuery <- struct{}{}:
 		var maxHold time.Duration
-		maxHold, err = c.learnMaxHold(asking)
+		maxHold, err = c.learnMaxHold(queryCtx)
 		<-c.maxHoldQuery
 		if err == nil {
 			return maxHold, nil
 		}
-	case <-asking.Done():
+	case <-queryCtx.Done():
 	}
 	maxHold, known := c.knownMaxHold()
 	switch {

@@ -53,7 +53,7 @@ func TestClient_4_OneThatWaits255SecondsHoldsUpNobody(t *testing.T) {
 	bubble(t, nil, func(r *rig) {
 		r.must("held", client.Lease(250*sec))
 		r.at(sec)
-		patient := r.call(r.ctx, "held", client.Wait(255*sec))
+		longWait := r.call(r.ctx, "held", client.Wait(255*sec))
 		for range 100 {
 			before := r.since()
 			if err := r.must("free").Release(r.ctx); err != nil {
@@ -63,8 +63,8 @@ func TestClient_4_OneThatWaits255SecondsHoldsUpNobody(t *testing.T) {
 				t.Fatal("it was held up")
 			}
 		}
-		pending(t, patient)
-		res := <-patient
+		pending(t, longWait)
+		res := <-longWait
 		if res.err != nil {
 			t.Fatal(res.err)
 		}
@@ -80,16 +80,16 @@ func TestClient_4_AThousandWaitersOnOneSession(t *testing.T) {
 		holder := r.must("k", client.Lease(100*sec))
 		var wg sync.WaitGroup
 		var granted, timedOut, cancelled atomic.Int32
-		impatient, cancel := context.WithCancel(r.ctx)
+		cancellable, cancel := context.WithCancel(r.ctx)
 		defer cancel()
-		ask := func(i int) {
+		startAcquire := func(i int) {
 			wg.Go(func() {
 				ctx, wait := r.ctx, 100*sec
 				switch {
 				case i%2 == 0:
 					wait = sec * 5
 				case i%10 == 1:
-					ctx = impatient
+					ctx = cancellable
 				}
 				ticket, err := r.c.Acquire(ctx, "k", 0, client.Wait(wait))
 				switch {
@@ -108,10 +108,10 @@ func TestClient_4_AThousandWaitersOnOneSession(t *testing.T) {
 			})
 		}
 		for i := range 999 {
-			ask(i)
+			startAcquire(i)
 		}
 		r.at(1 * sec)
-		ask(999) // is not abandoned: a session that only has such attempts is left, and a release makes another one
+		startAcquire(999) // is not abandoned: a session that only has such attempts is left, and a release makes another one
 		r.at(3 * sec)
 		if n := r.srv.Waiting("k"); n != 1000 {
 			t.Fatalf("%d waiters", n)

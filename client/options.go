@@ -115,88 +115,88 @@ type acquireParams struct {
 }
 
 // validateParams applies opts to the defaults, and checks all inputs (§1).
-func validateParams(key string, budget time.Duration, opts []Option, m acquireFlags) (acquireParams, error) {
-	t := acquireParams{wait: defaultWait, lease: defaultLease, limit: 1, flags: m}
+func validateParams(key string, budget time.Duration, opts []Option, flags acquireFlags) (acquireParams, error) {
+	p := acquireParams{wait: defaultWait, lease: defaultLease, limit: 1, flags: flags}
 	waitGiven, longest, limited, shared := false, maxWait, false, false
 	for _, o := range opts {
 		switch o.field {
 		case optionWait:
-			t.wait, waitGiven, longest = o.value, true, maxWait
+			p.wait, waitGiven, longest = o.value, true, maxWait
 		case optionLongWait:
-			t.wait, waitGiven, longest = o.value, true, maxLongWait
+			p.wait, waitGiven, longest = o.value, true, maxLongWait
 		case optionLimit:
 			if o.value < 1 || o.value > codec.MaxLimit {
-				return t, fmt.Errorf("limit is %d, must be 1..%d", o.value, codec.MaxLimit)
+				return p, fmt.Errorf("limit is %d, must be 1..%d", o.value, codec.MaxLimit)
 			}
-			t.limit, limited = uint16(o.value), true
+			p.limit, limited = uint16(o.value), true
 		case optionShared:
-			t.limit, shared = codec.LimitShared, true
+			p.limit, shared = codec.LimitShared, true
 		case optionName:
-			t.holderName = o.text
-			if err := checkName(t.holderName); err != nil {
-				return t, err
+			p.holderName = o.text
+			if err := checkName(p.holderName); err != nil {
+				return p, err
 			}
 		case optionMixLimits:
-			t.flags.mixLimits = true
+			p.flags.mixLimits = true
 		case optionNameHolder:
-			t.flags.nameHolder = true
+			p.flags.nameHolder = true
 		case optionShortLease:
-			t.flags.shortLease = true
+			p.flags.shortLease = true
 		case optionSurvive:
-			t.flags.survives = true
+			p.flags.survives = true
 		case optionLease:
-			t.lease = o.value
+			p.lease = o.value
 		case optionExtend:
-			t.autoExtend = true
+			p.autoExtend = true
 		case optionKeep:
-			t.keep = o.value
+			p.keep = o.value
 		case optionSlots:
-			t.slots = int(o.value)
-			if err := checkSlots(key, t.slots); err != nil {
-				return t, err
+			p.slots = int(o.value)
+			if err := checkSlots(key, p.slots); err != nil {
+				return p, err
 			}
 		}
 	}
-	if limited && shared || t.slots > 0 && (limited || shared) {
-		return t, errors.New("only one of Limit, Shared and Slots can be given")
+	if limited && shared || p.slots > 0 && (limited || shared) {
+		return p, errors.New("only one of Limit, Shared and Slots can be given")
 	}
-	if !waitGiven && t.keep > 0 {
-		t.wait = min(t.wait, (t.keep / 3).Truncate(time.Second))
+	if !waitGiven && p.keep > 0 {
+		p.wait = min(p.wait, (p.keep / 3).Truncate(time.Second))
 	}
-	if m.isHold {
+	if flags.isHold {
 		longest = maxLongWait
 	}
-	semaphore := limited && t.limit > 1
-	t.limitGiven = limited || shared
-	t.flags.survives = t.flags.survives || longest == maxLongWait
-	t.flags.mixLimits = t.flags.mixLimits && semaphore
-	t.flags.nameHolder = t.flags.nameHolder || semaphore && t.wait > 0
-	return t.withRoundedDurations(key, budget, longest)
+	semaphore := limited && p.limit > 1
+	p.limitGiven = limited || shared
+	p.flags.survives = p.flags.survives || longest == maxLongWait
+	p.flags.mixLimits = p.flags.mixLimits && semaphore
+	p.flags.nameHolder = p.flags.nameHolder || semaphore && p.wait > 0
+	return p.withRoundedDurations(key, budget, longest)
 }
 
 // withRoundedDurations checks the durations and the key, and rounds wait and lease up to whole seconds.
-func (t acquireParams) withRoundedDurations(key string, budget, longestWait time.Duration) (acquireParams, error) {
-	if t.wait < 0 || t.wait > longestWait {
-		return t, &UnsupportedDurationError{Field: "wait", Value: t.wait, Min: 0, Max: longestWait}
+func (p acquireParams) withRoundedDurations(key string, budget, longestWait time.Duration) (acquireParams, error) {
+	if p.wait < 0 || p.wait > longestWait {
+		return p, &UnsupportedDurationError{Field: "wait", Value: p.wait, Min: 0, Max: longestWait}
 	}
-	if t.lease <= 0 || ceilSeconds(t.lease) > codec.MaxLease {
-		return t, &UnsupportedDurationError{Field: "lease", Value: t.lease, Min: minLease, Max: maxLease}
+	if p.lease <= 0 || ceilSeconds(p.lease) > codec.MaxLease {
+		return p, &UnsupportedDurationError{Field: "lease", Value: p.lease, Min: minLease, Max: maxLease}
 	}
-	if t.keep < 0 || t.keep > maxKeep {
-		return t, &UnsupportedDurationError{Field: "keep", Value: t.keep, Min: 0, Max: maxKeep}
+	if p.keep < 0 || p.keep > maxKeep {
+		return p, &UnsupportedDurationError{Field: "keep", Value: p.keep, Min: 0, Max: maxKeep}
 	}
-	if !t.flags.isHold {
-		t.lease = max(t.lease, min(t.keep, maxLease))
+	if !p.flags.isHold {
+		p.lease = max(p.lease, min(p.keep, maxLease))
 	}
 	if budget < 0 || budget > maxLease {
-		return t, &UnsupportedDurationError{Field: "min work budget", Value: budget, Min: 0, Max: maxLease}
+		return p, &UnsupportedDurationError{Field: "min work budget", Value: budget, Min: 0, Max: maxLease}
 	}
-	t.wait = time.Duration(ceilSeconds(t.wait)) * time.Second
-	t.lease = time.Duration(ceilSeconds(t.lease)) * time.Second
-	if budget > t.lease {
-		return t, &InsufficientLeaseError{Lease: t.lease, Budget: budget, Left: t.lease}
+	p.wait = time.Duration(ceilSeconds(p.wait)) * time.Second
+	p.lease = time.Duration(ceilSeconds(p.lease)) * time.Second
+	if budget > p.lease {
+		return p, &InsufficientLeaseError{Lease: p.lease, Budget: budget, Left: p.lease}
 	}
-	return t, checkKey(key)
+	return p, checkKey(key)
 }
 
 // checkKey enforces protocol §2, and also rejects '\r': a key read from a line that ends in "\r\n" would

@@ -51,40 +51,40 @@ func (all *extensionSeqs) begin(hold holdID) (seq, before *extensionSeq) {
 	return seq, before
 }
 
-func (all *extensionSeqs) ref(t *extensionSeq) *extensionSeq {
+func (all *extensionSeqs) ref(seq *extensionSeq) *extensionSeq {
 	all.mu.Lock()
 	defer all.mu.Unlock()
-	t.refs++
-	return t
+	seq.refs++
+	return seq
 }
 
-// unref drops a reference to t, which may be nil. An entry that becomes done drops its reference to the next.
-func (all *extensionSeqs) unref(t *extensionSeq) {
-	if t == nil {
+// unref drops a reference to seq, which may be nil. An entry that becomes done drops its reference to the next.
+func (all *extensionSeqs) unref(seq *extensionSeq) {
+	if seq == nil {
 		return
 	}
 	all.mu.Lock()
 	defer all.mu.Unlock()
-	for ; t != nil; t = t.next {
-		if t.refs--; t.refs > 0 {
+	for ; seq != nil; seq = seq.next {
+		if seq.refs--; seq.refs > 0 {
 			return
 		}
-		close(t.done)
-		if t.next == nil {
-			delete(all.last, t.hold)
+		close(seq.done)
+		if seq.next == nil {
+			delete(all.last, seq.hold)
 		}
 	}
 }
 
-// awaitSeq waits until t, which may be nil, is done, and returns false if the deadline passes first. While it
+// awaitSeq waits until seq, which may be nil, is done, and returns false if the deadline passes first. While it
 // waits, the client retries channel takeovers that a full server has refused (refusal.go).
-func (c *Client) awaitSeq(ctx context.Context, t *extensionSeq, deadline instant) bool {
-	if t == nil || isClosed(t.done) {
+func (c *Client) awaitSeq(ctx context.Context, seq *extensionSeq, deadline instant) bool {
+	if seq == nil || isClosed(seq.done) {
 		return true
 	}
 	c.addSeqWaiters(1)
 	defer c.addSeqWaiters(-1)
-	return c.awaitClosed(ctx, t.done, deadline)
+	return c.awaitClosed(ctx, seq.done, deadline)
 }
 
 func (c *Client) addSeqWaiters(n int) {

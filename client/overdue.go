@@ -25,17 +25,17 @@ type sweepResult struct {
 // sweep handles the session's overdue calls and due probes, and returns when to sweep again.
 func (s *session) sweep(now instant) instant {
 	s.mu.Lock()
-	f := s.checkSilence(now)
-	if s.nextDue <= now || f.silent {
-		s.sweepAcquires(&f, now)
-		s.sweepReleases(&f, now)
-		s.active -= len(f.completed) + len(f.requeue)
+	result := s.checkSilence(now)
+	if s.nextDue <= now || result.silent {
+		s.sweepAcquires(&result, now)
+		s.sweepResendable(&result, now)
+		s.active -= len(result.completed) + len(result.requeue)
 		s.load.Store(int32(s.active))
-		s.nextDue, f.probes = f.next, len(s.toProbe) > 0
+		s.nextDue, result.probes = result.next, len(s.toProbe) > 0
 	}
 	next := min(s.nextDue, s.silence.checkAt)
 	s.mu.Unlock()
-	s.actOn(&f)
+	s.actOn(&result)
 	s.maybePollOthers()
 	return next
 }
@@ -52,26 +52,26 @@ func (s *session) checkSilence(now instant) sweepResult {
 }
 
 // sweepAcquires gives up the acquires that can expect no reply, and schedules the probes of the others.
-func (s *session) sweepAcquires(f *sweepResult, now instant) {
+func (s *session) sweepAcquires(result *sweepResult, now instant) {
 	for _, k := range s.acquires {
 		if k.state.Load() != callInFlight {
 			continue
 		}
 		cause := errReplyTimeout
 		switch {
-		case f.unconfirmed && s.isUnconfirmed(k):
-		case f.hung:
+		case result.unconfirmed && s.isUnconfirmed(k):
+		case result.hung:
 			cause = errHung
 		case k.overdueAt > now || s.postponeAcquire(k, now):
-			f.next = min(f.next, k.overdueAt, s.maybeProbe(k, now))
+			result.next = min(result.next, k.overdueAt, s.maybeProbe(k, now))
 			continue
 		case !s.usesPings():
-			f.silent = true // a session with pings lets the cancel of k test the connection instead
+			result.silent = true // a session with pings lets the cancel of k test the connection instead
 		case s.checksByPing(k) && s.silence.lastReadAt < k.pingedAt:
-			f.dropped = true
+			result.dropped = true
 		}
 		s.giveUp(k, cause)
-		f.completed = append(f.completed, k)
+		result.completed = append(result.completed, k)
 	}
 }
 
@@ -80,28 +80,28 @@ func (s *session) postponeAcquire(k *call, now instant) bool {
 	return s.checksByPing(k) && s.keepWaiting(k, now) || k.postponeAfterStall(now)
 }
 
-// sweepReleases resends the overdue requests other than acquires, and fails those whose deadline has passed.
-func (s *session) sweepReleases(f *sweepResult, now instant) {
-	resendAll := f.hung || s.shouldResendAll(now)
-	for _, first := range s.releases {
+// sweepResendable resends the overdue requests other than acquires, and fails those whose deadline has passed.
+func (s *session) sweepResendable(result *sweepResult, now instant) {
+	resendAll := result.hung || s.shouldResendAll(now)
+	for _, first := range s.resendable {
 		for k := first; k != nil; {
 			after := k.next
 			switch {
 			case k.state.Load() == callAbandoned:
 			case !resendAll && (k.overdueAt > now || s.keepWaiting(k, now)):
-				f.next = min(f.next, k.overdueAt)
+				result.next = min(result.next, k.overdueAt)
 			case k.deadline > now:
-				f.silent = true
+				result.silent = true
 				s.leaveTombstone(k)
 				k.resent = true
 				k.resends++
 				s.markQueued(k)
-				f.requeue = append(f.requeue, k)
+				result.requeue = append(result.requeue, k)
 			default:
-				f.silent = f.silent || !s.usesPings() && now.sub(k.since) >= resendAfter // a request sent just before its deadline proves no silence
+				result.silent = result.silent || !s.usesPings() && now.sub(k.since) >= resendAfter // a request sent just before its deadline proves no silence
 				s.leaveTombstone(k)
 				k.complete(outcomeIndeterminate, errNoAnswer)
-				f.completed = append(f.completed, k)
+				result.completed = append(result.completed, k)
 			}
 			k = after
 		}
@@ -109,24 +109,24 @@ func (s *session) sweepReleases(f *sweepResult, now instant) {
 }
 
 // actOn deactivates sessions before it requeues calls, so that no call returns to one of them.
-func (s *session) actOn(f *sweepResult) {
-	if f.dropped {
+func (s *session) actOn(result *sweepResult) {
+	if result.dropped {
 		s.c.closeOtherIdleSessions(s)
 	}
-	if f.silent {
+	if result.silent {
 		reason := errSilent
-		if f.hung {
+		if result.hung {
 			reason = errHung
 		}
 		s.c.deactivate(s, reason)
 		s.killIfIdle(reason)
 	}
-	if f.probes {
+	if result.probes {
 		s.wakeWriter()
 	}
 	s.submitCancels() // also sends pings
-	s.c.requeue(f.requeue)
-	s.c.deliverAll(f.completed)
+	s.c.requeue(result.requeue)
+	s.c.deliverAll(result.completed)
 }
 
 // shouldResendAll reports whether a request is about to be resent after an unanswered ping, and no acquire is
@@ -141,7 +141,7 @@ func (s *session) shouldResendAll(now instant) bool {
 			return false
 		}
 	}
-	for _, k := range s.releases {
+	for _, k := range s.resendable {
 		for ; k != nil; k = k.next {
 			if k.state.Load() != callAbandoned && k.overdueAt <= now && now < k.deadline && s.silence.lastReadAt < k.pingedAt {
 				return true
@@ -162,10 +162,10 @@ func (s *session) checksByPing(k *call) bool {
 // so that a late grant is released.
 func (s *session) giveUp(k *call, cause error) {
 	s.cancelLocked(k)
-	left := s.c.newCall(kindAcquire, k.id, k.key, k.deadline)
-	left.overdueAt, left.leaseSeconds, left.firstLease, left.cancelled = k.overdueAt, k.leaseSeconds, k.firstLease, true
-	left.state.Store(callAbandoned)
-	s.acquires[k.id] = left
+	abandoned := s.c.newCall(kindAcquire, k.id, k.key, k.deadline)
+	abandoned.overdueAt, abandoned.leaseSeconds, abandoned.firstLease, abandoned.cancelled = k.overdueAt, k.leaseSeconds, k.firstLease, true
+	abandoned.state.Store(callAbandoned)
+	s.acquires[k.id] = abandoned
 	s.abandoned++
 	k.complete(outcomeIndeterminate, cause)
 }
@@ -227,9 +227,9 @@ func (s *session) leaveTombstone(k *call) {
 	}
 	s.tombstones++
 	tombstone.next, k.next = k.next, nil
-	before := s.releases[k.id]
+	before := s.resendable[k.id]
 	if before == k {
-		s.releases[k.id] = tombstone
+		s.resendable[k.id] = tombstone
 		return
 	}
 	for before.next != k {
@@ -246,7 +246,7 @@ func (s *session) freeTombstone(k *call) {
 
 // mayShorten reports whether an unanswered request could shorten a lease.
 func (s *session) mayShorten() bool {
-	for _, k := range s.releases {
+	for _, k := range s.resendable {
 		for ; k != nil; k = k.next {
 			if k.seq != nil {
 				return true

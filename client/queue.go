@@ -36,14 +36,14 @@ func (q *queue) push(k *call) {
 // pushFront returns calls to the front of the queue, in their order.
 func (q *queue) pushFront(calls []*call) {
 	for _, list := range q.fifos() {
-		var own []*call
+		var ofList []*call
 		for _, k := range calls {
 			if q.fifoOf(k) == list {
-				own, q.nextDeadline = append(own, k), min(q.nextDeadline, k.deadline)
+				ofList, q.nextDeadline = append(ofList, k), min(q.nextDeadline, k.deadline)
 				q.urgent = q.urgent || k.kind == kindExtend
 			}
 		}
-		list.pushFront(own)
+		list.pushFront(ofList)
 	}
 }
 

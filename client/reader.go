@@ -143,9 +143,9 @@ func (s *session) match(reply *codec.Reply2, at instant, in *inbox) closeReason 
 		if reply.Request == codec.OpAcquire {
 			return s.matchAcquire(reply, at, in)
 		}
-		s.matchRelease(reply, at, in)
+		s.matchResendable(reply, at, in)
 	case codec.OpReleased, codec.OpExtended, codec.OpCancelled, codec.OpInspected:
-		s.matchRelease(reply, at, in)
+		s.matchResendable(reply, at, in)
 	case codec.OpNotHeld:
 		if reply.Token == codec.HelloToken || reply.Token == codec.Hello2Token {
 			s.matchHello(&reply.Reply, at, in)
@@ -159,7 +159,7 @@ func (s *session) match(reply *codec.Reply2, at instant, in *inbox) closeReason 
 			in.nextProbe = min(in.nextProbe, next)
 			break
 		}
-		s.matchRelease(reply, at, in)
+		s.matchResendable(reply, at, in)
 	case codec.OpMoved:
 		return s.moved(string(reply.Text))
 	case codec.OpLeader:
@@ -208,10 +208,10 @@ func (s *session) matchAcquire(reply *codec.Reply2, at instant, in *inbox) close
 	return closeReason{}
 }
 
-// matchRelease completes a release, extension, cancel or inspect. "Not held" for a resent release means that
+// matchResendable completes a release, extension, cancel or inspect. "Not held" for a resent release means that
 // the first copy probably succeeded, unless the lease may have expired (§3.2).
-func (s *session) matchRelease(reply *codec.Reply2, at instant, in *inbox) {
-	k := s.takeRelease(reply)
+func (s *session) matchResendable(reply *codec.Reply2, at instant, in *inbox) {
+	k := s.takeResendable(reply)
 	if k == nil {
 		s.unmatched(reply)
 		return

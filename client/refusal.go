@@ -61,12 +61,12 @@ func (c *Client) reuseSessionLocked(addr string) bool {
 // connections with unanswered extensions still need their takeover.
 func (c *Client) giveUpTakeoverLocked(refused *session) {
 	var others, withSeqs []*staleConn
-	for _, u := range c.staleConns {
-		if !u.isTakenOverBy(refused) {
-			others = append(others, u)
-		} else if len(u.seqs) > 0 {
-			u.refused = true
-			withSeqs = append(withSeqs, u)
+	for _, stale := range c.staleConns {
+		if !stale.isTakenOverBy(refused) {
+			others = append(others, stale)
+		} else if len(stale.seqs) > 0 {
+			stale.refused = true
+			withSeqs = append(withSeqs, stale)
 		}
 	}
 	c.staleConns = append(others, withSeqs...) // the next takeover tries another channel

@@ -120,16 +120,16 @@ func parseSecret(given []byte, err error) ([]auth.Secret, error) {
 	return []auth.Secret{first, other}, nil
 }
 
-// refresh starts a read of the source, and waits briefly for it. A slow read goes on under life, the client's
+// refresh starts a read of the source, and waits briefly for it. A slow read goes on under clientCtx, the client's
 // context, and serves a later connection.
-func (s *secrets) refresh(ctx, life context.Context, log *slog.Logger) {
+func (s *secrets) refresh(ctx, clientCtx context.Context, log *slog.Logger) {
 	if s.source == nil {
 		return
 	}
 	s.mu.Lock()
 	if s.reading == nil {
 		s.reading = make(chan struct{})
-		go s.read(life, log, s.reading)
+		go s.read(clientCtx, log, s.reading)
 	}
 	done, wait := s.reading, secretWait
 	if s.rejects > 0 {

@@ -46,7 +46,7 @@ type session struct {
 
 	mu          sync.Mutex
 	acquires    map[uint64]*call  // unanswered acquires, by owner ID
-	releases    map[uint64]*call  // all other unanswered requests, by call.id; chained through call.next
+	resendable  map[uint64]*call  // all other unanswered requests, by call.id; chained through call.next
 	probes      map[string]*probe // unsent or unanswered probes, by key (probe.go)
 	toProbe     []string          // keys whose probe is still to be sent
 	active      int               // number of calls in state callInFlight
@@ -70,7 +70,7 @@ type session struct {
 	negotiatedAt  instant       // when the level became known
 	cancels       []*call       // cancels that wait until the level is known, or the session has closed
 	controlFrames []byte        // cancels and pings, for the front of the next Write
-	tombstones    int           // number of entries in releases that were given up (leaveTombstone)
+	tombstones    int           // number of entries in resendable that were given up (leaveTombstone)
 }
 
 // endKind classifies why a session closes, which decides the fate of its unanswered calls.
@@ -96,14 +96,14 @@ type closeReason struct {
 func newSession(c *Client, addr string, raw *countedConn, conn net.Conn) *session {
 	s := &session{
 		c: c, addr: addr, raw: raw, conn: conn,
-		wake:     make(chan struct{}, 1),
-		stop:     make(chan struct{}),
-		gone:     make(chan struct{}),
-		acquires: make(map[uint64]*call),
-		releases: make(map[uint64]*call),
-		probes:   make(map[string]*probe),
-		nextDue:  never,
-		silence:  silenceDetector{checkAt: never},
+		wake:       make(chan struct{}, 1),
+		stop:       make(chan struct{}),
+		gone:       make(chan struct{}),
+		acquires:   make(map[uint64]*call),
+		resendable: make(map[uint64]*call),
+		probes:     make(map[string]*probe),
+		nextDue:    never,
+		silence:    silenceDetector{checkAt: never},
 	}
 	s.direct.returned = make(chan struct{}, 1)
 	return s
@@ -189,11 +189,11 @@ func (s *session) closeOrLinger() {
 func (s *session) lingerTime() time.Duration {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	now, most := s.c.now(), minLinger
+	now, longest := s.c.now(), minLinger
 	for _, k := range s.acquires {
-		most = max(most, k.overdueAt.sub(now))
+		longest = max(longest, k.overdueAt.sub(now))
 	}
-	return most
+	return longest
 }
 
 // closeWrite half-closes a lingering session.
@@ -222,13 +222,13 @@ func (s *session) wakeWriter() {
 }
 
 // finish empties the tables of a closed session. It returns the calls to resend, sorted by id, and the calls
-// that have failed. u is set if requests may still execute at the server, so that the channel needs a takeover.
-func (s *session) finish() (requeue, completed []*call, u *staleConn) {
+// that have failed. stale is set if requests may still execute at the server, so that the channel needs a takeover.
+func (s *session) finish() (requeue, completed []*call, stale *staleConn) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	unexecuted := s.end.kind == endMoved || s.end.kind == endUnexecuted || s.end.kind == endAuthFailed
-	// doubts is set if an unanswered acquire may have reached the server.
-	level, doubts := s.level.Load(), false
+	// acquireMayExecute is set if an unanswered acquire may have reached the server.
+	level, acquireMayExecute := s.level.Load(), false
 	var seqs []*extensionSeq
 	for _, k := range s.acquires {
 		switch {
@@ -236,20 +236,20 @@ func (s *session) finish() (requeue, completed []*call, u *staleConn) {
 			if !k.cancelled && level == levelOrdered { // the cancel was resent elsewhere, and may have overtaken the acquire
 				s.cancelLocked(k)
 			}
-			doubts = true
+			acquireMayExecute = true
 			s.c.free(k)
 		case unexecuted || s.unsent(k):
 			k.isRetry = k.isRetry || level != levelUnknown
 			s.markQueued(k)
 			requeue = append(requeue, k)
 		default:
-			doubts = true
+			acquireMayExecute = true
 			s.cancelLocked(k)
 			k.complete(outcomeIndeterminate, s.end.err)
 			completed = append(completed, k)
 		}
 	}
-	for _, first := range s.releases {
+	for _, first := range s.resendable {
 		for k := first; k != nil; {
 			next := k.next
 			k.next = nil
@@ -271,16 +271,16 @@ func (s *session) finish() (requeue, completed []*call, u *staleConn) {
 	}
 	s.maybeReconnectLocked()
 	clear(s.acquires)
-	clear(s.releases)
+	clear(s.resendable)
 	clear(s.probes)
 	s.active, s.abandoned, s.nextDue = 0, 0, never
 	s.load.Store(0)
 	slices.SortStableFunc(requeue, func(a, b *call) int { return cmp.Compare(a.id, b.id) })
-	if (doubts || len(seqs) > 0) && !unexecuted && (level == levelOrdered || level == levelUnknown && !s.lingers) {
+	if (acquireMayExecute || len(seqs) > 0) && !unexecuted && (level == levelOrdered || level == levelUnknown && !s.lingers) {
 		return requeue, completed, &staleConn{channel: s.channel, generation: s.generation, seqs: seqs}
 	}
-	for _, t := range seqs {
-		s.c.seqs.unref(t)
+	for _, seq := range seqs {
+		s.c.seqs.unref(seq)
 	}
 	return requeue, completed, nil
 }
@@ -295,11 +295,11 @@ func (s *session) markQueued(k *call) {
 	k.state.Store(callQueued)
 }
 
-// addRelease appends k to the chain of requests with its id.
-func (s *session) addRelease(k *call) {
-	first := s.releases[k.id]
+// addResendable appends k to the chain of requests with its id.
+func (s *session) addResendable(k *call) {
+	first := s.resendable[k.id]
 	if first == nil {
-		s.releases[k.id] = k
+		s.resendable[k.id] = k
 		return
 	}
 	for first.next != nil {
@@ -308,9 +308,9 @@ func (s *session) addRelease(k *call) {
 	first.next = k
 }
 
-// takeRelease removes and returns the oldest request that the reply can answer, or nil. "Not held" answers both
+// takeResendable removes and returns the oldest request that the reply can answer, or nil. "Not held" answers both
 // releases and extensions.
-func (s *session) takeRelease(reply *codec.Reply2) *call {
+func (s *session) takeResendable(reply *codec.Reply2) *call {
 	token, op := reply.Token, reply.Op
 	if op == codec.OpCancelled || op == codec.OpInspected {
 		token = reply.Owner
@@ -318,7 +318,7 @@ func (s *session) takeRelease(reply *codec.Reply2) *call {
 		op = reply.Request // a request has the same op code as its success reply
 	}
 	var before *call
-	for k := s.releases[token]; k != nil; before, k = k, k.next {
+	for k := s.resendable[token]; k != nil; before, k = k, k.next {
 		if !k.kind.answeredBy(op) || op != codec.OpInspected && k.key != string(reply.Text) {
 			continue
 		}
@@ -326,9 +326,9 @@ func (s *session) takeRelease(reply *codec.Reply2) *call {
 		case before != nil:
 			before.next = k.next
 		case k.next != nil:
-			s.releases[token] = k.next
+			s.resendable[token] = k.next
 		default:
-			delete(s.releases, token)
+			delete(s.resendable, token)
 		}
 		k.next = nil
 		return k

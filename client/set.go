@@ -15,29 +15,29 @@ import (
 // all are granted. It cannot be combined with Limit, Shared or Slots. A server without protocol
 // extensions gives ErrUnsupported.
 func (c *Client) AcquireSet(ctx context.Context, keys []string, minWorkBudget time.Duration, opts ...Option) (*Ticket, error) {
-	set, t, err := validateKeys(keys, minWorkBudget, opts, acquireFlags{})
+	set, params, err := validateKeys(keys, minWorkBudget, opts, acquireFlags{})
 	if err == nil {
-		err = t.checkExclusive()
+		err = params.checkExclusive()
 	}
 	if err != nil {
 		return nil, acquireError(set, ClassNotExecuted, err, nil)
 	}
-	return c.acquire(ctx, set, t, minWorkBudget, c.deadline(t))
+	return c.acquire(ctx, set, params, minWorkBudget, c.deadline(params))
 }
 
 // validateKeys is validateParams for one key or an atomic set. It also returns the keys in wire format.
-func validateKeys(keys []string, budget time.Duration, opts []Option, m acquireFlags) (set string, t acquireParams, err error) {
+func validateKeys(keys []string, budget time.Duration, opts []Option, flags acquireFlags) (set string, params acquireParams, err error) {
 	if set, err = joinSet(keys); err == nil {
-		t, err = validateParams(keys[0], budget, opts, m)
+		params, err = validateParams(keys[0], budget, opts, flags)
 	}
 	if err == nil && len(keys) > 1 {
-		err = t.checkExclusive()
+		err = params.checkExclusive()
 	}
-	return set, t, err
+	return set, params, err
 }
 
-func (t *acquireParams) checkExclusive() error {
-	if t.limit > 1 || t.slots > 0 {
+func (p *acquireParams) checkExclusive() error {
+	if p.limit > 1 || p.slots > 0 {
 		return errors.New("a key set is exclusive: it cannot have Limit, Shared or Slots")
 	}
 	return nil

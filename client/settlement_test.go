@@ -236,7 +236,7 @@ func TestClient_2_7_TheLastAnswerAfterACancellation(t *testing.T) {
 func TestClient_2_7_ASessionWithTooManyAbandonedAttemptsIsLeft(t *testing.T) {
 	bubble(t, nil, func(r *rig) {
 		r.srv.Hold("k", 100*sec)
-		patient := r.call(r.ctx, "k", client.Wait(200*sec))
+		longWait := r.call(r.ctx, "k", client.Wait(200*sec))
 		ctx, cancel := context.WithCancel(r.ctx)
 		for range client.MaxAbandoned - 1 {
 			r.call(ctx, "k", client.Wait(200*sec))
@@ -252,7 +252,7 @@ func TestClient_2_7_ASessionWithTooManyAbandonedAttemptsIsLeft(t *testing.T) {
 		resultNow(t, last)
 		r.must("b")
 		r.wantConns(2)
-		if res := <-patient; res.err != nil {
+		if res := <-longWait; res.err != nil {
 			t.Fatal(res.err)
 		}
 	})

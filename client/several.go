@@ -35,10 +35,10 @@ func (c *Client) AcquireAll(ctx context.Context, keys []string, minWorkBudget ti
 	if len(sorted) == 0 {
 		return nil, acquireError("", ClassNotExecuted, errors.New("no key is given"), nil)
 	}
-	var t acquireParams
+	var params acquireParams
 	for i, key := range sorted {
 		var err error
-		if t, err = validateParams(key, minWorkBudget, opts, acquireFlags{}); err == nil && i > 0 && key == sorted[i-1] {
+		if params, err = validateParams(key, minWorkBudget, opts, acquireFlags{}); err == nil && i > 0 && key == sorted[i-1] {
 			err = &InvalidKeyError{Key: key, Reason: "is given twice"}
 		}
 		if err != nil {
@@ -47,10 +47,10 @@ func (c *Client) AcquireAll(ctx context.Context, keys []string, minWorkBudget ti
 	}
 	c.pending.Add(1)
 	defer c.endPending()
-	deadline := c.deadline(t)
+	deadline := c.deadline(params)
 	var all Tickets
 	for _, key := range sorted {
-		ticket, err := c.acquire(ctx, key, t, minWorkBudget, deadline)
+		ticket, err := c.acquire(ctx, key, params, minWorkBudget, deadline)
 		if err != nil {
 			all.releaseInBackground()
 			return nil, err
@@ -129,14 +129,14 @@ func (t *Ticket) releaseInBackground() {
 
 // acquireSlot implements the option Slots: it acquires one of the keys key/1 to key/n (§6). First it tries each
 // without waiting. Then it waits for all at once, takes the first grant, and releases any others.
-func (c *Client) acquireSlot(ctx context.Context, key string, t acquireParams, budget time.Duration, deadline instant) (*Ticket, error) {
-	n, wait := t.slots, t.wait
+func (c *Client) acquireSlot(ctx context.Context, key string, params acquireParams, budget time.Duration, deadline instant) (*Ticket, error) {
+	n, wait := params.slots, params.wait
 	slot := func(i int) string { return key + "/" + strconv.Itoa(i+1) }
-	t.slots, t.wait, t.flags.nameHolder = 0, 0, false
+	params.slots, params.wait, params.flags.nameHolder = 0, 0, false
 	var err, refused error // refused is the error of a slot that may be free
 	for i, first := 0, rand.N(n); i < n; i++ {
 		var ticket *Ticket
-		ticket, err = c.acquire(ctx, slot((first+i)%n), t, budget, deadline)
+		ticket, err = c.acquire(ctx, slot((first+i)%n), params, budget, deadline)
 		if err == nil || ClassOf(err) != ClassNotGranted && !errors.Is(err, paused{}) {
 			return ticket, err
 		}
@@ -149,7 +149,7 @@ func (c *Client) acquireSlot(ctx context.Context, key string, t acquireParams, b
 	}
 	allWereHeld := refused == nil // if so, ErrBusy below only means that a slot's queue is full
 	refused = nil
-	t.wait = wait
+	params.wait = wait
 	waiting, stop := context.WithCancel(ctx)
 	defer stop()
 	type result struct {
@@ -159,7 +159,7 @@ func (c *Client) acquireSlot(ctx context.Context, key string, t acquireParams, b
 	results := make(chan result, n)
 	for i := range n {
 		go func() {
-			ticket, err := c.acquire(waiting, slot(i), t, budget, deadline)
+			ticket, err := c.acquire(waiting, slot(i), params, budget, deadline)
 			results <- result{ticket, err}
 		}()
 	}

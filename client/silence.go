@@ -38,36 +38,36 @@ type silenceDetector struct {
 }
 
 // start begins the periodic checks, unless they are running.
-func (q *silenceDetector) start(now instant) {
-	if q.checkAt == never {
-		q.checkAt, q.silentChecks = now.add(silenceCheckInterval), 0
+func (detector *silenceDetector) start(now instant) {
+	if detector.checkAt == never {
+		detector.checkAt, detector.silentChecks = now.add(silenceCheckInterval), 0
 	}
 }
 
 // checkHung runs the periodic check if it is due, and sends a ping or a probe. It reports whether the server is
 // hung.
 func (s *session) checkHung(now instant) bool {
-	q := &s.silence
+	detector := &s.silence
 	switch {
-	case q.replaced:
-		q.replaced = false
+	case detector.replaced:
+		detector.replaced = false
 		return true
-	case q.checkAt > now:
+	case detector.checkAt > now:
 		return false
 	case s.end.kind != endNone, s.active == 0 && (s.tombstones == 0 || !s.usesPings()):
-		q.checkAt = never
+		detector.checkAt = never
 		return false
-	case now.sub(q.checkAt) < stallThreshold:
-		q.silentChecks++
+	case now.sub(detector.checkAt) < stallThreshold:
+		detector.silentChecks++
 	}
-	q.checkAt = now.add(silenceCheckInterval)
+	detector.checkAt = now.add(silenceCheckInterval)
 	if s.usesPings() {
 		s.ping(now)
-	} else if q.silentChecks >= maxSilentChecks && len(s.probes) == 0 {
-		q.silentChecks = maxSilentChecks
+	} else if detector.silentChecks >= maxSilentChecks && len(s.probes) == 0 {
+		detector.silentChecks = maxSilentChecks
 		s.hurryProbe(now)
 	}
-	return q.silentChecks >= 2*maxSilentChecks
+	return detector.silentChecks >= 2*maxSilentChecks
 }
 
 // hurryProbe makes the probe of a waiting call due, if there is such a call.

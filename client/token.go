@@ -31,9 +31,9 @@ func (c *Client) ExtendSet(ctx context.Context, keys []string, token uint64, lea
 // ExtendWith is ExtendSet with the options Limit, Shared and Name of the original acquire. A single node that
 // has crashed needs them to restore the hold as it was; Limit(1) states an exclusive lock.
 func (c *Client) ExtendWith(ctx context.Context, keys []string, token uint64, lease time.Duration, opts ...Option) error {
-	set, t, err := validateKeys(keys, 0, opts, acquireFlags{})
-	if !t.limitGiven && len(keys) == 1 {
-		t.limit = 0
+	set, params, err := validateKeys(keys, 0, opts, acquireFlags{})
+	if !params.limitGiven && len(keys) == 1 {
+		params.limit = 0
 	}
 	failed := func(class Class, err, cause error) error {
 		return &CallError{Op: "extend", Key: set, Class: class, Err: err, Cause: cause}
@@ -46,7 +46,7 @@ func (c *Client) ExtendWith(ctx context.Context, keys []string, token uint64, le
 	case reservedToken(token):
 		return failed(ClassNotGranted, ErrNotHeld, nil)
 	}
-	switch r := c.setLease(ctx, set, token, lease, &t); {
+	switch r := c.setLease(ctx, set, token, lease, &params); {
 	case r.outcome == outcomeExtended:
 		return nil
 	case r.outcome == outcomeNotHeld, r.outcome == outcomeRefused && r.cause == errBeyondMaxHold:
@@ -63,15 +63,15 @@ func (c *Client) ExtendWith(ctx context.Context, keys []string, token uint64, le
 // setLease sends an extension once no earlier extension of the hold can still execute (order.go). It succeeds
 // only when no resent copy of its own can execute either, because the holder's next extension may go through
 // another client.
-func (c *Client) setLease(ctx context.Context, key string, token uint64, lease time.Duration, t *acquireParams) (r request) {
+func (c *Client) setLease(ctx context.Context, key string, token uint64, lease time.Duration, params *acquireParams) (r request) {
 	seq, before := c.seqs.begin(holdID{token, key})
 	if !c.awaitSeq(ctx, before, c.now().add(2*storeTimeout)) {
 		c.seqs.unref(seq)
 		return request{outcome: outcomeIndeterminate, cause: notSent{errLateCopy}}
 	}
-	for asked, resent := false, false; ; asked, resent = true, r.resent {
-		k := c.newExtension(key, token, lease, t.limit, t.holderName)
-		k.seq, k.queriedMaxHold, k.resent = c.seqs.ref(seq), asked, resent
+	for queried, resent := false, false; ; queried, resent = true, r.resent {
+		k := c.newExtension(key, token, lease, params.limit, params.holderName)
+		k.seq, k.queriedMaxHold, k.resent = c.seqs.ref(seq), queried, resent
 		if r = c.roundTrip(ctx, k); r.cause != errMaxHoldUnknown {
 			break
 		}

@@ -109,7 +109,7 @@ func (s *session) encode(batch []*call, out []byte) ([]byte, bool) {
 			out = s.encodeAcquire(k, now, left, out)
 			earliest = min(earliest, k.probeAt)
 		} else {
-			out = s.encodeRelease(k, now, out)
+			out = s.encodeResendable(k, now, out)
 		}
 		s.active++
 		sent++
@@ -177,11 +177,11 @@ func (s *session) encodeAcquire(k *call, now instant, left time.Duration, out []
 	return codec.AppendAcquire(out, k.id, uint8(wait/unit), k.firstLease, k.key)
 }
 
-// encodeRelease registers any call but an acquire, and appends its frame.
-func (s *session) encodeRelease(k *call, now instant, out []byte) []byte {
+// encodeResendable registers any call but an acquire, and appends its frame.
+func (s *session) encodeResendable(k *call, now instant, out []byte) []byte {
 	level := s.level.Load()
 	k.since, k.pingedAt, k.overdueAt = now, 0, s.firstOverdue(k, now)
-	s.addRelease(k)
+	s.addResendable(k)
 	if k.renewal && level < levelOrdered && k.seq == nil { // below level 2, a late renewal can shorten the lease (order.go)
 		k.seq, _ = s.c.seqs.begin(holdID{k.id, k.key})
 	}
