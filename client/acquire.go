@@ -146,7 +146,7 @@ func (c *Client) nextOwner() (uint64, bool) {
 func (c *Client) issueTicket(ctx context.Context, k *call, lease, budget time.Duration) (*Ticket, error) {
 	result, cause, key, token, deadline := k.outcome, k.cause, k.key, k.token, k.deadline
 	ends, limit, name := k.since.add(lease), k.limit, k.holderName
-	if k.flags.survives { // a short wait must not do worse than a wait of 0 (§8.4)
+	if k.flags.survives { // a try-lock would still accept this grant, so a short wait does too (§8.4)
 		deadline = max(deadline, k.waitStart.add(immediateTimeout))
 	}
 	c.free(k)
@@ -241,8 +241,8 @@ func (c *Client) drop(k *call) bool {
 }
 
 // abandon hands an in-flight acquire over to the session, which cancels it and releases a late grant. If the
-// server has no cancels and no other caller waits, the session closes, which removes the waiter at the server.
-// abandon reports false if k is no longer in flight on s.
+// server does not support cancels and no other caller waits, the session closes, which removes the waiter at
+// the server. abandon reports false if k is no longer in flight on s.
 func (s *session) abandon(k *call) bool {
 	s.mu.Lock()
 	if k.session.Load() != s || !k.state.CompareAndSwap(callInFlight, callAbandoned) {

@@ -67,7 +67,7 @@ const (
 	// callAbandoned: an in-flight acquire whose caller has left, or a tombstone, which stands for a request
 	// that was given up. The session owns the call until the reply arrives or the session closes.
 	callAbandoned
-	// callDropped: the caller left while the call was queued. The queue owns the call.
+	// callDropped: the caller of an acquire left while it was queued. The queue owns the call.
 	callDropped
 	// callFreed: the call is in the pool. Only debug builds use this state.
 	callFreed
@@ -151,12 +151,12 @@ type request struct {
 	resent        bool   // an earlier copy of this request may have been executed
 	resends       uint8  // how often the request was resent after a timeout
 	countedAsSent bool   // a compensating release is included in Stats.CompensationsSent
-	postponed     bool   // see postponeAfterStall
+	postponed     bool   // overdueAt was postponed once already (postponeAfterStall)
 	id            uint64 // owner ID of an acquire, cancel or inspect; otherwise the token
 	key           string
 	deadline      instant // the call's own timeout (§2.1, §3.1)
 	ctxDeadline   instant // the server is not asked to queue an acquire beyond this
-	since         instant // send time; probes advance it, because a grant's lease counts from it (probe.go)
+	since         instant // when the request was sent; probes advance it, because a grant's lease counts from it (probe.go)
 	probeAt       instant // when an acquire's next probe is due; never if one is pending, or with wait 0
 	overdueAt     instant // when an unanswered request is given up, resent or checked with a ping (overdue.go)
 	ticket        *Ticket // the ticket that this call releases, or nil
@@ -180,12 +180,12 @@ type request struct {
 	firstLease uint8         // the lease that was sent, in seconds: leaseSeconds or less
 	isRetry    bool          // this is a repeated attempt, so the caller may have lost a place in the server's queue
 	cancelled  bool          // the acquire is abandoned, and its cancel follows it on the same session
-	cancelAck  chan struct{} // closed when the server confirms the cancel; only for waits with flags.survives
+	cancelAck  chan struct{} // closed when the server confirms the cancel; set on the acquire and its cancel if flags.survives
 
 	// Extensions only.
 	keep    bool          // sent by Keep
 	renewal bool          // automatic, and not meant to shorten the lease
-	seq     *extensionSeq // counted reference (order.go); nil if a late copy is harmless
+	seq     *extensionSeq // position among the hold's extensions (order.go); nil if a late copy is harmless
 
 	// The result, set before done is signalled.
 	outcome outcome

@@ -71,8 +71,9 @@ func (c *Client) noteLease(end instant) {
 }
 
 // maybeReconnectLocked makes the client reconnect if a lease may still run, so that operators see the holder as
-// connected (§7.6). The client connects only for a request, so this queues a cancel that matches nothing: owner
-// 0, on an illegal key. The key matters, because after a crash a 0.2.0 server gives restored holds owner 0.
+// connected (§7.6). The client connects only for a request, so this queues a dummy cancel: no attempt has its
+// owner ID 0, and no caller can have its key. The key matters, because after a crash a 0.2.0 server gives
+// restored holds owner ID 0.
 func (s *session) maybeReconnectLocked() {
 	until := instant(s.c.heldUntil.Load())
 	if s.responsive && !s.closing && s.level.Load() >= levelExtended && s.c.now() < until {

@@ -13,10 +13,10 @@ import "slices"
 // hello, it closes the client's older connection in the same channel. This is a takeover: once the hello is
 // answered, every request of the older connection has either executed or never will.
 //
-// A session that closes with such requests unanswered leaves a staleConn behind. Until its channel is taken
-// over, the client sends no queued cancel, and Keep and Extend treat its extensions as still able to execute
-// (order.go). The next session gets that channel. If no new session is needed for calls, the connector opens
-// one only for the takeover. refusal.go handles a server that is too full to accept it.
+// A session that closes with acquires or extensions unanswered leaves a staleConn behind. Until its channel is
+// taken over, the client sends no queued cancel, and Keep and Extend treat its extensions as still able to
+// execute (order.go). The next session gets that channel. If no new session is needed for calls, the connector
+// opens one only for the takeover. refusal.go handles a server that is too full to accept it.
 
 // staleConn is a connection that the client has closed, but that may still be open at the server.
 type staleConn struct {
@@ -82,7 +82,8 @@ func (c *Client) assignChannelLocked(s *session) {
 }
 
 // takeoverDone runs when the hellos of s are answered. It forgets the stale connections of that channel, and
-// deactivates s if it is surplus. A server below level 2 has closed nothing, but offers no better guarantee.
+// deactivates s if it is surplus. A server below level 2 closes no older connection, but offers no better
+// proof than its answer, so the answer counts as a takeover too.
 func (c *Client) takeoverDone(s *session) {
 	c.mu.Lock()
 	c.staleConns = slices.DeleteFunc(c.staleConns, func(stale *staleConn) bool {

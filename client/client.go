@@ -22,7 +22,7 @@ type Client struct {
 	log       *slog.Logger
 	startTime time.Time // instant 0
 
-	sessionCalls int // unanswered calls per session beyond which another is opened
+	sessionCalls int // number of unanswered calls per session beyond which another session is opened
 
 	id        [codec.ClientIDSize]byte // the server accepts a cancel only with the id of its acquire
 	idOnce    sync.Once                // see drawID
@@ -33,7 +33,7 @@ type Client struct {
 	suspended      atomic.Int64 // total time that the machine was suspended since startTime (instant.go)
 	suspensionSeen atomic.Int64 // value of suspendedTime when suspended was last updated
 	suspensionMu   sync.Mutex   // serializes updates of the two fields above
-	wallAhead      atomic.Int64 // last observed lead of the wall clock over the monotonic clock
+	wallAhead      atomic.Int64 // how far the wall clock was ahead of the monotonic clock at the last check
 
 	secrets secrets
 
@@ -76,7 +76,7 @@ type Client struct {
 	untilClose   context.Context    // done when Close is called
 	closeBegan   context.CancelFunc // cancels untilClose
 	dial         chan struct{}      // capacity 1; wakes the connector
-	wg           sync.WaitGroup     // every goroutine of the client
+	wg           sync.WaitGroup     // the client's goroutines, except a read of the secret
 	closing      atomic.Bool
 	closeDone    chan struct{}
 }

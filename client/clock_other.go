@@ -6,8 +6,8 @@ import "time"
 
 var started = time.Now()
 
-// suspendedTime estimates how long this machine has been suspended since the program started, as the lead of
-// the wall clock over the monotonic clock. Setting the wall clock forward makes tickets expire early, never
+// suspendedTime estimates how long this machine has been suspended since the program started, from how far the
+// wall clock is ahead of the monotonic clock. Setting the wall clock forward makes tickets expire early, never
 // late.
 var suspendedTime = func() time.Duration {
 	now := time.Now()

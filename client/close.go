@@ -27,8 +27,8 @@ func (c *Client) failAcquires() {
 	var completed []*call
 	c.mu.Lock()
 	c.phase = phaseDraining
-	c.queue.filter(func(k *call) bool { // id 0 is the dummy cancel of maybeReconnectLocked
-		if k.kind != kindAcquire && k.id != 0 { // 0: see maybeReconnectLocked
+	c.queue.filter(func(k *call) bool {
+		if k.kind != kindAcquire && k.id != 0 { // ID 0 marks the dummy cancel of maybeReconnectLocked, which is dropped too
 			return true
 		}
 		if c.completeClosed(k) {

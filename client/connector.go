@@ -113,8 +113,8 @@ func (c *Client) dialFailed(addr string, epoch int, err error) {
 }
 
 // dialFailedLocked updates the route after a failed connection to addr. A server that closes a new connection
-// while it serves another is full, so the client retries it later. An unreachable or silent server may be gone,
-// so the client moves to the next address.
+// while it serves another of this client is full, so the client retries it later. An unreachable or silent
+// server may be gone, so the client moves to the next address.
 func (c *Client) dialFailedLocked(addr string, epoch int, err error) {
 	gone := errors.As(err, new(dialError)) || errors.Is(err, errConnecting) || errors.Is(err, errNoGreeting)
 	open := slices.ContainsFunc(c.live, func(s *session) bool { return s.addr == addr })
@@ -278,7 +278,8 @@ func (c *Client) handleLeaderHint(s *session, leader string) {
 	}
 }
 
-// updateRouteLocked chooses the next target from the reason why a connection to addr has closed.
+// updateRouteLocked chooses the next target from the reason why a connection to addr has closed. Losing a
+// server that had been answering also starts a reconnect storm (storm.go).
 func (c *Client) updateRouteLocked(addr string, epoch int, end closeReason, responsive bool) {
 	r := &c.route
 	if responsive && (end.kind == endBroken || end.kind == endMoved || end.kind == endUnexecuted) {

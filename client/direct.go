@@ -26,7 +26,7 @@ const (
 
 // directIO is the session state that callers share with the writer and reader goroutines.
 type directIO struct {
-	possible bool       // the transport is TCP
+	possible bool       // the transport is a plain *net.TCPConn, with or without TLS on top
 	writing  sync.Mutex // held from taking calls until their Write has returned
 	batch    []*call    // guarded by writing, as is out
 	out      []byte
@@ -139,7 +139,7 @@ func (s *session) maybeLend() {
 // recall interrupts a caller's Read, and waits until the caller has stopped reading.
 func (s *session) recall() {
 	d := &s.direct
-	s.mu.Lock()                                // or readUntil could overwrite this deadline
+	s.mu.Lock()                                // so that readUntil cannot overwrite this deadline
 	_ = s.raw.SetReadDeadline(time.Unix(1, 0)) // fails only on a closed connection, whose Read returns anyway
 	s.mu.Unlock()
 	<-d.returned

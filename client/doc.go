@@ -20,9 +20,9 @@
 //
 // # How it works
 //
-// A call is one request, and a session is one connection. Calls are queued, and a session's writer sends all
-// queued calls in one Write. The session's reader matches the replies. The timer loop handles timeouts, and the
-// connector opens sessions. A lone caller does the work of writer and reader itself (direct.go).
+// A call is one request, and a session is one connection. Calls are queued, and a session's writer sends them
+// in batches, one Write each. The session's reader matches the replies. The timer loop handles timeouts, and
+// the connector opens sessions. A lone caller does the work of writer and reader itself (direct.go).
 //
 //	          submit                encode                     reply
 //	caller ───────────▶ queued ─────────────▶ in flight ────────────────▶ completed ──▶ caller

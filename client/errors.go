@@ -40,9 +40,8 @@ func (c Class) String() string {
 	return "none"
 }
 
-// ClassOf returns the class of an error that Acquire, Do, Client.Release or
-// Ticket.Release returned, and ClassNone for any other error. For an error of
-// Do or Hold, the class may be that of the release, or of a call that fn has made.
+// ClassOf returns the class of the CallError in err, or ClassNone if there is none. For an error of Do or Hold,
+// the class may be that of the release, or of a call that fn has made.
 func ClassOf(err error) Class {
 	if call, ok := errors.AsType[*CallError](err); ok {
 		return call.Class
@@ -60,13 +59,12 @@ var (
 	ErrHeld = errors.New("another client holds the key")
 	// ErrBusy: a queue or another limit of the server is full. Class: not granted.
 	ErrBusy = errors.New("a limit of the server is reached")
-	// ErrUnavailable: the client could not connect to any server in time, or the
-	// server grants nothing yet after a crash or recovery. It
-	// wraps the last reason. An ErrUnavailable is an ErrTimeout too. Class: certainly not
-	// executed, for an acquire.
+	// ErrUnavailable: the client could not connect to any server in time, or the server grants nothing yet
+	// after a crash or recovery. The call's error wraps the last reason, and matches ErrTimeout too. Class:
+	// certainly not executed, for an acquire.
 	ErrUnavailable error = unavailable{}
-	// ErrIndeterminate: it is not known whether it happened. The critical
-	// section must not be entered. It stands for ClassIndeterminate.
+	// ErrIndeterminate: the request may or may not have been executed. The critical section must not be
+	// entered. It stands for ClassIndeterminate.
 	ErrIndeterminate = errors.New("indeterminate")
 	// ErrNotHeld: the token no longer holds the key, because the lease has expired or was released before.
 	// Class: not granted.
@@ -133,14 +131,14 @@ type CallError struct {
 	Op    string // "acquire", "release", "extend", "keep" or "inspect"
 	Key   string
 	Class Class
-	Err   error // one of the variables above, one of the types below, or context.Canceled
+	Err   error // usually one of the variables above, one of the types below, or context.Canceled
 	Cause error // optional detail: a context's error, a broken connection, a *ServerError
 	// Retried means that a release was resent for lack of a reply. ErrNotHeld may then mean that the first copy
 	// succeeded.
 	Retried bool
 }
 
-// Error says operation, key, class, what and why.
+// Error returns the operation, key, error, class and cause in one line.
 func (e *CallError) Error() string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "ticketing: %s %q: ", e.Op, e.Key)
@@ -194,8 +192,8 @@ func (e *ReleaseError) Error() string {
 // Unwrap returns the error of the release.
 func (e *ReleaseError) Unwrap() error { return e.Err }
 
-// The types below are returned as pointers, inside a *CallError; errors.As
-// finds them by pointer and by value.
+// The types below are returned as pointers, inside a *CallError. errors.As finds them by pointer and, if they
+// have an As method, also by value.
 
 // UnsupportedDurationError: an input duration is out of its range (§1).
 type UnsupportedDurationError struct {

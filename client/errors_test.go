@@ -17,7 +17,7 @@ import (
 // errorRows are what docs/guide/go.md says of errors by name: how to get one, and
 // its class there.
 var errorRows = []struct {
-	name  string // as in the table
+	name  string // the error's name in the guide's table
 	of    string
 	class client.Class
 	want  error

@@ -96,7 +96,7 @@ func ExampleTicket_Token() {
 	c := connect(srv)
 	defer c.Close()
 
-	var newest uint64 // in the store
+	var newest uint64 // the highest token that the store has seen
 	write := func(token uint64) error {
 		if token < newest {
 			return fmt.Errorf("token %d is stale: %d has written", token, newest)

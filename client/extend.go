@@ -159,7 +159,9 @@ func (t *Ticket) noteRenewal(end, until instant, err error) {
 	if !errors.Is(err, errNoAnswer) || t.renewalErr == nil { // a timeout does not replace a more telling error
 		t.renewalErr = err
 	}
-	if err == nil && t.inLease() { // the state is not checked, because a Keep may be waiting for this reply
+	// The state is not checked, because a Keep may be waiting for this reply. If that Keep has set another
+	// expiry, the swap fails.
+	if err == nil && t.inLease() {
 		t.expiresAt.CompareAndSwap(int64(end), int64(max(end, until.add(-t.margin))))
 	}
 	t.mu.Unlock()
@@ -203,7 +205,8 @@ func (t *Ticket) newRenewal(lease time.Duration, end instant) *call {
 // extend sends the extension k and waits for the reply. The new lease counts from the returned instant.
 //
 // ErrNotHeld means that the key is lost. A server below protocol level 2 also answers "not held" if the lease
-// would exceed MAX_HOLD, which ends at limit. If that may be the reason, the error is errBeyondMaxHold.
+// would run past limit, the instant at which the hold reaches MAX_HOLD. If that may be the reason, the error
+// wraps errBeyondMaxHold.
 func (t *Ticket) extend(ctx context.Context, k *call, limit instant) (instant, error) {
 	c := t.c
 	r := c.roundTrip(ctx, k)

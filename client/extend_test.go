@@ -33,7 +33,7 @@ func TestClient_5_2_AutoExtend(t *testing.T) {
 	bubble(t, nil, func(r *rig) {
 		r.srv.MaxHold(time.Hour)
 		err := r.c.Do(r.ctx, "k", 0, func(ctx context.Context, t *client.Ticket) error {
-			if err := t.AutoExtend(ctx); err != nil { // it does already
+			if err := t.AutoExtend(ctx); err != nil { // renewals are enabled already
 				return err
 			}
 			for range 595 {
@@ -184,7 +184,7 @@ func TestClient_5_1_TheContextEndsTheQuestion(t *testing.T) {
 		"no greeting":   func(r *rig) { r.srv.Greeting("") },
 		"no answer":     func(r *rig) { r.srv.Script(scripted.Silent()) },
 	} {
-		for _, known := range []bool{false, true} { // from before a reconnect
+		for _, known := range []bool{false, true} { // whether the client learned MAX_HOLD before a reconnect
 			bubble(t, nil, func(r *rig) {
 				r.srv.MaxHold(time.Hour)
 				r.must("other") // there is a session
@@ -228,7 +228,7 @@ func TestClient_5_1_NoAnswerAfterAReconnect(t *testing.T) {
 		r.at(begun + 6*sec)
 		ctx, cancel := context.WithTimeout(r.ctx, sec)
 		defer cancel()
-		if most, err := r.c.MaxHold(ctx); most != time.Hour || err != nil { // as Lead asks
+		if most, err := r.c.MaxHold(ctx); most != time.Hour || err != nil { // Lead makes the same query
 			t.Errorf("MAX_HOLD %v, %v", most, err)
 		}
 	})
@@ -356,7 +356,7 @@ func TestClient_5_4_Keep(t *testing.T) {
 		{time.Hour, 10 * sec, 5 * sec, nil, 10 * sec},
 		{time.Hour, 10 * sec, 15 * sec, nil, 15 * sec},
 		{time.Hour, time.Hour, 5 * sec, nil, time.Hour},
-		{100 * sec, 200 * sec, 5 * sec, nil, 200 * sec}, // by the lease
+		{100 * sec, 200 * sec, 5 * sec, nil, 200 * sec}, // the lease alone covers the keep
 		{0, 250 * sec, 5 * sec, nil, 250 * sec},
 		{0, 10 * sec, 5 * sec, nil, 10 * sec},
 		{0, 10 * sec, 15 * sec, nil, 15 * sec},
@@ -389,7 +389,7 @@ func TestClient_5_4_Keep(t *testing.T) {
 			})
 		}
 	}
-	bubble(t, nil, func(r *rig) { // by hand, and without MAX_HOLD: the context ends the waiting
+	bubble(t, nil, func(r *rig) { // an explicit Keep without MAX_HOLD blocks until its context is done
 		ctx, cancel := context.WithTimeout(r.ctx, sec)
 		defer cancel()
 		if err := r.must("k").Keep(ctx, 20*sec); err != nil || r.since() != sec || r.srv.Held("k") == 0 {
@@ -728,7 +728,7 @@ func TestClient_5_3_NoExtensionAfterTheRelease(t *testing.T) {
 			released := r.release(r.ctx, ticket)
 			r.at(10600 * ms)
 			if breaks {
-				r.srv.Conns()[0].Cut() // with both unanswered
+				r.srv.Conns()[0].Cut() // the renewal and the release are both unanswered
 			}
 			r.at(20 * sec)
 			if res := resultNow(t, released); res.err != nil {

@@ -75,7 +75,7 @@ func (s *session) matchHello(reply *codec.Reply, at instant, in *inbox) {
 	case welcome:
 		level = levelOrdered
 		_, s.user, _ = strings.Cut(string(reply.Text), "=")
-	case s.helloAnswered: // tested, because a server without extensions may answer the second hello first
+	case s.helloAnswered: // only the second hello got N. A server without extensions may answer it before the first
 		level = levelExtended
 	default:
 		level, s.cancels = levelBasic, nil

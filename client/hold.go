@@ -34,7 +34,7 @@ func (c *Client) HoldSet(ctx context.Context, keys []string, fn func(context.Con
 		return withAdvice(err)
 	}
 	t.applyExpiryMargin()
-	t.renews = true // the timer loop starts them if the work lasts long enough (see jobs)
+	t.renews = true // the timer loop starts the renewer if the work lasts long enough (see jobs)
 	return c.beginJob(ctx, formHold, t).run(params.keep, func(ctx context.Context) error { return fn(ctx, t) })
 }
 

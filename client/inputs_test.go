@@ -16,7 +16,7 @@ func TestClient_1_WaitAndLeaseAreRoundedUpAndNeverClamped(t *testing.T) {
 		name        string
 		opts        []client.Option
 		wait, lease uint8
-		field       string // of the error; "": accepted
+		field       string // the error's Field; empty if the inputs are accepted
 	}{
 		{"defaults", nil, 30, 30, ""},
 		{"wait 0", []client.Option{client.Wait(0)}, 0, 30, ""},

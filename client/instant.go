@@ -26,7 +26,7 @@ func (c *Client) now() instant {
 // readNow is now, but checks for a suspend if the wall clock has jumped. It costs little more than now.
 func (c *Client) readNow() instant {
 	now := time.Now()
-	ahead := now.Round(0).Sub(c.startTime.Round(0)) - now.Sub(c.startTime) // lead of the wall clock over the monotonic clock
+	ahead := now.Round(0).Sub(c.startTime.Round(0)) - now.Sub(c.startTime) // how far the wall clock is ahead of the monotonic clock
 	if d := ahead - time.Duration(c.wallAhead.Load()); d >= suspensionMin || d <= -suspensionMin {
 		c.wallAhead.Store(int64(ahead))
 		c.noticeSuspension()
@@ -41,8 +41,8 @@ func (c *Client) exactNow() instant {
 }
 
 // noticeSuspension advances the clock by the time that the machine was suspended since the last check. Less
-// than suspensionMin is measurement noise. Some systems measure with the wall clock; if that is set back, the
-// client's clock does not move.
+// than suspensionMin is measurement noise. Some systems measure with the wall clock; setting it back does not
+// move the client's clock.
 func (c *Client) noticeSuspension() {
 	if c.newSuspension().Abs() < suspensionMin {
 		return

@@ -45,7 +45,7 @@ type jobs struct {
 	next   instant // when startYoungJobs is due
 }
 
-// beginJob must be followed by job.run.
+// beginJob registers a job that holds the given tickets. The caller must then call job.run.
 func (c *Client) beginJob(ctx context.Context, form jobForm, all ...*Ticket) *job {
 	j := &job{ctx: ctx, form: form, young: true}
 	j.tickets = append(j.single[:0], all...)
@@ -122,8 +122,8 @@ func (c *Client) awaitCancelledJobs() {
 	}
 }
 
-// run runs work and then releases the keys. If work succeeds and keep is set, the keys instead stay locked
-// until keep after their grant.
+// run runs work and then releases the keys. If work succeeds and keep is positive, the keys instead stay locked
+// for the duration keep, counted from their grant.
 func (j *job) run(keep time.Duration, work func(context.Context) error) (err error) {
 	first := j.tickets[0]
 	defer first.c.endJob(j)

@@ -63,8 +63,8 @@ func TestClient_2_11_TheLeaseCountsFromBeforeTheGrant(t *testing.T) {
 	for _, tc := range []struct {
 		name        string
 		wait        time.Duration
-		stall, ends time.Duration // from the moment of the grant: the network moves again; the lease ends
-		earliest    time.Duration // that the ticket may end; 0: there must be none
+		stall, ends time.Duration // time from the grant until the network recovers, and until the lease expires
+		earliest    time.Duration // the earliest allowed expiry of the ticket; 0 if no ticket may be issued
 	}{
 		{"at once", 0, 3 * sec, 5 * sec, 5 * sec},
 		{"at once, and over before it is read", 0, 4900 * ms, 5 * sec, 5 * sec},
@@ -108,7 +108,7 @@ func TestClient_2_11_TheLeaseCountsFromBeforeTheGrant(t *testing.T) {
 // longer, the ones for the same key share theirs.
 func TestClient_2_11_Probes(t *testing.T) {
 	bubble(t, nil, func(r *rig) {
-		r.srv.Hold("k", 2999*ms) // of a lease of 30 s, the interval is 3 s
+		r.srv.Hold("k", 2999*ms) // the probe interval for a lease of 30 s is 3 s
 		r.must("k")
 		if got := r.probes("k"); len(got) != 0 {
 			t.Fatalf("probes after %v", got)
@@ -131,7 +131,7 @@ func TestClient_2_11_Probes(t *testing.T) {
 			t.Fatalf("%+v", st)
 		}
 	})
-	bubble(t, nil, func(r *rig) { // of many keys with a short lease, three a lease
+	bubble(t, nil, func(r *rig) { // many keys with a short lease get three probes per lease
 		const keys = 5000
 		var all []<-chan result
 		for i := range keys {

@@ -16,14 +16,15 @@ const (
 
 	maxKeep = 10 * 365 * 24 * time.Hour // the longest MAX_HOLD
 
-	noMaxHold time.Duration = -1 // stands for a MAX_HOLD that is known to be 0
+	noMaxHold time.Duration = -1 // value of Client.maxHold for a server whose MAX_HOLD is 0
 
 	defaultWait  = 30 * time.Second
 	defaultLease = 30 * time.Second
 	shortLease   = 30 * time.Second // see ShortFirstLease
 )
 
-// Timeouts and intervals.
+// Timeouts and intervals. A session is one connection; a probe (probe.go) and a ping (silence.go) are requests
+// that a healthy server answers at once.
 const (
 	// immediateTimeout bounds an acquire with wait 0, including connecting (§2.4).
 	immediateTimeout = 5 * time.Second
@@ -61,7 +62,8 @@ const (
 	// to suspend and resume.
 	suspensionMin = 10 * time.Millisecond
 	// silenceCheckInterval is how often a session with calls in flight is checked for input. After
-	// maxSilentChecks without any, the server is probed; after as many again, it counts as hung (§2.12).
+	// maxSilentChecks without any, a server that is not being pinged is probed; after as many again, the server
+	// counts as hung (§2.12).
 	silenceCheckInterval = time.Second
 	maxSilentChecks      = 5
 	// outlastsHang is the shortest wait that leaves time for another attempt after a hung server is detected.
@@ -83,7 +85,7 @@ const (
 	// maxAbandoned is the number of abandoned attempts at which a session without pings is retired. Each may
 	// still be granted, and delay other clients; closing the connection removes them.
 	maxAbandoned = 1024
-	// defaultSessions and maxSessions bound Config.Sessions.
+	// defaultSessions and maxSessions are the default and the maximum of Config.Sessions.
 	defaultSessions = 2
 	maxSessions     = 1024
 	// defaultSessionCalls is how many calls one session carries, by default, before a second is opened. Calls
@@ -139,7 +141,7 @@ const (
 	// backoffMemory is the idle time after which the connector resets its backoff.
 	backoffMemory = 2 * time.Second
 	// backoffElection caps the backoff for electionRounds rounds, about 3 s, after a server has reported no
-	// leader or named a dead one. An election is running then, and will finish soon.
+	// leader or named a dead one. An election is probably running then, and a long backoff would lose time.
 	backoffElection = 100 * time.Millisecond
 	electionRounds  = 30
 	// freeRedirects is how many consecutive redirects are followed without backoff. A cluster may need two

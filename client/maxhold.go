@@ -117,9 +117,9 @@ func (c *Client) setMaxHold(maxHold time.Duration) {
 }
 
 // MaxHold returns the server's setting MAX_HOLD: how long a client may hold a key in total by extending its
-// lease. 0 means that leases cannot be extended. A server with protocol extensions reports it on every
-// connection. Otherwise the client queries it on a separate connection, for up to 5 s, and again after the
-// server may have restarted (§5.1).
+// lease. 0 means that leases cannot be extended, so none lasts longer than 250 s. A server with protocol
+// extensions reports the value on every connection. Without a current report, the client queries it on a
+// separate connection, for up to 5 s, and again after the server may have restarted (§5.1).
 func (c *Client) MaxHold(ctx context.Context) (time.Duration, error) {
 	if maxHold, known := c.knownMaxHold(); known && !c.maxHoldStale.Load() {
 		return maxHold, nil

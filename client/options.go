@@ -91,9 +91,9 @@ func NameHolder() Option { return Option{field: optionNameHolder} }
 // only that long. Hold and Lead always do it.
 func ShortFirstLease() Option { return Option{field: optionShortLease} }
 
-// acquireFlags select how a caller waits. The last three correspond to the options of the same names.
+// acquireFlags select how a caller waits. The last three are set by MixLimits, NameHolder and ShortFirstLease.
 type acquireFlags struct {
-	isHold     bool
+	isHold     bool // the call is Hold or HoldSet
 	survives   bool // the wait survives a lost connection: an indeterminate attempt is cancelled and repeated
 	mixLimits  bool
 	nameHolder bool

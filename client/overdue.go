@@ -9,8 +9,8 @@ import (
 // sweepResult is what one sweep of a session decides under session.mu; actOn carries it out after unlocking.
 //
 // The timer loop sweeps a session to find requests whose reply is overdue. An overdue acquire is given up as
-// indeterminate, because it must not be sent twice. Other requests are resent on another connection.
-// silenceDetector explains pings, and when a server counts as hung.
+// indeterminate, because it must not be sent twice. Other requests are resent on another connection. A ping
+// is a request that a live server answers at once; silence.go explains pings, and when a server counts as hung.
 type sweepResult struct {
 	hung        bool // the server has failed, so all calls leave the session (§2.12)
 	unconfirmed bool // attempts that may never have arrived are given up (isUnconfirmed)
@@ -98,7 +98,8 @@ func (s *session) sweepResendable(result *sweepResult, now instant) {
 				s.markQueued(k)
 				result.requeue = append(result.requeue, k)
 			default:
-				result.silent = result.silent || !s.usesPings() && now.sub(k.since) >= resendAfter // a request sent just before its deadline proves no silence
+				// A request that was sent just before its deadline proves no silence.
+				result.silent = result.silent || !s.usesPings() && now.sub(k.since) >= resendAfter
 				s.leaveTombstone(k)
 				k.complete(outcomeIndeterminate, errNoAnswer)
 				result.completed = append(result.completed, k)
@@ -124,7 +125,7 @@ func (s *session) actOn(result *sweepResult) {
 	if result.probes {
 		s.wakeWriter()
 	}
-	s.submitCancels() // also sends pings
+	s.submitCancels() // also wakes the writer for pings
 	s.c.requeue(result.requeue)
 	s.c.deliverAll(result.completed)
 }
@@ -152,8 +153,8 @@ func (s *session) shouldResendAll(now instant) bool {
 }
 
 // checksByPing reports whether the acquire k is given up as soon as a ping is unanswered. That applies to the
-// first attempt of a retrying try-lock, so that time remains for another if the connection was dropped silently
-// (§8.4).
+// first attempt of a try-lock (wait 0) that may be repeated, so that time remains for another attempt if the
+// connection was dropped silently (§8.4).
 func (s *session) checksByPing(k *call) bool {
 	return k.immediate && k.flags.survives && !k.isRetry && k.deadline <= k.since.add(immediateTimeout) && s.usesPings() && !s.c.cfg.Supervised
 }
@@ -202,8 +203,9 @@ func (s *session) firstOverdue(k *call, now instant) instant {
 	return min(k.deadline, now.add(s.resendTimeout(k)))
 }
 
-// keepWaiting pings the server and postpones an overdue request, unless the previous ping is unanswered. If the
-// server answers pings, the request is waiting for its disk, and a resend would not help.
+// keepWaiting pings the server and postpones an overdue request, unless the previous ping is unanswered. It
+// reports whether it did. If the server answers pings, the request is waiting for a disk or a quorum, and a
+// resend would not help.
 func (s *session) keepWaiting(k *call, now instant) bool {
 	if !s.usesPings() || k.deadline <= now || s.silence.lastReadAt < k.pingedAt {
 		return false

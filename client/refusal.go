@@ -52,7 +52,7 @@ func (c *Client) reuseSessionLocked(addr string) bool {
 	return false
 }
 
-// giveUpTakeoverLocked releases the cancels that waited for the refused session's takeover. The refusal shows
+// giveUpTakeoverLocked unblocks the cancels that waited for the refused session's takeover. The refusal shows
 // that the server has no connection left in that channel (§7.7). Another takeover could only evict the session
 // in use, or take a connection that another client needs.
 //

@@ -164,7 +164,7 @@ func TestClient_3_2_Answers(t *testing.T) {
 func TestClient_3_2_NotHeldAfterAnUnseenReplySaysSo(t *testing.T) {
 	for _, next := range [][]scripted.Order{nil, {scripted.Error("no_leader")}} {
 		bubble(t, nil, func(r *rig) {
-			r.srv.Script(scripted.Honest(), scripted.CutReply(0, scripted.Honest())) // it is released; the client does not see it
+			r.srv.Script(scripted.Honest(), scripted.CutReply(0, scripted.Honest())) // the key is released, but the reply is lost
 			r.srv.Script(next...)
 			err := r.c.Release(r.ctx, "k", r.must("k").Token())
 			wantError(t, err, client.ErrNotHeld, client.ClassNotGranted)
@@ -182,7 +182,7 @@ func TestClient_3_2_NotHeldAfterAnUnseenReplySaysSo(t *testing.T) {
 			r.srv.Script(scripted.Honest(), scripted.Hold(scripted.Honest()))
 			ticket := r.must("k", client.Lease(tc.lease))
 			err := ticket.Release(r.ctx)
-			wantSoonAfter(t, r.since(), sec) // it was sent again
+			wantSoonAfter(t, r.since(), sec) // the release was resent
 			if tc.sure && err != nil {
 				t.Fatal(err)
 			}
@@ -259,7 +259,7 @@ func TestClient_3_3_CompensationsAreBoundedAndTheDroppedAreVisible(t *testing.T)
 		if st := r.c.Stats(); st.CompensationsQueued != client.MaxCompensations {
 			t.Fatalf("%+v", st)
 		}
-		r.at(5 * sec) // from being queued
+		r.at(5 * sec) // the timeout counts from when the releases were queued
 		st = r.c.Stats()
 		if st.CompensationsQueued != 0 || st.CompensationsDropped != client.MaxCompensations+10 {
 			t.Fatalf("%+v", st)
@@ -368,7 +368,7 @@ func TestClient_5_AReleaseIsSentWhenTheContextIsDone(t *testing.T) {
 			t.Fatal(err)
 		}
 		cancel()
-		if err := ticket.Release(ctx); err != nil { // its answer may be as quick as ctx
+		if err := ticket.Release(ctx); err != nil { // the reply may arrive before Release notices ctx
 			wantError(t, err, client.ErrIndeterminate, client.ClassIndeterminate)
 			wantError(t, err, context.Canceled, client.ClassIndeterminate)
 		}

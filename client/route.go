@@ -88,7 +88,8 @@ func (r *route) dialFailed(epoch int, err error) {
 	r.setTarget(r.addrs[r.index])
 }
 
-// redirect makes to the target, as the server at from has advised. It returns false if to is unusable.
+// redirect changes the target to the address to, which the server at from has named as the leader. It returns
+// false if that address is invalid or the server's own.
 func (r *route) redirect(from, to string) bool {
 	if from != r.target {
 		return true // the target has changed already

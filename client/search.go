@@ -78,7 +78,7 @@ func (c *Client) pollLocked(addr string, leads bool) *poll {
 			c.search.polls = make(map[string]*poll)
 		}
 		c.search.polls[addr] = p
-		if c.phase != phaseClosed { // otherwise all that would wait for the poll is being canceled
+		if c.phase != phaseClosed { // otherwise every goroutine that waits for the poll is being cancelled
 			c.wg.Go(func() { c.runPoll(ctx, p) })
 		}
 	}
@@ -222,11 +222,11 @@ func (s *session) isOtherServerThan(old *session) bool {
 	return s.addr != old.addr && (isListed || fmt.Sprint(s.raw.RemoteAddr()) != fmt.Sprint(old.raw.RemoteAddr()))
 }
 
-// pollForTargetLocked returns the poll through which the connector reaches its target, or nil if it dials by itself.
-// It changes the target if there is no room for another poll.
+// pollForTargetLocked returns the poll through which the connector reaches its target, or nil if the connector
+// is to dial by itself. If there is no room for another poll, the target becomes the address of a running one.
 func (c *Client) pollForTargetLocked() *poll {
 	q, r := &c.search, &c.route
-	onlyName := len(r.addrs) == 1 && !r.confirmed // each new connection to it may reach another node
+	onlyName := len(r.addrs) == 1 && !r.confirmed // each new connection to the only address may reach another node
 	if q.silentAddr == "" || q.silentAddr == r.target || onlyName {
 		return nil
 	}

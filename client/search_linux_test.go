@@ -70,7 +70,7 @@ func TestClient_7_7_APollTakesOverAChannelAtMaxConnections(t *testing.T) {
 	c := realClient(t, client.Config{Addrs: []string{"old:1", "new:1"}, Secret: []byte("hush"), Sessions: 1, DialContext: dial})
 	ticket := take(t, c, "k")
 	ctx, leave := context.WithCancel(t.Context())
-	go c.Acquire(ctx, "k", 0, client.Wait(time.Minute)) // with a request in flight, only a takeover closes the connection
+	go c.Acquire(ctx, "k", 0, client.Wait(time.Minute)) // only a takeover closes a connection with a request in flight
 	awaitWaiters(t, c, "k", 1)
 	stuck.Store(first.Load())
 	leave()

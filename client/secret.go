@@ -100,8 +100,9 @@ func readSecretFile(path string) ([]byte, error) {
 	return data, err
 }
 
-// parseSecret returns the one or two variants in which a server may know the secret that a source has returned:
-// as parsed, and as an older or embedded server reads the same bytes.
+// parseSecret returns the one or two variants in which a server may know the secret that a source has returned.
+// The first is the parsed secret. The second includes a byte order mark, as older servers read it, or else is
+// the unparsed bytes, as an embedded server may use them.
 func parseSecret(given []byte, err error) ([]auth.Secret, error) {
 	if err != nil {
 		return nil, err
@@ -120,8 +121,8 @@ func parseSecret(given []byte, err error) ([]auth.Secret, error) {
 	return []auth.Secret{first, other}, nil
 }
 
-// refresh starts a read of the source, and waits briefly for it. A slow read goes on under clientCtx, the client's
-// context, and serves a later connection.
+// refresh starts a read of the source, and waits briefly for it. A slow read goes on under clientCtx, and
+// serves a later connection.
 func (s *secrets) refresh(ctx, clientCtx context.Context, log *slog.Logger) {
 	if s.source == nil {
 		return

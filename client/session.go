@@ -27,7 +27,7 @@ type session struct {
 
 	takeoverOnly bool // opened only to take over a channel, so it takes no calls; guarded by Client.mu
 
-	silentGeneration uint32 // Client.generation when s was deactivated for silence, or 0; see maybeReinstate; guarded by Client.mu
+	silentGeneration uint32 // Client.generation when s was deactivated for silence; 0 if maybeReinstate must skip s; guarded by Client.mu
 
 	wake chan struct{} // capacity 1; wakes the writer
 	stop chan struct{} // closed when the session begins to close
@@ -36,7 +36,7 @@ type session struct {
 	idle    bool         // the writer waits to be woken; guarded by Client.mu
 	woken   bool         // the writer was woken and has not run yet; guarded by Client.mu
 	retired atomic.Bool  // takes no new calls, and closes when none is active; set under Client.mu
-	load    atomic.Int32 // approximates active, for readers without mu
+	load    atomic.Int32 // approximates active, for goroutines that do not hold mu
 
 	input  input
 	direct directIO
@@ -222,12 +222,12 @@ func (s *session) wakeWriter() {
 }
 
 // finish empties the tables of a closed session. It returns the calls to resend, sorted by id, and the calls
-// that have failed. stale is set if requests may still execute at the server, so that the channel needs a takeover.
+// that have failed. stale is set if requests may still execute at the server, so that the session's channel
+// needs a takeover (channels.go).
 func (s *session) finish() (requeue, completed []*call, stale *staleConn) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	unexecuted := s.end.kind == endMoved || s.end.kind == endUnexecuted || s.end.kind == endAuthFailed
-	// acquireMayExecute is set if an unanswered acquire may have reached the server.
 	level, acquireMayExecute := s.level.Load(), false
 	var seqs []*extensionSeq
 	for _, k := range s.acquires {

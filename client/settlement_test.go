@@ -167,7 +167,7 @@ func TestClient_2_7_CancellationAmongOthersKeepsTheSession(t *testing.T) {
 			scripted.After(5*sec, scripted.Grant(7)),    // abandoned, then granted
 			scripted.After(6*sec, scripted.Timeout()),   // abandoned, then timed out
 			scripted.After(90*sec, scripted.Grant(9)),   // abandoned, granted long after it was due
-			scripted.After(100*sec, scripted.Grant(11)), // of another client
+			scripted.After(100*sec, scripted.Grant(11)), // another caller's acquire, which is not abandoned
 		)
 		ctx, cancel := context.WithCancel(r.ctx)
 		var left []<-chan result

@@ -443,8 +443,8 @@ func TestClient_6_3_CandidatesSpareAFullServer(t *testing.T) {
 	})
 }
 
-// Of all candidates one leads, also when leaders stop, lose the server or die. Another
-// one leads within the lease.
+// Only one candidate is the leader, even when leaders stop, lose the server or die. A successor takes over
+// within the lease.
 func TestClient_6_3_Lead(t *testing.T) {
 	for _, most := range []time.Duration{0, 3 * time.Minute} {
 		t.Run(fmt.Sprint("MAX_HOLD=", most), func(t *testing.T) {
@@ -481,7 +481,7 @@ func TestClient_6_3_Lead(t *testing.T) {
 							if random.IntN(2) == 0 {
 								r.srv.Conns()[0].Cut()
 							}
-							if d := random.IntN(3); d > 0 { // as long as it lasts, or it steps down
+							if d := random.IntN(3); d > 0 { // step down after a while; otherwise stay until leadership is lost
 								select {
 								case <-time.After(time.Duration(d) * 50 * sec):
 								case <-held.Done():
@@ -489,7 +489,7 @@ func TestClient_6_3_Lead(t *testing.T) {
 								return nil
 							}
 							<-held.Done()
-							time.Sleep(400 * ms) // it takes a moment to stop
+							time.Sleep(400 * ms) // the work takes a moment to stop
 							if ctx.Err() == nil && ticket.Held() {
 								t.Error("the lead has not ended")
 							}

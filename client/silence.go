@@ -11,16 +11,16 @@ import (
 // A frozen server, a lost host and a NAT that has dropped the connection all look alike: the socket stays open,
 // and nothing arrives. But a healthy server is silent too while acquires wait in its queue, and giving up the
 // connection makes those acquires indeterminate. So while calls are in flight, the timer loop checks once a
-// second whether anything was read, and sends a request that a live server answers at once. That is a ping (a
-// repeated hello) at each check or, for older servers, a probe (probe.go) after five silent checks. Any input
-// resets the count. The client reacts in three degrees:
+// second whether anything was read, and sends a request that a live server answers at once. That request is a
+// ping (a repeated hello, one at a time) or, if the session does not use pings, a probe (probe.go) after five
+// silent checks. Any input resets the count. The client reacts in three degrees:
 //
 //   - Suspect: two silent checks, on a session that uses pings. The client polls the other nodes for a new
 //     leader (search.go). Waiters keep their places, except for attempts that may never have arrived
 //     (isUnconfirmed).
-//   - Deactivated: a request is overdue, such as a release after about 1 s (overdue.go). The release is resent
-//     on another connection, and the session gets no new calls. Its waiters stay, and if the server answers
-//     after all, the session is reinstated (§3.4).
+//   - Deactivated: a request is overdue, such as a release after about 1 s without an answered ping
+//     (overdue.go). The release is resent on another connection, and the session gets no new calls. Its
+//     waiters stay, and if the server answers after all, the session is reinstated (§3.4).
 //   - Hung: ten silent checks, or another node has answered as the leader. All acquires in flight are cancelled
 //     and fail as indeterminate, other requests are resent, and the client moves on (§2.12, §2.13).
 //
@@ -123,9 +123,9 @@ func (s *session) markReplaced() {
 }
 
 // isUnconfirmed reports whether a suspect session gives up the acquire k, to leave time for another attempt in
-// case a NAT has dropped the connection (§8.4). k must be the first attempt of a wait that retries, and no
-// answered ping may have followed it. A wait that is long enough to outlast a hung server stays, unless the
-// connection was idle before k: a busy connection is more likely stalled than dropped.
+// case a NAT has dropped the connection (§8.4). That applies to the first attempt of a wait that retries, if no
+// answered ping has followed it. A wait that is long enough to outlast a hung server is exempt if the
+// connection was busy before k, because a busy connection is more likely stalled than dropped.
 func (s *session) isUnconfirmed(k *call) bool {
 	return k.flags.survives && !k.isRetry && k.batch > s.silence.confirmedBatch && k.state.Load() == callInFlight && !s.c.cfg.Supervised &&
 		(k.deadline.sub(k.since) < outlastsHang || k.since.sub(s.silence.lastReadAt) >= silenceCheckInterval)

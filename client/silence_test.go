@@ -14,7 +14,7 @@ import (
 // not sent goes to another server.
 func TestClient_2_12_AServerThatHangsIsLeft(t *testing.T) {
 	twoServers := func(cfg *client.Config) { cfg.Addrs = []string{"a:1", "b:1"} }
-	for _, lease := range []time.Duration{sec, 30 * sec, 250 * sec} { // of the probe, too
+	for _, lease := range []time.Duration{sec, 30 * sec, 250 * sec} { // the lease also sets the probe interval
 		bubble(t, twoServers, func(r *rig) {
 			r.srv.Script(scripted.Honest(), scripted.Hang())
 			r.must("before") // the server has answered a request

@@ -8,7 +8,7 @@ import (
 
 // When a server is lost, all its clients reconnect at once, and with TLS the next server needs seconds for
 // their handshakes. A client that times out and redials only adds to that load. So for stormDuration after such
-// a loss, the client uses longer timeouts and opens fewer connections (§4.3).
+// a loss, the client opens fewer connections and, with TLS, uses longer timeouts (§4.3).
 const (
 	stormDuration = 30 * time.Second
 

@@ -37,8 +37,8 @@ type Ticket struct {
 	renewalErr error    // why the last renewal failed, or nil
 }
 
-// ticketState is the state of §9.1. The order matters: once a ticket has reached ticketReleasing, it never
-// returns to an earlier state.
+// ticketState is a state of a ticket (§9.1). The order matters: the states from ticketReleasing on mean that a
+// release has begun, and a ticket never leaves that group.
 type ticketState uint8
 
 const (
@@ -158,7 +158,7 @@ func (t *Ticket) completeRelease(k *call) {
 		t.state = ticketReleased
 	case outcomeUnconfirmed:
 		t.state = ticketNotHeld
-	case outcomeNotHeld: // the work learns of this loss from the error of the release
+	case outcomeNotHeld: // the error of the release reports this loss, so no context is cancelled
 		if t.state = ticketNotHeld; t.loss == nil {
 			t.loss = ErrNotHeld
 		}

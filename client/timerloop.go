@@ -18,7 +18,7 @@ func (c *Client) scheduleSweep(t instant) {
 	}
 }
 
-// lowerNextSweep moves the next sweep forward to t, and reports false if it was due by then anyway.
+// lowerNextSweep moves the next sweep earlier, to t, and reports false if it was due by then anyway.
 func (c *Client) lowerNextSweep(t instant) bool {
 	for {
 		next := c.nextSweep.Load()

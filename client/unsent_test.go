@@ -120,7 +120,7 @@ func TestClient_2_5_AfterAWriteThatFailsTheSocketIsRead(t *testing.T) {
 }
 
 func TestClient_2_5_InABatchEachFrameIsJudgedByItsFirstByte(t *testing.T) {
-	const size = 13 // of a frame with a key of one byte
+	const size = 13 // bytes in a frame with a one-byte key
 	for pass := 0; pass <= 3*size; pass++ {
 		bubble(t, func(cfg *client.Config) {
 			// Until the connection is there all three are queued: one Write

@@ -156,7 +156,7 @@ func (s *session) encodeAcquire(k *call, now instant, left time.Duration, out []
 		due = due.add(time.Second) // the most that rounding to seconds would add
 	}
 	k.overdueAt = max(k.deadline, due)
-	if k.immediate { // a try-lock of the option Slots has the deadline of the whole wait
+	if k.immediate { // a try-lock made for the option Slots has the deadline of the whole wait
 		k.overdueAt = min(k.overdueAt, now.add(immediateTimeout))
 	}
 	if s.checksByPing(k) {

@@ -181,7 +181,7 @@ func (c *Conn) read() {
 		c.discard()
 		return
 	}
-	greeted := c.secrets == nil // without secrets, the first frame may still be a response to the greeting
+	greeted := c.secrets == nil // true while the next frame may be the client's optional response to an open greeting
 	c.parser.Dialect = codec.Undecided
 	if greeted {
 		c.parser.Dialect = codec.Standard

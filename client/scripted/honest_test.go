@@ -24,7 +24,7 @@ func TestHonestQueueIsFirstInFirstOut(t *testing.T) {
 		}
 		p.send(codec.AppendRelease(nil, 9, "k"), codec.AppendRelease(nil, 1, "k"))
 		p.want(codec.AppendNotHeld(nil, 9, "k"), codec.AppendReleased(nil, 1, "k"), codec.AppendGranted(nil, 3, 2, "k"))
-		p.want(codec.AppendTimeout(nil, 3, "k")) // its wait of 10 s is over
+		p.want(codec.AppendTimeout(nil, 3, "k")) // owner 3 has waited its 10 s
 		if time.Since(start) != 10*time.Second {
 			t.Fatalf("after %v", time.Since(start))
 		}

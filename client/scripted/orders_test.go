@@ -21,7 +21,7 @@ type peer struct {
 	srv  *scripted.Server
 	conn net.Conn
 
-	greeting string // of the last connection
+	greeting string // the greeting on the last connection
 }
 
 func bubble(t *testing.T, prepare func(*scripted.Server), f func(p *peer)) {
