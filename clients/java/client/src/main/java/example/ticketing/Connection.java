@@ -226,8 +226,9 @@ final class Connection {
     if (e.getCause() instanceof IOException) {
       return e;
     }
-    boolean ours = String.valueOf(e.getMessage()).matches(".*Received fatal alert: .*(certificate|_ca|handshake).*");
-    return new Mismatch(
-        "TLS handshake: " + e.getMessage() + (ours ? "; the server may require a valid client certificate" : ""), true);
+    boolean certRejected =
+        String.valueOf(e.getMessage()).matches(".*Received fatal alert: .*(certificate|_ca|handshake).*");
+    return new Mismatch("TLS handshake: " + e.getMessage()
+        + (certRejected ? "; the server may require a valid client certificate" : ""), true);
   }
 }

@@ -26,7 +26,7 @@ final class Connector {
   private final Resolver resolver;
 
   // Guarded by the engine's lock.
-  private final Map<String, Refusal> refusals = new TreeMap<>(); // keyed by host:port
+  private final Map<String, MismatchStreak> mismatches = new TreeMap<>(); // keyed by host:port
   private final ReconnectStorm storm = new ReconnectStorm();
   private String problem = "no server has answered yet";
   private Thread thread;
@@ -47,7 +47,7 @@ final class Connector {
   private record Dial(String address, boolean redirected, long pause) {}
 
   /** An address's latest secret or TLS mismatch, and how many rounds in a row have had one. */
-  private record Refusal(String problem, int rounds) {}
+  private record MismatchStreak(String problem, int rounds) {}
 
   Connector(Engine engine, Settings settings) {
     this.engine = engine;
@@ -77,7 +77,7 @@ final class Connector {
 
   /** Explains why there is no session. Includes a mismatch even if another server has failed since. */
   String problem() {
-    return refusals.values().stream().map(Refusal::problem).filter(each -> !each.equals(problem)).limit(1)
+    return mismatches.values().stream().map(MismatchStreak::problem).filter(each -> !each.equals(problem)).limit(1)
         .reduce(problem, (last, refusal) -> last + "; before that: " + refusal);
   }
 
@@ -111,7 +111,7 @@ final class Connector {
       Threads.backOff(target.pause());
       try {
         dial(target);
-        engine.run(() -> refusals.remove(address));
+        engine.run(() -> mismatches.remove(address));
       } catch (IOException | RuntimeException e) {
         engine.run(() -> handleFailure(address, e));
       }
@@ -229,7 +229,7 @@ final class Connector {
     Reply refusal = connection.negotiate(engine.identity.hello(""), ++generation);
     if (refusal == null) {
       settings.secrets().handleAccepted();
-      engine.run(storm::handleSession);
+      engine.run(storm::handleConnected);
       return engine.get(() -> engine.adopt(connection));
     }
     if (refusal.op() == 'E') {
@@ -249,11 +249,11 @@ final class Connector {
   private void handleFailure(String address, Exception failure) {
     problem = address + ": " + failure.getMessage();
     if (!(failure instanceof Connection.Mismatch mismatch)) {
-      refusals.remove(address);
+      mismatches.remove(address);
       return;
     }
     int before = rounds(address);
-    refusals.put(address, new Refusal(problem, mismatch.mayBeRotation ? before + 1 : MISMATCH_ROUNDS));
+    mismatches.put(address, new MismatchStreak(problem, mismatch.mayBeRotation ? before + 1 : MISMATCH_ROUNDS));
     if (settings.addresses().stream().allMatch(each -> rounds(each) >= MISMATCH_ROUNDS)) {
       engine.refuseQueued(problem);
     } else if (before < MISMATCH_ROUNDS && rounds(address) >= MISMATCH_ROUNDS) {
@@ -262,6 +262,6 @@ final class Connector {
   }
 
   private int rounds(String address) {
-    return refusals.containsKey(address) ? refusals.get(address).rounds() : 0;
+    return mismatches.containsKey(address) ? mismatches.get(address).rounds() : 0;
   }
 }

@@ -40,12 +40,12 @@ final class Extension extends Call {
   @Override
   byte[] encode(Connection server, long now) {
     boolean renews = mode == Wire.Mode.RENEW;
-    long latest = (renews ? lease.notGrantedAt : lease.arrivedAt) + server.maxHoldNanos;
+    long maxExpiry = (renews ? lease.notGrantedAt : lease.arrivedAt) + server.maxHoldNanos;
     long wanted = renews ? maxSeconds : Math.max(1, Clock.roundUp(until - now, SECOND));
-    seconds = Math.min(Math.min(wanted, maxSeconds), (latest - now) / SECOND);
+    seconds = Math.min(Math.min(wanted, maxSeconds), (maxExpiry - now) / SECOND);
     long end = now + seconds * SECOND;
     boolean pointless = seconds < 1 || (renews || seconds < wanted) && end < lease.expires();
-    if (pointless || !renews && until > latest + SECOND) {
+    if (pointless || !renews && until > maxExpiry + SECOND) {
       throw aboveMaxHold(keys, server.maxHoldNanos);
     }
     promisedUntil = Math.min(promisedUntil, end);

@@ -18,7 +18,7 @@ final class Outage {
   private final List<String> candidacies = new ArrayList<>();
   private final Consumer<String> log;
   /** When the first connection failed, or null. */
-  private Long began;
+  private Long startedAt;
   private boolean warned;
 
   Outage(Consumer<String> log) {
@@ -37,16 +37,16 @@ final class Outage {
   void handleFailure(String reason, long now) {
     if (candidacies.isEmpty()) {
       end();
-    } else if (began == null) {
-      began = now;
-    } else if (now - began >= WARN_AFTER && !warned) {
+    } else if (startedAt == null) {
+      startedAt = now;
+    } else if (now - startedAt >= WARN_AFTER && !warned) {
       warned = true;
       log.accept("lead of \"" + candidacies.get(0) + "\" reaches no server, and keeps trying: " + reason);
     }
   }
 
   void end() {
-    began = null;
+    startedAt = null;
     warned = false;
   }
 }

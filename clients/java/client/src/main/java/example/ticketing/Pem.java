@@ -49,7 +49,7 @@ final class Pem {
   static SSLContext context(Path caFile, KeyManager[] identity) {
     try {
       SSLContext context = SSLContext.getInstance("TLS");
-      context.init(identity, trusting(caFile), null);
+      context.init(identity, trustManagers(caFile), null);
       return context;
     } catch (IOException | GeneralSecurityException e) {
       throw new IllegalArgumentException("cannot read CA certificates from " + caFile + ": " + e, e);
@@ -74,7 +74,7 @@ final class Pem {
     }
   }
 
-  private static TrustManager[] trusting(Path caFile) throws IOException, GeneralSecurityException {
+  private static TrustManager[] trustManagers(Path caFile) throws IOException, GeneralSecurityException {
     KeyStore store = emptyStore();
     for (Certificate certificate : certificates(caFile, false)) {
       store.setCertificateEntry("ca" + store.size(), certificate);

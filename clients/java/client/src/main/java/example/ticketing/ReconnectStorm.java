@@ -19,36 +19,36 @@ final class ReconnectStorm {
   private static final long DURATION = 30 * SECOND;
 
   /** The last server that was lost, or null. */
-  private InetSocketAddress lost;
+  private InetSocketAddress lostServer;
   private long lostAt;
   /** The first other server that has timed out since the last session began, or null. */
-  private InetSocketAddress slow;
+  private InetSocketAddress slowServer;
 
   /** Records a closed or silent session. Silence during a storm is ignored, since that server may just be busy. */
   void handleLoss(InetSocketAddress server, boolean silent) {
     if (!silent || !inStorm()) {
-      lost = server;
+      lostServer = server;
       lostAt = Clock.now();
     }
   }
 
   void handleFailure(InetSocketAddress server, IOException failure) {
     Throwable cause = failure.getCause() == null ? failure : failure.getCause(); // TLS may wrap it
-    if (cause instanceof SocketTimeoutException && slow == null && !server.equals(lost)) {
-      slow = server;
+    if (cause instanceof SocketTimeoutException && slowServer == null && !server.equals(lostServer)) {
+      slowServer = server;
     }
   }
 
-  void handleSession() {
-    slow = null;
+  void handleConnected() {
+    slowServer = null;
   }
 
   /** Whether this server, if it is slow, is more likely busy than frozen. */
   boolean isBusy(InetSocketAddress server, boolean redirected) {
-    return inStorm() && !server.equals(lost) && (redirected || slow != null && !server.equals(slow));
+    return inStorm() && !server.equals(lostServer) && (redirected || slowServer != null && !server.equals(slowServer));
   }
 
   private boolean inStorm() {
-    return lost != null && Clock.now() - lostAt < DURATION;
+    return lostServer != null && Clock.now() - lostAt < DURATION;
   }
 }

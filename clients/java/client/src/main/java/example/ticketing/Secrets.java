@@ -32,15 +32,15 @@ import java.util.function.Supplier;
  */
 final class Secrets {
   private static final int MAX_FILE_BYTES = 64 << 10; // the server's limit too
-  private static final long WAIT = 250 * MILLISECOND;
-  private static final long WAIT_IF_REJECTED = SECOND;
+  private static final long READ_TIMEOUT = 250 * MILLISECOND;
+  private static final long READ_TIMEOUT_IF_REJECTED = SECOND;
   private static final String BYTE_ORDER_MARK = "\u00ef\u00bb\u00bf";
 
   private final Supplier<List<String>> source; // null if the secret never changes
   private List<String> variants; // empty if the client has no secret
   private String accepted; // the last secret that a server accepted, or null
   private int firstVariant; // index into variants
-  private int rejects; // rejections since the secret changed or was accepted
+  private int rejections; // rejections since the secret changed or was accepted
   private FutureTask<List<String>> pendingRead; // the read that is in flight, or finished too late for its connection
   private boolean warned; // reset by a read that succeeds in time
 
@@ -82,7 +82,7 @@ final class Secrets {
       pendingRead = new FutureTask<>(source::get);
       Threads.create("secret", pendingRead).start(); // not an internal thread: close must not wait for user code
     }
-    if (await(rejects > 0 ? WAIT_IF_REJECTED : WAIT, warn) && fresh) {
+    if (await(rejections > 0 ? READ_TIMEOUT_IF_REJECTED : READ_TIMEOUT, warn) && fresh) {
       warned = false;
     }
   }
@@ -95,12 +95,12 @@ final class Secrets {
     if (!variants.isEmpty()) {
       accepted = current();
       firstVariant = Math.max(0, variants.indexOf(accepted));
-      rejects = 0;
+      rejections = 0;
     }
   }
 
   void handleRejected() {
-    rejects++;
+    rejections++;
   }
 
   private String current() {
@@ -108,7 +108,7 @@ final class Secrets {
     if (accepted != null && !all.contains(accepted)) {
       all.add(accepted);
     }
-    return all.get((firstVariant + rejects) % all.size());
+    return all.get((firstVariant + rejections) % all.size());
   }
 
   private boolean await(long nanos, Consumer<String> warn) {
@@ -118,7 +118,7 @@ final class Secrets {
       pendingRead = null;
       if (!found.get(0).equals(variants.get(0))) {
         firstVariant = 0;
-        rejects = 0;
+        rejections = 0;
       }
       variants = found;
       return true;

@@ -261,7 +261,7 @@ final class Session {
         if (reply.op() == 'N' && reply.id() == 0) {
           handleProbe(probes.remove(reply.text()));
         } else {
-          handleAnswer(take(reply), reply, answered);
+          handleAnswer(takeAnsweredCall(reply), reply, answered);
         }
       }
     }
@@ -293,7 +293,7 @@ final class Session {
   }
 
   /** Removes and returns the oldest call that the reply answers, or null. */
-  private Call take(Reply reply) {
+  private Call takeAnsweredCall(Reply reply) {
     List<Call> calls = unanswered.getOrDefault(reply.id(), List.of());
     for (Call call : calls) {
       if (reply.answers(call.kind) && (call.kind == 'I' || call.keys.equals(reply.text()))) {

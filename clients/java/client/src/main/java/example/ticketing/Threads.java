@@ -15,9 +15,9 @@ final class Threads {
   private final Set<Thread> internal = ConcurrentHashMap.newKeySet();
 
   /** Creates a thread that close waits for, so it must not run users' work or callbacks. */
-  Thread createInternal(String job, Runnable body) {
+  Thread createInternal(String role, Runnable body) {
     internal.removeIf(thread -> thread.getState() == Thread.State.TERMINATED);
-    Thread thread = create(job, body);
+    Thread thread = create(role, body);
     internal.add(thread);
     return thread;
   }
@@ -30,8 +30,8 @@ final class Threads {
     }
   }
 
-  static Thread create(String job, Runnable body) {
-    Thread thread = new Thread(body, "ticketing-" + job);
+  static Thread create(String role, Runnable body) {
+    Thread thread = new Thread(body, "ticketing-" + role);
     thread.setDaemon(true);
     return thread;
   }

@@ -63,10 +63,10 @@ final class Wire {
         .array();
   }
 
-  static byte[] acquireLevel2(
-      long waitMillis, int lease, int limit, long owner, boolean mix, long waitedMillis, long clock, String keys) {
+  static byte[] acquireLevel2(long waitMillis, int lease, int limit, long owner, boolean mixLimits,
+      long waitedMillis, long clock, String keys) {
     return frame('W', 24, keys).putInt((int) waitMillis).put((byte) lease).putShort((short) limit).putLong(owner)
-        .put((byte) (mix ? 1 : 0)).putInt((int) waitedMillis).putInt((int) clock).array();
+        .put((byte) (mixLimits ? 1 : 0)).putInt((int) waitedMillis).putInt((int) clock).array();
   }
 
   static byte[] extend(long token, long seconds, int limit, Mode mode, String keys) {
