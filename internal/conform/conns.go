@@ -31,39 +31,39 @@ type delayedWrite struct {
 
 func delayReplies(delay time.Duration) func(net.Conn) net.Conn {
 	return func(conn net.Conn) net.Conn {
-		l := &delayedConn{TCPConn: conn.(*net.TCPConn), delay: delay, wake: make(chan struct{}, 1)}
-		go l.deliver()
-		return l
+		c := &delayedConn{TCPConn: conn.(*net.TCPConn), delay: delay, wake: make(chan struct{}, 1)}
+		go c.deliver()
+		return c
 	}
 }
 
-func (l *delayedConn) push(s delayedWrite) {
-	s.at = time.Now().Add(l.delay)
-	l.mu.Lock()
-	l.queue = append(l.queue, s)
-	l.mu.Unlock()
+func (c *delayedConn) push(s delayedWrite) {
+	s.at = time.Now().Add(c.delay)
+	c.mu.Lock()
+	c.queue = append(c.queue, s)
+	c.mu.Unlock()
 	select {
-	case l.wake <- struct{}{}:
+	case c.wake <- struct{}{}:
 	default:
 	}
 }
 
-func (l *delayedConn) deliver() {
+func (c *delayedConn) deliver() {
 	for {
-		l.mu.Lock()
-		if len(l.queue) == 0 {
-			l.mu.Unlock()
-			<-l.wake
+		c.mu.Lock()
+		if len(c.queue) == 0 {
+			c.mu.Unlock()
+			<-c.wake
 			continue
 		}
-		next := l.queue[0]
-		l.queue = l.queue[1:]
-		l.mu.Unlock()
+		next := c.queue[0]
+		c.queue = c.queue[1:]
+		c.mu.Unlock()
 		time.Sleep(time.Until(next.at))
 		if next.end != nil {
 			_ = next.end()
 		} else {
-			_, _ = l.TCPConn.Write(next.bytes) // the client may have closed
+			_, _ = c.TCPConn.Write(next.bytes) // the client may have closed
 		}
 		if next.last {
 			return
@@ -71,22 +71,22 @@ func (l *delayedConn) deliver() {
 	}
 }
 
-func (l *delayedConn) Write(b []byte) (int, error) {
-	l.push(delayedWrite{bytes: slices.Clone(b)})
+func (c *delayedConn) Write(b []byte) (int, error) {
+	c.push(delayedWrite{bytes: slices.Clone(b)})
 	return len(b), nil
 }
 
 // SetWriteDeadline does nothing. When TLS closes, it sets a deadline in the past, which would drop the writes
 // that are still queued.
-func (l *delayedConn) SetWriteDeadline(time.Time) error { return nil }
+func (c *delayedConn) SetWriteDeadline(time.Time) error { return nil }
 
-func (l *delayedConn) CloseWrite() error {
-	l.push(delayedWrite{end: l.TCPConn.CloseWrite})
+func (c *delayedConn) CloseWrite() error {
+	c.push(delayedWrite{end: c.TCPConn.CloseWrite})
 	return nil
 }
 
-func (l *delayedConn) Close() error {
-	l.push(delayedWrite{end: l.TCPConn.Close, last: true})
+func (c *delayedConn) Close() error {
+	c.push(delayedWrite{end: c.TCPConn.Close, last: true})
 	return nil
 }
 

@@ -37,17 +37,17 @@ func (p *halfCloseIgnoringConn) Close() error {
 }
 
 // lateGrantServer returns a server that grants the first acquire, with token 77, when now is called.
-func (r *run) lateGrantServer() (s *server, now func()) {
-	told := make(chan struct{})
+func (r *run) lateGrantServer() (s *server, grant func()) {
+	triggered := make(chan struct{})
 	s = r.server(ignoreHalfClose)
 	s.Otherwise(once(codec.OpAcquire, scripted.Func(func(c *scripted.Conn, f scripted.Frame) {
 		select {
-		case <-told:
+		case <-triggered:
 			c.Send(codec.AppendGranted(nil, 77, f.ID, f.Key))
 		case <-time.After(4 * defaultTimeout): // the case has already failed
 		}
 	})))
-	return s, func() { close(told) }
+	return s, func() { close(triggered) }
 }
 
 func (r *run) wantRelease(s *server, token uint64) {
@@ -228,12 +228,12 @@ var deadlineCases = []Case{
 // wantNotHeldPastExpiry polls until the server's lease expires. The driver must not report "held" after that.
 func (r *run) wantNotHeldPastExpiry(s *server, key string, ticket *call) {
 	for end := time.Now().Add(defaultTimeout); ; time.Sleep(5 * time.Millisecond) {
-		over := s.Held(key) == 0
-		says := r.held(ticket)
+		expired := s.Held(key) == 0
+		reportedHeld := r.held(ticket)
 		switch {
-		case over && says:
+		case expired && reportedHeld:
 			r.fail("the driver reports the key as held after its lease expired on the server")
-		case over:
+		case expired:
 			return
 		case time.Now().After(end):
 			r.fail("the lease has not expired on the kit's server")

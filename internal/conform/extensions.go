@@ -23,9 +23,9 @@ func (r *run) extendingServer(orders ...scripted.Order) *server {
 // wantHeldFor requires that both driver and server consider the key held throughout d.
 func (r *run) wantHeldFor(s *server, key string, ticket *call, d time.Duration) {
 	for end := time.Now().Add(d); time.Now().Before(end); time.Sleep(20 * time.Millisecond) {
-		if expired, says := s.Held(key) == 0, r.held(ticket); expired && says {
+		if expired, reportedHeld := s.Held(key) == 0, r.held(ticket); expired && reportedHeld {
 			r.fail("the driver reports the key as held after its lease expired on the server")
-		} else if !says {
+		} else if !reportedHeld {
 			r.failSlow("the lease has expired, and the client was to extend it")
 		}
 	}

@@ -29,7 +29,7 @@ var faultCases = []Case{
 			r.release(other).want(released)
 			r.release(holder).want(released)
 			waiter.want(granted)
-			r.wantQueuePositionKept(s.all(codec.OpAcquire)[1:])
+			r.wantQueuePositionKept(s.framesForK(codec.OpAcquire)[1:])
 		},
 	},
 	{
@@ -46,7 +46,7 @@ var faultCases = []Case{
 			r.untilOneConnection(network)
 			r.release(holder).want(released)
 			waiter.want(granted)
-			r.wantQueuePositionKept(s.all(codec.OpAcquire)[1:])
+			r.wantQueuePositionKept(s.framesForK(codec.OpAcquire)[1:])
 		},
 	},
 	{

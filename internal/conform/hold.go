@@ -56,8 +56,8 @@ func (r *run) hold(q request, wait, lease seconds) *call {
 	return r.dispatch(q, "hold")
 }
 
-// all returns the requests of this kind for the key k.
-func (s *server) all(op codec.Op) []scripted.Frame {
+// framesForK returns the requests of this kind for the key k.
+func (s *server) framesForK(op codec.Op) []scripted.Frame {
 	return slices.DeleteFunc(s.Frames(), func(f scripted.Frame) bool { return f.Op != op || f.Key != "k" })
 }
 
@@ -107,7 +107,7 @@ var holdCases = []Case{
 				s.Otherwise(inSequence(codec.OpAcquire, scripted.CutAfter(), scripted.Busy()))
 				c := r.hold(request{}, 1200, 30)
 				c.want(granted)
-				if sent := s.all(codec.OpAcquire); sent[0].ID == sent[1].ID {
+				if sent := s.framesForK(codec.OpAcquire); sent[0].ID == sent[1].ID {
 					r.fail("the second attempt has the owner of the first")
 				}
 				r.release(c).want(released)
@@ -269,9 +269,9 @@ var holdCases = []Case{
 		run: func(r *run) {
 			s := r.serveAt(2)
 			s.Hold("k", time.Hour)
-			over := time.Now().Add(6 * time.Second) // the cancel of a plain acquire has 5 s
+			outageEnd := time.Now().Add(6 * time.Second) // the cancel of a plain acquire has 5 s
 			s.Otherwise(scripted.Choose(func(scripted.Frame) scripted.Order {
-				if time.Now().Before(over) {
+				if time.Now().Before(outageEnd) {
 					return scripted.CutAfter()
 				}
 				return scripted.Honest()

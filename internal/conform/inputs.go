@@ -32,11 +32,11 @@ var inputCases = []Case{
 				attempt := r.acquireFor(key, c.acquireParams)
 				attempt.want(granted)
 				if f := r.awaitFirst(s, codec.OpAcquire, key); f.Wait != c.wait || f.Lease != c.lease {
-					end := r.fail
+					fail := r.fail
 					if f.Lease == c.lease && time.Since(attempt.startedAt) >= shortestDeadline { // the client may have used up part of the wait
-						end = r.failSlow
+						fail = r.failSlow
 					}
-					end("a wait of %v s and a lease of %v s were sent as %d and %d, want %d and %d",
+					fail("a wait of %v s and a lease of %v s were sent as %d and %d, want %d and %d",
 						c.acquireParams.wait, c.acquireParams.lease, f.Wait, f.Lease, c.wait, c.lease)
 				}
 			}

@@ -184,8 +184,8 @@ func (j *job) checkTicket() {
 }
 
 // end finishes the work with the step how, and requires this result of the job.
-func (j *job) end(how, result string) {
-	j.queue(request{Step: how})
+func (j *job) end(lastStep, result string) {
+	j.queue(request{Step: lastStep})
 	rep, again := j.await(j.queue(request{Step: stepLook}))
 	got := j.rep.Result
 	if again {
@@ -202,9 +202,9 @@ func (j *job) end(how, result string) {
 	}
 }
 
-// wantRenewals requires that a short lease is still renewed if goOn is set, and otherwise that it is not.
-func (j *job) wantRenewals(goOn bool) {
-	if j.takeSent(); goOn {
+// wantRenewals requires that a short lease is still renewed if continues is set, and otherwise that it is not.
+func (j *job) wantRenewals(continues bool) {
+	if j.takeSent(); continues {
 		j.awaitSent(renewal)
 		return
 	}

@@ -126,7 +126,7 @@ func (s sequence) String() string {
 
 func (e event) String() string { return strings.ReplaceAll(string(e), "`", "") }
 
-func (s sequence) waits() bool {
+func (s sequence) waitsForLoss() bool {
 	return slices.Contains(s.events, expiry) || slices.Contains(s.events, renewalNotHeld)
 }
 
@@ -154,7 +154,7 @@ func sequences(m model, first event) (all []sequence) {
 		next, _ := m.after(second)
 		for _, end := range next.possibleEndings() {
 			// Waiting for a loss takes seconds. The one-event sequences above cover the other forms and endings.
-			if s := (sequence{events: []event{first, second}, end: end}); !s.waits() || end == stepReturn && (m.form == formHold || m.form == formLead) {
+			if s := (sequence{events: []event{first, second}, end: end}); !s.waitsForLoss() || end == stepReturn && (m.form == formHold || m.form == formLead) {
 				all = append(all, s)
 			}
 		}
@@ -168,10 +168,10 @@ var kindsOfHold = []request{{}, {Limit: new(2)}, {Shared: true}, {Keys: []string
 func (r *run) runSequence(f form, kind request, s sequence) {
 	j := r.newJob(f)
 	// Check renewals during the work, where only the events matter, and after the job, where they must stop.
-	during := f == formHold && s.end == stepReturn && len(s.events) > 0 && !s.waits()
+	during := f == formHold && s.end == stepReturn && len(s.events) > 0 && !s.waitsForLoss()
 	after := f.call == formHold.call && s.end == stepReturn && len(s.events) == 0
 	lease := seconds(30)
-	if during || after || s.waits() {
+	if during || after || s.waitsForLoss() {
 		lease = shortLease
 	}
 	j.begin(kind, lease)

@@ -20,7 +20,7 @@ var level2Cases = []Case{
 			s.Otherwise(once(codec.OpAcquire, scripted.After(waited, scripted.CutAfter())))
 			c := r.hold(request{}, 30, 30)
 			c.want(granted)
-			sent := s.all(codec.OpAcquire)
+			sent := s.framesForK(codec.OpAcquire)
 			if sent[1].Waited < waited-10*time.Millisecond || sent[1].Waited > time.Since(c.startedAt)+10*time.Millisecond {
 				r.fail("the attempt says that it has waited %v, after %v", sent[1].Waited, time.Since(c.startedAt))
 			}
@@ -47,7 +47,7 @@ var level2Cases = []Case{
 			leaves := r.acquire("k")
 			delayed.want(released)
 			r.cancel(leaves)
-			r.until("the second acquire arrives", func() bool { return len(s.all(codec.OpAcquire)) == 2 })
+			r.until("the second acquire arrives", func() bool { return len(s.framesForK(codec.OpAcquire)) == 2 })
 			time.Sleep(50 * time.Millisecond) // a request is recorded before it is executed
 			r.until("only the first caller waits", func() bool { return s.Waiting("k") == 1 })
 		},
@@ -60,7 +60,7 @@ var level2Cases = []Case{
 			s := r.serveAt(2)
 			r.hold(request{Limit: new(2)}, 30, 30).want(granted)
 			r.acquireWith(request{Limit: new(2), LongWait: 1200}).want(granted)
-			if sent := s.all(codec.OpAcquire); !sent[0].MixLimits || sent[1].MixLimits {
+			if sent := s.framesForK(codec.OpAcquire); !sent[0].MixLimits || sent[1].MixLimits {
 				r.fail("mix is %v for hold and %v for acquire", sent[0].MixLimits, sent[1].MixLimits)
 			}
 		},
@@ -75,10 +75,10 @@ var level2Cases = []Case{
 			s.Otherwise(inSequence(codec.OpExtend, full, scripted.Honest(), full))
 			c := r.hold(request{Keep: 600}, 30, 60)
 			c.want(granted)
-			r.until("the extension is tried again", func() bool { return len(s.all(codec.OpExtend)) > 1 })
+			r.until("the extension is tried again", func() bool { return len(s.framesForK(codec.OpExtend)) > 1 })
 			r.wantHeldFor(s, "k", c, 100*time.Millisecond)
 			r.release(c).want(released)
-			if sent := s.all(codec.OpExtend); !sent[0].Renew || len(sent) < 4 || !sent[len(sent)-1].Keep {
+			if sent := s.framesForK(codec.OpExtend); !sent[0].Renew || len(sent) < 4 || !sent[len(sent)-1].Keep {
 				r.fail("want a renewal and a keep, each tried twice")
 			}
 			if r.acquires("k") > 1 {
@@ -96,7 +96,7 @@ var level2Cases = []Case{
 			c := r.hold(request{Keep: 200}, 30, 30)
 			c.want(granted)
 			r.release(c).want(released)
-			if n := len(s.all(codec.OpExtend)); n > 1 {
+			if n := len(s.framesForK(codec.OpExtend)); n > 1 {
 				r.failSlow("the extension was sent %d times", n)
 			}
 		},

@@ -255,11 +255,11 @@ func (s *site) filter(rules ...string) {
 }
 
 // breakConnections applies an nftables action to the open client connections, like a NAT that has forgotten them.
-func (s *site) breakConnections(verdict string) {
+func (s *site) breakConnections(action string) {
 	s.filter(
 		"ip daddr "+s.network+".0/24 tcp dport 5225 tcp flags == syn add @fresh { tcp sport }",
-		"ip daddr "+s.network+".0/24 tcp dport 5225 tcp sport != @fresh "+verdict,
-		"ip saddr "+s.network+".0/24 tcp sport 5225 tcp dport != @fresh "+verdict)
+		"ip daddr "+s.network+".0/24 tcp dport 5225 tcp sport != @fresh "+action,
+		"ip saddr "+s.network+".0/24 tcp sport 5225 tcp dport != @fresh "+action)
 }
 
 func (s *site) partition(a, b string) {

@@ -17,7 +17,7 @@ var refusalCases = []Case{
 		run: func(r *run) {
 			a, ca := r.newCA()
 			for _, version := range []uint16{tls.VersionTLS13, tls.VersionTLS12} {
-				config := &tls.Config{Certificates: []tls.Certificate{a.server}, ClientAuth: tls.RequireAnyClientCert, MaxVersion: version}
+				config := &tls.Config{Certificates: []tls.Certificate{a.serverCert}, ClientAuth: tls.RequireAnyClientCert, MaxVersion: version}
 				s := r.server(func(conn net.Conn) net.Conn { return tls.Server(conn, config) })
 				r.openJobs(request{Addresses: []string{s.addr}, CA: ca})
 				r.acquireFor("k", acquireParams{wait: 250, lease: 30}).want(notExecuted)

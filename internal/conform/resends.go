@@ -13,8 +13,8 @@ const resendPause = 1500 * time.Millisecond
 var noLeader = scripted.Error("no_leader")
 
 // endUnanswered lets the work return, and makes the job's release indeterminate. Further releases get later.
-func (j *job) endUnanswered(later scripted.Order) {
-	j.setAnswers(stepRelease, append(slices.Clone(unanswered), later)...)
+func (j *job) endUnanswered(laterAnswer scripted.Order) {
+	j.setAnswers(stepRelease, append(slices.Clone(unanswered), laterAnswer)...)
 	j.end(stepReturn, j.outcome(stepReturn, j.finalRequest(stepReturn) == stepRelease))
 }
 
@@ -143,9 +143,9 @@ var resendCases = []Case{
 		Rule: "client-rules.md §9.3",
 		Why:  "Its caller has waited for it already.",
 		run: func(r *run) {
-			for _, later := range []scripted.Order{noLeader, scripted.Silent()} { // the release is queued, or in flight
+			for _, laterAnswer := range []scripted.Order{noLeader, scripted.Silent()} { // the release is queued, or in flight
 				j := r.startJob(formHold, 30)
-				j.endUnanswered(later)
+				j.endUnanswered(laterAnswer)
 				time.Sleep(100 * time.Millisecond)
 				begun := time.Now()
 				r.closeClient()

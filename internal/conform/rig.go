@@ -154,11 +154,11 @@ func (c *call) wantWithin(limit time.Duration, results ...string) report {
 	c.wantsIndeterminate = slices.Contains(results, indeterminate) && !slices.Contains(results, granted)
 	rep := c.report(limit)
 	if !slices.Contains(results, rep.Result) {
-		end := c.r.fail
+		fail := c.r.fail
 		if c.timedOut(results) {
-			end = c.r.failSlow
+			fail = c.r.failSlow
 		}
-		end("%s: the driver reports %q (%s), want %s", c.what, rep.Result, rep.Message, strings.Join(results, " or "))
+		fail("%s: the driver reports %q (%s), want %s", c.what, rep.Result, rep.Message, strings.Join(results, " or "))
 	}
 	return rep
 }

@@ -50,7 +50,7 @@ type Options struct {
 
 // Run runs cases against the driver argv, and calls each with the outcomes in the
 // order of cases. It stops early when ctx is done.
-func Run(ctx context.Context, argv []string, cases []Case, o Options, each func(Outcome)) error {
+func Run(ctx context.Context, argv []string, cases []Case, o Options, onOutcome func(Outcome)) error {
 	outcomes := make([]chan Outcome, len(cases))
 	for i := range outcomes {
 		outcomes[i] = make(chan Outcome, 1)
@@ -61,21 +61,21 @@ func Run(ctx context.Context, argv []string, cases []Case, o Options, each func(
 	defer wg.Wait()
 	for range min(o.Parallelism, len(cases)) {
 		wg.Go(func() {
-			l := worker{argv: argv}
-			defer l.stopDriver()
+			w := worker{argv: argv}
+			defer w.stopDriver()
 			for ctx.Err() == nil {
 				i := int(next.Add(1)) - 1
 				if i >= len(cases) {
 					return
 				}
 				alone.RLock()
-				outcome := l.try(cases[i])
+				outcome := w.try(cases[i])
 				alone.RUnlock()
 				var retried []error
 				for o.Retry && errors.Is(outcome.Err, errDeadline) && len(retried) < 2 {
 					retried = append(retried, outcome.Err)
 					alone.Lock()
-					outcome = l.try(cases[i])
+					outcome = w.try(cases[i])
 					alone.Unlock()
 				}
 				outcome.Retried = retried
@@ -86,7 +86,7 @@ func Run(ctx context.Context, argv []string, cases []Case, o Options, each func(
 	for _, ch := range outcomes {
 		select {
 		case o := <-ch:
-			each(o)
+			onOutcome(o)
 		case <-ctx.Done():
 			return ctx.Err()
 		}
@@ -100,26 +100,26 @@ type worker struct {
 	driver *driver // nil if no process is running
 }
 
-func (l *worker) stopDriver() {
-	if l.driver != nil {
-		l.driver.shutDown()
-		l.driver = nil
+func (w *worker) stopDriver() {
+	if w.driver != nil {
+		w.driver.shutDown()
+		w.driver = nil
 	}
 }
 
-func (l *worker) try(c Case) (o Outcome) {
+func (w *worker) try(c Case) (o Outcome) {
 	o.Case = c
 	start := time.Now()
 	defer func() { o.Took = time.Since(start) }()
-	if l.driver == nil {
-		d, err := startDriver(l.argv)
+	if w.driver == nil {
+		d, err := startDriver(w.argv)
 		if err != nil {
 			o.Err = err
 			return o
 		}
-		l.driver = d
+		w.driver = d
 	}
-	d := l.driver
+	d := w.driver
 	d.clearTranscript()
 	r := &run{driver: d}
 	defer r.closeServers()
@@ -131,11 +131,11 @@ func (l *worker) try(c Case) (o Outcome) {
 	case errors.As(o.Err, &missing) && !c.Core:
 		o.Err, o.Skipped = nil, string(missing)
 	case o.Err != nil:
-		l.stopDriver() // stderr is complete only after the exit
+		w.stopDriver() // stderr is complete only after the exit
 	}
 	if err := d.failed(); err != nil {
 		o.Err = err
-		l.stopDriver()
+		w.stopDriver()
 	}
 	if o.Err != nil {
 		o.Transcript = slices.Concat(d.transcript(), r.traffic())

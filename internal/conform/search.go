@@ -91,14 +91,14 @@ func slowSuccessorCase(name string, followerFirst, idle bool) Case {
 			f := r.newFailover()
 			successor := f.successor(slowHandshake)
 			first, second := successor.addr, f.follower(successor.addr)
-			most := int64(3) // a client may give up the first address once, in case it is frozen
+			maxConns := int64(3) // a client may give up the first address once, in case it is frozen
 			if followerFirst {
-				first, second, most = second, first, 2
+				first, second, maxConns = second, first, 2
 			}
 			leader, job := f.freezeLeader(idle, first, second)
 			job.wantWithin(3*defaultTimeout, granted)
-			if n := f.connections.Load(); n > most { // on a busy machine, a handshake can time out
-				r.failSlow("the client opened %d connections to the other nodes, want %d at most", n, most)
+			if n := f.connections.Load(); n > maxConns { // on a busy machine, a handshake can time out
+				r.failSlow("the client opened %d connections to the other nodes, want %d at most", n, maxConns)
 			}
 			lost, cancel := r.awaitFirst(leader, codec.OpAcquire, "free"), r.awaitFirst(successor, codec.OpCancel, "k")
 			if cancel.Channel != lost.Channel {

@@ -95,15 +95,15 @@ var replyCases = []Case{
 		run: func(r *run) {
 			const calls = 8
 			var mu sync.Mutex
-			var kept []func()
+			var replies []func()
 			s := r.server()
 			s.Otherwise(scripted.Func(func(c *scripted.Conn, f scripted.Frame) {
 				mu.Lock()
 				defer mu.Unlock()
 				// All calls use one key, so the lease identifies each.
-				kept = append(kept, func() { c.Send(codec.AppendGranted(nil, 1000+uint64(f.Lease), f.ID, f.Key)) })
-				if len(kept) == calls {
-					for _, answer := range slices.Backward(kept) {
+				replies = append(replies, func() { c.Send(codec.AppendGranted(nil, 1000+uint64(f.Lease), f.ID, f.Key)) })
+				if len(replies) == calls {
+					for _, answer := range slices.Backward(replies) {
 						answer()
 					}
 				}

@@ -13,23 +13,23 @@ import (
 
 // testCA is a CA with two server certificates: server for 127.0.0.1, and elsewhere for another host.
 type testCA struct {
-	pem               []byte // the CA's certificate
-	server, elsewhere tls.Certificate
+	pem                       []byte // the CA's certificate
+	serverCert, otherHostCert tls.Certificate
 }
 
 func newTestCA() (a testCA, err error) {
 	now := time.Now()
-	by, err := certs.NewCA("conform authority", now, 24*time.Hour)
+	issuer, err := certs.NewCA("conform authority", now, 24*time.Hour)
 	if err != nil {
 		return a, err
 	}
-	if a.pem, _, err = certs.EncodePEM(&by.Certificate); err != nil {
+	if a.pem, _, err = certs.EncodePEM(&issuer.Certificate); err != nil {
 		return a, err
 	}
-	if a.server, err = by.Issue("conform server", []string{"127.0.0.1"}, false, now, by.Leaf.NotAfter); err != nil {
+	if a.serverCert, err = issuer.Issue("conform server", []string{"127.0.0.1"}, false, now, issuer.Leaf.NotAfter); err != nil {
 		return a, err
 	}
-	a.elsewhere, err = by.Issue("another server", []string{"127.0.0.2"}, false, now, by.Leaf.NotAfter)
+	a.otherHostCert, err = issuer.Issue("another server", []string{"127.0.0.2"}, false, now, issuer.Leaf.NotAfter)
 	return a, err
 }
 
@@ -43,7 +43,7 @@ func (r *run) newCA() (a testCA, path string) {
 }
 
 func (a testCA) wrap(conn net.Conn) net.Conn {
-	return tls.Server(conn, &tls.Config{Certificates: []tls.Certificate{a.server}})
+	return tls.Server(conn, &tls.Config{Certificates: []tls.Certificate{a.serverCert}})
 }
 
 // refusePlaintext treats a plaintext client as a TLS server does: it waits for a record header, and answers
@@ -81,8 +81,8 @@ var tlsCases = []Case{
 		run: func(r *run) {
 			a, ca := r.newCA()
 			_, other := r.newCA()
-			for trusted, certificate := range map[string]tls.Certificate{other: a.server, ca: a.elsewhere} {
-				s := r.server(testCA{server: certificate}.wrap)
+			for trusted, certificate := range map[string]tls.Certificate{other: a.serverCert, ca: a.otherHostCert} {
+				s := r.server(testCA{serverCert: certificate}.wrap)
 				r.openWith(request{Addresses: []string{s.addr}, CA: trusted})
 				r.acquireFor("k", acquireParams{wait: 200, lease: 30}).want(notExecuted)
 				r.wantNothingSent(s)

@@ -30,7 +30,7 @@ func (d *driver) job(ctx context.Context, c *client.Client, q *request) report {
 			case "stop":
 				return ctx.Err()
 			default:
-				r := step.take(ctx, c, t)
+				r := step.runStep(ctx, c, t)
 				r.Run = run
 				d.report(step.ID, r)
 			}
@@ -45,7 +45,7 @@ func (d *driver) job(ctx context.Context, c *client.Client, q *request) report {
 	return outcome(c.HoldSet(ctx, q.Keys, work, q.options()...))
 }
 
-func (q *request) take(ctx context.Context, c *client.Client, t *client.Ticket) report {
+func (q *request) runStep(ctx context.Context, c *client.Client, t *client.Ticket) report {
 	var err error
 	switch q.Step {
 	case "look":
