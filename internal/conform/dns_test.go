@@ -70,7 +70,7 @@ type namedServer struct {
 	s      *server
 	dns    *servertest.DNS
 	host   string
-	config atomic.Pointer[tls.Config] // of the next connection
+	config atomic.Pointer[tls.Config] // the next connection uses this configuration
 }
 
 // certify gives the server a certificate of a new CA, and returns that CA's file.
@@ -222,7 +222,7 @@ func (n *namedServer) returnsToTheFirstAddress() {
 // A balancer's second address may be unreachable, and finding the leader can take many redirects.
 func (n *namedServer) staysWithTheBalancer() {
 	var arrivals atomic.Int32
-	answers := make(chan []byte, 3) // of followers, to the hellos; once it is closed, connections reach the leader
+	answers := make(chan []byte, 3) // followers' replies to the hellos; after the close, connections reach the leader
 	n.s = n.server(func(conn net.Conn) net.Conn {
 		arrivals.Add(1)
 		answer := <-answers

@@ -156,7 +156,6 @@ func (d *driver) clearTranscript() {
 	d.exchange = nil
 }
 
-// send writes a request, and returns its ID and the channel for its report.
 func (d *driver) send(q request) (int, <-chan report) {
 	ch := make(chan report, 1)
 	d.mu.Lock()

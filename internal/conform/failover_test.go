@@ -33,7 +33,7 @@ func driverArgs(t testing.TB) []string {
 func GoDriver(t testing.TB) string {
 	program := filepath.Join(t.TempDir(), "godriver")
 	cmd := exec.Command("go", "build", "-buildvcs=false", "-o", program, "./godriver")
-	cmd.Env = append(os.Environ(), "CGO_ENABLED=0") // as everything else is built: nothing is compiled twice
+	cmd.Env = append(os.Environ(), "CGO_ENABLED=0") // matches the other builds, so nothing is compiled twice
 	if out, err := cmd.CombinedOutput(); err != nil {
 		t.Fatalf("%v\n%s", err, out)
 	}
@@ -43,7 +43,7 @@ func GoDriver(t testing.TB) string {
 // holders checks that a key has one holder at a time.
 type holders struct {
 	mu      sync.Mutex
-	tickets map[string]*call // by key: the last one that was granted
+	tickets map[string]*call // each key's last granted ticket
 }
 
 // enter ends the case if the driver holds another ticket for the key. The new ticket is asked

@@ -288,7 +288,7 @@ var faultCases = []Case{
 	},
 }
 
-// holdFreeKey requires a hold of k to be granted. It sets key, so that timedOut can excuse an unsent attempt.
+// holdFreeKey requires a hold of k to be granted. A slow machine may never send the attempt; see timedOut.
 func (r *run) holdFreeKey(wait seconds) *call {
 	before := r.acquires("k")
 	c := r.hold(request{}, wait, 30)

@@ -56,7 +56,7 @@ func (r *run) hold(q request, wait, lease seconds) *call {
 	return r.dispatch(q, "hold")
 }
 
-// framesForK returns the requests of this kind for the key k.
+// framesForK returns the requests with this op for the key k.
 func (s *server) framesForK(op codec.Op) []scripted.Frame {
 	return slices.DeleteFunc(s.Frames(), func(f scripted.Frame) bool { return f.Op != op || f.Key != "k" })
 }
@@ -146,7 +146,7 @@ var holdCases = []Case{
 				s.Otherwise(once(codec.OpAcquire, scripted.CutAfter()))
 				before := r.acquires("k")
 				c := r.hold(request{}, 1, 30)
-				c.key, c.acquiresBefore = new("k"), before // lets timedOut excuse an unsent attempt
+				c.key, c.acquiresBefore = new("k"), before // a slow machine may never send the attempt; see timedOut
 				c.want(results[level])
 			}
 		},

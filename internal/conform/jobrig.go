@@ -150,7 +150,6 @@ func (j *job) await(step *call) (report, bool) {
 	return report{}, false
 }
 
-// step has the work execute a step, and returns its report.
 func (j *job) step(q request) report {
 	rep, ok := j.await(j.queue(q))
 	if !ok {
@@ -183,7 +182,7 @@ func (j *job) checkTicket() {
 	}
 }
 
-// end finishes the work with the step how, and requires this result of the job.
+// end finishes the work with lastStep, and requires this result of the job.
 func (j *job) end(lastStep, result string) {
 	j.queue(request{Step: lastStep})
 	rep, again := j.await(j.queue(request{Step: stepLook}))
@@ -202,7 +201,7 @@ func (j *job) end(lastStep, result string) {
 	}
 }
 
-// wantRenewals requires that a short lease is still renewed if continues is set, and otherwise that it is not.
+// wantRenewals checks whether renewals of a short lease continue.
 func (j *job) wantRenewals(continues bool) {
 	if j.takeSent(); continues {
 		j.awaitSent(renewal)
@@ -214,7 +213,7 @@ func (j *job) wantRenewals(continues bool) {
 	}
 }
 
-// tolerateStall runs f, which uses shortLease. A late failure is retryable, since a stall may have expired the lease.
+// tolerateStall runs f. A failure after half of shortLease is retryable: a stall may have expired the lease.
 func (r *run) tolerateStall(f func()) {
 	begun := time.Now()
 	err := r.catch(func(*run) { f() })

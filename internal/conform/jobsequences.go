@@ -11,8 +11,8 @@ import (
 	"ticketing.example/codec"
 )
 
-// This file generates cases from the state table in jobtable.go. Each runs every sequence of up to two events
-// on a real client, lets the work end, and checks each step against the model.
+// This file generates cases from the state table in jobtable.go. Each case runs the sequences of up to two events
+// that start with one given event, and checks the client against the model.
 
 var (
 	denied = scripted.Refuse(codec.RefusalDenied)
@@ -130,7 +130,7 @@ func (s sequence) waitsForLoss() bool {
 	return slices.Contains(s.events, expiry) || slices.Contains(s.events, renewalNotHeld)
 }
 
-// sequences returns all sequences that start with first. If first is empty, it varies the final request's outcome.
+// sequences returns the sequences that start with first. If first is empty, it varies the final request's outcome.
 func sequences(m model, first event) (all []sequence) {
 	if first == "" {
 		for _, end := range m.possibleEndings() {

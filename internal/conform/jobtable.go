@@ -2,9 +2,9 @@ package conform
 
 import "slices"
 
-// This file models a job, which is work that a client runs under a lock, as the state machine of §9. A keep
-// leaves the key locked after the work; "doubtful" means that a request may or may not have been executed; N is
-// the reply "not held". A test checks that the document has the same table.
+// This file models a job, which is work that a client runs under a lock, as the state machine of client-rules.md
+// §9; a test compares both tables. A keep leaves the key locked after the work; "doubtful" means that a request
+// may have been executed; N is the reply "not held".
 
 // state is the state of a job's ticket between two steps of its work.
 type state string
@@ -74,7 +74,7 @@ var transitions = []transition{
 	{allStates, []event{cancellation}, "", stateSame, true},
 }
 
-// Deviations from the table that a driver may declare, because released clients have them (§9.8).
+// A driver may declare these deviations from the table. Released clients have them, with truthful results (§9.8).
 const (
 	heldAfterKeep       = "held_after_keep"
 	releasesKeptKey     = "releases_kept_key"
@@ -163,7 +163,6 @@ func (m model) possibleEvents() (all []event) {
 	return slices.DeleteFunc(all, func(e event) bool { return e == cancellation && (m.cancelled || m.has(noCancel)) })
 }
 
-// ignoresCalls reports whether the work's calls have no effect.
 func (m model) ignoresCalls() bool {
 	return m.has(firstEndCounts) && (m.state == stateKept || m.state == stateReleased)
 }

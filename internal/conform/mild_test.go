@@ -88,7 +88,7 @@ func startRun(t *testing.T, argv []string) *run {
 // site is a cluster with its network and its two clients.
 type site struct {
 	t              *testing.T
-	name           string // in DNS, and of its table in nftables
+	name           string // the site's DNS name and nftables table
 	network        string // the first three bytes of its addresses
 	dns            *servertest.DNS
 	ca             string // empty: no TLS

@@ -12,9 +12,9 @@ import (
 	"ticketing.example/codec"
 )
 
-// relay simulates the network in front of a scripted server: it delays or drops connections. It also imitates a
-// server at its max_connections. Such a server admits a connection only if its second hello names the channel
-// (the client's connection slot) of an earlier one, which it replaces (E12.4).
+// relay simulates the network in front of a scripted server: it delays or drops connections. It also imitates
+// max_connections: when full, it admits only a connection that replaces an earlier one. The client's second hello
+// frame says so by naming the same channel, its connection slot (E12.4).
 type relay struct {
 	mu      sync.Mutex
 	conns   []*relayedConn

@@ -12,7 +12,7 @@ const resendPause = 1500 * time.Millisecond
 
 var noLeader = scripted.Error("no_leader")
 
-// endUnanswered lets the work return, and makes the job's release indeterminate. Further releases get later.
+// endUnanswered lets the work return, and makes the job's release indeterminate. Later releases get laterAnswer.
 func (j *job) endUnanswered(laterAnswer scripted.Order) {
 	j.setAnswers(stepRelease, append(slices.Clone(unanswered), laterAnswer)...)
 	j.end(stepReturn, j.outcome(stepReturn, j.finalRequest(stepReturn) == stepRelease))

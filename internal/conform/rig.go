@@ -16,7 +16,7 @@ import (
 // defaultTimeout bounds the wait for something that should happen at once.
 const defaultTimeout = 10 * time.Second
 
-// shortestDeadline is below every deadline that a case gives a client, so no earlier failure is a timeout.
+// shortestDeadline is below every deadline that a case gives a client, so a quicker failure is never a timeout.
 const shortestDeadline = 500 * time.Millisecond
 
 // run is the context of one running case: its driver and its scripted servers. A failed check in any of its
@@ -211,7 +211,7 @@ func (r *run) openWith(q request) {
 	r.dispatch(q, what).wantWithin(6*defaultTimeout, done) // the driver may still be starting
 }
 
-// acquireParams are an acquire's durations. The budget is the least lease that must be left at the grant.
+// acquireParams are an acquire's durations. The budget is the least lease left when the acquire returns.
 type acquireParams struct{ wait, lease, budget seconds }
 
 // defaultParams are long enough that nothing times out or expires during a case.

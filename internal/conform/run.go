@@ -48,8 +48,7 @@ type Options struct {
 	Retry bool
 }
 
-// Run runs cases against the driver argv, and calls each with the outcomes in the
-// order of cases. It stops early when ctx is done.
+// Run runs cases against the driver argv, and calls onOutcome in their order. It stops early when ctx is done.
 func Run(ctx context.Context, argv []string, cases []Case, o Options, onOutcome func(Outcome)) error {
 	outcomes := make([]chan Outcome, len(cases))
 	for i := range outcomes {

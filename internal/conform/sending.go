@@ -9,7 +9,7 @@ import (
 	"ticketing.example/codec"
 )
 
-// on applies order to the requests with this op. The server handles all others normally.
+// on applies order to the requests with this op, except probes. The server handles all others normally.
 func on(op codec.Op, order scripted.Order) scripted.Order {
 	return scripted.Choose(func(f scripted.Frame) scripted.Order {
 		if f.Op != op || f.ID == 0 && op != codec.OpAcquire { // a probe, or the MAX_HOLD query

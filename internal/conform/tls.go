@@ -11,7 +11,7 @@ import (
 	"ticketing.example/internal/certs"
 )
 
-// testCA is a CA with two server certificates: server for 127.0.0.1, and elsewhere for another host.
+// testCA is a CA with server certificates for 127.0.0.1 and for another host.
 type testCA struct {
 	pem                       []byte // the CA's certificate
 	serverCert, otherHostCert tls.Certificate
@@ -58,6 +58,7 @@ func refusePlaintext(conn net.Conn) {
 	}()
 }
 
+// tlsCases test certificate verification, and that the rules for acquires also hold over TLS.
 var tlsCases = []Case{
 	{
 		Name: "everything works over TLS, a secret too",

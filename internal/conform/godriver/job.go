@@ -71,6 +71,7 @@ func (q *request) runStep(ctx context.Context, c *client.Client, t *client.Ticke
 	return report{Result: "ok"}
 }
 
+// outcome reports how a job has ended.
 func outcome(err error) report {
 	if err == nil {
 		return report{Result: "ok"}

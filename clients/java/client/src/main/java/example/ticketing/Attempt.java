@@ -17,7 +17,7 @@ final class Attempt extends Call {
   int leaseSeconds;
   /**
    * The latest instant known to precede the grant. The lease counts from here, so it never outlasts the server's.
-   * Answered probes move it forward (§2.11).
+   * Answered probes (see Session.Probe) move it forward.
    */
   long notGrantedAt;
   /** The cancel request, if the attempt was abandoned on a server that supports one. */

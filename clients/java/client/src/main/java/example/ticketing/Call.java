@@ -26,7 +26,7 @@ class Call {
   /** When to stop waiting for the reply to a sent copy. */
   long replyDeadline;
   boolean stallGraceUsed;
-  /** Whether the call renews, keeps or releases a ticket whose lease may still run. */
+  /** Whether the call renews, keeps or releases a lock whose lease may not have expired. */
   boolean forLiveTicket;
   /** Whether this is a release that is retried after its caller has left. Close does not wait for it. */
   boolean background;
@@ -77,7 +77,7 @@ class Call {
     }
   }
 
-  /** Completes a pending call, but leaves its caller asleep until done.wake. */
+  /** Completes a pending call, but leaves its caller asleep until done.wake() is called. */
   final void completeWithoutWaking(Reply answer) {
     reply = answer;
     done.runListener();

@@ -53,8 +53,8 @@ final class Connection {
   }
 
   /**
-   * Swallows write errors, even below TLS. The next read fails too, but may first deliver the server's reason for
-   * closing: that nothing was executed (§2.5), or that the client's certificate is rejected.
+   * Hides write errors, also from the TLS layer. The next read fails too, but may first deliver the server's reason
+   * for closing: that nothing was executed (§2.5), or that the client's certificate is rejected.
    */
   private static final class QuietWriteSocket extends Socket {
     @Override
@@ -115,8 +115,8 @@ final class Connection {
   }
 
   /**
-   * Sends both hellos. Each H reply raises the level; an older server answers N. Returns null on success, or the
-   * redirect (M) or error (E) that turns the client away.
+   * Sends both hello frames, which ask for protocol levels 1 and 2. The server accepts each (H) or not (N). Returns
+   * null on success, or the redirect (M) or error (E) that turns the client away.
    */
   Reply negotiate(byte[] hello, int generation) throws IOException {
     byte[] second = Wire.secondHello(generation);

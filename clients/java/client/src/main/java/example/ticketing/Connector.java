@@ -19,7 +19,7 @@ final class Connector {
   private static final int REDIRECTS_WITHOUT_BACKOFF = 3;
   private static final int ELECTION_ROUNDS = 30;
   private static final int MISMATCH_ROUNDS = 6;
-  private static final long BACKOFF_RESET_DELAY = 2000 * MILLISECOND; // the backoff is reset after this much idle time
+  private static final long BACKOFF_RESET_DELAY = 2000 * MILLISECOND; // an idle time this long resets the backoff
 
   private final Engine engine;
   private final Settings settings;
@@ -128,7 +128,7 @@ final class Connector {
 
   /**
    * Resolves and dials one address. After "no such host", the previous IP addresses may be another server's. They are
-   * used only while a lock is held, and only with TLS, which verifies the host name (§4.2).
+   * used only while a lock may be held, and only with TLS, which verifies the host name (§4.2).
    */
   private void dial(Dial target) throws IOException {
     String host = Settings.parseAddress(target.address()).getHostString();
@@ -142,7 +142,7 @@ final class Connector {
       }
       try {
         dialEach(target, unknown.previous);
-      } catch (IOException e) { // drop the type Mismatch: an unrelated server must not fail the waiting calls
+      } catch (IOException e) { // hide a Mismatch: an unrelated server must not fail the waiting calls
         throw new IOException(unknown.getMessage() + "; at the previous address: " + e.getMessage(), e);
       }
     }

@@ -41,7 +41,7 @@ final class Engine {
   final Threads threads = new Threads();
   final Outage outage = new Outage(this::warn);
   final Nesting holdNesting = new Nesting();
-  /** Like holdNesting, for acquire. Such tickets often move between threads, so this only explains a timeout. */
+  /** Like holdNesting, for acquire. Such tickets often move between threads, so this only enriches error texts. */
   final Nesting acquireNesting = new Nesting();
   final Map<FencedLock.Owner, FencedLock.Entry> locks = new ConcurrentHashMap<>();
   /** Counts callers inside an acquire, release or keep. Close waits for them, since they may have to release. */
@@ -137,7 +137,7 @@ final class Engine {
       connector.stop();
       timer.shutdownNow();
     });
-    threads.join(Clock.now() + SECOND); // a servlet container reports those that outlive their application
+    threads.join(Clock.now() + SECOND); // a servlet container reports threads that outlive their application
   }
 
   /** Like submit, for code that holds the lock. */
@@ -154,7 +154,7 @@ final class Engine {
     enqueue(new Call('R', token, keys, Clock.now() + Call.TIMEOUT));
   }
 
-  /** Retries an unanswered release until the lease expires. Later, the token may be another holder's (§9.3). */
+  /** Retries an unanswered release until the lease expires. Then the token may be another holder's (§9.3). */
   void releaseInBackground(Lease lease) {
     if (state != State.OPEN || backgroundReleases == MAX_BACKGROUND_RELEASES) {
       return;
@@ -235,7 +235,7 @@ final class Engine {
       return false;
     }
     if (current != null && current.connection.level < 2 && current.connection.remote.equals(connection.remote)) {
-      retire(current); // without channels, its requests can still execute
+      retire(current); // without channels (see Session), its requests can still execute
     } else if (current != null) {
       current.close("silent, while " + connection.address + " answers", true);
     }

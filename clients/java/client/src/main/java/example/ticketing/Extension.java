@@ -4,8 +4,9 @@ import static example.ticketing.Clock.MILLISECOND;
 import static example.ticketing.Clock.SECOND;
 
 /**
- * A request to change a lease's expiry: a renewal, a keep or expireAfter (§5). The protocol takes relative seconds,
- * so each transmitted copy computes them anew, capped by the server's MAX_HOLD.
+ * A request to change a lease's expiry (§5): a renewal, expireAfter, or a keep, which leaves the key locked after the
+ * work. Each transmitted copy computes its relative seconds anew, capped by MAX_HOLD, the server's limit on a lock's
+ * total duration.
  */
 final class Extension extends Call {
   static final long TOTAL_TIMEOUT = 15 * SECOND;

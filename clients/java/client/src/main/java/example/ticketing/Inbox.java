@@ -8,16 +8,14 @@ import java.util.List;
 import java.util.concurrent.locks.LockSupport;
 
 /**
- * Reads a session's replies, and wakes their callers. One thread at a time reads the socket: the one in {@code
- * reader}.
+ * Reads a session's replies, and wakes their callers. Only the thread in {@code reader} may read the socket.
  *
- * <p>Normally that is the inbox's own thread. But a single caller that makes calls in quick succession saves two
- * thread switches by reading its own replies. So when the only call in flight is answered within STANDBY_INTERVAL,
- * the reader sets {@code reader} to null, and the inbox's thread stands by. The next lone caller claims the socket
- * and reads once. Unless that read again leaves the session idle in time, it hands the socket back.
+ * <p>Normally that is the inbox's own thread. But a lone caller that makes calls in quick succession saves two thread
+ * switches by reading its own replies. So when the only call in flight is answered within STANDBY_INTERVAL, {@code
+ * reader} is set to null, and the inbox's thread stands by. The next lone caller claims the socket and reads once. If
+ * its reply comes as quickly, {@code reader} becomes null again; otherwise the inbox's thread takes over.
  *
- * <p>The inbox's thread also takes an unclaimed socket back after STANDBY_INTERVAL, so a closed connection or a
- * redirect is noticed without a call.
+ * <p>The inbox's thread also reclaims an unclaimed socket after STANDBY_INTERVAL, to notice a close or a redirect.
  */
 final class Inbox {
   private static final long STANDBY_INTERVAL = MILLISECOND;

@@ -10,10 +10,10 @@ import java.util.List;
  *
  * @param names the names of the 16 oldest holders
  * @param limit the smallest limit among the holders: 1 if exclusive, 65535 for readers, 0 without a holder
- * @param left the time until the last of those holders' leases expires
+ * @param left the time until the last lease of the 16 oldest holders expires
  * @param kept the holders have finished, and left the key locked on purpose ({@link Options#keep})
  * @param reserved the key has no holder, but is reserved by a set that waits for another key
- * @param own this client is among the holders, or has that set
+ * @param own this client is among the 16 oldest holders, or requested that set
  * @param paused the server is recovering from a crash, so there may be unknown holders
  */
 public record Inspection(List<String> names, int holders, int waiters, int limit, int largestLimit, Duration left,

@@ -20,12 +20,12 @@ final class Lease {
   final Options options;
   /** Whether the lock was taken by hold, lead or FencedLock, and not by acquire. */
   final boolean isHold;
-  /** Whether the caller asked for renewals, and so is expected to release. Close waits for that (§9.5). */
+  /** Whether the caller asked for renewals, and so will release, even after expireAfter. Close waits (§9.5). */
   final boolean guardsWork;
   /** The grant lies between these two instants. */
   final long notGrantedAt;
   final long arrivedAt = Clock.now();
-  /** Set when the lease has its full length, or tracking has stopped. A hold may first ask for less (§8.5). */
+  /** Set when tracking stops, or the lease has its full length: a hold's first lease may be shorter (§8.5). */
   final Event ready = new Event();
   /** Whether only the acquiring thread can release the lock. Renewals then stop if that thread dies. */
   volatile boolean threadBound;
@@ -41,7 +41,7 @@ final class Lease {
   private volatile long margin;
   /** Reports a loss to the work. Null before and after the work, or if nothing is to be reported. */
   private Runnable lossNotifier;
-  /** The thread under which nesting counts these keys, or null. */
+  /** The thread that nesting records as the holder, or null. */
   private Thread nestingThread;
   private boolean renews;
   private long renewAt;
@@ -197,7 +197,7 @@ final class Lease {
     afterFailedChange(why);
   }
 
-  /** Handles a refused change. Renewals resume only in a job, because otherwise nobody may ever release (§9.2). */
+  /** Handles a refused change. Renewals resume only in a job, since otherwise no release may ever come (§9.2). */
   void undoChange(Snapshot before, boolean inJob, String why) {
     if (state == State.LOST) {
       return;

@@ -27,7 +27,6 @@ final class Outbox {
     thread.start();
   }
 
-  /** Buffers the frame until the next flush. */
   void add(byte[] frame) {
     frames.writeBytes(frame);
   }

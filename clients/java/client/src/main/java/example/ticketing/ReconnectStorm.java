@@ -11,14 +11,13 @@ import java.net.SocketTimeoutException;
  *
  * <p>All clients of a lost leader reconnect at once, and the other nodes need seconds for the handshakes. A client
  * that gives up on a busy node adds to the load, but one that waits for a frozen node loses time. So for 30 s after a
- * loss, the first slow node gets the usual timeout, in case it is frozen. Any further node, or one that a redirect
- * names, is presumed busy and gets HANDSHAKE_MILLIS.
+ * loss, the lost server and the first slow node get the usual timeout, in case they are frozen. Any further node, or
+ * a redirect's target, is presumed busy and gets HANDSHAKE_MILLIS.
  */
 final class ReconnectStorm {
   static final int HANDSHAKE_MILLIS = 10_000;
   private static final long DURATION = 30 * SECOND;
 
-  /** The last server that was lost, or null. */
   private InetSocketAddress lostServer;
   private long lostAt;
   /** The first other server that has timed out since the last session began, or null. */

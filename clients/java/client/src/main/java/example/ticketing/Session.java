@@ -51,7 +51,6 @@ final class Session {
   private final Map<Long, List<Call>> unanswered = new LinkedHashMap<>();
   /** The probe in flight for each key or set. */
   private final Map<String, Probe> probes = new HashMap<>();
-  /** The number of calls in unanswered. */
   private int inFlight;
   /** Time without a reply. It is counted in ticks, so that a stall of this process is not blamed on the server. */
   private long silence;
@@ -59,7 +58,7 @@ final class Session {
   private long silenceAtPing;
   private long lingered; // time since a retired session was half-closed
   private long lastSentAt = Clock.now();
-  /** The name of the last hello (§7.11). Empty means the client's. */
+  /** The holder name in the last hello frame (§7.11). Empty means the client's. */
   private String name = "";
   /** The latest attempt that needs a liveness check. Any reply clears it. */
   private Attempt uncheckedAttempt;
@@ -268,8 +267,8 @@ final class Session {
   }
 
   /**
-   * Handles a redirect (M), an error (E) or a leader hint (L). After M and three of the errors, no unanswered request
-   * has been executed, so all can be resent.
+   * Handles a redirect (M), an error (E) or a leader hint (L). After a redirect or an error listed below, no
+   * unanswered request has been executed, so all can be resent.
    */
   private void handleNotice(Reply notice) {
     if (engine.session() == this) {

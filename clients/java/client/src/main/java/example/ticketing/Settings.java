@@ -50,7 +50,7 @@ record Settings(List<String> addresses, Secrets secrets, SSLContext tls, String 
     return Keys.prefix(text.replaceAll("\\p{Cc}", ""), MAX_NAME_BYTES);
   }
 
-  /** InetAddress.getLocalHost would wait for DNS. */
+  /** Avoids {@link java.net.InetAddress#getLocalHost}, which would wait for DNS. */
   private static String host() {
     try {
       return Files.readString(Path.of("/proc/sys/kernel/hostname")).strip();

@@ -114,7 +114,7 @@ public final class Ticket implements AutoCloseable {
     }
   }
 
-  /** Runs the work, then closes. If the work fails, the keep option is ignored and the work's error wins (§9.3). */
+  /** Runs the work, then closes. If the work fails, the key is not kept, and the work's error is thrown (§9.3). */
   <E extends Exception> void run(Work<E> work) throws E, InterruptedException {
     inJob = true;
     try {

@@ -129,7 +129,7 @@ public final class TicketingClient implements AutoCloseable {
    */
   public void release(String key, long token) {
     Call call = new Call('R', token, Keys.check(key), Clock.now() + Call.TIMEOUT);
-    if (token <= 0 || engine.submit(call).await().op() != 'R') { // such tokens mean probes or hellos
+    if (token <= 0 || engine.submit(call).await().op() != 'R') { // such tokens are reserved for control frames
       throw Ticket.notHeld(call, call.copies > 1);
     }
   }
@@ -155,7 +155,7 @@ public final class TicketingClient implements AutoCloseable {
 
   private String describeHolder(Wait wait) {
     if (!wait.isHold && wait.nanos == 0 && (wait.options.limit == 1 || wait.options.limit == Wire.SHARED)) {
-      return ""; // a plain try-lock spends no round trip on it
+      return ""; // a plain try-lock saves the round trip
     }
     long deadline = Clock.now() + SECOND / 2;
     try {

@@ -10,8 +10,9 @@ import java.util.Base64;
 import java.util.HexFormat;
 
 /**
- * Encodes requests: an op byte, a fixed binary header, and text up to a newline. A hello is a release of a reserved
- * token, so that an older server answers it harmlessly. See docs/reference/protocol-extensions.md.
+ * Encodes requests: an op byte, a fixed binary header, and text up to a newline. A hello negotiates a protocol level.
+ * It is a release of a reserved token, so an older server answers it harmlessly. See
+ * docs/reference/protocol-extensions.md.
  */
 final class Wire {
   static final long HELLO = 0xff54434b45585431L;

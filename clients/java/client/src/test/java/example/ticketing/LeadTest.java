@@ -47,7 +47,7 @@ class LeadTest extends Rig {
       log.await("lost the lock on \"deaf\"");
       log.await("\"deaf\" still runs");
       listener.close();
-      assertInstanceOf(SocketException.class, task.failure()); // in its second term
+      assertInstanceOf(SocketException.class, task.failure()); // the work fails in its second term
     }
   }
 

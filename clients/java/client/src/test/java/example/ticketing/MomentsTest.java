@@ -49,7 +49,7 @@ class MomentsTest extends Rig {
     engine.run(() -> {
       engine.session().close("outage", true);
       lease.tick(lease.expires() - SECOND);
-      lease.enter(Lease.State.DOUBTFUL_RELEASE); // as a release that never reaches the server does
+      lease.enter(Lease.State.DOUBTFUL_RELEASE); // simulates a release that never reaches the server
     });
     Inspection found = Inspection.of(engine.submit(new Call('I', engine.nextId(), "k", now + 60 * SECOND)).await());
     assertTrue(found.left().toSeconds() <= 100, found.toString());
@@ -95,7 +95,7 @@ class MomentsTest extends Rig {
       try (var peer = mute.accept()) {
         peer.getOutputStream().write("none no_nonce\n".getBytes(UTF_8));
         greeted.get();
-        engine.run(() -> engine.adopt(connection)); // it gets the first copy
+        engine.run(() -> engine.adopt(connection)); // this session gets the first copy
         ticket.release();
       }
       assertFalse(ticket.releaseConfirmed());
@@ -137,13 +137,13 @@ class MomentsTest extends Rig {
           engine.submit(new Attempt(wait, engine.nextId()));
           Server.until(() -> holders() == 1);
           engine.session().close("the grant is lost", true);
-          engine.adopt(connection); // it gets the cancel
+          engine.adopt(connection); // this session gets the cancel
           Session redirected = engine.session();
           if (announced) {
-            engine.retire(redirected); // L
+            engine.retire(redirected); // simulates a leader hint (L)
           }
           Attempt attempt = engine.submit(new Attempt(wait, engine.nextId()));
-          redirected.close("redirected", false); // M
+          redirected.close("redirected", false); // simulates a redirect (M)
           return attempt;
         });
         assertEquals('A', next.await().op(), "announced: " + announced);
@@ -159,7 +159,7 @@ class MomentsTest extends Rig {
       assertEquals('A', attempt.await().op());
       Lease lease = new Lease(engine, attempt);
       engine.run(() -> {
-        lease.confirm(Clock.now() + secondsLeft * SECOND); // as if the process had stalled
+        lease.confirm(Clock.now() + secondsLeft * SECOND); // simulates a stall of the process
         assertEquals(secondsLeft == 100, lease.deliver());
       });
     }
@@ -167,7 +167,7 @@ class MomentsTest extends Rig {
 
   @Test
   void interruptRightBehindTheGrantReleasesIt() throws Exception {
-    for (Options options : List.of(LONG, LONG.lease(ofSeconds(30)))) { // with and without a short first lease
+    for (Options options : List.of(LONG, LONG.lease(ofSeconds(30)))) { // only the first has a shortened first lease
       Ticket holder = other.hold("k", LONG);
       var waiter = new Task<>(() -> Wait.toHold(engine, "k", options).run());
       whileWaiting(attempt -> attempt.done.onSet(waiter.thread::interrupt));

@@ -32,7 +32,7 @@ public final class Compare {
 
   private Compare() {}
 
-  /** Locks and unlocks one thread's key. */
+  /** One lock and unlock. */
   private interface Pair {
     void run() throws Exception;
   }

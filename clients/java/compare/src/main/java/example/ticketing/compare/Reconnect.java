@@ -14,9 +14,9 @@ import java.util.concurrent.Callable;
 import java.util.concurrent.Executors;
 
 /**
- * The Java clients of the Go benchmark BenchmarkReconnectStorm. There are three
- * steps: each client takes a lock; after the failover each takes another; the lost locks are counted. After each
- * step, the program prints a number and waits for input.
+ * Runs the Java clients of the Go benchmark BenchmarkReconnectStorm, in three steps: each client takes a lock; after
+ * the failover each takes another; the lost locks are counted. After each step, it prints a count and waits for
+ * input.
  */
 public final class Reconnect {
   private Reconnect() {}

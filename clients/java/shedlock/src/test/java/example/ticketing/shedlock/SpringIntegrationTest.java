@@ -41,7 +41,7 @@ class SpringIntegrationTest {
         registry.executeLocked("order 7", () -> assertEquals(1, observer.inspect("spring/order%207").holders()));
         assertFalse(registry.obtain("poller").tryLock());
 
-        first.client.close(); // its lock is lost, and Spring's unlock fails
+        first.client.close(); // loses the lock, so that Spring's unlock fails
         assertInstanceOf(OnRevokedEvent.class, first.events.take());
         observer.release("spring/poller", first.token.get()); // instead of waiting for the lease to expire
         assertInstanceOf(OnGrantedEvent.class, second.events.take());
