@@ -198,9 +198,9 @@ func (l *loop) relist(budget *userBudget) {
 }
 
 // serveBudget resumes up to most sessions while the budget has room, and reports whether it resumed any.
-func (l *loop) serveBudget(budget *userBudget, most int) bool {
+func (l *loop) serveBudget(budget *userBudget, limit int) bool {
 	q, resumed := &budget.queues[l.idx].sessions, 0
-	for resumed < most && q.Len() > 0 && ((*q.At(0)).state != open || l.hasRoom(budget)) && !l.thread.Load().broken {
+	for resumed < limit && q.Len() > 0 && ((*q.At(0)).state != open || l.hasRoom(budget)) && !l.thread.Load().broken {
 		s := q.Pop()
 		budget.waiting.Add(-1)
 		if s.state == open {

@@ -50,27 +50,27 @@ type channels struct {
 }
 
 // join adds t to its channel and returns its predecessors. It fails if the channel has a later generation.
-func (c *channels) join(t *channelEntry) (predecessors []*channelEntry, ok bool) {
+func (c *channels) join(entry *channelEntry) (predecessors []*channelEntry, ok bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	all := c.entries[t.channel]
-	if len(all) > 0 && all[len(all)-1].generation > t.generation {
+	all := c.entries[entry.channel]
+	if len(all) > 0 && all[len(all)-1].generation > entry.generation {
 		return nil, false
 	}
 	if c.entries == nil {
 		c.entries = map[channelID][]*channelEntry{}
 	}
-	c.entries[t.channel] = append(all, t)
+	c.entries[entry.channel] = append(all, entry)
 	return slices.Clone(all), true
 }
 
-func (c *channels) leave(t *channelEntry) {
+func (c *channels) leave(entry *channelEntry) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if rest := slices.DeleteFunc(c.entries[t.channel], func(other *channelEntry) bool { return other == t }); len(rest) > 0 {
-		c.entries[t.channel] = rest
+	if rest := slices.DeleteFunc(c.entries[entry.channel], func(other *channelEntry) bool { return other == entry }); len(rest) > 0 {
+		c.entries[entry.channel] = rest
 	} else {
-		delete(c.entries, t.channel)
+		delete(c.entries, entry.channel)
 	}
 }
 
@@ -130,11 +130,11 @@ const clockSampleTTL = 10 * time.Second
 // delayMillis estimates how long an attempt has spent in socket buffers, from the client's clock reading sent.
 // The reference is the least delayed recent attempt. A repeated attempt is credited with that time, so that it
 // keeps its position in the queue (E10.3).
-func (t *channelEntry) delayMillis(now lease.Instant, sent uint32) uint32 {
-	passed := now.Sub(t.refArrival)
-	delay := passed.Milliseconds() - int64(int32(sent-t.refClock))
-	if t.refArrival == 0 || passed > clockSampleTTL || delay < 0 || delay > clockSampleTTL.Milliseconds() {
-		t.refArrival, t.refClock, delay = now, sent, 0
+func (entry *channelEntry) delayMillis(now lease.Instant, sent uint32) uint32 {
+	passed := now.Sub(entry.refArrival)
+	delay := passed.Milliseconds() - int64(int32(sent-entry.refClock))
+	if entry.refArrival == 0 || passed > clockSampleTTL || delay < 0 || delay > clockSampleTTL.Milliseconds() {
+		entry.refArrival, entry.refClock, delay = now, sent, 0
 	}
 	return uint32(delay)
 }

@@ -50,27 +50,27 @@ func (m *message) orderToken() (uint64, bool) {
 }
 
 // follows reports whether an answer has to stay behind one that waits.
-func (st *diskQueue) follows(m *message) bool {
+func (q *diskQueue) follows(m *message) bool {
 	token, ordered := m.orderToken()
-	return ordered && m.outcome != shard.Granted && st.orderKeys[orderKey{m.session, holdID{token, string(m.Keys)}}]
+	return ordered && m.outcome != shard.Granted && q.orderKeys[orderKey{m.session, holdID{token, string(m.Keys)}}]
 }
 
-func (st *diskQueue) add(u *queuedAnswer) {
-	if st.orderKeys == nil {
-		st.orderKeys = map[orderKey]bool{}
+func (q *diskQueue) add(queued *queuedAnswer) {
+	if q.orderKeys == nil {
+		q.orderKeys = map[orderKey]bool{}
 	}
-	token, _ := u.orderToken()
-	st.answers, st.orderKeys[orderKey{u.session, holdID{token, string(u.Keys)}}] = append(st.answers, *u), true
+	token, _ := queued.orderToken()
+	q.answers, q.orderKeys[orderKey{queued.session, holdID{token, string(queued.Keys)}}] = append(q.answers, *queued), true
 }
 
 // extend extends a lease on the shard. If the pause after a crash would not cover it, the hold is stored.
 func (l *loop) extend(x *shard.Extension) shard.Outcome {
-	k := l.srv.persister
-	x.Store = k != nil && !(k.granting.Load() && k.covers(x.Seconds))
-	x.Unstorable = x.Store && k.failing.Load()
+	p := l.srv.persister
+	x.Store = p != nil && !(p.granting.Load() && p.covers(x.Seconds))
+	x.Unstorable = x.Store && p.failing.Load()
 	o := l.shard.ExtendWith(l.now, x)
 	if o == shard.Extended && x.Store && x.Seconds <= codec.MaxLease && !x.Keep {
-		k.requestCover(x.Seconds) // so that the next extension need not wait
+		p.requestCover(x.Seconds) // so that the next extension need not wait
 	}
 	return o
 }
@@ -103,25 +103,25 @@ func (l *loop) isUncovered(m *message) bool {
 // awaitDisk queues an answer if it has to wait, and reports whether it did. The session's loop gets the
 // interim answer Pending, which returns the request's permit, so a slow disk holds up no other request.
 func (l *loop) awaitDisk(m *message) bool {
-	u := queuedAnswer{message: *m}
+	queued := queuedAnswer{message: *m}
 	if m.kind == fromClient && (m.outcome == shard.Extended || m.outcome == shard.Released && !l.srv.persister.failing.Load()) {
 		for i, c := range slices.Backward(l.shard.Changes()) {
 			if c.Token == m.Token && bytes.Equal(c.Keys, m.Keys) {
-				u.change, u.number = c, l.diskQueue.submitted+uint64(i)+1
+				queued.change, queued.number = c, l.diskQueue.submitted+uint64(i)+1
 				break
 			}
 		}
 	}
 	if l.isUncovered(m) {
 		l.srv.persister.requestCover(m.Seconds)
-	} else if u.number == 0 && !l.diskQueue.follows(m) {
+	} else if queued.number == 0 && !l.diskQueue.follows(m) {
 		return false
 	}
-	if u.Keys = bytes.Clone(m.Keys); m.kind == fromClient {
-		u.kind, u.permit, m.outcome = diskResult, noPermit, shard.Pending
+	if queued.Keys = bytes.Clone(m.Keys); m.kind == fromClient {
+		queued.kind, queued.permit, m.outcome = diskResult, noPermit, shard.Pending
 		l.deliver(m)
 	}
-	l.diskQueue.add(&u)
+	l.diskQueue.add(&queued)
 	return true
 }
 
@@ -144,9 +144,9 @@ func (l *loop) revertExtensions(all []queuedAnswer) {
 			all[i].outcome = shard.NotStored
 		}
 	}
-	for _, u := range slices.Backward(all) {
-		if u.outcome == shard.NotStored && u.number != 0 {
-			l.shard.Revert(l.now, &u.change)
+	for _, queued := range slices.Backward(all) {
+		if queued.outcome == shard.NotStored && queued.number != 0 {
+			l.shard.Revert(l.now, &queued.change)
 		}
 	}
 }
@@ -161,19 +161,19 @@ func (l *loop) handleWritten(upTo uint64, failed bool) {
 		l.revertExtensions(all)
 	}
 	for i := range all {
-		switch u, uncovered := &all[i], l.isUncovered(&all[i].message); {
+		switch queued, uncovered := &all[i], l.isUncovered(&all[i].message); {
 		case uncovered && failed:
-			l.releaseGrant(u.Keys, u.Token)
+			l.releaseGrant(queued.Keys, queued.Token)
 			l.busyState++
-			u.outcome = shard.BusyState
-			l.deliver(&u.message)
+			queued.outcome = shard.BusyState
+			l.deliver(&queued.message)
 		case uncovered:
-			l.srv.persister.requestCover(u.Seconds)
-			l.diskQueue.add(u)
-		case u.number > upTo && !failed || l.diskQueue.follows(&u.message):
-			l.diskQueue.add(u)
+			l.srv.persister.requestCover(queued.Seconds)
+			l.diskQueue.add(queued)
+		case queued.number > upTo && !failed || l.diskQueue.follows(&queued.message):
+			l.diskQueue.add(queued)
 		default:
-			l.deliver(&u.message)
+			l.deliver(&queued.message)
 		}
 	}
 	l.answerWaiters()

@@ -132,12 +132,12 @@ func (srv *Server) Lock(ctx context.Context, key string, waiters int) (lock Lock
 }
 
 // Holders returns the holders of a key, oldest first, and stops after most of them.
-func (srv *Server) Holders(ctx context.Context, key string, most int) ([]Lock, error) {
+func (srv *Server) Holders(ctx context.Context, key string, limit int) ([]Lock, error) {
 	dst, hash := srv.shardOf([]byte(key))
 	l := srv.loops[dst]
 	var holds []shard.Hold
 	if err := srv.runOnLeader(ctx, l, func() {
-		l.shard.Holders(l.now, []byte(key), hash, most, func(h *shard.Hold) {
+		l.shard.Holders(l.now, []byte(key), hash, limit, func(h *shard.Hold) {
 			h.Key, h.Set = bytes.Clone(h.Key), bytes.Clone(h.Set)
 			holds = append(holds, *h)
 		})

@@ -95,46 +95,46 @@ func newPersister(srv *Server, dir *statedir.Dir) *persister {
 }
 
 // start replaces the previous server's state on disk, before the first key is granted.
-func (k *persister) start() error {
-	if k == nil {
+func (p *persister) start() error {
+	if p == nil {
 		return nil
 	}
-	if left := k.srv.pauseLeft(); left > 0 {
-		k.srv.log.Warn("unclean shutdown: no key is granted for now, because clients may still hold locks; "+
+	if left := p.srv.pauseLeft(); left > 0 {
+		p.srv.log.Warn("unclean shutdown: no key is granted for now, because clients may still hold locks; "+
 			"`ticketing resume` cancels the pause", "until", time.Now().Add(left).Round(time.Second), "left", left.Round(time.Second))
 	}
-	return k.write()
+	return p.write()
 }
 
 // run writes the state whenever that is needed, until ctx is done.
-func (k *persister) run(ctx context.Context) {
-	if k == nil {
+func (p *persister) run(ctx context.Context) {
+	if p == nil {
 		return
 	}
 	ticker := time.NewTicker(checkInterval)
 	defer ticker.Stop()
-	for paused := k.srv.pausedUntil.Load() != 0; ; {
+	for paused := p.srv.pausedUntil.Load() != 0; ; {
 		var countdown <-chan time.Time
 		if paused {
-			countdown = time.After(k.nextCountdown())
+			countdown = time.After(p.nextCountdown())
 		}
 		select {
 		case <-ctx.Done():
 			return
-		case <-k.work:
+		case <-p.work:
 		case <-countdown:
 		case <-ticker.C:
-			if !k.lowerCoveredLease(ctx) {
+			if !p.lowerCoveredLease(ctx) {
 				return
 			}
 		}
-		paused = k.srv.pauseLeft() > 0
-		if err := k.write(); err != nil {
-			k.srv.log.Error("the state cannot be written: longer leases than before are refused, and eventually all leases", "error", err)
+		paused = p.srv.pauseLeft() > 0
+		if err := p.write(); err != nil {
+			p.srv.log.Error("the state cannot be written: longer leases than before are refused, and eventually all leases", "error", err)
 			select {
 			case <-ctx.Done():
 			case <-time.After(rewriteInterval):
-				k.wake() // retry: longer leases are refused until a write succeeds
+				p.wake() // retry: longer leases are refused until a write succeeds
 			}
 		}
 	}
@@ -143,114 +143,114 @@ func (k *persister) run(ctx context.Context) {
 // nextCountdown returns the delay until the remaining pause is written again. That is normally the next whole
 // second, the disk's resolution. A slow disk is written less often, which leaves it free for the extensions of
 // pre-crash holders.
-func (k *persister) nextCountdown() time.Duration {
-	k.writeMu.Lock()
-	defer k.writeMu.Unlock()
-	left := k.srv.pauseLeft()
-	return max((left-1)%rewriteInterval+1, min(8*k.writeTime, left-k.grantPrepTime()))
+func (p *persister) nextCountdown() time.Duration {
+	p.writeMu.Lock()
+	defer p.writeMu.Unlock()
+	left := p.srv.pauseLeft()
+	return max((left-1)%rewriteInterval+1, min(8*p.writeTime, left-p.grantPrepTime()))
 }
 
 // grantPrepTime is how long before the end of the pause the disk is prepared for grants.
-func (k *persister) grantPrepTime() time.Duration { return 2 * (rewriteInterval + k.writeTime) }
+func (p *persister) grantPrepTime() time.Duration { return 2 * (rewriteInterval + p.writeTime) }
 
 // lowerCoveredLease lowers the covered lease to the longest one of the last minutes, which shortens the pause
 // after a crash. It returns false if the server is stopping.
-func (k *persister) lowerCoveredLease(ctx context.Context) bool {
-	wanted := k.wantedLease.Load()
+func (p *persister) lowerCoveredLease(ctx context.Context) bool {
+	wanted := p.wantedLease.Load()
 	var newest uint32
-	for _, l := range k.srv.loops {
-		if k.srv.runOn(ctx, l, func() { newest = max(newest, uint32(l.shard.TakeLongestLease())) }) != nil {
+	for _, l := range p.srv.loops {
+		if p.srv.runOn(ctx, l, func() { newest = max(newest, uint32(l.shard.TakeLongestLease())) }) != nil {
 			return false
 		}
 	}
-	k.writeMu.Lock()
-	defer k.writeMu.Unlock()
-	copy(k.recentLeases[1:], k.recentLeases[:])
-	k.recentLeases[0] = newest
-	if needed := slices.Max(k.recentLeases[:]); k.wantedLease.CompareAndSwap(wanted, needed) { // else a client has just asked for more
-		k.formerWanted = wanted
-		k.coveredLease.Store(min(needed, k.coveredLease.Load()))
+	p.writeMu.Lock()
+	defer p.writeMu.Unlock()
+	copy(p.recentLeases[1:], p.recentLeases[:])
+	p.recentLeases[0] = newest
+	if needed := slices.Max(p.recentLeases[:]); p.wantedLease.CompareAndSwap(wanted, needed) { // else a client has just asked for more
+		p.formerWanted = wanted
+		p.coveredLease.Store(min(needed, p.coveredLease.Load()))
 	}
 	return true
 }
 
 // allowGrants prepares the disk for grants before the pause is over.
-func (k *persister) allowGrants() error {
-	if k == nil || k.granting.Load() {
+func (p *persister) allowGrants() error {
+	if p == nil || p.granting.Load() {
 		return nil
 	}
-	k.writeMu.Lock()
-	k.mustGrant = true
-	k.writeMu.Unlock()
-	return k.write()
+	p.writeMu.Lock()
+	p.mustGrant = true
+	p.writeMu.Unlock()
+	return p.write()
 }
 
 // write saves what the next start must know if this server crashes from now on. After that, the loops may
 // grant the tokens and leases that it covers. A write that exceeds diskTimeout is reported to the loops as
 // failed, but is still waited for.
-func (k *persister) write() error {
-	k.writeMu.Lock()
-	defer k.writeMu.Unlock()
-	if k.srv.isStopped() {
+func (p *persister) write() error {
+	p.writeMu.Lock()
+	defer p.writeMu.Unlock()
+	if p.srv.isStopped() {
 		return ErrStopped // a write would replace the locks that saveLocks has saved
 	}
-	now := k.srv.clock() // read first, or a lease could seem expired whose extension is in the next write
-	changes, counts := k.takeChanges()
-	longest, begun := k.wantedLease.Load(), time.Now()
-	plan := statedir.Plan{Tokens: k.srv.budgets.Tokens.Last() + tokenBlock, Pause: k.srv.pauseLeft()}
-	if k.mustGrant = k.mustGrant || plan.Pause <= k.grantPrepTime(); k.mustGrant {
-		plan.Pause = max(plan.Pause, lease.Seconds(max(longest, k.formerWanted)))
+	now := p.srv.clock() // read first, or a lease could seem expired whose extension is in the next write
+	changes, counts := p.takeChanges()
+	longest, begun := p.wantedLease.Load(), time.Now()
+	plan := statedir.Plan{Tokens: p.srv.budgets.Tokens.Last() + tokenBlock, Pause: p.srv.pauseLeft()}
+	if p.mustGrant = p.mustGrant || plan.Pause <= p.grantPrepTime(); p.mustGrant {
+		plan.Pause = max(plan.Pause, lease.Seconds(max(longest, p.formerWanted)))
 	}
-	fallback := k.dir.Fallback()
+	fallback := p.dir.Fallback()
 	written := make(chan error, 1)
-	go func() { written <- k.dir.Update(plan, time.Duration(now), changes) }()
+	go func() { written <- p.dir.Update(plan, time.Duration(now), changes) }()
 	var err error
 	for waiting := true; waiting; {
 		select {
 		case err = <-written:
 			waiting = false
 		case <-time.After(diskTimeout):
-			k.report(&counts, k.dir.Explain(errSlowDisk))
+			p.report(&counts, p.dir.Explain(errSlowDisk))
 		}
 	}
-	if k.writeTime = time.Since(begun); err == nil {
-		if k.mustGrant {
-			k.srv.budgets.Tokens.Reserve(plan.Tokens)
-			k.granting.Store(true)
+	if p.writeTime = time.Since(begun); err == nil {
+		if p.mustGrant {
+			p.srv.budgets.Tokens.Reserve(plan.Tokens)
+			p.granting.Store(true)
 		}
-		k.coveredLease.Store(longest)
+		p.coveredLease.Store(longest)
 	}
-	k.report(&counts, err)
-	k.logFallback(fallback)
+	p.report(&counts, err)
+	p.logFallback(fallback)
 	return err
 }
 
 // logFallback logs when the directory falls back from its database to a text file, or returns to it.
-func (k *persister) logFallback(before error) {
-	switch why := k.dir.Fallback(); {
+func (p *persister) logFallback(before error) {
+	switch why := p.dir.Fallback(); {
 	case why != nil && before == nil:
-		k.srv.log.Warn("STATE_DIR cannot use its database: each change of a lease above 250 s rewrites all of them, "+
+		p.srv.log.Warn("STATE_DIR cannot use its database: each change of a lease above 250 s rewrites all of them, "+
 			"which is safe but slower", "error", why)
 	case why == nil && before != nil:
-		k.srv.log.Info("STATE_DIR uses its database again")
+		p.srv.log.Info("STATE_DIR uses its database again")
 	}
 }
 
 // submit queues the changes of a loop's stored holds for the next write.
-func (k *persister) submit(loop int, changes []shard.Change) {
-	k.inbox.Lock()
-	defer k.inbox.Unlock()
-	k.inbox.changes = append(k.inbox.changes, changes...)
-	k.inbox.counts[loop] += uint64(len(changes))
-	k.wake()
+func (p *persister) submit(loop int, changes []shard.Change) {
+	p.inbox.Lock()
+	defer p.inbox.Unlock()
+	p.inbox.changes = append(p.inbox.changes, changes...)
+	p.inbox.counts[loop] += uint64(len(changes))
+	p.wake()
 }
 
 // takeChanges returns the changes since the last write, and each loop's total count of changes.
-func (k *persister) takeChanges() ([]statedir.Lease, [MaxLoops]uint64) {
-	k.inbox.Lock()
-	changes, counts := k.inbox.changes, k.inbox.counts
-	k.inbox.changes = nil
-	k.inbox.Unlock()
+func (p *persister) takeChanges() ([]statedir.Lease, [MaxLoops]uint64) {
+	p.inbox.Lock()
+	changes, counts := p.inbox.changes, p.inbox.counts
+	p.inbox.changes = nil
+	p.inbox.Unlock()
 	leases := make([]statedir.Lease, len(changes))
 	for i, c := range changes {
 		leases[i] = statedir.Lease{Key: c.Keys, Token: c.Token, Expires: time.Duration(c.Deadline), Terms: c.Terms}
@@ -259,45 +259,45 @@ func (k *persister) takeChanges() ([]statedir.Lease, [MaxLoops]uint64) {
 }
 
 // covers reports whether the pause after a crash would outlast a lease of that length.
-func (k *persister) covers(leaseSeconds uint32) bool {
-	return k == nil || leaseSeconds <= k.coveredLease.Load()
+func (p *persister) covers(leaseSeconds uint32) bool {
+	return p == nil || leaseSeconds <= p.coveredLease.Load()
 }
 
 // requestCover asks for a write that covers a lease of that length. It returns false if the disk is failing,
 // so that the caller should not wait.
-func (k *persister) requestCover(leaseSeconds uint32) bool {
-	for old := k.wantedLease.Load(); leaseSeconds > old; old = k.wantedLease.Load() {
-		if k.wantedLease.CompareAndSwap(old, leaseSeconds) {
+func (p *persister) requestCover(leaseSeconds uint32) bool {
+	for old := p.wantedLease.Load(); leaseSeconds > old; old = p.wantedLease.Load() {
+		if p.wantedLease.CompareAndSwap(old, leaseSeconds) {
 			break
 		}
 	}
-	k.wake()
-	return !k.failing.Load()
+	p.wake()
+	return !p.failing.Load()
 }
 
 // errorText says why the state cannot be written, or is empty if it can.
-func (k *persister) errorText() string {
-	if k != nil {
-		if err := k.lastErr.Load(); err != nil && *err != nil {
+func (p *persister) errorText() string {
+	if p != nil {
+		if err := p.lastErr.Load(); err != nil && *err != nil {
 			return (*err).Error()
 		}
 	}
 	return ""
 }
 
-func (k *persister) wake() {
+func (p *persister) wake() {
 	select {
-	case k.work <- struct{}{}:
+	case p.work <- struct{}{}:
 	default:
 	}
 }
 
 // report tells the loops the result of a write, and up to which of their changes it went.
-func (k *persister) report(counts *[MaxLoops]uint64, err error) {
+func (p *persister) report(counts *[MaxLoops]uint64, err error) {
 	failed := err != nil
-	k.lastErr.Store(&err)
-	k.failing.Store(failed)
-	for _, l := range k.srv.loops {
+	p.lastErr.Store(&err)
+	p.failing.Store(failed)
+	for _, l := range p.srv.loops {
 		l.do(func() { l.handleWritten(counts[l.idx], failed) })
 	}
 }

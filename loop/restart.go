@@ -99,11 +99,11 @@ func (srv *Server) Resume() (bool, error) {
 
 // saveLocks writes all locks at a clean shutdown, so that the next start needs no new pause. The loops must
 // have stopped.
-func (k *persister) saveLocks() error {
-	if k == nil {
+func (p *persister) saveLocks() error {
+	if p == nil {
 		return nil
 	}
-	srv, begun := k.srv, time.Now()
+	srv, begun := p.srv, time.Now()
 	for _, t := range srv.threads {
 		select {
 		case <-t.stopped:
@@ -115,12 +115,12 @@ func (k *persister) saveLocks() error {
 		return errors.New("the locks are not saved, because a panic may have damaged them: the next start pauses as after a crash")
 	}
 	srv.releaseUnsent()
-	k.writeMu.Lock()
-	defer k.writeMu.Unlock()
+	p.writeMu.Lock()
+	defer p.writeMu.Unlock()
 	locks := 0
 	plan := statedir.Plan{Tokens: srv.budgets.Tokens.Last(), Pause: srv.pauseLeft()}
-	plan.Unused = k.dirUnused && plan.Tokens == k.startTokens
-	err := k.dir.Write(plan, srv.locks(&locks))
+	plan.Unused = p.dirUnused && plan.Tokens == p.startTokens
+	err := p.dir.Write(plan, srv.locks(&locks))
 	if err == nil {
 		srv.log.Info("the locks are saved for the next start", "locks", locks, "took", time.Since(begun))
 	}

@@ -85,7 +85,7 @@ func (s *Shard) grant(now lease.Instant, a *Attempt, part, i uint32, e *entry, s
 		s.reserve(part, i, e)
 		return Granted, 0
 	}
-	if a.Limit > 1 && s.journal.forbidsExtended() {
+	if a.Limit > 1 && s.journal.forbidsExtendedRecords() {
 		return Unsupported, 0
 	}
 	if e.kind == sharedKey {

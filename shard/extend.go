@@ -101,7 +101,7 @@ func (s *Shard) extend(now lease.Instant, i uint32, e *entry, x *Extension) {
 	}
 	if s.journal != nil {
 		record := replica.RecordExtend
-		if keep && s.journal.isExtended() {
+		if keep && s.journal.hasExtendedRecords() {
 			record = replica.RecordKeep
 		}
 		s.record(&replica.Record{Kind: record, Token: e.token, Lease: secondsLeft(now, e), Key: s.keys.keyOf(e)})

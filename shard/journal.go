@@ -20,14 +20,14 @@ type journal struct {
 	gate    replica.Gate
 }
 
-func (j *journal) isExtended() bool { return j.gate != nil && j.gate.ExtendedRecords() }
+func (j *journal) hasExtendedRecords() bool { return j.gate != nil && j.gate.ExtendedRecords() }
 
 // The gate says whether every cluster member can apply the newer kinds of record. It can close while an
 // attempt waits, if a member is downgraded, so it is checked before each grant. A grant that has been decided
 // is recorded whatever the gate says by then.
 
-// forbidsExtended reports whether the gate forbids granting a key set or a shared hold now.
-func (j *journal) forbidsExtended() bool {
+// forbidsExtendedRecords reports whether the gate forbids granting a key set or a shared hold now.
+func (j *journal) forbidsExtendedRecords() bool {
 	return j != nil && j.gate != nil && !j.gate.ExtendedRecords()
 }
 
@@ -101,7 +101,7 @@ func (s *Shard) recordGrant(i uint32, e *entry) {
 	r := replica.Record{Kind: replica.RecordGrant, Token: e.token, Lease: uint32(e.leaseSeconds), Key: s.keysOf(e), Terms: s.termsOf(i, e)}
 	// For a set or a shared hold, the gate was checked before the grant. A client's name is omitted if the
 	// gate is closed.
-	if r.Limit != 0 || len(r.Key) > int(e.keyLen) || r.Client != "" && j.isExtended() {
+	if r.Limit != 0 || len(r.Key) > int(e.keyLen) || r.Client != "" && j.hasExtendedRecords() {
 		r.Kind = replica.RecordGrantWith
 	}
 	if e.kind == sharedHold && s.otherLimit(s.readExtra(s.keyEntry(e)), r.Limit) != 0 {

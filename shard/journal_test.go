@@ -118,8 +118,8 @@ func (r *runner) confirm(n uint64) {
 	r.check()
 }
 
-// newLead lets the shard forget all and start from what is committed.
-func (r *runner) newLead() {
+// newLeader lets the shard forget all and start from what is committed.
+func (r *runner) newLeader() {
 	r.Helper()
 	l := r.log
 	r.model.abandon(l.decided.keys)

@@ -76,18 +76,18 @@ func (s *Shard) Look(now lease.Instant, key []byte, hash uint64, waiters int, f 
 }
 
 // Holders calls f for the holds of a key, oldest first, and stops after most of them.
-func (s *Shard) Holders(now lease.Instant, key []byte, hash uint64, most int, f func(*Hold)) {
+func (s *Shard) Holders(now lease.Instant, key []byte, hash uint64, limit int, f func(*Hold)) {
 	_, _, g, group := s.find(fragmentOf(hash), key)
 	if g == 0 {
 		return
 	}
 	for i, e := range s.holdsOf(g, group) {
-		if most <= 0 {
+		if limit <= 0 {
 			return
 		}
 		if h, ok := s.holdOf(now, i, e); ok {
 			f(&h)
-			most--
+			limit--
 		}
 	}
 }

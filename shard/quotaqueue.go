@@ -27,7 +27,7 @@ const (
 
 // quotaQueueOf returns the position of q's queue in s.quotaQueues, or -1.
 func (s *Shard) quotaQueueOf(q *quota.Quota) int {
-	return slices.IndexFunc(s.quotaQueues, func(st quotaQueue) bool { return st.quota == q })
+	return slices.IndexFunc(s.quotaQueues, func(blocked quotaQueue) bool { return blocked.quota == q })
 }
 
 // waitForQuota adds a key to the queue of its quota, unless it is there already.
@@ -52,26 +52,26 @@ func (s *Shard) retryQuotaQueues(now lease.Instant) {
 			}
 		}
 	}
-	s.quotaQueues = slices.DeleteFunc(s.quotaQueues, func(st quotaQueue) bool { return st.entries.Len() == 0 })
+	s.quotaQueues = slices.DeleteFunc(s.quotaQueues, func(blocked quotaQueue) bool { return blocked.entries.Len() == 0 })
 	if s.retryAt = lease.Never; len(s.quotaQueues) != 0 {
 		s.retryAt = now.Add(quotaPollInterval)
 	}
 }
 
 // retryFirst offers the oldest key in st to its waiters. It returns false if the quota is still full.
-func (s *Shard) retryFirst(now lease.Instant, st *quotaQueue) bool {
-	i := *st.entries.At(0)
+func (s *Shard) retryFirst(now lease.Instant, blocked *quotaQueue) bool {
+	i := *blocked.entries.At(0)
 	if !s.entries.Has(i) || !s.readExtra(s.entries.At(i)).inQuotaQueue {
-		st.entries.Pop()
+		blocked.entries.Pop()
 		return true
 	}
 	e := s.entries.At(i)
 	resumed := e.lacksPermit()
 	waits := resumed || e.kind == sharedKey && s.readExtra(e).waiters != 0
-	if q := st.quota; waits && q != nil && q.Holds.Used() >= q.Holds.Limit() {
+	if q := blocked.quota; waits && q != nil && q.Holds.Used() >= q.Holds.Limit() {
 		return false
 	}
-	st.entries.Pop()
+	blocked.entries.Pop()
 	s.ensureExtra(e).inQuotaQueue = false
 	if resumed {
 		s.expire(now, i, e)

@@ -162,7 +162,7 @@ func (r *runner) step() {
 		r.confirm(r.shard.Grants() - r.log.confirmed)
 	default:
 		if r.next(4) == 0 {
-			r.newLead()
+			r.newLeader()
 		}
 	}
 }

@@ -180,7 +180,7 @@ func (s *Shard) advanceSet(now lease.Instant, st *set, o Outcome) {
 }
 
 func (s *Shard) grantSet(now lease.Instant, st *set) {
-	if s.journal.forbidsExtended() {
+	if s.journal.forbidsExtendedRecords() {
 		s.refuseSet(st, Unsupported)
 		return
 	}

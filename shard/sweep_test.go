@@ -51,9 +51,9 @@ func TestSweepTimes(t *testing.T) {
 	nextIs(t, s, lease.Never)
 }
 
-// TestSweepPieces holds that a pass over many keys is done in pieces of bounded
+// TestSweepBatches holds that a pass over many keys is done in pieces of bounded
 // work, a millisecond apart, and finds exactly those whose lease has ended.
-func TestSweepPieces(t *testing.T) {
+func TestSweepBatches(t *testing.T) {
 	const keys = 20_000
 	s := newShard(10, 1<<20, 100)
 	for n := range keys {
