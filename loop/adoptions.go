@@ -6,8 +6,8 @@ import (
 	"ticketing.example/shard"
 )
 
-// adoptions has the key sets that are being adopted, each with the requests about its token that have arrived
-// meanwhile.
+// adoptions has the key sets (several keys under one token) that are being adopted, each with the requests
+// about its token that have arrived meanwhile.
 //
 // After a crash, an extension with a pre-crash token makes that token the holder again (shard/pause.go). For a
 // key set this adoption takes time, because it needs the shards of all its keys. A request that ran meanwhile

@@ -52,7 +52,7 @@ func TestLaneWithRoomIgnoresOtherLoops(t *testing.T) {
 func TestPanicInAResumedSessionClosesOnlyThatOne(t *testing.T) {
 	srv, log := startLeader(t, 1, func(c *Config) { c.Logger = slog.New(slog.DiscardHandler) })
 	l, waiting := srv.loops[0], fillLane(t, srv, 2)
-	queryLoop(l, func() bool { inLane(l)[0].tls = &tlsConn{}; return true }) // it cannot decrypt
+	queryLoop(l, func() bool { inLane(l)[0].tls = &tlsConn{}; return true }) // decrypting will panic
 	log.confirmAll()
 	srv.freeReleasePermits(1)
 	waiting[0].wantEnd()

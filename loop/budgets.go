@@ -33,12 +33,12 @@ type tenant struct {
 	clients  tenantClients
 }
 
-// userBudget is a tenant's part of one server-wide budget. Sessions without a tenant have a single one,
+// userBudget is a tenant's part of one server-wide budget. Sessions without a tenant all use the same one,
 // Server.releaseLane, which spans the whole budget of releases.
 type userBudget struct {
 	kind    permitKind
 	perPass int           // how many sessions a loop resumes in one pass of the poller
-	used    atomic.Int32  // permits held. It stays 0 for releaseLane, whose level is thus the reserve: the whole budget
+	used    atomic.Int32  // permits held; stays 0 for releaseLane, which may thus use the whole budget (see level)
 	waiting atomic.Int32  // the number of queued sessions, on all loops
 	queues  []budgetQueue // indexed by loop; each loop accesses only its own
 }
@@ -197,7 +197,7 @@ func (l *loop) relist(budget *userBudget) {
 	}
 }
 
-// serveBudget resumes up to most sessions while the budget has room, and reports whether it resumed any.
+// serveBudget resumes up to limit sessions while the budget has room, and reports whether it resumed any.
 func (l *loop) serveBudget(budget *userBudget, limit int) bool {
 	q, resumed := &budget.queues[l.idx].sessions, 0
 	for resumed < limit && q.Len() > 0 && ((*q.At(0)).state != open || l.hasRoom(budget)) && !l.thread.Load().broken {

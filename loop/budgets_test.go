@@ -261,7 +261,7 @@ func TestAcquireAboveItsBudgetWaitsForAnotherLoop(t *testing.T) {
 func TestInheritedPermitReturnsIfTheHeirHasClosed(t *testing.T) {
 	srv := startServer(t, twoUsers(t, "max_connections = 1"))
 	count := srv.access.rules.Load().connections["a"]
-	count.Add(1) // that of the connection which was replaced
+	count.Add(1) // the permit of the replaced connection
 	l, heir := srv.loops[0], &session{state: closed, identity: &identity{connections: count}}
 	queryLoop(l, func() bool { (&replacement{loop: l, session: heir}).finish(true); return true })
 	if count.Used() != 0 {

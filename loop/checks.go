@@ -7,8 +7,9 @@ import (
 
 // This file has the assertions of debug builds. Each function is called under "if invariants.Debug".
 
-// checkCounts checks the counters that closing a session relies on. Its last frame waits until inFlight is 0,
-// because it may tell the client that no unanswered request was executed.
+// checkCounts checks the counters that closing a session (a client connection) relies on. The session's last
+// frame waits until inFlight is 0, because that frame may tell the client that no unanswered request was
+// executed.
 func (s *session) checkCounts() {
 	invariants.Assert(s.inFlight >= 0, "a request gets one answer")
 	invariants.Assert(0 <= s.awaitingDisk && s.awaitingDisk <= s.inFlight, "the requests that wait for the disk are among those that were asked")

@@ -24,7 +24,7 @@ type Config struct {
 	MaxTotalWaiters int             // waiters of all keys, 1..65536 (§7)
 	MaxKeys         int             // active keys, 1..16777216 (§7)
 	MaxHold         time.Duration   // longest total hold time with lease extensions, 0..87600h in whole seconds; 0 disables them (§4.6)
-	DrainTimeout    time.Duration   // how long a shutdown waits for sessions, 0..5m
+	DrainTimeout    time.Duration   // how long a shutdown waits for sessions, 0..5m; 0 does not wait
 	Secrets         *auth.Secrets   // nil: no authentication
 	Access          *access.Policy  // nil: no users and no quotas. Its secrets replace Secrets
 	TLS             *tls.Config     // nil: no TLS. It needs a certificate, and CAs for mutual TLS (§8.7)

@@ -16,7 +16,7 @@ func TestLeaseStartsAfterTheCommit(t *testing.T) {
 	const leaseSeconds, late = 200, 150 * time.Second
 	p.acquire(1, 0, leaseSeconds, "k")
 	turn := log.await(l, 1)
-	queryLoop(l, func() bool { // in a turn that has read the clock
+	queryLoop(l, func() bool { // this turn has already read the clock
 		srv.clockOffset.Add(int64(late))
 		srv.Confirm(0, turn.Seq)
 		return true

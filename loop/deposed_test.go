@@ -90,7 +90,7 @@ func TestNotLeadingWithSecret(t *testing.T) {
 	p, response = greet()
 	lead(t, srv, 1, 0)
 	srv.Depose(1, replica.Deposed{Proposed: []uint64{0}, Leader: elsewhere})
-	p.wantSilence(srv) // in the handshake: it stays
+	p.wantSilence(srv) // a session in its handshake stays open
 	p.send(codec.AppendAcquire(response, 1, 0, 30, "k"))
 	p.wantLeader(elsewhere)
 	p.wantNotice(codec.OpMoved, elsewhere)
@@ -254,7 +254,7 @@ type deposing struct {
 	t          *testing.T
 	srv        *Server
 	log        *heldLog
-	l          *loop // whose shard has the keys
+	l          *loop // the loop whose shard has the keys
 	held, free string
 	turns      int
 	others     []*peer
@@ -482,7 +482,7 @@ func TestLeadAgainWhileSessionsEnd(t *testing.T) {
 				return true
 			})
 		}
-		each(func(s *session) { s.inFlight++ }) // as if another loop still had to answer one request
+		each(func(s *session) { s.inFlight++ }) // simulates a request that another loop has yet to answer
 		e.srv.Depose(1, e.log.proposed(""))
 		lead(t, e.srv, 2, 2)
 		each(func(s *session) { home.answer(&message{session: s.id, outcome: shard.Undone}) })

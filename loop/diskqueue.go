@@ -12,11 +12,12 @@ import (
 
 // diskQueue has a loop's answers that wait for a write to a single node's state directory.
 //
-// After a crash, the server pauses for the longest lease that it has written down; such leases are covered. A
-// hold with a longer lease is stored with its key (persister.go). The shard executes every request at once,
-// but the answer waits here until the persister has written what a crash must not lose: the change of a stored
-// hold, or a pause that covers a grant's lease. Later answers about the same hold wait behind it, and all
-// others pass. If the write fails, the waiting grants and extensions are undone.
+// After a crash, the server pauses for the longest lease that it has written down; leases up to that length
+// are covered. An acquire with a longer lease raises that length; an extension beyond it stores the hold with
+// its key (persister.go). The shard executes every request at once, but the answer waits here until the
+// persister has written what a crash must not lose: the change of a stored hold, or a pause that covers a
+// grant's lease. Later answers about the same hold wait behind it, and all others pass. If the write fails,
+// uncovered grants and the extensions that lengthen a lease are undone.
 type diskQueue struct {
 	submitted uint64            // the number of changes given to the persister so far
 	answers   []queuedAnswer    // the waiting answers, in the order of their decisions
@@ -100,8 +101,8 @@ func (l *loop) isUncovered(m *message) bool {
 	return m.outcome == shard.Granted && !l.srv.persister.covers(m.Seconds)
 }
 
-// awaitDisk queues an answer if it has to wait, and reports whether it did. The session's loop gets the
-// interim answer Pending, which returns the request's permit, so a slow disk holds up no other request.
+// awaitDisk queues an answer if it has to wait, and reports whether it did. A request's first answer is then
+// the interim Pending, which returns its permit, so a slow disk holds up no other request.
 func (l *loop) awaitDisk(m *message) bool {
 	queued := queuedAnswer{message: *m}
 	if m.kind == fromClient && (m.outcome == shard.Extended || m.outcome == shard.Released && !l.srv.persister.failing.Load()) {

@@ -147,7 +147,7 @@ func TestPlannedRestartKeepsASet(t *testing.T) {
 	life(t, path, func(t *testing.T, srv *Server) {
 		token = dialAs(t, srv, "a").do(acquireWith(1, 0, 1, "a b c d"), codec.OpGranted)
 	})
-	srv := startOn(t, path) // with another number of loops
+	srv := startOn(t, path) // the new server has another number of loops
 	p := dialAs(t, srv, "b")
 	p.do(acquireWith(1, 0, 1, "d"), codec.OpTimeout)
 	p.do(codec.AppendRelease(nil, token, "a"), codec.OpNotHeld)

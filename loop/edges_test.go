@@ -24,9 +24,9 @@ import (
 type socketEdge struct {
 	name  string
 	leave func(p *peer)     // how the first waiters leave; nil: they stay
-	pass  func(srv *Server) // what time does meanwhile; nil: nothing
-	lease uint8             // of the holder
-	wait  uint8             // of the first waiters
+	pass  func(srv *Server) // advances the time meanwhile; may be nil
+	lease uint8             // the holder's lease
+	wait  uint8             // the first waiters' wait
 }
 
 var socketEdges = []socketEdge{
@@ -93,7 +93,7 @@ type socketRound struct {
 	keys                []string
 	holder, first, next *peer
 	attempts            uint64
-	seen                map[string]int // who was told what
+	seen                map[string]int // counts the outcomes that the clients got
 }
 
 // run lets every key meet the edge once.
@@ -161,7 +161,7 @@ func (r *socketRound) finish(tokens map[string]uint64) {
 		}
 		tokens[string(g.Text)] = g.Token
 	}
-	got := map[string]uint64{} // what the next has been granted
+	got := map[string]uint64{} // the tokens granted to r.next
 	firsts := r.firsts()
 	for _, g := range r.judged(r.next) { // all that was granted so far, and no client has released the first's
 		rises(g)
@@ -229,7 +229,7 @@ func (r *socketRound) firsts() map[string]codec.Reply {
 
 // judged returns the grants that were on their way to p by now.
 func (r *socketRound) judged(p *peer) (grants []codec.Reply) {
-	for _, l := range r.srv.loops { // what loops have for one another is taken in
+	for _, l := range r.srv.loops { // lets each loop receive its mail
 		queryLoop(l, func() bool { return true })
 	}
 	for _, k := range []string{r.keys[0], r.keys[len(r.keys)-1]} { // one of each loop

@@ -17,7 +17,7 @@ type EndReason uint8
 // The reasons for which a session closes. The table endings says what each one sends and logs.
 const (
 	EndClient           EndReason = iota // the client closed, between frames
-	EndReset                             // the connection broke: RST, failed keep-alive, or a write error
+	EndReset                             // the connection broke, was replaced by its client, or exceeded max_connections
 	EndBadOp                             // unknown request type (§1.4)
 	EndNoExtensions                      // the client tried to extend a lease, or queried MAX_HOLD, while MAX_HOLD is 0 (§4.6)
 	EndBadRequest                        // a malformed frame, or EOF or a timeout inside one (§1.6)

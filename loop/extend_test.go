@@ -55,7 +55,7 @@ func TestExtensions(t *testing.T) {
 				{token, 2, codec.OpExtended, token},
 			} {
 				begun := time.Now()
-				q.extend(c.token, c.seconds, key) // from any connection
+				q.extend(c.token, c.seconds, key) // any connection may extend
 				if r := q.want(c.want); r.Token != c.answer || string(r.Text) != key {
 					t.Errorf("extend token %d by %d s: %c %d %s", c.token, c.seconds, r.Op, r.Token, r.Text)
 				}

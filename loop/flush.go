@@ -6,9 +6,10 @@ import (
 	"ticketing.example/internal/socket"
 )
 
-// flushSession runs at the end of a turn for each session that the turn has marked as dirty. It writes the
-// output, resumes input that had to wait, and moves a closing session to its next state (session.go). Other
-// code only marks sessions, so the replies of one turn leave in one write.
+// flushSession runs at the end of a turn (the handling of one event) for each session, or client connection,
+// that the turn has marked as dirty. It writes the output, resumes input that had to wait, and moves a closing
+// session to its next state (session.go). Other code only marks sessions, so the replies of one turn leave in
+// one write.
 func (l *loop) flushSession(s *session) {
 	if s.state >= halfClosed {
 		l.removeWaiters(s)
@@ -80,7 +81,8 @@ func (l *loop) afterFlush(s *session) {
 }
 
 // remove closes the descriptor of s and frees its resources. Grants that the client never got are released, so
-// that their keys do not stay locked. No other function of a running loop closes a session's descriptor.
+// that their keys do not stay locked. While the loop runs, no other function closes the descriptor of a
+// session that has a slot.
 func (l *loop) remove(s *session) {
 	if s.fd < 0 {
 		return

@@ -54,7 +54,7 @@ func TestQueuedAttemptMixesOnlyWhileTheGateIsOpen(t *testing.T) {
 		wantWaiters(t, srv, 1)
 		closed.Store(!open)
 		p.do(codec.AppendRelease(nil, first, "pool"), codec.OpReleased)
-		if !open { // it stays first in the queue, until it has the key for itself
+		if !open { // the waiter stays first in the queue until the key is free
 			if got := p.inspect("pool"); got.Holders != 1 || got.Waiters != 1 {
 				t.Fatalf("%+v", got)
 			}
@@ -97,7 +97,7 @@ func TestQueuedSetsAndSharedHoldsAreRefusedOnceTheGateCloses(t *testing.T) {
 			token := holder.token(0, 200, c.held)
 			p.do(acquireWith(1, 600, c.limit, c.wanted))
 			wantWaiters(t, srv, 1)
-			p.do(acquireWith(2, 600, 1, c.held)) // its name is left out
+			p.do(acquireWith(2, 600, 1, c.held)) // the record will omit the client's name
 			wantWaiters(t, srv, 2)
 			log.outdated.Store(true)
 			holder.do(codec.AppendRelease(nil, token, c.held), codec.OpReleased)

@@ -10,9 +10,9 @@ import (
 	"ticketing.example/codec"
 )
 
-// greet starts the authentication handshake of s. In both protocols the server speaks first, with a nonce if
-// it needs a secret, and the client answers with a digest of the secret and the nonce (§8). Protocol 3 calls
-// that answer a proof.
+// greet starts the authentication handshake of s. In both protocols the server speaks first, with a nonce. If
+// the server has a secret, the client answers with a digest of the secret and the nonce (§8). Protocol 3 calls
+// that answer a proof, and requires it even without a secret.
 func (l *loop) greet(s *session) {
 	var text [auth.V3HelloSize]byte
 	switch {

@@ -76,7 +76,7 @@ func TestSnapshotOfHungLoop(t *testing.T) {
 		}
 	}
 	goOn()
-	for range 2 { // what was asked before, and again
+	for range 2 { // the outstanding request, then a new one
 		before := srv.Snapshot(t.Context(), 0).Loops[1].At
 		eventually(t, "the loop publishes", func() bool { return srv.Snapshot(t.Context(), 0).Loops[1].At.After(before) })
 	}

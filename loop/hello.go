@@ -6,9 +6,9 @@ import (
 	"ticketing.example/codec"
 )
 
-// handleHello answers a hello or a query for MAX_HOLD. A hello is the frame with which a client opts in to the
-// protocol extensions, and states its client id and holder name (E1). Both replies carry MAX_HOLD, in seconds,
-// in the ID field.
+// handleHello answers a hello or a query for MAX_HOLD, the longest total hold time. A hello is the frame with
+// which a client opts in to the protocol extensions, and states its client id and holder name (E1). Both
+// replies carry MAX_HOLD, in seconds, in the ID field.
 func (l *loop) handleHello(s *session, m *message) bool {
 	if m.Verb == codec.VerbMaxHold {
 		m.ID = uint64(l.srv.cfg.MaxHold / time.Second)

@@ -64,7 +64,7 @@ type peer struct {
 
 	extended bool         // has sent a hello
 	last     codec.Reply2 // after a hello: the last reply
-	since    time.Time    // of the connection
+	since    time.Time    // when the connection was opened
 }
 
 const replyTimeout = time.Minute

@@ -122,7 +122,7 @@ func bringBackHolds(t *testing.T) {
 	}
 	b := logIn2(t, srv, "b")
 	for b.do(codec.AppendRenew(nil, token, 100, 1, "b/k")); b.next().Op != codec.OpExtended; b.do(codec.AppendRenew(nil, token, 100, 1, "b/k")) {
-		if b.last.Op != codec.OpRefused { // that is a slow disk
+		if b.last.Op != codec.OpRefused { // a slow disk causes a refusal
 			t.Fatalf("the live holder gets %c", b.last.Op)
 		}
 	}

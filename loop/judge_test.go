@@ -35,8 +35,8 @@ type ticket struct {
 // grant is an A that was read.
 type grant struct {
 	key   string
-	since lease.Instant // its lease began then at the earliest
-	ends  lease.Instant // and has not ended before
+	since lease.Instant // the earliest possible start of the lease
+	ends  lease.Instant // the earliest possible expiry
 	read  lease.Instant
 }
 
@@ -100,7 +100,7 @@ func (a *attempt) decided() bool { return a.wait == 0 }
 // giveUp is a release that was sent.
 type giveUp struct {
 	ticket
-	live   bool // its token was known to hold the key, and no client had sent a release
+	live   bool // the token was known to hold the key, and no client had sent a release
 	answer codec.Op
 }
 

@@ -20,12 +20,13 @@ var ErrStopped = errors.New("the server has stopped")
 var errLoad = errors.New("a loop could not take over its keys")
 
 const (
-	// lostLeaderTimeout is how long a session whose requests are in doubt waits for the new leader's address,
-	// which its last frame L carries. An election nearly always takes less.
+	// lostLeaderTimeout is how long a session (a client connection) whose requests may have been executed
+	// waits for the new leader's address, which its last frame, L, carries. An election nearly always takes
+	// less.
 	lostLeaderTimeout = 2 * time.Second
 
-	// movedTimeout is how long a session waits for that address for a redirect (M), before it gets the error
-	// no_leader. After a leadership transfer, the new leader is known within milliseconds.
+	// movedTimeout is how long a session waits for that address for a redirect (the frame M, moved), before it
+	// gets the error no_leader. After a leadership transfer, the new leader is known within milliseconds.
 	movedTimeout = 150 * time.Millisecond
 
 	// loadsPerTurn is how many holds a new leader's loop loads in one turn: less than a millisecond.

@@ -179,7 +179,7 @@ func TestFailingDiskIsNotALostLock(t *testing.T) {
 	srv.persister.failing.Store(false) // an earlier write may have met the failure
 	p.do(codec.AppendRenew(nil, token, 600, 1, "k"))
 	p.inspect("k")
-	other.do(codec.AppendRenew(nil, token, 200, 1, "k")) // it relies on the one before
+	other.do(codec.AppendRenew(nil, token, 200, 1, "k")) // this renewal relies on the previous one
 	other.inspect("k")
 	srv.persister.writeMu.Unlock()
 	p.wantRefusal(codec.RefusalUnavailable)
@@ -233,7 +233,7 @@ func TestHolderWithoutALimitIsNeverDisplaced(t *testing.T) {
 	one, two := p.do(acquireWith(1, 0, 3, "pool"), codec.OpGranted), p.do(acquireWith(2, 0, 3, "pool"), codec.OpGranted)
 	path = crashed(t, path)
 	dial2(t, startOn(t, path), "a", 0, 1).do(codec.AppendExtendWith(nil, one, 240, 0, false, "pool"), codec.OpExtended)
-	for range 2 { // its lease outlasts the pause, so each start must store it again
+	for range 2 { // the lease outlasts the pause, so each start must store it again
 		path = crashed(t, path)
 		p = dial2(t, startOn(t, path), "a", 0, 1)
 		p.do(codec.AppendExtendWith(nil, two, 240, 3, false, "pool"), codec.OpNotHeld)

@@ -33,7 +33,7 @@ const (
 	maxSpareBuffers = 32
 
 	// maxFlushes is how many sessions the loops of a thread together flush in one turn, at 10 to 30 µs of
-	// system calls each. Each loop may flush at least minFlushes.
+	// system calls each; the rest wait in loop.backlog. Each loop may flush at least minFlushes.
 	maxFlushes, minFlushes = 40, 5
 
 	// taskTimeSlice is how long a thread runs tasks before it leaves its other loops' tasks for the poller's

@@ -131,7 +131,7 @@ func (srv *Server) Lock(ctx context.Context, key string, waiters int) (lock Lock
 	return srv.lockOf(&seen.hold), seen.queue, true, nil
 }
 
-// Holders returns the holders of a key, oldest first, and stops after most of them.
+// Holders returns the holders of a key, oldest first, and no more than limit.
 func (srv *Server) Holders(ctx context.Context, key string, limit int) ([]Lock, error) {
 	dst, hash := srv.shardOf([]byte(key))
 	l := srv.loops[dst]

@@ -10,6 +10,9 @@ import (
 	"ticketing.example/shard"
 )
 
+// This file carries requests and answers between event loops. Messages travel in batches, and each loop
+// receives them in its mailbox.
+
 // messageKind says what a message is about. A shard answers the kinds up to operatorRelease.
 type messageKind uint8
 

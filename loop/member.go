@@ -16,9 +16,9 @@ import (
 // member is the cluster state of one loop. On a single node it is nil, and its methods do nothing.
 //
 // The leader's shard executes a request at once, but the decision is valid only when the replicated log has
-// committed it. So the shard's loop withholds the answer. At the end of each turn (one pass of the loop) it
-// submits that turn's records to the log. When the log confirms the turn, the leases start and the answers go
-// to their sessions. leadership.go handles the answers that are still withheld when leadership is lost.
+// committed it. So the shard's loop withholds the answer. At the end of each turn (the handling of one event)
+// it submits that turn's records to the log. When the log confirms the turn, the leases start and the answers
+// go to their sessions. leadership.go handles the answers that are still withheld when leadership is lost.
 type member struct {
 	loop *loop
 

@@ -141,8 +141,8 @@ func (p *persister) run(ctx context.Context) {
 }
 
 // nextCountdown returns the delay until the remaining pause is written again. That is normally the next whole
-// second, the disk's resolution. A slow disk is written less often, which leaves it free for the extensions of
-// pre-crash holders.
+// second, since the pause is stored in seconds. A slow disk is written less often, which leaves it free for
+// the extensions of pre-crash holders.
 func (p *persister) nextCountdown() time.Duration {
 	p.writeMu.Lock()
 	defer p.writeMu.Unlock()

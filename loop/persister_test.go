@@ -437,7 +437,7 @@ func TestStateIsWrittenInTime(t *testing.T) {
 		}
 
 		srv.persister.wake()
-		synctest.Wait() // it has failed
+		synctest.Wait() // the write has failed
 		if err := os.Mkdir(path, 0o700); err != nil {
 			t.Fatal(err)
 		}

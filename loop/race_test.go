@@ -13,7 +13,7 @@ func TestHalfClosedClientReadsMeanwhile(t *testing.T) {
 	l := srv.loops[0]
 	rounds := 40
 	if tlsOfTests != nil {
-		rounds = 5 // it is the same code; encryption under the race detector is slow
+		rounds = 5 // TLS runs the same code, and encryption is slow under the race detector
 	}
 	for round := range rounds {
 		p := dial(t, srv)

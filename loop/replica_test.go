@@ -22,9 +22,9 @@ type heldLog struct {
 	srv *Server
 
 	mu    sync.Mutex
-	turns [][]replica.Turn // by loop, all there were
-	keys  [][]string       // by loop and turn: what its records say, as text
-	done  []uint64         // by loop, the last confirmed
+	turns [][]replica.Turn // all submitted turns of each loop
+	keys  [][]string       // the records as text, indexed by loop and turn
+	done  []uint64         // the last confirmed turn of each loop
 	auto  bool             // confirm at once
 
 	outdated atomic.Bool // a member knows no extended records
@@ -68,7 +68,7 @@ func startMember(t testing.TB, loops int, change func(*Config)) (*Server, *heldL
 			change(c)
 		}
 	})
-	t.Cleanup(r.confirmAll) // what the drain waits for
+	t.Cleanup(r.confirmAll) // the drain waits for confirmations
 	return r.srv, r
 }
 

@@ -131,7 +131,8 @@ func (l *loop) toSession(m *message) {
 	l.deliver(m)
 }
 
-// deliver is toSession after the disk. In a cluster the answer still waits for its commit (withhold).
+// deliver passes an answer that need not wait for the disk to its session's loop. In a cluster the answer
+// first waits for its commit (withhold).
 func (l *loop) deliver(m *message) {
 	if l.member.withhold(m) {
 		return

@@ -53,14 +53,14 @@ type Snapshot struct {
 	Gauges       []Gauge
 	MaxWaiters   int          // limit of waiters per key
 	Accepted     uint64       // connections accepted and served
-	Refused      uint64       // connections closed at once, because MAX_CONNECTIONS was reached
-	AcceptErrors uint64       // accept(2) failures, such as a lack of file descriptors
+	Refused      uint64       // connections closed because MAX_CONNECTIONS or a user's max_connections was reached
+	AcceptErrors uint64       // connections that could not be accepted or polled, as when descriptors run out
 	TLS          *TLSSnapshot // nil without TLS
 	Threads      int          // threads that run loops now
 	Busy         float64      // the fraction of the last second, or less, that the busiest thread worked
 	Moves        uint64       // how often a loop has moved to another thread
 	V3           *V3          // nil without protocol 3
-	Panics       uint64       // recovered panics, each of which closed one session
+	Panics       uint64       // recovered panics; each closed the session being served, or stopped a cluster node
 	Quotas       *quota.Table // the quotas with their live counts; nil without any
 	Denials      uint64       // requests for a key that their user may not use
 }

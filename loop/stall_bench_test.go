@@ -58,7 +58,7 @@ func benchmarkStall(b *testing.B, loops int) {
 			peers, p.r = append(peers, p), nil
 		}
 		wantWaiters(b, srv, connections)
-		runtime.GC() // of the clients' buffers
+		runtime.GC() // frees the clients' buffers
 		measure("connections", func() { _, _ = srv.Connections(b.Context()) })
 		measure("keys", func() { _ = srv.Locks(b.Context(), func(*Lock) {}) })
 		measure("step-down", func() {

@@ -148,7 +148,7 @@ func TestReleaseLane(t *testing.T) {
 	timeouts := 0
 	for i := 0; i < more; {
 		n := q.next()
-		if n.Op == codec.OpTimeout && n.Owner == 7 { // of the nearer shard: may come earlier
+		if n.Op == codec.OpTimeout && n.Owner == 7 { // the nearer shard's timeout may come earlier
 			timeouts++
 			continue
 		}

@@ -24,12 +24,12 @@ type stream struct {
 	letters []letter
 
 	// With the judge's mutex.
-	nonce    *[auth.NonceSize]byte // of the greeting; nil until it was read
+	nonce    *[auth.NonceSize]byte // the greeting's nonce; nil until it was read
 	shaking  bool                  // the digest is not sent yet
 	rest     []byte                // sent, and no whole frame or line
 	cut      bool                  // a record has been sent in part
 	begun    lease.Instant         // when the first byte of rest or of that record was sent
-	fault    codec.Reason          // what is wrong with what was sent
+	fault    codec.Reason          // the error in the bytes that were sent
 	attempts []*attempt
 	releases []*giveUp
 	said     string // reason of the E that was read

@@ -21,13 +21,13 @@ type program struct {
 	j        *judge
 	secrets  *auth.Secrets
 	code     []byte
-	calm     bool   // in the end no time passes before all have left
-	version  uint16 // of TLS; 0: none
+	calm     bool   // at the end, no time passes until all clients have left
+	version  uint16 // the TLS version; 0 without TLS
 	enrolled uint64 // sessions that loops had before
 	streams  [4]*stream
 	all      []*stream
 	before   uint64   // connections that were taken before
-	stalled  []func() // by loop; nil while it runs
+	stalled  []func() // indexed by loop; nil while that loop runs
 	owners   uint64
 	syncKeys []string // one of each loop
 	trace    []string
@@ -265,7 +265,7 @@ func (p *program) jump(d time.Duration) {
 	p.pass(d)
 	for i, s := range p.streams {
 		if s != nil && (s.shaking || s.inside()) && d > 0 {
-			p.leave(byte(i), 11, 0) // it is ended for its delay, or by this: the E is the same
+			p.leave(byte(i), 11, 0) // the timeout or this call closes the session, with the same error
 		}
 	}
 }

@@ -91,8 +91,7 @@ func (l *loop) dispatchSurplus(s *session, m *message) bool {
 }
 
 // replacement is the search for a session that a surplus one can replace: its predecessor in the channel, or
-// else a session that has been silent. A connection that the client still uses for another channel is not
-// replaced.
+// else a session that has been silent for silenceTimeout. The client's other connections stay open.
 type replacement struct {
 	loop                *loop
 	session             *session
@@ -130,8 +129,8 @@ func (r *replacement) replaces(l *loop, former *session, ifSilent bool) bool {
 	return ifSilent && former.inFlight == 0 && (former.pause == running || former.out.blocked) && l.now.Sub(former.lastReadAt) >= silenceTimeout
 }
 
-// finish admits the session if it has inherited the replaced session's permit, or if another is free by now.
-// Otherwise it closes the session.
+// finish admits the session if it has inherited the replaced session's permit of max_connections, or if
+// another is free by now. Otherwise it closes the session.
 func (r *replacement) finish(inherited bool) {
 	l, s := r.loop, r.session
 	switch {

@@ -58,7 +58,7 @@ func serveBench(kind string) error {
 // benched is a server process.
 type benched struct {
 	*servertest.Process
-	tls *tls.Config // of clients; nil without
+	tls *tls.Config // the clients' configuration; nil without TLS
 }
 
 func startBenched(b *testing.B, kind string) *benched {

@@ -52,11 +52,11 @@ func silentHandshakes(t *testing.T) (conclusive bool) {
 		c := dialRaw(t, srv)
 		all = append(all, c)
 		switch i % 4 {
-		case 1: // in the middle of the header
+		case 1: // the client stalls inside the header
 			_, _ = c.Write(hello.Bytes()[:3])
-		case 2: // in the middle of the message
+		case 2: // the client stalls inside the message
 			_, _ = c.Write(hello.Bytes()[:hello.Len()-1])
-		case 3: // it does not answer the server
+		case 3: // the client does not answer the server
 			_, _ = c.Write(hello.Bytes())
 		}
 	}

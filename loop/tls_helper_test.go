@@ -14,7 +14,7 @@ import (
 )
 
 var (
-	tlsOfTests *tls.Config // what startServer starts servers with
+	tlsOfTests *tls.Config // the configuration that startServer uses
 	finOfTests bool        // clients send a FIN behind close_notify
 )
 

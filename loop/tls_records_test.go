@@ -224,7 +224,7 @@ func TestTLSRekey(t *testing.T) {
 	srv := startTLS(t)
 	f := newForger(t, srv)
 	frame := string(codec.AppendRelease(nil, 1, "k"))
-	for i := range 200 { // in all, more than the bytes without data that may come in a row
+	for i := range 200 { // the total exceeds the limit on consecutive bytes without data
 		b := f.record(recordOfData, frame[:5])
 		b = append(b, f.rekey()...)
 		b = append(b, f.record(recordOfData, frame[5:])...)

@@ -190,7 +190,7 @@ func TestSlowHalfClosedClient(t *testing.T) {
 			}
 			p.wantEnd()
 			eventually(t, "the session is gone", func() bool { return srv.live.Load() == 0 })
-			q := dial(t, srv) // its descriptor is likely that of the session before
+			q := dial(t, srv) // q probably gets the previous session's descriptor
 			q.acquire(9, 0, 30, held)
 			q.want(codec.OpTimeout)
 		})

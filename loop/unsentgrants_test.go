@@ -61,7 +61,7 @@ func TestUnsentGrantOfSlowClientIsReleased(t *testing.T) {
 			q := dial(t, srv)
 			q.acquire(1, 0, 30, "unsent")
 			q.want(codec.OpGranted)
-			q.acquire(1, 0, 30, held) // its A was read: the lease stands
+			q.acquire(1, 0, 30, held) // this grant was read, so its lease stands
 			q.want(codec.OpTimeout)
 		})
 	}
@@ -77,7 +77,7 @@ func TestUnsentGrantGoesToTheNext(t *testing.T) {
 	eventually(t, "it waits", func() bool { return srv.budgets.Waiters.Used() == 1 })
 	if n := queryLoop(l, func() int {
 		s := l.slots[0].session
-		l.reply(s, &message{Command: codec.Command{Token: token, Keys: []byte("k")}}, codec.StatusGranted) // as if it had not been sent yet
+		l.reply(s, &message{Command: codec.Command{Token: token, Keys: []byte("k")}}, codec.StatusGranted) // simulates an unsent grant
 		l.endSession(s, EndReset)
 		l.finish()
 		return len(l.shard.Events())

@@ -97,7 +97,8 @@ func (l *loop) rebind(s *session, r *rules) {
 	}
 }
 
-// Quotas returns the quotas with their live counts; nil if there are none. Only a leader counts.
+// Quotas returns the quotas with their live counts; nil if there are none. In a cluster, only the leader
+// counts.
 func (srv *Server) Quotas() *quota.Table {
 	return cmp.Or(srv.access.rules.Load(), &rules{}).quotas
 }

@@ -73,7 +73,7 @@ func userTurns(t testing.TB, leader, withRules bool, f func(pairs func())) {
 
 func TestUserBudgetsAllocateNothing(t *testing.T) {
 	userTurns(t, true, true, func(pairs func()) {
-		if n := testing.AllocsPerRun(200, pairs); n >= 16 { // of 64 pairs; other goroutines count too
+		if n := testing.AllocsPerRun(200, pairs); n >= 16 { // a run has 64 pairs; other goroutines count too
 			t.Errorf("%v allocations", n)
 		}
 	})

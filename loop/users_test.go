@@ -212,7 +212,7 @@ func userDrivers(t testing.TB, withRules bool, connections int) (*Server, []*dri
 
 func TestAccessRulesAllocateNothing(t *testing.T) {
 	_, drivers := userDrivers(t, true, 1)
-	if n := testing.AllocsPerRun(200, func() { drivers[0].pairs(t) }); n >= 16 { // of 64 pairs; other goroutines count too
+	if n := testing.AllocsPerRun(200, func() { drivers[0].pairs(t) }); n >= 16 { // a run has 64 pairs; other goroutines count too
 		t.Errorf("%v allocations", n)
 	}
 }

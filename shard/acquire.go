@@ -7,8 +7,8 @@ import "ticketing.example/lease"
 // key's queue (queue.go).
 
 // Acquire handles a request for a lock (§3). It returns the outcome, and the token if the key was granted.
-// Parked means that the attempt waits in the key's queue; an Event of a later command has the final outcome. A
-// key set always returns Pending.
+// Parked means that the attempt waits in the key's queue; an Event of a later command has the final outcome.
+// For a key set (set.go) the outcome is always Pending.
 //
 // For a new key or shared hold, the budget of keys is checked before the tokens. For a held key, the limit of
 // its queue is checked before the budget of waiters. A refused attempt changes nothing.

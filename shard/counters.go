@@ -9,8 +9,8 @@ import (
 // Counters count what a shard has done since it was created. Only the shard's goroutine may access them; copy
 // the struct to publish it.
 //
-// Every Acquire is finally counted in exactly one of Granted, TimedOut, Left and the Busy fields. Parked
-// counts the attempts that waited, whatever their outcome.
+// Unless it is Unsupported, an Acquire is finally counted in exactly one of Granted, TimedOut, Left and the
+// Busy fields. Parked counts the attempts that waited, whatever their outcome.
 type Counters struct {
 	Granted  uint64 // attempts granted, at once or by a hand-over
 	TimedOut uint64 // attempts that timed out, including those with wait 0
@@ -23,7 +23,7 @@ type Counters struct {
 	BusyTokens  uint64 // attempts refused: tokens have run out
 	BusyQuota   uint64 // attempts refused: the quota of their prefix was full
 
-	Released    uint64 // successful releases
+	Released    uint64 // holds ended by a release, a cancel or an operator
 	NotHeld     uint64 // failed releases, except probes (token 0)
 	Extended    uint64 // successful lease extensions
 	NotExtended uint64 // extensions refused

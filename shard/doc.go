@@ -4,8 +4,8 @@
 // A shard owns the keys that hash to it, with their leases, queues and timers. Each command (Acquire, Release,
 // RemoveWaiters, Advance) takes the current instant as an argument. Outcomes for clients other than the caller
 // are returned as events. A shard never reads a clock, starts a goroutine, takes a lock, logs or does I/O. It
-// belongs to one goroutine; shards share only the Budgets and the key sets that span them. Package loop runs
-// one shard per event loop.
+// belongs to one goroutine; shards share only the Budgets, the quotas and the key sets that span them. Package
+// loop runs one shard per event loop.
 //
 // Citations such as §3.7 refer to docs/reference/protocol.md, and those such as E8 to
 // docs/reference/protocol-extensions.md.

@@ -59,8 +59,8 @@ type edgeRunner struct {
 	key    string
 	hash   uint64
 	waiter Session
-	answer string         // of the last release
-	seen   map[string]int // what came of the rounds
+	answer string         // the answer to the last release
+	seen   map[string]int // counts the outcomes of the rounds
 }
 
 // TestEdges is the race of two things for one waiter, again and again.

@@ -3,8 +3,8 @@ package shard
 import "ticketing.example/lease"
 
 // expiries is a min-heap of the leases that must expire on time. In a cluster that is every lease; on a single
-// node, only leases with waiters, shared holds, key sets and stored holds. The others expire lazily, at the
-// next command on their key or in the sweep.
+// node, only the leases of keys with waiters, of shared holds, of key sets, and of holds stored on disk. The
+// others expire lazily, at the next command on their key or in the sweep.
 //
 // A release or an extension leaves a stale item in the heap. An item is valid only while its entry has the
 // same token and deadline, so it never expires a later hold.

@@ -22,9 +22,9 @@ type journal struct {
 
 func (j *journal) hasExtendedRecords() bool { return j.gate != nil && j.gate.ExtendedRecords() }
 
-// The gate says whether every cluster member can apply the newer kinds of record. It can close while an
-// attempt waits, if a member is downgraded, so it is checked before each grant. A grant that has been decided
-// is recorded whatever the gate says by then.
+// The journal's gate says whether every cluster member can apply the newer kinds of record. It can close while
+// an attempt waits, if a member is downgraded, so it is checked before each grant. A grant that has been
+// decided is recorded whatever the gate says by then.
 
 // forbidsExtendedRecords reports whether the gate forbids granting a key set or a shared hold now.
 func (j *journal) forbidsExtendedRecords() bool {

@@ -56,7 +56,7 @@ func (m *replay) apply(f failer, b []byte) (grants int) {
 type log struct {
 	decided, committed replay
 	entries            [][]byte // records of commands that are not in committed, in order
-	grants             uint64   // in decided
+	grants             uint64   // the number of grants in decided
 	confirmed          uint64
 }
 
@@ -84,7 +84,7 @@ func (r *runner) replayRecords() {
 			key := string(s.keys.keyOf(e))
 			h := replica.Held{Key: key, Token: e.token, Lease: lease.Seconds(e.leaseSeconds)}
 			if e.flags&extended != 0 {
-				h.Lease = r.log.decided.keys[key].Lease // from now on; the entry counts from the grant
+				h.Lease = r.log.decided.keys[key].Lease // the record counts from now, the entry from the grant
 			}
 			entries[key] = h
 		}

@@ -168,7 +168,7 @@ func checkState(f failer, s *Shard) {
 			}
 			n, prev = n+1, j
 			if w.part != 0 {
-				inSessions++ // by its set
+				inSessions++ // the session lists the waiter's set
 			}
 		}
 		if n != x.waiters || x.tail != prev {

@@ -60,7 +60,7 @@ func TestQueueLimit(t *testing.T) {
 		expect(t, s, start, attempt("k"), BusyQueue)
 		zero := attempt("k")
 		zero.WaitSeconds = 0
-		expect(t, s, start, zero, TimedOut) // it never queues, so no queue is full for it
+		expect(t, s, start, zero, TimedOut) // a try-lock never queues, so a full queue does not matter
 		expect(t, s, start, attempt("other"), Granted)
 		releases(t, s, start, "k", token, true) // the first is granted: room for one
 		expect(t, s, start, attempt("k"), Parked)

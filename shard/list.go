@@ -75,7 +75,7 @@ func (s *Shard) Look(now lease.Instant, key []byte, hash uint64, waiters int, f 
 	return h, true
 }
 
-// Holders calls f for the holds of a key, oldest first, and stops after most of them.
+// Holders calls f for the holds of a key, oldest first, and at most limit times.
 func (s *Shard) Holders(now lease.Instant, key []byte, hash uint64, limit int, f func(*Hold)) {
 	_, _, g, group := s.find(fragmentOf(hash), key)
 	if g == 0 {

@@ -30,7 +30,7 @@ func (r *runner) compareList() {
 			if h.Deadline != k.ends || h.Waiters != len(k.queue) || h.WaitingSince != first {
 				r.Fatalf("%.4s is listed as %+v, not as %+v", key, *h, *k)
 			}
-			if k.lease == 0 { // by an unknown client
+			if k.lease == 0 { // an unknown client holds the key
 				if h.Granted != 0 || h.Connection != 0 || h.Owner != 0 {
 					r.Fatalf("%.4s is listed as %+v, and its holder is not known", key, *h)
 				}

@@ -157,9 +157,9 @@ func TestCollidingKeys(t *testing.T) {
 		func(int) uint64 { return 42 },                                   // equal
 		func(n int) uint64 { return uint64(n)<<32 | 43 },                 // equal low half
 		func(n int) uint64 { return uint64(unspread(^uint32(n % 3))) },   // wrap around
-		func(n int) uint64 { return xxhash.Sum64String(fmt.Sprint(n)) },  // as they come
-		func(n int) uint64 { return uint64(unspread(uint32(n) * 1e6)) },  // in order
-		func(n int) uint64 { return xxhash.Sum64String(fmt.Sprint(-n)) }, // as they come
+		func(n int) uint64 { return xxhash.Sum64String(fmt.Sprint(n)) },  // random
+		func(n int) uint64 { return uint64(unspread(uint32(n) * 1e6)) },  // ascending
+		func(n int) uint64 { return xxhash.Sum64String(fmt.Sprint(-n)) }, // random
 	}
 	type held struct {
 		key   []byte

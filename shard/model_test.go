@@ -41,7 +41,7 @@ type model struct {
 type modelKey struct {
 	token uint64
 	ends  lease.Instant
-	lease time.Duration // from the grant to the end; 0: released, or the holder is unknown
+	lease time.Duration // the time from grant to expiry; 0 if released, or the holder is unknown
 	queue []modelWaiter
 }
 
@@ -75,7 +75,7 @@ func (m *model) acquire(now lease.Instant, a *Attempt, got Outcome, token uint64
 	m.time(now, events, key)
 	k := m.keys[key]
 	held := k != nil && k.ends > now
-	freed := m.keysUsed - keys // what time freed before the attempt was looked at
+	freed := m.keysUsed - keys // keys that expiry freed before the attempt was handled
 	if got == Granted || got == Parked && !held {
 		freed++
 	}

@@ -19,7 +19,7 @@ type Session struct {
 type Attempt struct {
 	Key          []byte // 1..128 bytes (§2), checked by the caller
 	Hash         uint64 // hash of Key; every command must use the same function
-	Owner        uint64 // the client's id for this attempt, returned with the outcome
+	Owner        uint64 // a number that the client chose for this attempt, returned with the outcome
 	Session      Session
 	Connection   uint32 // the connection's number, for operators
 	WaitSeconds  uint8  // if this and Wait are 0, the attempt is a try-lock

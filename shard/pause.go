@@ -60,7 +60,8 @@ func (s *Shard) ResumeKey(now lease.Instant, key []byte, hash uint64) {
 }
 
 // Free releases a hold for an operator. In a pause its keys stay locked, because they may have unknown
-// holders, unless it is an exclusive lock on one key that was extended since the crash.
+// holders. Only a hold that rules those out passes its key to the first waiter: one on a single key, known to
+// be exclusive, and extended since the crash.
 func (s *Shard) Free(now lease.Instant, key []byte, hash uint64, set []byte, token uint64) bool {
 	s.catchUp(now)
 	_, _, i, e := s.findHold(now, key, hash, set, token)

@@ -153,7 +153,8 @@ func (s *Shard) timeOut(j uint32, w *waiter, e *entry) {
 }
 
 // RemoveWaiters removes all waiters of a closed session (client connection), without events (§3.7). The
-// session's grants stay. A set that is Pending still gets its first answer.
+// session's grants stay, and other waiters keep their order. A set that is Pending still gets its first
+// answer.
 func (s *Shard) RemoveWaiters(now lease.Instant, ended Session) { s.leave(now, ended, leftSilently) }
 
 // Dismiss is RemoveWaiters, with the event Undone for each waiter.

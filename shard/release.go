@@ -85,7 +85,7 @@ func (s *Shard) expire(now lease.Instant, i uint32, e *entry) {
 	s.vacate(now, i, e)
 }
 
-// endHold counts, records and reports the end of a hold. The caller must then call vacate.
+// endHold counts, records and reports the end of a hold. The caller must then vacate or remove the entry.
 func (s *Shard) endHold(at lease.Instant, i uint32, e *entry, how Terminating) {
 	if e.kind == unknownHolder {
 		s.counters.Unknown++

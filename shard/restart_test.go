@@ -56,7 +56,7 @@ func TestLoadKeepsGrantAndEnd(t *testing.T) {
 	} {
 		s, a := newShard(10, 10, 10), attempt("k")
 		a.Owner, a.Connection = 5, 6
-		releases(t, s, start, "k", expect(t, s, start, a, Granted), true) // its entry is used again
+		releases(t, s, start, "k", expect(t, s, start, a, Granted), true) // Load will reuse this entry
 		s.Load(start, a.Key, a.Hash, 7, c.whole, c.elapsed)
 		h, _ := s.Look(start, a.Key, a.Hash, 0, nil)
 		if h.Granted != start.Add(-c.elapsed) || h.Deadline != h.Granted.Add(c.whole) || h.Owner != 0 || h.Connection != 0 {
@@ -139,7 +139,7 @@ func TestHoldersGoOnAfterACrash(t *testing.T) {
 			if waits {
 				expect(t, s, start, k, Parked)
 			}
-			extend(s, start, former+50, seconds, false) // it was not issued before the crash
+			extend(s, start, former+50, seconds, false) // this token was not issued before the crash
 			extend(s, start, 0, seconds, false)
 			extend(s, start, 50, 3601, false)
 			extend(s, start, 50, seconds, true)

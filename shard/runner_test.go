@@ -20,15 +20,15 @@ type failer interface {
 type runner struct {
 	failer
 	source  []byte // the whole program
-	program []byte // what is left of it
+	program []byte // the rest of source
 	shard   *Shard
 	model   *model
 	now     lease.Instant
-	gens    map[Session]uint16 // by loop and slot
+	gens    map[Session]uint16 // the generation of each loop and slot
 	issued  []uint64           // every token there was
 	owners  uint64             // attempts so far; each has its own owner
 	winner  uint64             // owner of the last attempt that was granted after waiting
-	holders map[uint64]uint64  // by token: the owner that it was granted to
+	holders map[uint64]uint64  // the owner of each token
 	trace   []line
 	every   int // the whole state is checked once per this many commands; 0: after each
 	checks  int
@@ -150,7 +150,7 @@ func (r *runner) step() {
 		if at := r.shard.Next(); at != lease.Never {
 			r.advance(max(r.now, at.Add(-time.Duration(r.next(2)))))
 		}
-	case op < 16: // to the very end of a wait or a lease, or just before
+	case op < 16: // jump to the exact end of a wait or a lease, or just before
 		if at := r.model.earliest(r.next(8)); at != lease.Never {
 			r.jump(max(0, at.Sub(r.now)-time.Duration(r.next(2))))
 		}

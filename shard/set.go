@@ -15,8 +15,8 @@ import (
 // token, lease or log record. When all keys are reserved, the home turns the first key's reservation into the
 // hold. So a set has one token, one lease and one record, and a failover cannot leave half of it.
 //
-// When the hold ends or the attempt fails, the home tells each shard that it has asked to drop its key. The
-// set's memory is reused only after all have confirmed.
+// When the hold ends or the attempt fails, the home sends a drop for each key that it has requested. The set's
+// memory is reused only after all drops are confirmed.
 
 // set is an attempt on several keys, and after the grant their hold.
 type set struct {

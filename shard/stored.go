@@ -7,9 +7,9 @@ import (
 	"ticketing.example/lease"
 )
 
-// After a crash, a single node grants nothing until all short leases must have expired (pause.go). A lease
-// that this pause would not cover is stored on disk with its key instead. The shard reports each change of
-// such a hold, and the caller writes it.
+// After a crash, a single node grants nothing until all short leases must have expired (pause.go). A hold
+// whose extended lease would outlast this pause is stored on disk with its key instead. The shard reports each
+// change of such a hold, and the caller writes it.
 
 // Change is the new state of a stored hold. It owns its memory.
 type Change struct {

@@ -51,8 +51,8 @@ func TestSweepTimes(t *testing.T) {
 	nextIs(t, s, lease.Never)
 }
 
-// TestSweepBatches holds that a pass over many keys is done in pieces of bounded
-// work, a millisecond apart, and finds exactly those whose lease has ended.
+// TestSweepBatches checks that a pass over many keys is done in batches of bounded work, a millisecond apart,
+// and finds exactly those whose lease has ended.
 func TestSweepBatches(t *testing.T) {
 	const keys = 20_000
 	s := newShard(10, 1<<20, 100)

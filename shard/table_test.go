@@ -69,8 +69,8 @@ func searchIn(x *index, want uint64) (t *table, pos uint32, found bool) {
 
 // fragments are makers of fragments, from kind to hostile.
 var fragments = []func(n uint32) uint32{
-	func(n uint32) uint32 { return fragmentOf(uint64(n) * 0x9e3779b97f4a7c15 >> 13) }, // as a hash does
-	func(n uint32) uint32 { return n << 8 },                                           // in order
+	func(n uint32) uint32 { return fragmentOf(uint64(n) * 0x9e3779b97f4a7c15 >> 13) }, // random
+	func(n uint32) uint32 { return n << 8 },                                           // ascending
 	func(n uint32) uint32 { return ^(n % 16) },                                        // at the end, so that runs wrap around
 	func(n uint32) uint32 { return n % 3 << 31 },                                      // two homes, and the very first
 	func(n uint32) uint32 { return 0x80000000 - n%4000 },                              // around a segment's edge

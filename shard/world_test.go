@@ -30,8 +30,8 @@ type world struct {
 	shards  []*Shard
 	mail    [worldShards][]Mail
 	log     *replicated.Machine // nil: a single node
-	calls   []*call             // by owner
-	gens    [4]uint16           // by slot
+	calls   []*call             // indexed by owner
+	gens    [4]uint16           // indexed by slot
 	quotas  *quota.Table
 	mistake string
 }
@@ -44,11 +44,11 @@ type call struct {
 	keys      []string
 	answered  bool // once
 	waiting   bool
-	since     lease.Instant // its place in the queue
-	until     lease.Instant // of the wait
+	since     lease.Instant // determines the position in the queue
+	until     lease.Instant // when the wait times out
 	lastAsked uint64        // the newest owner at its grant, whose own command may have caused that
 	token     uint64
-	ends      lease.Instant // of the hold; 0: none
+	ends      lease.Instant // when the hold expires; 0 without one
 }
 
 func (*world) Locate(key []byte) (int, uint64) { return int(key[0]) % worldShards, uint64(key[0] / 8) }
@@ -463,7 +463,7 @@ func TestClusterExpiresKeysWithoutWaitersOnTime(t *testing.T) {
 		return token
 	}
 	acquire("short", 2)
-	for range 10 * compactionSlack { // their items must neither pile up nor expire the next holder
+	for range 10 * compactionSlack { // stale items must neither pile up nor expire the next holder
 		s.Release(start, []byte("long"), 0, acquire("long", 1))
 	}
 	if acquire("long", 3); len(s.expiries.heap) > 2*compactionSlack {
