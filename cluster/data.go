@@ -121,14 +121,14 @@ func (n *Node) newCore(k *storage.Contents) error {
 }
 
 // save writes the entries and the hard state of r to the WAL. A hard state that only advances the commit
-// index is deferred to the next write, unless members reports a membership change: a restarted node knows the
+// index is deferred to the next write, unless membersChanged is set: a restarted node knows the
 // members only as of the commit index on its disk.
-func (n *Node) save(r *core.Ready, members bool) error {
+func (n *Node) save(r *core.Ready, membersChanged bool) error {
 	n.sinceSnapshot.add(r.Entries)
 	if !raft.IsEmptyHardState(r.HardState) {
 		n.unsavedHardState = r.HardState
 	}
-	if !r.MustSync && !members {
+	if !r.MustSync && !membersChanged {
 		return nil
 	}
 	start := time.Now()

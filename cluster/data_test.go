@@ -25,11 +25,11 @@ func TestSnapshotIsAcknowledgedWhenARestartFindsIt(t *testing.T) {
 		t.Fatal(err)
 	}
 	beat := &raftpb.Message{Type: raftpb.MsgHeartbeat.Enum(), From: new(uint64(2)), To: new(n.id), Term: new(uint64(1))}
-	if err := errors.Join(n.core.Step(beat), n.pass()); err != nil { // so that the snapshot brings no new term
+	if err := errors.Join(n.core.Step(beat), n.handleReady()); err != nil { // so that the snapshot brings no new term
 		t.Fatal(err)
 	}
 	n.core.Found(s)
-	if err := n.pass(); err != nil {
+	if err := n.handleReady(); err != nil {
 		t.Fatal(err)
 	}
 	if index := snapshotAfterCrash(t, n); index != 3 {
@@ -98,7 +98,7 @@ func TestEntriesMembersAndVotesAreSynced(t *testing.T) {
 	synced := func(what string) {
 		t.Helper()
 		before, measured := fsyncs(t), n.meter.syncCount
-		if err := n.pass(); err != nil {
+		if err := n.handleReady(); err != nil {
 			t.Fatal(err)
 		}
 		if fsyncs(t) == before || n.meter.syncCount == measured {
@@ -127,7 +127,7 @@ func TestNothingIsAcknowledgedBeforeItIsWritten(t *testing.T) {
 	}
 	before := n.core.Position()
 	n.disk.Close()
-	if err := n.pass(); err == nil {
+	if err := n.handleReady(); err == nil {
 		t.Error("a closed disk takes an entry")
 	}
 	if now := n.core.Position(); now != before {

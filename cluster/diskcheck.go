@@ -23,10 +23,10 @@ func (l *links) maybeFinishDiskCheck() {
 	}
 	// A member that was added but has not joined knows nothing about this disk, so one failed hello ends the
 	// wait for it. That hello only checks whether it runs a rival cluster.
-	announced := func(p *peer) bool { return p.member.ID == 0 && p.failures > 0 && len(n.view.Load().Members) != 0 }
+	absentNewMember := func(p *peer) bool { return p.member.ID == 0 && p.failures > 0 && len(n.view.Load().Members) != 0 }
 	for _, p := range l.known {
 		switch seen := l.infoOf(p).Seen; {
-		case l.infoOf(p).ID == 0 && !announced(p):
+		case l.infoOf(p).ID == 0 && !absentNewMember(p):
 			if time.Since(p.lastAnswer) < cmp.Or(n.cfg.diskCheckTimeout, diskCheckTimeout) {
 				return
 			}

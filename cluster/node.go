@@ -186,7 +186,7 @@ func (n *Node) drive() {
 			err = n.feedCore()
 		}
 		if err == nil && n.core.HasReady() {
-			err = n.pass()
+			err = n.handleReady()
 		}
 		if err != nil {
 			n.log.Error("the node stops", "error", err)
@@ -203,7 +203,7 @@ func (n *Node) stopOnPanic() {
 		return
 	}
 	n.log.Error("fatal Raft error", "reason", p, "stack", string(debug.Stack()))
-	if _, ofLog := p.(raftPanic); ofLog {
+	if _, fromRaft := p.(raftPanic); fromRaft {
 		n.stop(fmt.Errorf("fatal Raft error: %v; the data in %s contradicts the other nodes: %s", p, n.cfg.Dir, storage.AdviceDataLost))
 	} else {
 		n.stop(fmt.Errorf("fatal Raft error: %w: %v: %s", storage.ErrPanic, p, storage.Advice(storage.ErrPanic)))
@@ -234,9 +234,9 @@ func (n *Node) feedCore() error {
 	return nil
 }
 
-// pass handles one core.Ready. It sends messages and notifies the server, writes to disk, and then sends the
+// handleReady handles one core.Ready. It sends messages and notifies the server, writes to disk, and then sends the
 // messages that had to wait for the write.
-func (n *Node) pass() error {
+func (n *Node) handleReady() error {
 	r, err := n.core.Ready(time.Since(n.started))
 	if errors.Is(err, core.ErrDefect) {
 		return fmt.Errorf("%w: start the node again, and report this", err)
@@ -249,15 +249,15 @@ func (n *Node) pass() error {
 	}
 	n.mesh.Send(r.Messages)
 	n.redirect.Store(n.core.Redirect())
-	news, members := false, false
+	changed, membersChanged := false, false
 	for i := range r.Notices {
 		switch notice := &r.Notices[i]; notice.Kind {
 		case core.NoticeConfirm:
 			n.server.Confirm(notice.Loop, notice.Seq)
 		default:
-			members = members || notice.Kind == core.NoticeMembers
+			membersChanged = membersChanged || notice.Kind == core.NoticeMembers
 			n.notifier.add(*notice, n.core)
-			news = true
+			changed = true
 		}
 	}
 	if !raft.IsEmptySnap(r.Snapshot) {
@@ -266,12 +266,12 @@ func (n *Node) pass() error {
 		}
 		n.snapshotIndex = r.Snapshot.GetMetadata().GetIndex()
 		n.meter.snapshotsReceived.Add(1)
-		news = true
+		changed = true
 	}
-	if err := n.save(r, members || !raft.IsEmptySnap(r.Snapshot)); err != nil {
+	if err := n.save(r, membersChanged || !raft.IsEmptySnap(r.Snapshot)); err != nil {
 		return err
 	}
 	n.mesh.Send(n.core.Persisted())
-	n.publishIf(news)
+	n.publishIf(changed)
 	return n.maybeSnapshot()
 }

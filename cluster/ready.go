@@ -43,7 +43,7 @@ func (n *Node) whyNotReady() string {
 			return fmt.Sprintf("this node is %d entries behind %s", max(h.Applied, h.catchUpIndex)-applied, m.Name)
 		}
 		if starting {
-			if why := n.whyNotJoined(v, m.Name, h); why != "" {
+			if why := n.whyNotConnected(v, m.Name, h); why != "" {
 				return why
 			}
 		}
@@ -52,9 +52,9 @@ func (n *Node) whyNotReady() string {
 	return ""
 }
 
-// whyNotJoined delays readiness until another node can stop without an outage: this node must be connected to
+// whyNotConnected delays readiness until another node can stop without an outage: this node must be connected to
 // every voter that the named peer is connected to, and the peer must find it in DNS.
-func (n *Node) whyNotJoined(v *view, name string, h *peerInfo) string {
+func (n *Node) whyNotConnected(v *view, name string, h *peerInfo) string {
 	for _, id := range h.Connected {
 		if other, _ := v.member(id); id != n.id && slices.Contains(v.Voters, id) && !n.isConnected(id) {
 			return fmt.Sprintf("no connection to %s yet", other.Name)

@@ -60,9 +60,9 @@ func (n *Node) maybeCheckLeader(to uint64) {
 	if to != n.core.Leader() {
 		return
 	}
-	if _, running := n.links.checking.LoadOrStore(to, true); !running {
+	if _, running := n.links.leaderChecks.LoadOrStore(to, true); !running {
 		go func() {
-			defer n.links.checking.Delete(to)
+			defer n.links.leaderChecks.Delete(to)
 			n.links.checkLeader(to)
 		}()
 	}

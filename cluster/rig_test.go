@@ -182,7 +182,7 @@ func (n *Node) found(t *testing.T, others ...state.Member) {
 func (n *Node) passes(t *testing.T) {
 	t.Helper()
 	for n.core.HasReady() {
-		if err := n.pass(); err != nil {
+		if err := n.handleReady(); err != nil {
 			t.Fatal(err)
 		}
 	}

@@ -24,9 +24,9 @@ func (n *Node) Status() replica.Status {
 	ctx, cancel := context.WithTimeout(context.Background(), statusTimeout)
 	defer cancel()
 	s := replica.Status{Role: "follower", Members: []replica.Member{}}
-	asked := make(chan replica.Status, 1)
-	if n.do(ctx, func(c *core.Core) error { asked <- n.status(c); return nil }) == nil {
-		s = <-asked
+	result := make(chan replica.Status, 1)
+	if n.do(ctx, func(c *core.Core) error { result <- n.status(c); return nil }) == nil {
+		s = <-result
 		counts := s.Counts
 		n.lastCounts.Store(&counts)
 	} else {

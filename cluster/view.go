@@ -42,12 +42,12 @@ func (v *view) named(name string) (state.Member, bool) {
 	return v.Members[i], true
 }
 
-// publishIf updates the index metrics, and publishes a new view if news is set or the current view is out of date.
-func (n *Node) publishIf(news bool) {
+// publishIf updates the index metrics, and publishes a new view if changed is set or the current one is out of date.
+func (n *Node) publishIf(changed bool) {
 	n.meter.commit.Store(n.core.Commit())
 	n.meter.applied.Store(n.core.Machine().Index())
 	lead := n.core.Leader()
-	if v := n.view.Load(); news || v.Lead != lead || v.Term != n.core.Term() || v.Role != n.core.Role() || v.Format != n.core.Machine().Format() || v.Paused && !n.paused() {
+	if v := n.view.Load(); changed || v.Lead != lead || v.Term != n.core.Term() || v.Role != n.core.Role() || v.Format != n.core.Machine().Format() || v.Paused && !n.paused() {
 		n.publish()
 	}
 }

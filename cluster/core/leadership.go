@@ -61,16 +61,16 @@ func (c *Core) serve() {
 // depose ends the epoch and drops its unconfirmed turns (turns.go). The role stays Deposed while Raft still has this
 // node as leader.
 func (c *Core) depose() {
-	handed := c.transfer
+	pending := c.transfer
 	c.role = Deposed
 	c.transfer = transfer{}
 	c.counts.Dropped += uint64(c.turns.reset())
 	client := c.otherLeader()
-	if c.lead == 0 && handed.started {
+	if c.lead == 0 && pending.started {
 		// The transfer's target will almost certainly lead in a moment. Redirect clients to it now, instead
 		// of telling them that there is no leader.
-		next, _ := c.machine.Member(handed.to)
-		client, c.presumedTicks, c.presumedLeader = next.Client, electionTicks, handed.to
+		next, _ := c.machine.Member(pending.to)
+		client, c.presumedTicks, c.presumedLeader = next.Client, electionTicks, pending.to
 	}
 	c.notice(Notice{Kind: NoticeDepose, Epoch: c.epoch, Leader: client, Proposed: slices.Clone(c.turns.proposed)})
 }

@@ -33,11 +33,11 @@ func (c *client) act() {
 	if c.last || c.asked != nil {
 		return
 	}
-	stray, among := 0.4, keys
+	switchChance, among := 0.4, keys
 	if w.wrong.cutsOnly {
-		stray, among = 0.7, 30*keys
+		switchChance, among = 0.7, 30*keys
 	}
-	if w.chance(stray) { // any node: stale ones must not lie
+	if w.chance(switchChance) { // any node: stale ones must not lie
 		c.at = 1 + uint64(w.rng.IntN(len(w.nodes)))
 	} else if l := w.leader(); l != nil {
 		c.at = l.id

@@ -51,55 +51,55 @@ const (
 )
 
 // add queues a message, and reports false if it was dropped.
-func (w *PeerConn) add(m *raftpb.Message) bool {
-	if len(w.frames)+len(w.out) >= MaxQueued {
+func (pc *PeerConn) add(m *raftpb.Message) bool {
+	if len(pc.frames)+len(pc.out) >= MaxQueued {
 		return false
 	}
-	at := len(w.frames)
-	b, err := proto.MarshalOptions{}.MarshalAppend(append(w.frames, make([]byte, frameHead)...), m)
+	at := len(pc.frames)
+	b, err := proto.MarshalOptions{}.MarshalAppend(append(pc.frames, make([]byte, frameHead)...), m)
 	size := len(b) - at - frameHead
 	if err != nil || size > maxFrame {
 		return false
 	}
 	binary.BigEndian.PutUint32(b[at:], uint32(size))
-	w.frames = b
+	pc.frames = b
 	return true
 }
 
 // flush writes as much as the socket accepts. The rest waits for the next flush.
-func (w *PeerConn) flush() error {
-	if len(w.frames) > 0 {
-		if w.tls != nil {
-			if _, err := w.tls.Write(w.frames); err != nil { // socket.Write appends the ciphertext to out
+func (pc *PeerConn) flush() error {
+	if len(pc.frames) > 0 {
+		if pc.tls != nil {
+			if _, err := pc.tls.Write(pc.frames); err != nil { // socket.Write appends the ciphertext to out
 				return err
 			}
 		} else {
-			w.out = append(w.out, w.frames...)
+			pc.out = append(pc.out, pc.frames...)
 		}
-		w.frames = resetBuffer(w.frames)
+		pc.frames = resetBuffer(pc.frames)
 	}
-	if len(w.out) == 0 {
+	if len(pc.out) == 0 {
 		return nil
 	}
-	n, errno := writeRaw(w.fd, w.out)
+	n, errno := writeRaw(pc.fd, pc.out)
 	if errno != 0 && errno != syscall.EAGAIN && errno != syscall.EINTR {
 		return errno
 	}
 	switch {
-	case n < len(w.out):
-		w.out = w.out[n:]
-	case w.backlog: // out is the tail of a larger buffer, so release it
-		w.out = nil
+	case n < len(pc.out):
+		pc.out = pc.out[n:]
+	case pc.backlog: // out is the tail of a larger buffer, so release it
+		pc.out = nil
 	default:
-		w.out = resetBuffer(w.out)
+		pc.out = resetBuffer(pc.out)
 	}
-	w.backlog = len(w.out) > 0
-	w.urgent = w.backlog
+	pc.backlog = len(pc.out) > 0
+	pc.urgent = pc.backlog
 	return nil
 }
 
 // stalled reports whether TCP is retransmitting, which it does with exponential backoff.
-func (w *PeerConn) stalled() bool { return retransmits(w.fd) }
+func (pc *PeerConn) stalled() bool { return retransmits(pc.fd) }
 
 // resetBuffer empties b, and releases its memory if a burst has made it large.
 func resetBuffer(b []byte) []byte {
@@ -111,22 +111,22 @@ func resetBuffer(b []byte) []byte {
 
 // receive reads up to maxReceive bytes, and passes each complete message to take. epoll reports any remaining
 // bytes again.
-func (w *PeerConn) receive(take func(*raftpb.Message)) error {
-	w.readBudget = maxReceive
+func (pc *PeerConn) receive(take func(*raftpb.Message)) error {
+	pc.readBudget = maxReceive
 	for {
-		if free := cap(w.in) - len(w.in); free < readAhead {
-			w.in = append(make([]byte, 0, 2*cap(w.in)+readAhead), w.in...)
+		if free := cap(pc.in) - len(pc.in); free < readAhead {
+			pc.in = append(make([]byte, 0, 2*cap(pc.in)+readAhead), pc.in...)
 		}
-		room := w.in[len(w.in):cap(w.in)]
-		n, err := w.read(room)
+		room := pc.in[len(pc.in):cap(pc.in)]
+		n, err := pc.read(room)
 		if n > 0 {
-			w.in = w.in[:len(w.in)+n]
-			if err := w.parse(take); err != nil {
+			pc.in = pc.in[:len(pc.in)+n]
+			if err := pc.parse(take); err != nil {
 				return err
 			}
 		}
 		switch {
-		case err == errWouldBlock || err == nil && n < len(room) && w.tls == nil:
+		case err == errWouldBlock || err == nil && n < len(room) && pc.tls == nil:
 			return nil
 		case err != nil:
 			return err
@@ -134,19 +134,19 @@ func (w *PeerConn) receive(take func(*raftpb.Message)) error {
 	}
 }
 
-func (w *PeerConn) read(b []byte) (int, error) {
-	if w.tls != nil {
-		return w.tls.Read(b) // calls readSocket through socket.Read
+func (pc *PeerConn) read(b []byte) (int, error) {
+	if pc.tls != nil {
+		return pc.tls.Read(b) // calls readSocket through socket.Read
 	}
-	return w.readSocket(b)
+	return pc.readSocket(b)
 }
 
-func (w *PeerConn) readSocket(b []byte) (int, error) {
-	if w.readBudget == 0 {
+func (pc *PeerConn) readSocket(b []byte) (int, error) {
+	if pc.readBudget == 0 {
 		return 0, errWouldBlock
 	}
-	n, errno := readRaw(w.fd, b[:min(len(b), w.readBudget)])
-	w.readBudget -= n
+	n, errno := readRaw(pc.fd, b[:min(len(b), pc.readBudget)])
+	pc.readBudget -= n
 	switch {
 	case errno == syscall.EAGAIN || errno == syscall.EINTR:
 		return 0, errWouldBlock
@@ -158,20 +158,20 @@ func (w *PeerConn) readSocket(b []byte) (int, error) {
 	return n, nil
 }
 
-// parse passes the complete messages in w.in to take, and keeps the remainder.
-func (w *PeerConn) parse(take func(*raftpb.Message)) error {
+// parse passes the complete messages in pc.in to take, and keeps the remainder.
+func (pc *PeerConn) parse(take func(*raftpb.Message)) error {
 	at := 0
-	for len(w.in)-at >= frameHead {
-		size := int(binary.BigEndian.Uint32(w.in[at:]))
+	for len(pc.in)-at >= frameHead {
+		size := int(binary.BigEndian.Uint32(pc.in[at:]))
 		if size > maxFrame {
 			return fmt.Errorf("a message of %d bytes; the limit is %d", size, maxFrame)
 		}
 		end := at + frameHead + size
-		if len(w.in) < end {
+		if len(pc.in) < end {
 			break
 		}
 		m := &raftpb.Message{}
-		if err := proto.Unmarshal(w.in[at+frameHead:end], m); err != nil {
+		if err := proto.Unmarshal(pc.in[at+frameHead:end], m); err != nil {
 			return err
 		}
 		take(m)
@@ -179,23 +179,23 @@ func (w *PeerConn) parse(take func(*raftpb.Message)) error {
 	}
 	switch at {
 	case 0: // no message is complete yet, so nothing needs to move
-	case len(w.in):
-		w.in = resetBuffer(w.in)
+	case len(pc.in):
+		pc.in = resetBuffer(pc.in)
 	default:
-		w.in = append(w.in[:0], w.in[at:]...)
+		pc.in = append(pc.in[:0], pc.in[at:]...)
 	}
 	return nil
 }
 
 // Closed reports whether the connection is closed. Any goroutine may call it.
-func (w *PeerConn) Closed() bool { return w.closed.Load() }
+func (pc *PeerConn) Closed() bool { return pc.closed.Load() }
 
 // Close closes the connection. For one that is in a Mesh, use Mesh.Disconnect.
-func (w *PeerConn) Close() {
-	if w.fd >= 0 {
-		closeRaw(w.fd)
-		w.fd = -1
-		w.closed.Store(true)
+func (pc *PeerConn) Close() {
+	if pc.fd >= 0 {
+		closeRaw(pc.fd)
+		pc.fd = -1
+		pc.closed.Store(true)
 	}
 }
 
@@ -255,10 +255,10 @@ func (l socketListener) Accept() (net.Conn, error) {
 // NewPeerConn converts conn into a PeerConn with a duplicate descriptor, which Go's poller does not watch. It
 // always closes conn.
 func NewPeerConn(to uint64, conn net.Conn) (*PeerConn, error) {
-	w := &PeerConn{To: to, fd: -1}
+	pc := &PeerConn{To: to, fd: -1}
 	below := conn
 	if c, ok := conn.(*tls.Conn); ok {
-		w.tls, below = c, c.NetConn()
+		pc.tls, below = c, c.NetConn()
 	}
 	s, _ := below.(*socket)
 	if s != nil {
@@ -273,14 +273,14 @@ func NewPeerConn(to uint64, conn net.Conn) (*PeerConn, error) {
 	if err != nil {
 		return nil, err
 	}
-	if failed := raw.Control(func(fd uintptr) { w.fd, err = duplicate(fd) }); failed != nil {
+	if failed := raw.Control(func(fd uintptr) { pc.fd, err = duplicate(fd) }); failed != nil {
 		return nil, failed
 	}
 	if err != nil {
 		return nil, err
 	}
 	if s != nil {
-		s.peerConn = w
+		s.peerConn = pc
 	}
-	return w, nil
+	return pc, nil
 }
