@@ -7,9 +7,10 @@ import (
 	"ticketing.example/cluster/state"
 )
 
-// admit runs on the leader for each hello (hello.go), and decides whether its sender may be in the cluster. A member
-// that was added but has not joined yet becomes a learner, and a member's changed addresses are replicated. For any
-// other node, admit returns the reason for the refusal; final tells a node without data to stop.
+// admit runs on the leader for each hello (hello.go), and decides whether its sender may be in the cluster. A
+// member that was added but has not joined yet becomes a learner, and a member's changed addresses are
+// replicated. For any other node, admit returns the reason for the refusal; final means that the refused node
+// must stop if it has no data.
 func (n *Node) admit(v *view, h *hello) (refused string, final bool) {
 	now := state.Member{Name: h.Node, ID: h.ID, Peer: h.Peer, Client: h.Client}
 	m, listed := v.named(h.Node)

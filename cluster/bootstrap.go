@@ -19,8 +19,9 @@ import (
 // missingAfter is how long a node must be unreachable before a forced bootstrap (Config.Found) proceeds without it.
 const missingAfter = 3 * time.Second
 
-// checkBootstrap keeps a node without cluster data from bootstrapping a cluster that would forget earlier locks and
-// tokens. It returns an error if the node must not start, and a reason if it may only join an existing cluster.
+// checkBootstrap keeps a node without cluster data from bootstrapping a cluster that would forget earlier locks
+// and tokens. It returns an error if the node must not start, and a reason if it may only join an existing
+// cluster. k is the node's stored data, or nil.
 func (c *Config) checkBootstrap(k *storage.Contents) (noBootstrap string, err error) {
 	if err := storage.CheckFinished(c.Dir, k); err != nil || !k.IsBlank() {
 		return "", err
@@ -48,10 +49,10 @@ func (c *Config) checkBootstrap(k *storage.Contents) (noBootstrap string, err er
 	return noBootstrap, nil
 }
 
-// maybeBootstrap bootstraps a new cluster once every node of CLUSTER_PEERS has answered a hello and reported
-// that it has no data. All must answer, because an unreachable node may have the data of an existing cluster,
-// with held locks. A forced bootstrap needs only a quorum. Just one node acts: the first by name, or the
-// first of those that force the bootstrap. The others then get its snapshot through Raft.
+// maybeBootstrap bootstraps a new cluster once every node of CLUSTER_PEERS has answered a hello (hello.go) and
+// reported that it has no data. All must answer, because an unreachable node may have the data of an existing
+// cluster, with held locks. A forced bootstrap needs only a quorum. Just one node acts: the first by name, or
+// the first of those that force the bootstrap. The others then get its snapshot through Raft.
 func (l *links) maybeBootstrap() {
 	n := l.node
 	if len(n.view.Load().Members) != 0 {

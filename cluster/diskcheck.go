@@ -12,10 +12,11 @@ import (
 // diskCheckTimeout is how long a starting node waits for members that do not answer.
 const diskCheckTimeout = 2 * time.Second
 
-// maybeFinishDiskCheck lets a restarted node take part in Raft once no peer has seen a later state of its
-// disk. Peers report what they have seen in their hello answers. A disk that is an old copy, or that lost its
-// last writes, has forgotten votes and acknowledgements, so its vote could undo committed entries. Such a
-// node stops, as does one that finds a rival cluster (successor.go).
+// maybeFinishDiskCheck lets a restarted node take part in Raft once the peers have confirmed that they have seen
+// no later state of its disk, or have not answered for diskCheckTimeout. They report what they have seen in
+// their hello answers (hello.go). A disk that is an old copy, or that lost its last writes, has forgotten votes
+// and acknowledgements, so its vote could undo committed entries. Such a node stops, as does a node that finds a
+// rival: another cluster of the same name (successor.go).
 func (l *links) maybeFinishDiskCheck() {
 	n := l.node
 	if !n.checkingDisk.Load() {

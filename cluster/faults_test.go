@@ -63,7 +63,7 @@ func TestNodeFarBehindGetsASnapshot(t *testing.T) {
 	for i := range 60 {
 		r.grant(fmt.Sprint("key", i))
 	}
-	for _, other := range r.nodes { // their logs begin behind what it has
+	for _, other := range r.nodes { // wait until the other nodes have compacted the entries that the stopped one lacks
 		for other.Status().SnapshotIndex < 40 {
 			time.Sleep(time.Millisecond)
 		}

@@ -47,7 +47,7 @@ func TestFullDiskStopsOneNode(t *testing.T) {
 	for _, c := range []struct {
 		at      string
 		every   uint64 // entries between snapshots
-		leading bool   // whose disk it is
+		leading bool   // the full disk is the leader's
 		doing   string
 	}{
 		{"the next file of the log", 1 << 30, true, "could not write the log"},

@@ -116,7 +116,7 @@ func TestChoiceOfASlot(t *testing.T) {
 		want   uint8
 	}{
 		{1, 0, false, NoSlot}, // n4 may have any
-		{4, NoSlot, true, 2},  // its position in CLUSTER_PEERS
+		{4, NoSlot, true, 2},  // the slot is the node's index in CLUSTER_PEERS
 		{4, 2, true, 2},       // n4 gives way
 		{4, 2, false, 1},
 		{4, 3, false, 1},

@@ -18,13 +18,13 @@ import (
 // blocked in a write, it neither sends nor answers heartbeats. A slow fsync would therefore look like a dead
 // node, and cause elections that do not help if all disks are slow.
 //
-// So a second goroutine, the heartbeater, takes over the peer connections once per tick during a slow write.
-// On a leader it sends heartbeats. On a follower it answers them, and tells a candidate that its vote is
-// still being written. It sends only messages that promise nothing about the disk (core/keepalive.go). All
-// other received messages stay queued for the Raft goroutine.
+// So a second goroutine, the heartbeater, takes over the peer connections once per tick during a slow write. On
+// a leader it sends heartbeats. On a follower it answers them, and tells a candidate that this node is still
+// writing its vote. It sends only messages that promise nothing about the disk (core/keepalive.go). All other
+// received messages stay queued for the Raft goroutine.
 //
-// The heartbeater must not hide a bad disk, so it goes silent after hungWriteTimeout. On a leader it goes
-// silent sooner, after leaderWriteTimeout, and the followers then elect another leader.
+// The heartbeater must not hide a bad disk, so it goes silent after hungWriteTimeout. On a leader it goes silent
+// after leaderWriteTimeout if that is shorter, and the followers then elect another leader.
 //
 // The two goroutines never use the core or the connections at the same time. The heartbeater touches them
 // only while it holds writeMonitor.mu and a write is in flight, and Node.write needs that mutex to return.
@@ -40,9 +40,10 @@ const (
 	// slow one, and stays if no other leader would be faster.
 	slowWriteFactor = 3
 
-	// A write that takes minStall is a stall: it is long enough to cause an election. If another voter has stalled
-	// within stallWindow, an election may find no better leader. The leader then keeps sending heartbeats until it
-	// has lagged behind its followers for maxDiskLag, and chooses its successor itself (slowdisk.go).
+	// A write that takes minStall is a stall: it comes close to the election timeout, and could cause an election.
+	// If another voter has stalled within stallWindow, an election may find no better leader. The leader then keeps
+	// sending heartbeats until it has lagged behind its followers for maxDiskLag, and chooses its successor itself
+	// (slowdisk.go).
 	minStall    = 400 * time.Millisecond
 	stallWindow = time.Minute
 	maxDiskLag  = 3 * time.Second
@@ -61,10 +62,11 @@ type writeMonitor struct {
 	quorumTook time.Duration // time that a quorum of followers needed for this write; 0 until they finish
 	begun      chan struct{} // wakes the heartbeater when a write begins
 
-	// Any goroutine may read these fields.
+	// Any goroutine may read these fields. The disk lags while a quorum of followers finishes each write more than
+	// slowWriteFactor times faster.
 	lastStall atomic.Pointer[time.Time]    // nil before the first stall
 	stalls    atomic.Pointer[stallHistory] // nil before the first stall
-	lag       atomic.Int64                 // ns spanned by the latest consecutive writes that a quorum of followers did much faster
+	lag       atomic.Int64                 // ns for which the disk has lagged, over consecutive writes
 }
 
 func (w *writeMonitor) begin(now time.Time) {

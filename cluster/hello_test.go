@@ -79,7 +79,7 @@ func TestMembersAreOfTheIndexThatIsNamed(t *testing.T) {
 // address of a member.
 func TestOnlyALaterListSaysThatANodeWasRemoved(t *testing.T) {
 	for _, c := range []struct {
-		id, at  uint64 // of the disk that answers, and of its list
+		id, at  uint64 // the answering node's ID, and the log index of its member list
 		removed bool
 	}{{1, 4, false}, {1, 5, false}, {1, 6, true}, {2, 6, false}} {
 		n, err := Open(Config{Node: "n4", Cluster: "test", Peers: []Peer{{"n1", servertest.FreeAddr()}, {"n4", servertest.FreeAddr()}}, Client: "client-n4:1",

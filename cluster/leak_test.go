@@ -43,7 +43,7 @@ func TestClusterLeavesNothingBehind(t *testing.T) {
 			acquire(t, c, "b")
 		})
 	}
-	round() // what is made once for the process
+	round() // the first round allocates the process-wide resources
 	running, files := goleak.IgnoreCurrent(), openFiles(t)
 	round()
 	pool := goleak.IgnoreAnyFunction("github.com/panjf2000/ants/v2.(*goWorker).run.func1") // gnet's workers, which end when they were idle for long

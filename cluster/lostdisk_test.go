@@ -243,7 +243,7 @@ func TestOldCopyTakesNoPart(t *testing.T) {
 			}
 			name, dir := victim.cfg.Node, victim.cfg.Dir
 			old := servertest.DataDir(t)
-			copyDir(t, old, dir) // of a node that runs, as a backup is
+			copyDir(t, old, dir) // the node keeps running, as during a backup
 			r.grant("held")
 			r.same()
 			if err := r.stop(name); err != nil {
@@ -268,7 +268,7 @@ func TestClearlyFasterDisks(t *testing.T) {
 	n := byHand(t)
 	n.view.Store(&view{Role: core.Leading, Voters: []uint64{2}})
 	for _, c := range []struct {
-		own, other time.Duration // of a write
+		own, other time.Duration // write durations of the leader and of the other node
 		faster     int
 	}{
 		{50 * time.Millisecond, 20 * time.Millisecond, 0},
@@ -324,7 +324,7 @@ func TestSlowDiskDoesNotLead(t *testing.T) {
 	for end := time.Now().Add(time.Duration(minSlowChecks+2) * helloInterval); time.Now().Before(end); time.Sleep(5 * time.Millisecond) {
 		measure()
 	}
-	if strings.Contains(log.String(), "transferring leadership") { // it may have lost leadership because the machine is slow
+	if strings.Contains(log.String(), "transferring leadership") { // the leader may also change because the machine is slow
 		t.Error("it handed the lead over to a disk that is not clearly faster")
 	}
 	fast := r.other(r.leader())

@@ -120,8 +120,8 @@ func (n *Node) RemoveMember(ctx context.Context, name string) error {
 		})
 }
 
-// checkQuorumWithout checks that a quorum of the remaining voters answers a hello now. The leader's own
-// information can be up to a second old.
+// checkQuorumWithout checks that a quorum of the remaining voters answers a hello (hello.go) now. Raft's own
+// record of active followers is not used, because it can be up to a second old.
 func (n *Node) checkQuorumWithout(ctx context.Context, v *view, removed uint64) error {
 	left := slices.DeleteFunc(slices.Clone(v.Voters), func(id uint64) bool { return id == removed })
 	if len(left) == len(v.Voters) {
@@ -148,8 +148,8 @@ func (n *Node) checkQuorumWithout(ctx context.Context, v *view, removed uint64) 
 }
 
 // Transfer transfers leadership to the named node, or to the best one if name is empty, and returns when that
-// node leads. Turns (replica.Turn) that were not proposed by then are not executed. If the transfer is
-// refused, this node remains the leader.
+// node leads. Lock decisions that were submitted but not yet proposed are dropped. If the transfer is refused,
+// this node remains the leader.
 func (n *Node) Transfer(ctx context.Context, name string) error {
 	v := n.view.Load()
 	to := uint64(0)

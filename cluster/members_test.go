@@ -13,7 +13,7 @@ func TestPreferredSuccessors(t *testing.T) {
 	now := time.Now()
 	recent, stale := &peerInfo{answeredAt: now.Add(-unreachableAfter)}, &peerInfo{answeredAt: now.Add(-unreachableAfter - time.Millisecond)}
 	for name, c := range map[string]struct {
-		lag     uint64 // of node 2; node 3 has the longest log
+		lag     uint64 // node 2's lag; node 3 has the longest log
 		answers map[uint64]*peerInfo
 		want    []uint64
 	}{

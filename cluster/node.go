@@ -210,7 +210,8 @@ func (n *Node) stopOnPanic() {
 	}
 }
 
-// feedCore adds new connections to the mesh, and hands the pending messages, calls and turns to the core.
+// feedCore adds new connections to the mesh, and hands the pending messages, calls and submitted turns
+// (replica.Turn) to the core.
 func (n *Node) feedCore() error {
 	n.arrivals = n.inbox.take(n.arrivals)
 	for _, w := range n.arrivals.conns {

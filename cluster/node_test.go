@@ -134,7 +134,7 @@ func TestMembersThatAreNotAdded(t *testing.T) {
 	n := byHand(t)
 	n.found(t, state.Member{Name: "n2", ID: 2, Peer: "host2:1"})
 	ctx, cancel := context.WithCancel(t.Context())
-	cancel() // what is proposed waits for the node, which does not run
+	cancel() // a proposal would wait forever, because the node is not running
 	add := func(name, peer string) {
 		t.Helper()
 		if err := n.AddMember(ctx, name, peer, "host:1"); !errors.Is(err, ErrRefused) {
@@ -313,7 +313,7 @@ func TestTransferIsQuickAndLosesNothing(t *testing.T) {
 		t.Errorf("%d keys", s.Keys)
 	}
 	term := n.Status().Term
-	if err := n.Transfer(t.Context(), ""); err == nil && n.Status().Term == term { // it may lead again
+	if err := n.Transfer(t.Context(), ""); err == nil && n.Status().Term == term { // the node may have been elected again
 		t.Error("a follower handed a lead over")
 	}
 }

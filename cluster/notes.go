@@ -7,9 +7,9 @@ import (
 	"ticketing.example/cluster/internal/storage"
 )
 
-// Notes are the part of the peerTable that must survive a restart, such as each member's traits (record
-// format and slot). They are stored as storage.Notes. Members also pass traits on in hello answers, so that a
-// node that joins learns about a member that is down.
+// Notes are the part of the peerTable that must survive a restart, such as each member's traits (its record
+// format, gate.go, and its slot, slots.go). They are stored as storage.Notes. Members also pass traits on in
+// hello answers (hello.go), so that a node that joins learns about a member that is down.
 
 // notesRetryDelay is the wait after a failed write of the notes.
 const notesRetryDelay = 5 * time.Second

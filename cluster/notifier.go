@@ -16,8 +16,9 @@ import (
 // own goroutine: the server takes a while to load its keys, and Raft must not miss a heartbeat meanwhile. An
 // epoch numbers one period in which this node serves as leader.
 //
-// Confirmations of committed turns (replica.Turn) bypass this queue, but cannot overtake it: a turn is
-// submitted only after its epoch's Lead, and is never confirmed after that epoch's Depose is queued.
+// A turn (replica.Turn) holds the decisions of one pass of an event loop. Confirmations of committed turns
+// bypass this queue, but cannot overtake it: a turn is submitted only after its epoch's Lead, and is never
+// confirmed after that epoch's Depose is queued.
 type leadershipNotifier struct {
 	server  replica.Server
 	onError func(error)

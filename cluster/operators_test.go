@@ -21,7 +21,7 @@ func TestLongAnswersOfLeader(t *testing.T) {
 		n.AnswerOperators(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			switch r.URL.Path {
 			case "/late":
-				time.Sleep(2 * dialTimeout) // as long as a node has for a hello
+				time.Sleep(2 * dialTimeout) // the timeout of a hello
 			case "/longest":
 				w.Write(answer[1:])
 			default:
@@ -33,7 +33,7 @@ func TestLongAnswersOfLeader(t *testing.T) {
 		servertest.Until(func() bool {
 			_, got, err = r.other(r.leader()).AskLeader(t.Context(), http.MethodGet, path, nil)
 			var cut *net.OpError                                                  // a busy machine can miss the limits of a connection
-			return !errors.Is(err, replica.ErrNotLeader) && !errors.As(err, &cut) // it leads itself by now, or knows no leader yet
+			return !errors.Is(err, replica.ErrNotLeader) && !errors.As(err, &cut) // the node may be the leader by now, or know none yet
 		})
 		return got, err
 	}

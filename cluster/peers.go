@@ -24,7 +24,7 @@ type peerTable struct {
 	supersededBy string   // see storage.Notes
 }
 
-// peerInfo is a node's last hello answer, which is kept while the node is down. The node's own hello requests
+// peerInfo is a node's last hello answer, which is kept while the node is down. Hello requests from that node
 // also update its traits: record format, slot and settings.
 type peerInfo struct {
 	helloAnswer
@@ -41,10 +41,10 @@ type peerInfo struct {
 
 var noPeerInfo peerInfo
 
-// of returns the entry for a node ID. It is never nil.
+// of returns the entry for a node ID, or an empty entry if the node is unknown.
 func (t *peerTable) of(id uint64) *peerInfo { return cmp.Or(t.byID[id], &noPeerInfo) }
 
-// named returns the last answer from a member's address. It is never nil.
+// named returns the last answer from a member's address, or an empty entry if there was none.
 func (t *peerTable) named(name string) *peerInfo { return t.of(t.idByName[name]) }
 
 // edit replaces an entry of an unpublished table with a copy, which the caller may modify.

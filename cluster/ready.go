@@ -13,12 +13,13 @@ const (
 	// dnsTimeout is how long a starting node may stay unready because DNS caches still have its old address.
 	dnsTimeout = time.Minute
 
-	// quorumLostAfter is how long voters must be silent until the status reports a lost quorum.
+	// quorumLostAfter is how long voters must be silent before the status reports a lost quorum.
 	quorumLostAfter = 5 * time.Second
 )
 
-// whyNotReady implements the readiness check. It returns why this node cannot take part in a quorum, or "" if
-// it can. The check is stricter until it first succeeds, because a rolling update then stops the next node.
+// whyNotReady implements the readiness check. It returns why this node cannot take part in a quorum, or "" if it
+// can. The check is stricter until it first succeeds, because a rolling update then stops the next node. What it
+// knows about peers comes from their answers to hellos (hello.go).
 func (n *Node) whyNotReady() string {
 	v := n.view.Load()
 	switch {
@@ -52,8 +53,9 @@ func (n *Node) whyNotReady() string {
 	return ""
 }
 
-// whyNotConnected delays readiness until another node can stop without an outage: this node must be connected to
-// every voter that the named peer is connected to, and the peer must find it in DNS.
+// whyNotConnected returns why the next node of a rolling update could not yet stop without an outage, or "".
+// This node must be connected to every voter that the named peer is connected to, and the peer must find it in
+// DNS.
 func (n *Node) whyNotConnected(v *view, name string, h *peerInfo) string {
 	for _, id := range h.Connected {
 		if other, _ := v.member(id); id != n.id && slices.Contains(v.Voters, id) && !n.isConnected(id) {

@@ -17,14 +17,15 @@ const (
 	// leaderCheckInterval is the wait before each dial. A live leader has usually reconnected by then.
 	leaderCheckInterval = 5 * time.Millisecond
 
-	// maxLeaderChecks is how often a lost leader is dialed. A dying process may close its listeners last.
+	// maxLeaderChecks is how many times a lost leader is dialed. A dying process may close its listeners last.
 	maxLeaderChecks = 40
 )
 
-// checkLeader dials a leader whose peer connection has closed, to find out whether its process has died. Each
-// time both its peer address and its client address refuse the connection, checkLeader tells the core, which
-// then starts an early election (core/early.go). The peer address alone is not enough, because a proxy in
-// front of it also refuses while it restarts.
+// checkLeader dials a leader whose peer connection has closed, to find out whether its process has died. If both
+// its peer address and its client address refuse a connection, the leader is dead or at least accepts no
+// clients. checkLeader reports each such refusal to the Raft core, which can then skip the election timeout
+// (core/early.go). The peer address alone is not enough, because a proxy in front of it also refuses while it
+// restarts.
 func (l *links) checkLeader(leader uint64) {
 	n := l.node
 	ctx, cancel := context.WithTimeout(l.ctx, dialTimeout)
@@ -55,7 +56,7 @@ func isConnRefused(conn net.Conn, err error) bool {
 }
 
 // maybeCheckLeader starts checkLeader if the connection that closed was to the leader. It runs on the Raft
-// goroutine.
+// goroutine, or on the heartbeater during a slow write.
 func (n *Node) maybeCheckLeader(to uint64) {
 	if to != n.core.Leader() {
 		return

@@ -20,7 +20,7 @@ import (
 // engine behind it.
 type site struct {
 	name string
-	addr string // of the server
+	addr string // the server's address
 	cfg  cluster.Config
 
 	srv  *loop.Server

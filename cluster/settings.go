@@ -15,8 +15,8 @@ import (
 )
 
 // traits is the state derived from the record formats, slots and settings that members report in their hellos
-// (peerTable). Differences between members are logged and shown in the status. A voter whose settings are
-// weaker than the majority's is "unfit": it votes, but must not serve clients.
+// (hello.go, peers.go). Differences between members are logged and shown in the status. A voter whose settings
+// are weaker than the majority's is "unfit": it votes, but must not serve clients.
 type traits struct {
 	mu         sync.Mutex // also serializes updates of the peerTable
 	unfit      []uint64   // the unfit voters, as last given to the core
@@ -183,8 +183,9 @@ func (n *Node) whyUnfit(id uint64) string {
 	return n.peers.Load().whyUnfit(n.view.Load(), id)
 }
 
-// WhyUnfitForCallers returns why this node must get no HTTP requests, or "": it would refuse callers that the
-// majority accepts, or the reverse. Its MAX_HOLD does not matter, because the leader's applies.
+// WhyUnfitForCallers returns why this node must get no HTTP requests, or "" if it may. An unfit node would
+// refuse callers that the majority accepts, or the reverse. Its MAX_HOLD does not matter, because the leader's
+// applies.
 func (n *Node) WhyUnfitForCallers() string {
 	if why := n.whyUnfit(n.id); why != shortMaxHold {
 		return why

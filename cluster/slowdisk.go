@@ -60,7 +60,7 @@ func (l *links) candidates(v *view) (all []*hello) {
 	return all
 }
 
-// maybeTransferForSlowDisk checks triggers 2 to 4.
+// maybeTransferForSlowDisk checks triggers 2 to 4. links.run calls it once per round of hellos (hello.go).
 func (l *links) maybeTransferForSlowDisk() {
 	n, v := l.node, l.node.view.Load()
 	if v.Role != core.Leading || l.transferring.Load() {

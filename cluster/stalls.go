@@ -11,7 +11,7 @@ import (
 type stall struct{ began, ended time.Time }
 
 // stallHistory holds a disk's recent stalls, oldest first. It is immutable. Nodes report its total in their
-// hellos, so that a stalling leader can find a better successor (slowdisk.go).
+// hellos (hello.go), so that a stalling leader can find a better successor (slowdisk.go).
 type stallHistory []stall
 
 // with returns a copy in which s is added or updated, without the stalls older than stallWindow.
@@ -34,7 +34,8 @@ func (h stallHistory) stallingAt(now time.Time) bool {
 	return len(h) > 0 && now.Sub(h[len(h)-1].ended) < 2*helloInterval
 }
 
-// stalledAtMost returns the stalled time that a node reports, or the worst case for a release that reports none.
+// stalledAtMost returns the stalled time that a node reports, or an upper bound for a release that does not
+// report it.
 func (h *hello) stalledAtMost() time.Duration {
 	switch {
 	case h.Stalled != nil:

@@ -41,7 +41,7 @@ func transfers(disks ...stallPattern) (all []transferAt) {
 	for now, leader := time.Duration(0), 0; now < 3*stallWindow/2; now += helloInterval {
 		var others []*hello
 		for i, d := range disks {
-			if i != leader { // its answer is one hello old
+			if i != leader { // a follower's answer is one hello interval old
 				others = append(others, &hello{ID: uint64(i), Stalled: new(d.at(now - helloInterval).total(epoch.Add(now - helloInterval)))})
 			}
 		}
@@ -123,7 +123,7 @@ func TestStalledTimeOfEarlierReleases(t *testing.T) {
 		`{"stalled":600000000,"stalls":true}`:                 true,
 		`{"settings":{"client_tls":"off"}}`:                   true, // 0.4.0 would tell of a stall
 		`{"settings":{"client_tls":"off"},"stalls":true}`:     false,
-		`{"settings":{"client_tls":"off"},"sync":9000000}`:    false, // it would hand leadership back
+		`{"settings":{"client_tls":"off"},"sync":9000000}`:    false, // 0.4.0 would transfer leadership back
 		`{"settings":{"max_hold_seconds":250},"sync":100000}`: false, // 0.3.0
 		`{}`: false,
 	} {
@@ -202,7 +202,7 @@ func TestOnlyFitVotersThatAnswerAreCandidates(t *testing.T) {
 		n.noteAnswer(m.Name, &helloAnswer{hello: hello{Node: m.Name, ID: m.ID, Settings: &replica.Settings{Auth: m.ID != 2}}})
 	}
 	n.links.known["n3"].failures = 1
-	n.noteAnswer("n4", &helloAnswer{hello: hello{Node: "n4", ID: 9}}) // its disk was replaced
+	n.noteAnswer("n4", &helloAnswer{hello: hello{Node: "n4", ID: 9}}) // n4's disk was replaced
 	if got := n.links.candidates(n.view.Load()); len(got) != 1 || got[0].Node != "n5" {
 		t.Errorf("%d candidates: %v", len(got), got)
 	}

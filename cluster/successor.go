@@ -10,9 +10,9 @@ import (
 
 // This file guards against two clusters of the same name, which would grant the same keys.
 //
-// A cluster created by Recover supersedes the old one: it lists the old node IDs in every hello, and an old
-// node that sees the list stops permanently. Any other two clusters are rivals, and neither is known to be
-// the right one. A node refuses to start if it finds a rival, and only reports a rival that appears later.
+// A cluster created by Recover supersedes the old one: it lists the old node IDs in every hello (hello.go), and
+// an old node that sees the list stops permanently. Any other two clusters are rivals, and neither is known to
+// be the right one. A node refuses to start if it finds a rival, and only reports a rival that appears later.
 
 func errSuperseded(dir, by string) error {
 	return fmt.Errorf("the cluster of the data in %s was replaced by `ticketing cluster recover`, as node %s has reported, "+
@@ -47,7 +47,7 @@ func (n *Node) stopIfSuperseded(h *hello) {
 	}
 }
 
-// rival returns the hello answer of a rival cluster that keeps this node from starting, or nil. If the node's
+// rival returns the hello answer of a rival cluster that keeps this node from starting, or nil. If this node's
 // own cluster is already running, it returns nil, because stopping would only endanger the quorum.
 func (l *links) rival() (found *helloAnswer) {
 	for _, p := range l.known {

@@ -14,7 +14,7 @@ func TestWhoIsARival(t *testing.T) {
 	n.links.syncMembers()
 	n.updatePeers(func(t *peerTable) { t.supersedes = []uint64{9} })
 	for name, c := range map[string]struct {
-		members        []uint64 // as n3 sees them
+		members        []uint64 // the members according to n3
 		refused        string
 		ownRuns, rival bool
 	}{

@@ -7,8 +7,8 @@ import (
 	"ticketing.example/cluster/state"
 )
 
-// view is an immutable copy of the Raft core's state, for other goroutines. The Raft goroutine publishes a
-// new one when leadership, membership, the format or the pause changes.
+// view is an immutable copy of the Raft core's state, for other goroutines. The Raft goroutine publishes a new
+// one when leadership, the term, membership, Format or Paused changes.
 type view struct {
 	Role     core.Role
 	Term     uint64
@@ -17,7 +17,7 @@ type view struct {
 	Members  []state.Member
 	Voters   []uint64
 	Learners []uint64
-	Format   int  // the oldest record format that can read the log
+	Format   int  // the record format that a node must support to read the log (gate.go)
 	Paused   bool // grants are paused after a recovery
 }
 
@@ -67,7 +67,7 @@ func (n *Node) currentView() *view {
 	}
 }
 
-// publish stores a new view and reacts to it. It stops the node if that is no longer a member.
+// publish stores a new view and reacts to it. If this node is no longer a member, publish stops it.
 func (n *Node) publish() {
 	old, v := n.view.Load(), n.currentView()
 	n.view.Store(v)

@@ -22,7 +22,8 @@ type clock struct {
 const forever = time.Duration(math.MaxInt64)
 
 // advance moves the clock to the process time now. The clock pauses while an entry takes longer than
-// state.AgreeWithin to be committed and confirmed. A leader that finds that it has stalled verifies its leadership.
+// state.AgreeWithin to be committed and confirmed to the server, because a lease starts only then. A leader that
+// finds that it has stalled verifies its leadership.
 func (c *Core) advance(now time.Duration) {
 	k := &c.clock
 	passed := now - k.now

@@ -55,7 +55,7 @@ func TestLeasesGoOnAfterARestart(t *testing.T) {
 	if _, err := n.Snapshot(); err != nil {
 		t.Fatal(err)
 	}
-	w.now = 0 // of the next process
+	w.now = 0 // the next process starts its clock at 0
 	w.start(1, n.storage)
 	if left := w.elect(1).leaseOf(t); left < 10*time.Second || left > 11*time.Second {
 		t.Errorf("the lease lasts %v more; it was to last 10 s", left)

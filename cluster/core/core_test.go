@@ -138,7 +138,7 @@ func TestDeposedLeaderSaysWhatMayYetBeApplied(t *testing.T) {
 	w.runUntilIdle()
 	w.elect2(t, 2)
 	w.cut[1] = false
-	n.submit(0, 2, grant("b", 2)) // it does not know yet
+	n.submit(0, 2, grant("b", 2)) // node 1 does not know yet that it was replaced
 	w.tick(3)
 	if len(n.deposes) != 1 || n.Role() != Follower {
 		t.Fatalf("deposed %d times, the node is %v", len(n.deposes), n.Role())
@@ -193,7 +193,7 @@ func TestLeaderWithoutMajority(t *testing.T) {
 	}
 }
 
-// It does not send its clients back to itself, even if raft refuses a turn before it says who leads.
+// A leader does not redirect clients to itself, even if Raft drops a turn before it reports the new leader.
 func TestLeaderWithoutMajorityDoesNotNameItself(t *testing.T) {
 	w := newNet(t, 3)
 	n := w.elect(1)
@@ -407,7 +407,7 @@ func TestNewcomerLearnsThenVotes(t *testing.T) {
 	n.submit(0, 1, grant("a", 1))
 	w.runUntilIdle()
 	w.start(4, raft.NewMemoryStorage())
-	w.nodes[4].clock.now = -time.Hour // its process has waited for long
+	w.nodes[4].clock.now = -time.Hour // node 4's process has waited for an hour
 	if err := n.AddLearner(state.Member{ID: 4, Name: "n4", Client: "c4"}); err != nil {
 		t.Fatal(err)
 	}
@@ -535,7 +535,7 @@ func TestNodeThatWaitsTakesNoPart(t *testing.T) {
 func TestLearnerThatLagsHasNoVote(t *testing.T) {
 	for name, c := range map[string]struct {
 		snapshotLost, silent bool
-		entries              uint64 // that it lacks
+		entries              uint64 // number of entries that the learner lacks
 		votes                bool
 	}{
 		"it has no data":     {snapshotLost: true},

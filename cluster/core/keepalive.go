@@ -15,8 +15,8 @@ import (
 // its vote.
 const voteTicks = 3
 
-// AnswerHeartbeat steps a heartbeat of the current leader and returns the response. For any
-// other message it does nothing and returns nil.
+// AnswerHeartbeat passes a heartbeat of the current leader to Step, and returns the response. For any other
+// message it does nothing and returns nil.
 func (c *Core) AnswerHeartbeat(m *raftpb.Message) *raftpb.Message {
 	if m.GetType() != raftpb.MsgHeartbeat || m.GetTerm() != c.raft.BasicStatus().GetTerm() || c.isLeader {
 		return nil
@@ -44,7 +44,7 @@ func (c *Core) KeepAlive() (out []*raftpb.Message) {
 }
 
 // Outrun reports whether a quorum of followers has already written the entries that this leader is still
-// writing. received holds the messages that have not been stepped yet.
+// writing. received holds the messages that have not been passed to Step yet.
 func (c *Core) Outrun(received []*raftpb.Message) bool {
 	if len(c.rd.Entries) == 0 {
 		return false

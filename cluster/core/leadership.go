@@ -103,7 +103,8 @@ func (c *Core) Redirect() uint64 {
 	return c.lead
 }
 
-// tickPresumed retracts the presumed leader if there is still no leader an election timeout after a transfer.
+// tickPresumed stops redirecting clients to a transfer's target (see depose) if there is still no leader after
+// an election timeout.
 func (c *Core) tickPresumed() {
 	if c.presumedTicks == 0 {
 		return
@@ -154,7 +155,8 @@ func (c *Core) successor(wanted uint64) uint64 {
 // Transferring reports whether a leadership transfer is in progress.
 func (c *Core) Transferring() bool { return c.transfer.to != 0 }
 
-// maybeStartTransfer starts Raft's part of a transfer once nothing is unconfirmed.
+// maybeStartTransfer starts Raft's part of a transfer once nothing is unconfirmed, and the margin that follows
+// an early election (early.go) has passed.
 func (c *Core) maybeStartTransfer() {
 	if t := &c.transfer; t.to != 0 && !t.started && c.turns.unconfirmed() == 0 && c.verifySeq == 0 && !c.inMargin() {
 		t.started = true

@@ -18,12 +18,12 @@ const (
 	clockEntryTicks = 16                // longest interval between entries while keys are held (clock.go)
 )
 
-// leadershipValidFor is how long a leader can rely on its leadership after a quorum has heard from it. It is
-// one tick less than the election timeout.
+// leadershipValidFor is how long a leader can rely on its leadership after a quorum has heard from it. It is one
+// tick less than the election timeout, before which those followers elect no other node.
 const leadershipValidFor = (electionTicks - 1) * TickMillis * time.Millisecond
 
 const (
-	// maxEntry is the size in bytes at which an entry takes no further turns (batches of records).
+	// maxEntry is the size in bytes at which an entry is closed; further turns (turns.go) go into the next entry.
 	maxEntry = 1 << 20
 
 	// maxMessage bounds the entries of one message, in bytes; one entry may be

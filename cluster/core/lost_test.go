@@ -132,7 +132,7 @@ func TestTrackedPositionIsNeverAhead(t *testing.T) {
 		t.Fatal(err)
 	}
 	w.cut[3], w.cut[4] = true, true
-	n.submit(0, 2, grant("b", 2)) // that only node 2 gets
+	n.submit(0, 2, grant("b", 2)) // only node 2 gets this entry
 	w.runUntilIdle()
 	for id, want := range map[uint64]uint64{2: agreed, 5: behind} {
 		if got := n.Seen(id, n.Term()+1).Index; got > want {

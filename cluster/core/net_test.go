@@ -113,7 +113,7 @@ func (w *net) send(from uint64, messages []*raftpb.Message) {
 		if to == nil || w.cut[from] || w.cut[m.GetTo()] || w.lost != nil && w.lost(m) {
 			continue
 		}
-		_ = to.Step(m) // what is ignored is as good as lost
+		_ = to.Step(m) // an ignored message counts as lost
 		if m.GetType() == raftpb.MsgSnap {
 			w.nodes[from].SnapshotSent(m.GetTo(), true)
 		}

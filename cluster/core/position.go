@@ -35,8 +35,8 @@ func (c *Core) notePosition(m *raftpb.Message) {
 	c.seen[m.GetFrom()] = p
 }
 
-// Seen returns the minimum position of node id. term is the term that the node itself reports. A disk that is
-// behind this position is an old copy, or has lost writes.
+// Seen returns the position that the disk of node id is known to have reached. term is the term that this other
+// node reports for itself. A disk that is behind the result is an old copy, or has lost writes.
 func (c *Core) Seen(id, term uint64) Position {
 	p := c.seen[id]
 	for other := range c.Others() {

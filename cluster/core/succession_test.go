@@ -53,7 +53,7 @@ func TestNodeWithTheLogLeadsAtOnce(t *testing.T) {
 	}
 }
 
-// Of five, two have the last entry. They do not stand for election together.
+// Two of five nodes have the last entry. They do not campaign at the same time.
 func TestVotesOfFiveAreNotSplit(t *testing.T) {
 	w := newNet(t, 5)
 	leader := w.elect(1)

@@ -10,7 +10,8 @@ import (
 )
 
 // Submit queues a turn, the decisions of one pass of an event loop. Either a NoticeConfirm or a NoticeDepose
-// follows. A turn of a past epoch (period of serving) is dropped. Its records are read until the next Ready.
+// follows, except that a turn of a past epoch (period of serving) is dropped. The core reads t.Records until it
+// proposes the turn, normally in the next Ready.
 func (c *Core) Submit(t replica.Turn) {
 	if c.role != Leading || t.Epoch != c.epoch {
 		c.counts.Dropped++
@@ -36,7 +37,8 @@ type batch struct {
 
 // turns tracks the leader's turns from submission to confirmation. Submitted turns wait in queue. Each Ready
 // groups them into batches, which wait in ring until Raft has committed the entry or acknowledged the read
-// index. Batches are confirmed strictly in order.
+// index. Batches are confirmed strictly in order. To confirm a turn is to tell the server that it may send the
+// turn's replies.
 type turns struct {
 	queue []replica.Turn
 	ring  []batch // the length is a power of two
@@ -119,8 +121,10 @@ func (c *Core) propose() {
 	q.queue = q.queue[:0]
 }
 
-// mayPropose reports whether this node proposes now. It does not while it verifies its leadership: on a slow
-// disk each write would trigger another verification, and nothing would ever be confirmed.
+// mayPropose reports whether this node proposes now. A leadership transfer stops proposals, except during the
+// margin of an early election (early.go), when the transfer cannot start. A verification of leadership
+// (apply.go) stops them too: on a slow disk each write would trigger another verification, and nothing would
+// ever be confirmed.
 func (c *Core) mayPropose() bool {
 	return c.role == Leading && (c.transfer.to == 0 || c.inMargin()) && c.verifySeq == 0
 }

@@ -20,7 +20,7 @@ func TestTurnsAreConfirmedInOrderOrDeposed(t *testing.T) {
 		w := newNet(t, 3)
 		n := w.elect(1)
 		var seq [loops]uint64
-		var frozen [loops]uint64 // what was confirmed when the majority was lost
+		var frozen [loops]uint64 // each loop's last confirmed turn when the quorum was lost
 		token := uint64(0)
 		alone := false
 		steps := rapid.SliceOfN(rapid.IntRange(0, 9), 1, 80).Draw(rt, "steps")

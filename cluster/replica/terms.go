@@ -26,7 +26,7 @@ func (c Client) String() string { return c.Name() }
 func (c Client) Is(other Client) bool { return c != "" && c.ID() == other.ID() }
 
 // Terms are the attributes of a hold (a granted lock) besides its keys, token and lease. The zero value is an
-// anonymous exclusive lock, the only kind that the earlier formats have.
+// anonymous exclusive lock, the only kind that cluster formats up to 3 have.
 type Terms struct {
 	Client Client
 	Owner  uint64 // ID of the acquire attempt, used to cancel it; 0 without a Client

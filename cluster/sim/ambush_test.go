@@ -12,7 +12,7 @@ import (
 type ambush struct {
 	planned bool
 	victim  uint64 // 0: none
-	arrive  moment // of the acknowledgements
+	arrive  moment // arrival time of the acknowledgements
 }
 
 func (w *world) planAmbush() {

@@ -14,9 +14,9 @@ type client struct {
 	index int
 	at    uint64 // the node it asks
 	ids   uint64
-	asked *request // in flight; nil: none
-	hold  *belief  // what it holds, or held last
-	last  bool     // it asks nothing any more
+	asked *request // the request in flight, or nil
+	hold  *belief  // the client's current or last lock
+	last  bool     // the client sends no further requests
 }
 
 const clientTimeout = 4 * time.Second // until a client takes its connection for dead
@@ -97,7 +97,7 @@ func (w *world) reply(_ *node, a *answer) {
 // hear takes an answer.
 func (c *client) hear(a *answer) {
 	if c.asked != a.request {
-		return // it gave that up
+		return // the client has abandoned that request
 	}
 	c.asked = nil
 	c.w.judge.answered(a)
@@ -107,7 +107,7 @@ func (c *client) hear(a *answer) {
 	case a.outcome == extended:
 	case a.request.token != 0 && a.outcome != notDone && a.outcome != unknown:
 		c.hold = nil
-	case a.request.token != 0: // it tries again, or lets the lease run out
+	case a.request.token != 0: // the client retries, or lets the lease expire
 	}
 	if a.outcome == notDone || a.outcome == unknown {
 		c.at = 1 + uint64(c.w.rng.IntN(len(c.w.nodes)))

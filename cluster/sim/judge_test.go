@@ -30,7 +30,7 @@ type judge struct {
 	w         *world
 	violation error
 	states    map[uint64]stateAt
-	beliefs   map[string][]*belief // by key, in the order they were told
+	beliefs   map[string][]*belief // each key's grants, in the order in which clients learned of them
 	tokens    map[uint64]*belief
 	greatest  uint64 // token that a client was told of
 
@@ -129,7 +129,7 @@ func (j *judge) answered(a *answer) {
 			j.holders(key, b)
 		}
 	case notHeld:
-		// It held until the lease's end at least; only an earlier release whose
+		// The lock was held at least until its lease expired; only an earlier release whose
 		// fate is not known could have ended it.
 		if b.releases <= 1 && j.w.now < b.full {
 			j.wrong("token %d is said not to hold %s, which it held until %v at least", r.token, r.key, b.full)

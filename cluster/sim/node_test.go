@@ -33,7 +33,7 @@ func (quiet) Fatalf(f string, v ...any) { panic(fmt.Sprintf(f, v...)) }
 type disk struct {
 	snapshot *raftpb.Snapshot
 	hard     *raftpb.HardState
-	synced   *raftpb.HardState // of the last write that was waited for
+	synced   *raftpb.HardState // the hard state of the last synced write
 	entries  []*raftpb.Entry
 }
 
@@ -59,16 +59,16 @@ type node struct {
 	disk disk
 
 	up          bool
-	lost        bool // its disk is; it never starts again
-	copied      disk // as it was at some time
+	lost        bool // the disk is lost, and the node never starts again
+	copied      disk // an earlier copy of the disk
 	restored    bool // the disk is that copy
 	boot        uint64
 	storage     *raft.MemoryStorage
 	core        *core.Core
 	server      *server
-	inbox       []func() // what the process has not taken in yet
-	busy        bool     // it takes in, or does a pass
-	writing     bool     // it waits for the disk
+	inbox       []func() // input that the process has not handled yet
+	busy        bool     // the process is handling input or a Ready
+	writing     bool     // the process waits for the disk
 	pausedUntil moment
 }
 
@@ -124,7 +124,7 @@ func (n *node) restore() {
 		n.crash()
 		n.disk, n.restored = n.copied, true
 		n.w.replacing = true
-		n.w.after(300*time.Millisecond, n.start) // by then its last messages have arrived
+		n.w.after(300*time.Millisecond, n.start) // the node's last messages arrive before the restart
 	}
 }
 
@@ -276,7 +276,7 @@ func (n *node) pass() {
 	sync := r.MustSync
 	for _, notice := range r.Notices {
 		n.server.hear(notice)
-		sync = sync || notice.Kind == core.NoticeMembers // as package cluster does: a restarted node must know who votes
+		sync = sync || notice.Kind == core.NoticeMembers // like package cluster: a restarted node must know the voters
 	}
 	took := time.Duration(0)
 	if r.MustSync || !raft.IsEmptySnap(r.Snapshot) {
@@ -287,7 +287,7 @@ func (n *node) pass() {
 	boot := n.boot
 	n.w.after(took, func() {
 		if !n.up || n.boot != boot {
-			return // it crashed while it wrote
+			return // the node crashed during the write
 		}
 		n.write(snapshot, hard, entries, sync)
 		n.writing = false

@@ -28,9 +28,9 @@ type undo struct {
 	added bool
 }
 
-// Apply applies the entry at index. An entry without data advances only the index and the term. After
-// ErrMisfit the node continues, unless it proposed the entry. After ErrVersion or ErrOrder nothing has
-// changed, and the node must stop.
+// Apply applies the entry at index. An entry without data advances only the index and the term. After ErrMisfit
+// the node continues, unless the entry is a batch that it proposed itself. After ErrVersion or ErrOrder nothing
+// has changed, and the node must stop.
 func (m *Machine) Apply(index, term uint64, data []byte) error {
 	if index != m.index+1 || term < m.term {
 		return fmt.Errorf("entry %d of term %d after entry %d of term %d: %w", index, term, m.index, m.term, ErrOrder)

@@ -15,8 +15,8 @@ const (
 	KindMember byte = 'm' // one membership change
 )
 
-// The entry versions. Only an entry with an extended record (replica.ExtendedRecord) has the later one, so
-// that members of format 3 keep up as long as they can, and stop when they cannot.
+// The entry versions. Only an entry with an extended record (replica.ExtendedRecord) has the later one, so that
+// members that know only version 3 can follow the log until the first such entry, and stop there.
 const (
 	version         = 3
 	extendedVersion = 4
@@ -25,7 +25,8 @@ const (
 // headerSize is the length of a Header in an entry.
 const headerSize = 1 + 1 + 8 + 8 + 8 + 8
 
-// A Header begins every non-empty Raft log entry. Field sizes are in bytes:
+// A Header begins the data of every non-empty Raft log entry, or the context of a configuration change. Field
+// sizes are in bytes:
 //
 //	version(1) kind(1) proposer(8) boot(8) seq(8) clock(8)
 //
@@ -35,7 +36,7 @@ type Header struct {
 	Kind     byte // set by DecodeHeader; ignored by the Encode functions
 	Proposer uint64
 	Boot     uint64        // random for each start of the proposer's process
-	Seq      uint64        // numbers the entries of that process
+	Seq      uint64        // numbers the batch entries of that process
 	Clock    time.Duration // cluster time at which the entry was proposed
 }
 

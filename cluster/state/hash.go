@@ -55,8 +55,8 @@ func (m *Machine) maybeCheckpoint() {
 	}
 }
 
-// hashHold returns a hold's contribution to the hash. For zero Terms it equals that of format 3, so that
-// members of both versions agree during an upgrade.
+// hashHold returns a hold's contribution to the hash. For zero Terms the result is what releases with format 3
+// compute, so that old and new members agree during an upgrade.
 func hashHold(h *Held) uint64 {
 	sum := mixText(mix(mix(h.Token, uint64(h.Lease)), uint64(h.Ends)), h.Key)
 	if h.Terms == (replica.Terms{}) {

@@ -72,7 +72,7 @@ func (s *holds) check(h *hold, mix bool) error {
 			return misfit("grant of key %q to token %d, held by a set", key, h.Token)
 		}
 		holders := s.shared[key]
-		for _, other := range holders { // checking any one holder is enough (see mayShare)
+		for _, other := range holders { // any one holder is enough (see mayShare), which keeps the cost constant
 			if _, twice := holders[h.Token]; twice || !mayShare(other.Limit, h.Limit, mix) || len(holders) >= int(h.Limit) {
 				return misfit("grant of key %q to token %d with limit %d, held by %d with limit %d", key, h.Token, h.Limit, len(holders), other.Limit)
 			}

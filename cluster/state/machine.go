@@ -50,7 +50,7 @@ func (m *Machine) Counter() uint64 { return m.counter }
 // Clock returns the cluster time at which the last entry was proposed.
 func (m *Machine) Clock() time.Duration { return m.clock }
 
-// Format returns the oldest cluster format that can follow this log.
+// Format returns the format version that a node must support to follow this log.
 func (m *Machine) Format() int {
 	switch {
 	case m.mixed:

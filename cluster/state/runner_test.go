@@ -85,7 +85,7 @@ func (r *runner) batch() {
 	clock := moved.clock + time.Duration(r.next(4)-1)*time.Second // an earlier time changes nothing
 	moved.clock = max(moved.clock, clock)
 	var records []replica.Record
-	after := moved // with those records that fit
+	after := moved // the state after the records that fit
 	for range r.next(6) {
 		record := r.record(after)
 		records = append(records, record)
@@ -109,7 +109,7 @@ func (r *runner) record(now *model) replica.Record {
 	switch what := r.next(32); {
 	case what == 0 && now.counter > 0: // very likely a token of an earlier term
 		record.Token = 1 + uint64(r.next(255))%now.counter
-	case what < 12 && now.counter > now.floor: // it comes after greater ones of this term
+	case what < 12 && now.counter > now.floor: // the token arrives after greater ones of this term
 		record.Token = now.counter - uint64(r.next(20))%(now.counter-now.floor)
 	}
 	if isHeld && r.next(24) != 0 || r.next(64) == 0 {
@@ -221,7 +221,7 @@ func (r *runner) check() {
 	sum := uint64(0)
 	for _, key := range want.sortedKeys() {
 		h := want.keys[key]
-		sum ^= mixText(mix(mix(h.token, uint64(h.lease)), uint64(h.ends)), key) // as members of format 3 compute it
+		sum ^= mixText(mix(mix(h.token, uint64(h.lease)), uint64(h.ends)), key) // the hash of format 3
 	}
 	if m.holds.hash != sum || m.Clock() != want.clock {
 		r.Fatalf("hash of the keys %x, want %x; the clock is at %v, want %v", m.holds.hash, sum, m.Clock(), want.clock)

@@ -153,7 +153,7 @@ func kindsOfRecords(data []byte) (at map[int64][]int) {
 	}
 }
 
-// Of a write that a crash cut short any part may be on the disk: it is the last
+// Any part of a write that a crash has torn may be on the disk: it is the last
 // one, and no node relied on it. The same hole with a later write behind it is
 // damage, also where etcd's reader takes it for the end of the log.
 func TestHoleInTheLogIsDamageIfSomethingWasWrittenLater(t *testing.T) {
@@ -331,7 +331,7 @@ func TestNewestSnapshotIsNotTheLastInTheLog(t *testing.T) {
 	}
 }
 
-// Of several snapshots and log files only those stay that a restart needs.
+// Only the snapshots and log files that a restart needs are kept.
 func TestDropKeepsWhatARestartNeeds(t *testing.T) {
 	dir := filled(t)
 	d, _, err := Open(dir, slog.New(slog.DiscardHandler))

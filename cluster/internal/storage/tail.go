@@ -102,8 +102,8 @@ func (t *tail) check() error {
 	return fmt.Errorf("%w at byte %d of %s, with later writes behind it", errDamaged, t.validEnd, filepath.Base(t.Name()))
 }
 
-// restoreSize extends the file to its preallocated size. etcd's reader truncates the unused part and
-// allocates it again, which fails on a full disk.
+// restoreSize extends the file to its preallocated size. etcd's reader truncates the unused part and allocates
+// it again, so a crash or a full disk can leave the file short.
 func (t *tail) restoreSize() error {
 	t.size = max(t.size, wal.SegmentSizeBytes)
 	return t.Truncate(t.size)

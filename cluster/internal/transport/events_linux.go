@@ -24,7 +24,7 @@ type events struct {
 	parking *os.File // a duplicate of epoll, registered with Go's poller while the node is idle; otherwise nil
 }
 
-// idleWaits is the most calls of wait per tick at which a node counts as idle.
+// idleWaits is the threshold for idleness: a node is idle if it calls wait at most this many times per tick.
 const idleWaits = 12
 
 func newEvents() (*events, error) {

@@ -17,8 +17,8 @@ import (
 // A PeerConn is a non-blocking TCP connection that carries length-prefixed Raft messages in both directions. The
 // Raft goroutine reads and writes the socket itself, through a Mesh, so a message needs no goroutine switch.
 //
-// Outgoing messages are encoded into frames. flush moves them to out, through TLS if it is used, and writes
-// as much of out as the socket accepts.
+// Outgoing messages are encoded into the buffer frames. flush moves them to the buffer out, through TLS if it is
+// used, and writes as much of out as the socket accepts.
 type PeerConn struct {
 	To  uint64    // ID of the other node
 	fd  int       // -1 after Close

@@ -159,7 +159,7 @@ func TestPeerConnIsReadInPieces(t *testing.T) {
 			}
 			const size, most = 10_000, 20 * maxReceive
 			sent, got := 0, 0
-			send := func() { // as much as the socket takes
+			send := func() { // send writes as much as the socket accepts
 				for got < most && !a.backlog && a.add(appendOf(0, size)) {
 					sent += size
 					if err := a.flush(); err != nil {
