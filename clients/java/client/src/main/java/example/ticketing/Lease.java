@@ -94,7 +94,7 @@ final class Lease {
   }
 
   /** The least lease that must be left for a job to start, so that there is time to renew (§8.4). */
-  static long minLeaseForJob(long leaseSeconds) {
+  static long jobBudget(long leaseSeconds) {
     return leaseSeconds * SECOND / 4;
   }
 
@@ -117,7 +117,7 @@ final class Lease {
 
   /** Gives the lease to its caller, unless it is already lost, or too little of it is left for a job. */
   boolean deliver() {
-    if (remaining() <= (isHold ? minLeaseForJob(options.leaseSeconds) : 0)) {
+    if (remaining() <= (isHold ? jobBudget(options.leaseSeconds) : 0)) {
       return false;
     }
     setNestingThread(thread);

@@ -117,7 +117,7 @@ final class Wait {
       if (!survives && Clock.now() > sendDeadline) {
         throw new IndeterminateException(attempt + " was granted after its deadline, and is being released");
       }
-      if (lease.remaining() <= (isHold ? Lease.minLeaseForJob(attempt.leaseSeconds) : budget)) {
+      if (lease.remaining() <= (isHold ? Lease.jobBudget(attempt.leaseSeconds) : budget)) {
         throw new IndeterminateException(
             attempt + " was granted with too little lease left, and is being released; lengthen the lease");
       }
