@@ -209,7 +209,7 @@ class ThreadDriver:
         self.jobs: dict[int, ExitStack] = {}
         self.output = threading.Lock()
         self.steps: dict[int, SimpleQueue[Request]] = {}
-        self.notices: list[None] = []  # to the work that runs
+        self.notices: list[None] = []  # one item for each loss reported to the running work
         logging.getLogger("ticketing").addFilter(self.note_warning)
         self.running = 0  # the id of the last job
 

@@ -116,7 +116,7 @@ class ThreadsTest(unittest.TestCase):
     def test_the_error_of_a_block_is_its_own(self) -> None:
         with self.assertRaises(ZeroDivisionError), self.client.lock("failing", budget=1):
             _ = 1 / 0
-        self.client.acquire("failing", budget=1, wait=0).release()  # it was released
+        self.client.acquire("failing", budget=1, wait=0).release()  # the failed block has released the key
 
     def test_a_lease_that_ends_within_the_block(self) -> None:
         with self.assertRaises(ReleaseError) as caught:
@@ -262,7 +262,7 @@ class ThreadsTest(unittest.TestCase):
             other.acquire("between-a", budget=0, wait=20).release()
 
     def test_release_by_the_garbage_collector(self) -> None:
-        """It can run on a thread that is within the client."""
+        """The collector can run on a thread that is inside the client."""
         client = Client(server.address)  # closed only if it does not hang
 
         def hold(key: str) -> Iterator[None]:
@@ -310,7 +310,7 @@ class ThreadsTest(unittest.TestCase):
                 connection.recv(1000)
                 start = time.monotonic()
                 client.close()
-                self.assertLess(time.monotonic() - start, 25)  # it reads for 30 s otherwise
+                self.assertLess(time.monotonic() - start, 25)  # a lingering link is read for 30 s
             waiting.join()
 
     @unittest.skipUnless(hasattr(os, "fork"), "no fork")
@@ -499,7 +499,7 @@ class SeveralTest(unittest.TestCase):
         with self.client.lock("b", budget=0):
             with self.assertRaises(WaitTimeoutError), self.client.lock_all(["a", "b"], budget=0, wait=0):
                 self.fail("all or none")
-            self.client.acquire("a", budget=0, wait=20).release()  # it was given back
+            self.client.acquire("a", budget=0, wait=20).release()  # lock_all has released the key
         with self.assertRaises(InvalidInputError):
             self.client.lock_all(["a", "a"], budget=0)
 
@@ -732,7 +732,7 @@ class AsyncioTest(unittest.IsolatedAsyncioTestCase):
 
         self.assertEqual(await self.client.lead("async-leader", work, lease=3), "done")
         self.assertGreaterEqual(len(leads), 2)
-        with self.assertRaises(ReleaseError):  # of another lock
+        with self.assertRaises(ReleaseError):  # the work raises the error of another lock
             await self.client.lead("async-leader", mock.AsyncMock(side_effect=ReleaseError))
         async with AsyncClient(server.address, secret="the server has none") as client:
             with self.assertRaises(HandshakeError):  # waiting does not cure it

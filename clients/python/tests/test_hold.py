@@ -21,7 +21,7 @@ from .server import Server
 from .test_client import refused
 
 server: Server
-extending: Server  # with MAX_HOLD
+extending: Server  # this server has MAX_HOLD set
 
 
 def setUpModule() -> None:

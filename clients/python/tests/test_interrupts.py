@@ -37,7 +37,7 @@ def interrupt(at: int, job: Callable[[str], object], key: str) -> tuple[str, Exc
         sys.setprofile(profile)
         job(key)
     except TimeLimitError as error:
-        return place, error  # its traceback stays alive, as in a worker that stores it
+        return place, error  # the traceback stays alive, as in a worker that stores it
     finally:
         sys.setprofile(None)
     return place, None

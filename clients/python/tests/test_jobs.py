@@ -188,10 +188,10 @@ class ThreadsTest(unittest.TestCase):
             pausing.set()
             return 60
 
-        self.client.max_hold()  # it is connected, as after a failed attempt
+        self.client.max_hold()  # connect first, as after a failed attempt
         with (
             mock.patch.object(Client, "_query_max_hold", side_effect=[UnavailableError("away"), 3600]),
-            mock.patch.object(Runner, "_poll", lambda runner, seconds: poll(runner, 60 * seconds)),  # it must be woken
+            mock.patch.object(Runner, "_poll", lambda runner, seconds: poll(runner, 60 * seconds)),  # needs a wake-up
             mock.patch("random.uniform", pause),
         ):
             end = self.candidate("pauses")

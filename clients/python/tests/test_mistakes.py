@@ -101,7 +101,7 @@ class ThreadsTest(unittest.TestCase):
     @unittest.skipUnless(hasattr(os, "fork"), "no fork")
     def test_a_block_that_a_forked_child_enters_is_quiet(self) -> None:
         with self.assertNoLogs("ticketing", "WARNING"), warnings.catch_warnings():
-            warnings.simplefilter("ignore", DeprecationWarning)  # of a fork with threads
+            warnings.simplefilter("ignore", DeprecationWarning)  # Python warns of a fork with threads
             gate = self.client.hold("forked")
             child = os.fork()
             if child == 0:

@@ -91,7 +91,7 @@ class Reconnect(unittest.TestCase):
         secrets = Secrets(secret)
         secrets.refresh()
         with warnings.catch_warnings():
-            warnings.simplefilter("ignore", DeprecationWarning)  # of a fork with threads
+            warnings.simplefilter("ignore", DeprecationWarning)  # Python warns of a fork with threads
             child = os.fork()
         if child == 0:
             try:

@@ -37,9 +37,12 @@ import { type Call, IMMEDIATE_TIMEOUT, jobBudget, type Lease, RELEASE_TIMEOUT } 
 import { byKey, describeMaxHold, Ticket, type Tickets } from "./ticket.js";
 import { Wait } from "./waiting.js";
 
-/** Seconds. The first lease of a hold or lead is capped, in case the waiter's host has died (§8.5). */
+/**
+ * A hold or lead acquires a lease of at most this many seconds, and then extends it. So a grant to a waiter whose host
+ * has died blocks the key no longer than that (§8.5).
+ */
 const FIRST_LEASE = 30;
-/** Milliseconds between checks whether the first lease was extended. */
+/** Milliseconds before the first lease is checked or acquired again. */
 const RETRY_DELAY = 100;
 const DEFAULT_HOLD = checkHold();
 
@@ -345,7 +348,7 @@ export class Client implements AsyncDisposable {
     return leases.map((lease) => new Ticket(this, lease));
   }
 
-  /** Wait until the short first lease is extended, and return success. Later, the work could block the event loop. */
+  /** Extend the short first lease before the work can block the event loop. Return whether that has succeeded. */
   private async extendFirstLease(lease: Lease, seconds: number, signal?: AbortSignal): Promise<boolean> {
     signal?.throwIfAborted();
     const [core, short] = [this.#core, lease.expiry];
@@ -397,7 +400,7 @@ export class Client implements AsyncDisposable {
       for (const other of await Promise.allSettled(attempts)) {
         if (other.status === "fulfilled" && other.value !== taken) this.#core.releaseInBackground(other.value, now());
       }
-      // The work may block the event loop. Then nothing would release the other slots.
+      // Wait for the other slots' cancels now: the work may block the event loop, and leave those slots locked.
       await this.#runner.waitCompleted(this.#core.waitForCancels(slots, now() + Math.min(1000, params.lease * 100)));
       return taken;
     } catch (error) {

@@ -2,13 +2,15 @@
  * The handshake and the byte streams of one connection, without I/O. The subclass `Link` adds the calls.
  *
  * The server sends a greeting. The client answers its challenge, if any, and sends two *hellos*, whose replies (H) give
- * the protocol level, 0 to 2. The second hello names the link's channel; core.ts explains channels and the other terms.
+ * the protocol level: 0 is the base protocol, and 1 and 2 extend it. The second hello names a *channel*, whose older
+ * connection the server then closes; core.ts explains that and the other terms.
  */
 import * as codec from "./codec.js";
 import type { Secrets } from "./secrets.js";
 import { SECOND } from "./state.js";
 
 const GREETING_TIMEOUT = 3 * SECOND;
+/** Without a greeting by then, maybeNudge tests whether the server expects TLS. */
 const NUDGE_DELAY = 250;
 
 /** The part of `Core` that a connection uses. */
@@ -31,6 +33,7 @@ export abstract class Connection {
   failedPeer: string | undefined;
   /** The TCP connection is established. Until then, Node cannot exit. */
   tcpConnected = false;
+  /** The TLS handshake, if any, is done too. */
   connected = false;
   /** The greeting has arrived, so requests may be sent. */
   open = false;
@@ -42,9 +45,9 @@ export abstract class Connection {
   /** Whether level > 0. Undefined until the hellos are answered. */
   hasExtensions: boolean | undefined;
   level = 0;
-  channel = 0; // §7.7
+  channel = 0;
   generation = 0;
-  /** The server's MAX_HOLD, from the hello's reply. */
+  /** The server's MAX_HOLD in milliseconds, from the hello's reply. */
   maxHold = 0;
   user = "";
 

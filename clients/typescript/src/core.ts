@@ -17,10 +17,10 @@
  * can shorten the lease.
  *
  * Channels (E8). A request on a silent or broken link may still execute later, after a cancel or keep that was sent on
- * the next link. So each link announces a channel and a growing generation, and the server closes the channel's older
- * connection before it serves the new one. After this *takeover*, nothing from the old link executes. A new link
- * normally reuses the channel. If callers still wait on the old link, it gets a new channel instead; once the old link
- * is given up, its channel is *stale*, and a short-lived extra link takes it over.
+ * the next link. So at protocol level 2, a link announces a channel number and a growing generation, and the server
+ * closes the channel's older connection before it serves the new one. After this *takeover*, nothing from the old link
+ * executes. A new link normally reuses the channel. If callers still wait on the old link, the new link gets a new
+ * channel instead; once the old link is given up, its channel is *stale*, and a short-lived extra link takes it over.
  *
  * § cites docs/reference/client-rules.md, and E cites protocol-extensions.md.
  */
@@ -43,12 +43,12 @@ import { LeaderSearch } from "./search.js";
 import type { Secrets } from "./secrets.js";
 import { Call, FREED_NOTE, Lease, RELEASE_TIMEOUT, SECOND } from "./state.js";
 
-/** See closeIfIdle (§2.7). */
+/** How long a half-closed link is read for late grants, at least (§2.7). */
 const MIN_LINGER_TIME = 30 * SECOND;
 const CONNECT_TIMEOUT = 5 * SECOND;
 /** Shorter, because there are other addresses to try. */
 const CLUSTER_CONNECT_TIMEOUT = 2 * SECOND;
-const MAX_COMPENSATIONS = 1024; // §3.3
+const MAX_COMPENSATIONS = 1024; // further ones are dropped (§3.3)
 const MAX_CANCELS = 1 << 16;
 /** A link with this many abandoned acquires is retired: they may delay other waiters. */
 const MAX_ABANDONED = 1024;
@@ -88,6 +88,7 @@ export class Core extends Leases implements LinkOwner {
   private takeoverAt = 0;
   /** The server that last answered a hello, and when. */
   private leader = { address: "", when: 0 };
+  /** Pauses, and keeps that wait to be resent; see park. */
   private readonly parked = new Set<Call>();
   private readonly cancelWaits = new Map<Call, readonly string[]>();
   private lastOwner = 0;
@@ -163,10 +164,7 @@ export class Core extends Leases implements LinkOwner {
     return call;
   }
 
-  /**
-   * Return a call that completes once the abandoned acquires of these keys are answered, and late grants are being
-   * released.
-   */
+  /** Return a call that waits, until `deadline`, for these keys' abandoned acquires to be answered and released. */
   waitForCancels(keys: readonly string[], deadline: number): Call {
     const group = new Call("group", "", "", deadline);
     this.cancelWaits.set(group, keys);
@@ -326,7 +324,7 @@ export class Core extends Leases implements LinkOwner {
     this.submitCompensation(new Call("compensation", token, key, now + RELEASE_TIMEOUT));
   }
 
-  /** Keep resending a job's unanswered release until its lease expires; then the token may be reused (§9.3). */
+  /** Resend a job's unanswered release until the lease expires. Then the token may be another holder's (§9.3). */
   resendRelease(lease: Lease, now: number): void {
     if (this.closing || now >= lease.expiry) return;
     const call = new Call("compensation", lease.token, lease.key, lease.expiry);
@@ -370,7 +368,7 @@ export class Core extends Leases implements LinkOwner {
     return [...this.links, ...this.broken.keys()].some((link) => link !== own && link.mayShorten(call));
   }
 
-  /** Hold a call back until `until`, and while an extension races with it. At its deadline it gets call.error. */
+  /** Resend a call at `until`, or once no extension races with it. At its deadline, call.error is its outcome. */
   park(call: Call, until: number): void {
     call.replyDeadline = Math.min(until, call.deadline);
     this.parked.add(call);
@@ -444,7 +442,7 @@ export class Core extends Leases implements LinkOwner {
       const kind = reason instanceof HandshakeError ? HandshakeError : UnavailableError;
       this.complete(call, new kind(`no server could be reached in time${why}`), reason);
     } else {
-      // An earlier link may have sent it (§3.2).
+      // An earlier link may have sent the call, so its outcome is unknown (§3.2).
       const why = this.closed ? "before the client was closed" : "in time";
       this.complete(call, new IndeterminateError(`no answer ${why}`), reason);
     }
@@ -455,7 +453,7 @@ export class Core extends Leases implements LinkOwner {
     for (const call of calls) {
       if (call.kind === "tombstone") continue;
       call.resent ||= resent;
-      // A stopped renewal would undo a keep (§5.4).
+      // A renewal that is resent after renewals have stopped could undo a keep (§5.4).
       const stopped = call.renewedLease && !this.scheduledLeases.has(call.renewedLease);
       if (call.deadline > now && !this.closed && !stopped) {
         this.queue.add(call);
@@ -480,7 +478,7 @@ export class Core extends Leases implements LinkOwner {
     }
     this.route.maybeResetBackoff(now - this.connectAt);
     const { target } = this.route;
-    // While another server is silent, dial a leader poll, which takes over no channel until it finds the leader.
+    // While another server is silent, dial a leader poll (search.ts): it can take over that link's channel.
     const isPoll = [...this.links].some((one) => one.retiredForSilence && one.address !== target);
     const link = this.search.pollForCalls() ?? this.dial(target, now, isPoll);
     link.presumedLeader ||= this.route.targetConfirmed;
@@ -616,7 +614,7 @@ export class Core extends Leases implements LinkOwner {
     }
   }
 
-  /** Fall back to a retired link that still works, because the server has refused a new one (§3.4). */
+  /** Fall back to a retired link, which may be why the full server has closed this new one (§3.4). */
   handleServerFull(link: Link, now: number): void {
     for (const other of this.links) {
       const works = other.level === 2 && !other.retiredForSilence;
@@ -723,7 +721,7 @@ export class Core extends Leases implements LinkOwner {
     if (mayDeliver && link.hasUnansweredKeep) this.broken.set(link, now + TOMBSTONE_TTL);
     this.markStale(link, now);
     if (link.dnsFailure && !link.responsive) {
-      // The previous DNS answer may lead to another server, whose refusal must fail no wait (§4.2).
+      // The previous DNS answer may lead to another server, so a rejection there must not fail the calls (§4.2).
       error = new Error(`${link.address}: ${link.dnsFailure}; at the previous address: ${error.message}`);
     }
     if (link === this.current) {
@@ -761,7 +759,7 @@ export class Core extends Leases implements LinkOwner {
     if (!this.current && this.route.allRefused()) this.failQueued(error);
   }
 
-  /** Mark the link to the named leader as such, and dial a poll if there is none. */
+  /** Follow a poll's redirect: mark the link to `leader` as the presumed leader, and dial one if there is none. */
   private followPollRedirect(leader: string, now: number): void {
     if (!parseAddress(leader)) return;
     const known = [...this.links].find((link) => link.address === leader);

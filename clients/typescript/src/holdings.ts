@@ -4,7 +4,7 @@ import type { Lease } from "./state.js";
 /** Maps each key to its leases. A lease on a key set, whose keys are joined by spaces, is under each key. */
 export class Holdings {
   private readonly byKey = new Map<string, Set<Lease>>();
-  /** Additions until expired leases are removed. Unreleased tickets would pile up. */
+  /** Additions left until expired leases, which may never be released, are removed. */
   private untilSweep = 0;
 
   add(lease: Lease, now: number): void {

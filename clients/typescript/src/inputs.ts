@@ -103,7 +103,7 @@ export interface AcquireParams {
   /** 1 is exclusive, and SHARED is a reader. */
   holderLimit: number;
   isHold: boolean;
-  /** A lost attempt is followed by another (§8.4). */
+  /** An attempt whose outcome is lost is followed by another (§8.4). */
   survives: boolean;
   /** The holder's name; empty means the client's name. */
   name: string;

@@ -46,7 +46,7 @@ export function parseInfo(key: string, answer: string): KeyInfo {
   };
 }
 
-/** Describe who blocks the key, for a timeout message. `limit` is the caller's, or 1 if limits may mix. */
+/** Describe who blocks the key, for a timeout message. `limit` is the caller's holder limit; 1 omits limits. */
 export function describe(info: KeyInfo, limit: number): string {
   const named = info.names.slice(0, 3).map((name) => JSON.stringify(name));
   const [key, who] = [JSON.stringify(info.key), named.join(", ") || "an unnamed client"];

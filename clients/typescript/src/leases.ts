@@ -47,7 +47,7 @@ export abstract class Leases {
     return call;
   }
 
-  /** Renew the lease whenever a third of it has passed, for as long as MAX_HOLD allows. */
+  /** Renew the lease whenever a third of it has passed, for as long as `maxHold` (seconds) allows. */
   startRenewing(lease: Lease, maxHold: number): void {
     lease.maxExpiry = lease.grantedAfter + maxHold * SECOND;
     lease.dueAt = lease.expiry - Math.floor((lease.seconds * SECOND * 2) / 3);
@@ -71,7 +71,7 @@ export abstract class Leases {
   }
 
   releaseLater(lease: Lease, when: number): void {
-    // Use a copy, which no late renewal reply changes.
+    // Schedule a copy, so that a late renewal reply cannot change the time of the release.
     const later = new Lease(lease.key, lease.token, lease.seconds, lease.grantedAfter);
     later.dueAt = when;
     later.releaseWhenDue = true;
@@ -88,12 +88,12 @@ export abstract class Leases {
   pauseRenewals(lease: Lease): (now: number) => void {
     const renewed = this.scheduledLeases.delete(lease);
     return (now) => {
-      if (lease.dueAt === Infinity) lease.dueAt = now; // the next renewal may have been dropped
+      if (lease.dueAt === Infinity) lease.dueAt = now; // a queued renewal may have been dropped
       if (renewed && lease.expiry > 0) this.scheduleLease(lease);
     };
   }
 
-  /** Stop renewing and watching the lease. */
+  /** Stop renewing the lease, and no longer count it as held. */
   forget(lease: Lease): void {
     this.holdings.delete(lease);
     this.scheduledLeases.delete(lease);
@@ -154,7 +154,7 @@ export abstract class Leases {
     this.scheduleTick(lease.dueAt);
   }
 
-  /** Blame a stall if the lease expired while the tick was late by a tenth of the lease or more (§9.4). */
+  /** Record a stall as the cause if the lease expired while a tick was late by a tenth of the lease (§9.4). */
   protected noteStall(lease: Lease, now: number): void {
     if (now < lease.expiry || !this.scheduledLeases.has(lease) || lease.lossNote.includes(STALLED_NOTE)) return;
     if (now - Math.max(this.nextTickAt, this.time) >= (lease.seconds * SECOND) / 10) lease.lossNote += STALLED_NOTE;

@@ -33,14 +33,15 @@ const PROBE_SPACING = 1;
 const SILENCE_CHECK_INTERVAL = SECOND / 2;
 /** Silent checks until a probe; twice as many mean a hung server. */
 const HANG_CHECKS = 10;
-/** The same in a cluster; twice as many make the link suspected. */
+/** The same if there are other addresses; twice as many make the link suspected. */
 const SUSPECT_CHECKS = 2;
 /** A wait this long has time to retry after a hung server (§8.4). */
 const WAIT_OUTLASTING_HANG = 15 * SECOND;
-/** The server closes a connection that delivers nothing within this time (protocol.md §1.9). */
+/** By then, the server has closed a connection that delivers nothing (protocol.md §1.9). */
 export const TOMBSTONE_TTL = 60 * SECOND;
 const LIMIT_HINT = "; the server may have reached MAX_CONNECTIONS, or the user its max_connections";
 
+/** The ops that can answer each kind of call. */
 const REPLIES_BY_KIND: Partial<Record<Kind, string>> = {
   release: "RN",
   compensation: "RN",
@@ -114,6 +115,7 @@ export class Link extends Connection {
   lastReadAt = 0;
   /** Checks since the last input. */
   silentChecks = 0;
+  /** The server is silent, and another one may be the leader by now. */
   suspected = false;
   /** Cleared by the next input (§3.4). */
   retiredForSilence = false;
@@ -131,6 +133,7 @@ export class Link extends Connection {
 
   /** Infinity while no acquire waits. */
   private silenceCheckAt = Infinity;
+  /** The link takes no more calls. */
   private retired = false;
   /** Cleared by the next input. */
   private pinged = false;
@@ -214,7 +217,7 @@ export class Link extends Connection {
         const kind = call.resent && call.kind !== "inspect" ? IndeterminateError : UnsupportedError;
         this.core.complete(call, new kind("the server does not support this"));
       } else if (this.hasExtensions && this.maxHold === 0 && isExtension(call)) {
-        // The server's N would look like a lost lock.
+        // With MAX_HOLD 0, the server would answer "not held", which looks like a lost lock.
         this.core.complete(call, new NoExtensionsError("the server's MAX_HOLD is 0: it extends no lease"));
       } else if (this.hasExtensions && call.kind === "maxHold") {
         call.token = codec.encodeOwner(this.maxHold / SECOND);
@@ -244,13 +247,13 @@ export class Link extends Connection {
     call.sentOn = this;
     call.replyDeadline = Math.max(call.deadline, now + wait + REPLY_GRACE);
     call.waitTruncated = wait > MAX_WAIT && !this.hasExtensions;
-    // With slots, call.deadline covers all the attempts.
+    // If the attempt is immediate, call.deadline may be that of a longer wait for one of several keys.
     if (this.checksByPing(call)) call.replyDeadline = Math.min(call.deadline, now + RESEND_AFTER / 2);
     else if (call.immediate) call.replyDeadline = Math.min(call.replyDeadline, now + IMMEDIATE_TIMEOUT);
     else if (call.survives) call.replyDeadline = call.deadline + SECOND + REPLY_GRACE;
     call.pingCheckAt = Infinity;
     if (call.survives && !call.immediate && this.level === 2) {
-      // Allow at least the timeout of a wait of 0 (§8.4).
+      // A short wait gets at least as long as a wait of 0 (§8.4).
       call.replyDeadline = Math.max(call.replyDeadline, call.waitStart + IMMEDIATE_TIMEOUT);
       if (!call.isRetry && (wait < WAIT_OUTLASTING_HANG || now - this.lastReadAt >= SECOND))
         call.pingCheckAt = now + SECOND;

@@ -1,4 +1,7 @@
-/** Warns when lead() reaches no server. It retries forever, and would look like a standby (client-rules.md §6.3). */
+/**
+ * Emits a warning when lead(), the leader election, reaches no server. lead() retries forever, so without the warning
+ * it would look like a healthy standby (client-rules.md §6.3).
+ */
 import { SECOND } from "./state.js";
 
 /** Counted from the first failed connection; longer than a failover. */

@@ -54,7 +54,7 @@ export function completeRepeatable(
   call.token = reply.token;
   call.confirmed = reply.op !== "N";
   if (call.kind === "cancel") {
-    // On another channel of the same server, it may have overtaken its acquire.
+    // The cancel is unconfirmed if it may have overtaken its acquire: same server, but another connection's channel.
     call.confirmed = call.sentOn?.address !== link.address || call.sentOn.channel === link.channel;
     core.complete(call);
   } else if (call.confirmed && call.mayBeUndone) {
@@ -64,7 +64,7 @@ export function completeRepeatable(
   } else if (call.confirmed || (call.resent && now < call.expiry)) {
     core.complete(call); // after N, an earlier copy has probably released it (§3.2)
   } else if (call.kind === "extend" && link.level < 2 && now + call.seconds * SECOND > call.maxExpiry) {
-    aboveMaxHold(core, link, call, now); // the key may be held (§5.3)
+    aboveMaxHold(core, link, call, now); // N may only mean that MAX_HOLD is reached (§5.3)
   } else {
     const again = call.resent ? ", or an earlier release did it, whose answer was lost" : "";
     core.complete(call, new NotHeldError(`the token does not hold the key: its lease has expired${again}`));

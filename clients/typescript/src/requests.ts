@@ -3,7 +3,10 @@ import * as codec from "./codec.js";
 import { MAX_LONG_WAIT } from "./inputs.js";
 import { type Call, SECOND } from "./state.js";
 
-/** Encode an acquire. `wait` is in milliseconds; below level 2 it must be whole seconds. */
+/**
+ * Encode an acquire. `wait` is in milliseconds; below level 2 it must be whole seconds. A call that may be retried
+ * (`survives`) uses the newest frame. At level 2, a retry reports how long it has waited.
+ */
 export function acquireRequest(call: Call, wait: number, level: number, now: number): string {
   if (level === 2 && (call.survives || call.isRetry)) {
     const waited = call.isRetry ? Math.min(now - call.waitStart, MAX_LONG_WAIT) : 0;

@@ -38,8 +38,8 @@ export class Resolver {
   private readonly previous = new Map<string, Answer>();
 
   /**
-   * Resolve the host, or use the previous answer if the lookup is slow. If that answer was "no such host", only a
-   * caller with `mayUseStale` gets it early.
+   * Resolve the host, or use the previous answer if the lookup is slow. If the previous answer was "no such host", a
+   * caller without `mayUseStale` waits for the lookup instead.
    */
   async lookUp(host: string, options: dns.LookupOptions, mayUseStale = false): Promise<LookupAddress[]> {
     const pending = this.pending.get(host) ?? this.query(host, options).finally(() => this.pending.delete(host));

@@ -19,13 +19,13 @@ const MISMATCH_ROUNDS = 6;
 export class Route {
   /** A redirect can name a target that is not in addresses. */
   target: string;
-  /** Since the last failure, a redirect has named the target or it has answered. */
+  /** Since the last failure, the target has answered or a redirect has named it. */
   targetConfirmed = false;
   /** Why the last connection failed. */
   error: Error | undefined;
   /** The latest mismatch. */
   mismatch: HandshakeError | undefined;
-  /** By address: the IP address that failed last. */
+  /** Maps host:port to the IP address that failed last. */
   readonly failedPeers = new Map<string, string>();
   private totalMismatches = 0;
   /** The position in addresses of the one tried last. */
@@ -47,12 +47,12 @@ export class Route {
   markResponsive(): void {
     this.error = this.mismatch = this.electionRound = undefined;
     this.targetConfirmed = true;
-    this.failedPeers.delete(this.target); // the other addresses of its host may be unreachable
+    this.failedPeers.delete(this.target); // restore the DNS order: the host's other IPs may be unreachable
     this.behindBalancer = false;
     this.failures = this.mismatches = this.totalMismatches = this.redirects = 0;
   }
 
-  /** `idle` is the time since the last backoff elapsed. */
+  /** Reset the backoff if no connection was needed for a while. `idle` is the time since it last elapsed. */
   maybeResetBackoff(idle: number): void {
     if (idle <= BACKOFF_RESET_AFTER) return;
     this.electionRound = undefined;
@@ -92,7 +92,7 @@ export class Route {
 
   /** Retry quickly after a redirect to the same address: a load balancer may reach the leader next time. */
   handleBalancer(): void {
-    this.failedPeers.delete(this.target); // the host's other addresses may be unreachable
+    this.failedPeers.delete(this.target); // as in markResponsive
     if (!this.behindBalancer) this.electionRound = this.round();
     this.behindBalancer = true;
   }
@@ -112,7 +112,7 @@ export class Route {
     return Math.floor(backoff / 2 + (Math.random() * backoff) / 2);
   }
 
-  /** Count the failed rounds through all addresses, plus the redirects beyond the immediate ones. */
+  /** Count the failed rounds through all addresses, plus the redirects beyond IMMEDIATE_REDIRECTS. */
   private round(): number {
     return Math.floor(this.failures / this.addresses.length) + Math.max(0, this.redirects - IMMEDIATE_REDIRECTS);
   }

@@ -1,5 +1,5 @@
 /**
- * Does the I/O of the core (the state machine in core.ts) with sockets, timers and promises.
+ * Does the I/O of the core (the state machine in core.ts) with sockets, timers and promises. A *link* is a connection.
  *
  * Each event leads to a `turn`, which advances the core and performs the I/O that it asks for. Sockets and timers are
  * referenced only while the core is busy, so that an idle client lets the process exit.
@@ -24,7 +24,7 @@ export class Runner {
   private timerAt = Infinity;
   /** Whether the sockets and the timer are referenced. */
   private busy = true;
-  /** Unreferences them soon after the last call. Doing it after each call would cost more than the call. */
+  /** Unreferences sockets and timer soon after the last call. Doing so each time would cost more than a call. */
   private readonly idleTimer = setTimeout(() => {
     if (!this.core.busy) this.keepAlive(false);
   }, 10).unref();
@@ -177,7 +177,7 @@ export class Runner {
     }
   }
 
-  /** After "no such host", only a holder whose TLS verifies the server uses the previous answer (§4.2). */
+  /** Resolve the host. After "no such host", reuse the old answer only with a live lease and verified TLS (§4.2). */
   private async lookUp(link: Link, host: string, options: LookupOptions): Promise<LookupAddress[]> {
     const mayUseStale = verifiesHost(this.tls) && this.core.hasLiveLease(now());
     try {
@@ -204,7 +204,7 @@ export class Runner {
         (answer) => {
           const found = startAfter(answer, link.failedPeer);
           link.resolving = false;
-          link.peer = found[0]?.address; // Node may try no other
+          link.peer = found[0]?.address; // Node may fail without trying another address
           if (options.all) done(null, found);
           else done(null, found[0]!.address, found[0]!.family);
         },

@@ -1,8 +1,8 @@
 /**
  * Decides which servers to poll for a lost leader's successor, and for how long (client-rules.md §2.13, §4.3).
  *
- * A *poll* is a link (a connection) that sends only the first hello of the handshake, which only a leader answers. The
- * poll that finds the leader becomes the link that takes calls.
+ * A *poll* is a link (a connection) that sends only the first of the handshake's two hellos. Only a leader answers that
+ * hello, and it displaces no older connection. The poll that finds the leader sends the second hello, and takes calls.
  *
  * All clients of a lost leader reconnect at once, and each costs a node a TLS handshake. In this reconnect storm, a
  * busy node looks like a frozen one. Redialling a busy node adds to its load; waiting for a frozen one loses time. So
@@ -17,7 +17,7 @@ const STORM_DURATION = 30 * SECOND;
 /** Two, so that one frozen address does not delay the search. */
 const MAX_POLLS = 2;
 
-/** Reads the core's route and links, and changes neither. */
+/** Advises the core (core.ts) from its route and links, and changes neither. */
 export class LeaderSearch {
   private lostAddress = "";
   private stormUntil = -Infinity;
@@ -61,7 +61,7 @@ export class LeaderSearch {
     return [...this.links].filter((link) => link.isPoll);
   }
 
-  /** Return the poll to wait for instead of dialling another, unless there is room. */
+  /** Return the poll to wait for, or undefined if another one may be dialled. */
   private awaitedPoll(): Link | undefined {
     const { polls } = this;
     return polls.find((one) => one.presumedLeader) ?? (polls.length >= MAX_POLLS ? polls[0] : undefined);

@@ -29,7 +29,7 @@ export class Secrets {
   readonly #source: (() => unknown) | undefined;
   /** Names the source in messages. */
   readonly #name: string = "the secret function";
-  /** Empty if the client has no secret, or an async function has not returned one yet. */
+  /** The secret's variants. Empty if the client has no secret, or an async function has not returned one yet. */
   #variants: Buffer[] = [];
   /** The secret that a server accepted last. */
   #accepted: Buffer | undefined;
@@ -98,7 +98,7 @@ export class Secrets {
   }
 
   handleRejected(secret: Buffer | undefined): void {
-    if (secret && this.pick()?.equals(secret)) this.#rejects++; // otherwise the client has moved on already
+    if (secret && this.pick()?.equals(secret)) this.#rejects++; // otherwise pick has already switched
   }
 
   private indexOf(secret: Buffer): number {

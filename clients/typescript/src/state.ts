@@ -2,13 +2,14 @@
  * The records of the core (core.ts): calls and leases. Times are now() milliseconds; § cites client-rules.md.
  *
  * A *keep* is a ticket's last lease extension, which leaves the key locked for a set time. A *job* is work that the
- * client runs under a lock. A *link* is one connection.
+ * client runs under a lock. A *link* is one connection; core.ts explains its *channel*, and link.ts its *probes* and
+ * *pings*.
  */
 import type { TicketingError } from "./errors.js";
 
 export const SECOND = 1000;
-export const RELEASE_TIMEOUT = 5 * SECOND; // §3.1
-/** The server's limit too (protocol.md §8.5). */
+export const RELEASE_TIMEOUT = 5 * SECOND; // the total time of a release, with resends (§3.1)
+/** The server allows a handshake no longer (protocol.md §8.5). */
 export const HANDSHAKE_TIMEOUT = 10 * SECOND;
 /** The time before an unanswered release is resent. It doubles with each resend (§3.4). */
 export const RESEND_AFTER = SECOND;
@@ -16,7 +17,7 @@ export const RESEND_AFTER = SECOND;
 export const IMMEDIATE_TIMEOUT = 5 * SECOND;
 /** Return how much of its lease a job needs to start. With less, there is no time to extend it (§8.4). */
 export const jobBudget = (leaseSeconds: number): number => (leaseSeconds * SECOND) / 4;
-/** Applies to an extension above 250 s, which the server writes to disk first. */
+/** The reply timeout of an extension above 250 s, which the server writes to disk first. */
 export const STORE_TIMEOUT = 5 * SECOND;
 
 /** The lossNote after the server has answered "not held". */
@@ -29,10 +30,10 @@ export const STALLED_NOTE =
 export type Kind =
   | "acquire"
   | "release"
-  | "compensation" // releases a grant that no caller got
+  | "compensation" // a release for which no caller waits, such as that of a late grant
   | "extend"
   | "cancel" // cancels an acquire whose outcome reaches no caller
-  | "maxHold" // queries that server setting
+  | "maxHold" // queries the server's limit on how long extensions can hold a key
   | "inspect"
   | "tombstone" // the record of an extension that was given up, but may still execute (§5.5)
   | "group"; // never sent: waits for other calls, or for its deadline
@@ -65,23 +66,23 @@ export class Call {
   immediate = false;
   /** The call was given extra time once, after the process stalled. */
   graceUsed = false;
-  /** The lease cannot begin earlier: the send time, advanced by answered probes (§2.11). */
+  /** The send time, also of other calls. Answered probes advance it. A lease starts no earlier (§2.11). */
   leaseStart = 0;
   /** When to send the next probe. */
   probeAt = Infinity;
   /** The grant's fencing token. */
   token = "";
-  /** The wait outlasts a lost attempt: another one follows (§8.4). */
+  /** If this attempt's outcome is lost, another attempt follows (§8.4). */
   survives = false;
   /** The attempt may share a semaphore with holders of other limits. */
   mixesLimits = false;
   /** The attempt was made by hold() or lead(). */
   isJob = false;
-  /** Not the first attempt; the server credits the time already waited. */
+  /** The call repeats an earlier request. Protocol level 2 credits the time already waited. */
   isRetry = false;
   /** When to check by ping that the attempt has reached the server (§8.4). */
   pingCheckAt = Infinity;
-  /** The check's ping was not answered. */
+  /** That ping was not answered, so the attempt was given up. */
   arrivalUnconfirmed = false;
   /** The wait was cut to the 255 s that an older server allows. */
   waitTruncated = false;
@@ -129,7 +130,7 @@ export class Lease {
   holderLimit = 1;
   /** The holder's name, as in Call. */
   name = "";
-  /** Never later than the server's expiry. */
+  /** Never later than the server's expiry. 0 once the lock is lost. */
   expiry: number;
   /** MAX_HOLD forbids renewing beyond this time. */
   maxExpiry = 0;

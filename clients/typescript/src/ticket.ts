@@ -169,7 +169,7 @@ export class Ticket implements AsyncDisposable {
     const enter = (state: State) => {
       if (!lost) this.state = state;
     };
-    lease.resendsRelease &&= resent || this.state === "held"; // never for a key that may have been kept
+    lease.resendsRelease &&= resent || this.state === "held"; // never resend for a key that may be kept
     enter("releasing");
     this.#client.forget(lease);
     try {
@@ -286,7 +286,7 @@ export class Ticket implements AsyncDisposable {
     this.job = undefined;
     if (this.state === "keeping") return this.keeping!.then(() => this.finish(keepMs));
     if (keepMs > 0 && (this.reliedOn || (this.lost && !this.released))) return this.keep(keepMs);
-    const over = this.released || this.state === "kept" || this.state === "doubtfulKeep"; // the work has done it itself
+    const over = this.released || this.state === "kept" || this.state === "doubtfulKeep"; // by the work itself
     return over ? undefined : this.release();
   }
 

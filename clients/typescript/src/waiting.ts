@@ -54,7 +54,7 @@ export class Wait {
         if (call.survives && this.isRetryable(call, error) && (await this.pause(call, isRetry))) continue;
         const limit = call.waitStart + IMMEDIATE_TIMEOUT;
         if (dropped && deadline <= now() && now() < limit && isUnanswered(call) && !core.closing) {
-          [immediate, deadline] = [true, limit]; // allow at least the timeout of a wait of 0
+          [immediate, deadline] = [true, limit]; // a short wait gets as long as a wait of 0
           continue;
         }
         if (inDoubt.length > 0 && !(error instanceof IndeterminateError)) {
@@ -81,7 +81,7 @@ export class Wait {
   }
 
   private isRetryable(call: Call, error: unknown): boolean {
-    if (error instanceof InsufficientLeaseError) return this.params.budget === 0; // this process has stalled
+    if (error instanceof InsufficientLeaseError) return this.params.budget === 0; // a job's grant was read late
     if (error instanceof BusyError) return call.isRetry;
     return error instanceof IndeterminateError || (call.waitTruncated && error instanceof WaitTimeoutError);
   }

@@ -66,7 +66,7 @@ test("lock returns what the work returns, and throws what it throws", async () =
   assert.equal(await client.lock("result", { budgetMs: 0 }, () => 7), 7);
   const failing = client.lock("result", { budgetMs: 0 }, () => Promise.reject(new RangeError("mine")));
   await assert.rejects(failing, RangeError);
-  await (await client.acquire("result", { budgetMs: 0, waitMs: 0 })).release(); // it was released
+  await (await client.acquire("result", { budgetMs: 0, waitMs: 0 })).release(); // lock has released the key
 });
 
 test("a lease that ends within the work", async () => {
@@ -164,7 +164,7 @@ test("close ends calls", async () => {
 test("close while several keys are acquired: the first one is released", () =>
   conclusive(async (attempt) => {
     const [first, second] = [`closing-${attempt}-1`, `closing-${attempt}-2`];
-    await (await client.acquire(first, { budgetMs: 0 })).release(); // it is connected
+    await (await client.acquire(first, { budgetMs: 0 })).release(); // connect first
     const other = new Client(server.address);
     const { signal } = new AbortController();
     let closed: Promise<void> | undefined;
@@ -258,7 +258,7 @@ test("several keys, all or none", async () => {
   const holder = await client.acquire("b", { budgetMs: 0 });
   const begun = () => assert.fail("all or none");
   await assert.rejects(client.lockAll(["a", "b"], { budgetMs: 0, waitMs: 0 }, begun), WaitTimeoutError);
-  await (await client.acquire("a", { budgetMs: 0, waitMs: 20_000 })).release(); // it was given back
+  await (await client.acquire("a", { budgetMs: 0, waitMs: 20_000 })).release(); // lockAll has released the key
   await holder.release();
   await assert.rejects(client.lockAll("ab" as never, { budgetMs: 0 }, begun), /must be an array/);
   await assert.rejects(client.lockAll(["a", "a"], { budgetMs: 0 }, begun), InvalidInputError);
@@ -389,7 +389,7 @@ test("keep: a late host finds the key locked, up to MAX_HOLD", async (t) => {
   t.after(() => scripted.close());
   await using other = new Client(`127.0.0.1:${(scripted.address() as AddressInfo).port}`);
 
-  const lease = new Lease("k", encodeToken(7n), 200, now() - 50_000); // of a grant that is from any time since then
+  const lease = new Lease("k", encodeToken(7n), 200, now() - 50_000); // the grant is up to 50 s old
   lease.receivedAt = now();
   const ticket = new Ticket(other, lease);
   await assert.rejects(ticket.keep(Number.NaN), InvalidInputError);
@@ -413,7 +413,7 @@ test("the question for MAX_HOLD begins at the server that the client uses", asyn
   await using other = new Client([`127.0.0.1:${(away.address() as AddressInfo).port}`, server.address]);
   await other.acquire("question", { budgetMs: 0 });
   for (let before = -1, tries = 0; connections !== before; tries++) {
-    assert.ok(tries < 5, "each question went to the other server"); // which one does if the answer takes a second
+    assert.ok(tries < 5, "each question went to the other server"); // a query does if its reply takes a second
     before = connections;
     assert.equal(await other.maxHoldMs(), 0);
   }
@@ -473,7 +473,7 @@ test("an abandoned attempt is taken back when the last caller on its connection 
   core.abandon(abandoned, 1000);
   assert.ok(!link.halfClose);
   link.handleData(`A${encodeToken(7n)}${other.id}b\n`, 2000);
-  assert.ok(link.halfClose); // by which the server drops what is in its queue
+  assert.ok(link.halfClose); // the half-close makes the server drop the link's waiters
 });
 
 test("a client that is being closed extends no lease", () => {

@@ -90,7 +90,7 @@ for (const call of ["hold", "lead"] as const) {
     for (const leftMs of [62_000, 100_000]) {
       let first = 0n;
       onAnswer(t, "extend", (extension) => {
-        extension.renewedLease!.expiry -= 250_000 - leftMs; // as if the process had stalled
+        extension.renewedLease!.expiry -= 250_000 - leftMs; // simulate a stall
         first = Buffer.from(extension.id, "latin1").readBigUInt64BE();
       });
       const token = await client[call](`${call}-late-extension`, { leaseMs: 250_000 }, (ticket) => ticket.token);
@@ -102,7 +102,7 @@ for (const call of ["hold", "lead"] as const) {
 test("a hold whose last grant is too late names neither a budget nor hold()", async (t) => {
   const { acceptGrant } = Core.prototype;
   t.mock.method(Core.prototype, "acceptGrant", function (this: Core, ...args: Parameters<Core["acceptGrant"]>) {
-    args[0].leaseStart -= 23_000; // as if the process had stalled, beyond the wait too
+    args[0].leaseStart -= 23_000; // simulate a stall that outlasts the wait
     args[0].survives = false;
     return acceptGrant.apply(this, args);
   });
@@ -161,7 +161,7 @@ test("a closed client opens no connection", async (t) => {
   const { close } = Core.prototype;
   t.mock.method(Core.prototype, "close", function (this: Core, now: number) {
     close.call(this, now);
-    this.abort(now); // its second is over
+    this.abort(now); // the second that close allows is over
   });
   await Promise.all([closing.close(), failed]);
   await nextTurn();

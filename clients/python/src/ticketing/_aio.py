@@ -1,4 +1,4 @@
-"""The client for asyncio."""
+"""The client for asyncio. _steps.py has the logic of acquires, and _aio_runner.py does the I/O."""
 
 from __future__ import annotations
 
@@ -309,6 +309,7 @@ class AsyncTicket(BaseTicket):
         await self._keep(check_keep(seconds), by_work=self._lease.in_block)
 
     async def _keep(self, seconds: float, by_work: bool) -> None:
+        """Leave the key locked. `by_work` means that the block is still running."""
         if self._inherited():
             return
         loop, core = self._runner.running(), self._runner.core
@@ -414,7 +415,7 @@ class _AsyncHold(Block):
         runner.schedule_turn(runner.running())
 
     def _was_cancelled(self, kind: type[BaseException] | None) -> bool:
-        """Undo the cancellation by `_watch`. Return whether it alone made the block exit."""
+        """Undo the cancellation by `_watch`. Return whether the block has exited for no other reason."""
         if sys.version_info >= (3, 11):
             assert self._task is not None
             if self._task.uncancel() > self._cancelling:
@@ -423,14 +424,14 @@ class _AsyncHold(Block):
 
 
 class AsyncLock(_AsyncHold):
-    """What `AsyncClient.lock` returns."""
+    """The context manager that `AsyncClient.hold`, `lock` and `lock_set` return."""
 
     async def __aenter__(self) -> AsyncTicket:
         return (await self._enter())[0]
 
 
 class AsyncLocks(_AsyncHold):
-    """What `AsyncClient.lock_all` returns."""
+    """The context manager that `AsyncClient.lock_all` returns."""
 
     async def __aenter__(self) -> Tickets[AsyncTicket]:
         return Tickets(await self._enter())

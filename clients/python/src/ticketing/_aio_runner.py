@@ -1,4 +1,4 @@
-"""Does the I/O of the core (the state machine in _core.py) on an asyncio event loop."""
+"""Does the I/O of the core (the state machine in _core.py) on an asyncio event loop. A *link* is one connection."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ class AsyncRunner(BaseRunner):
         self._timer: Timer | None = None
         self._timer_at = NEVER
         self._dials: set[asyncio.Task[None]] = set()
-        self._drained: asyncio.Future[None] | None = None  # close waits for it: releases and blocks are finished
+        self._drained: asyncio.Future[None] | None = None  # close waits on this for the last releases and blocks
         self._closer: object = None  # the task that called close
 
     async def drive(self, steps: Steps[_Result]) -> _Result:
@@ -133,7 +133,7 @@ class AsyncRunner(BaseRunner):
             if self._timer is not None:
                 self._timer.cancel()
             self._timer_at = core.next_tick_at
-            # The loop's clock may stop while the machine is suspended.
+            # Sleep for at most 1 s, because the loop's clock may stop while the machine is suspended.
             self._timer = call_later(loop, min((core.next_tick_at - now) / SECOND, 1), self._wake)
         if self._drained is not None and not core.busy and not core.holdings.others_work(self._closer):
             self._end_drain()

@@ -8,8 +8,8 @@ from functools import partial
 
 from ._ticket import log
 
-# A weak reference, by id, to each block that was not entered yet. Its callback warns of a forgotten `with`. __del__
-# would also run for entered blocks, where it could swallow a KeyboardInterrupt.
+# A weak reference, by id, to each block that was not entered yet. Its callback warns of a forgotten `with`. A __del__
+# method would also run for entered blocks, where it could swallow a KeyboardInterrupt.
 _unentered: dict[int, weakref.ref[Block]] = {}
 if hasattr(os, "register_at_fork"):
     os.register_at_fork(before=_unentered.clear)  # the other process may enter them

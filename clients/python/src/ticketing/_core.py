@@ -16,10 +16,10 @@ A *call* is one request. It is *queued* until a link takes it, then *sent*, and 
 the lease.
 
 Channels (E8). A request on a silent or broken link may still execute later, after a cancel or keep that was sent on the
-next link. So each link announces a channel and a growing generation, and the server closes the channel's older
-connection before it serves the new one. After this *takeover*, nothing from the old link executes. A new link normally
-reuses the channel. If callers still wait on the old link, it gets a new channel instead; once the old link is given up,
-its channel is *stale*, and a short-lived extra link takes it over.
+next link. So at protocol level 2, a link announces a channel number and a growing generation, and the server closes the
+channel's older connection before it serves the new one. After this *takeover*, nothing from the old link executes. A
+new link normally reuses the channel. If callers still wait on the old link, the new link gets a new channel instead;
+once the old link is given up, its channel is *stale*, and a short-lived extra link takes it over.
 
 § cites docs/reference/client-rules.md, and E cites protocol-extensions.md.
 """
@@ -48,10 +48,10 @@ from ._search import LeaderSearch
 from ._secrets import Secrets
 from ._state import FREED_NOTE, NEVER, RELEASE_STATES, RELEASE_TIMEOUT, Call, Kind, Lease
 
-_MIN_LINGER_TIME = 30 * SECOND  # see _close_if_idle (§2.7)
+_MIN_LINGER_TIME = 30 * SECOND  # how long a half-closed link is read for late grants, at least (§2.7)
 _CONNECT_TIMEOUT = 5 * SECOND
 _CLUSTER_CONNECT_TIMEOUT = 2 * SECOND  # shorter, because there are other addresses to try
-_MAX_COMPENSATIONS = 1024  # §3.3
+_MAX_COMPENSATIONS = 1024  # further ones are dropped (§3.3)
 _MAX_CANCELS = 1 << 16
 _MAX_ABANDONED = 1024  # a link with this many abandoned acquires is retired: they may delay other waiters
 _UNEXECUTED_IF_QUEUED = (Kind.ACQUIRE, Kind.MAX_HOLD, Kind.INSPECT)
@@ -89,7 +89,7 @@ class Core(TicketTransitions):
         self._takeover_at = 0  # when _retry_takeover may dial again
         self._leader = ("", 0)  # the address that last answered a hello, and when
         self._pending: dict[Call, None] = {}  # all calls that are not completed; see recover
-        self._parked: set[Call] = set()
+        self._parked: set[Call] = set()  # pauses, and keeps that wait to be resent; see park
         self._cancel_waits: dict[Call, list[Call]] = {}  # see wait_for_cancels
         self._last_owner = 0
         self._compensations = 0  # how many are pending
@@ -119,7 +119,7 @@ class Core(TicketTransitions):
         return group
 
     def wait_for_cancels(self, calls: list[Call], deadline: int) -> Call:
-        """Return a call that completes once these abandoned acquires are answered, and any releases are sent."""
+        """Return a call that waits, until `deadline`, for these abandoned acquires to be answered and released."""
         group = Call(Kind.GROUP, 0, b"", deadline)
         self._pending[group] = None
         self._cancel_waits[group] = calls
@@ -390,7 +390,7 @@ class Core(TicketTransitions):
         self._compensate(Call(Kind.COMPENSATION, token, key, now + RELEASE_TIMEOUT))
 
     def resend_release(self, lease: Lease) -> None:
-        """Keep resending a job's unanswered release until its lease expires; then the token may be reused (§9.3)."""
+        """Resend a job's unanswered release until the lease expires. Then the token may be another holder's (§9.3)."""
         if not self.closing:
             call = Call(Kind.COMPENSATION, lease.token, lease.key, lease.expiry)
             call.expiry, call.background = lease.expiry, True
@@ -422,7 +422,7 @@ class Core(TicketTransitions):
         return any(link.may_shorten(call) for link in [*self._links, *self._broken] if link is not own)
 
     def park(self, call: Call, until: int) -> None:
-        """Hold a call back until `until`, and while an extension races with it. At its deadline it gets call.error."""
+        """Resend a call at `until`, or once no extension races with it. At its deadline, call.error is its outcome."""
         call.reply_deadline = min(until, call.deadline)
         self._parked.add(call)
         self.schedule_tick(call.reply_deadline)
@@ -492,7 +492,7 @@ class Core(TicketTransitions):
                 why += f"; before that: {self._route.mismatch}"
             kind = HandshakeError if isinstance(reason, HandshakeError) else UnavailableError
             self.complete(call, kind("no server could be reached in time" + why), reason)
-        else:  # an earlier link may have sent it (§3.2)
+        else:  # an earlier link may have sent the call, so its outcome is unknown (§3.2)
             why = "before the client was closed" if self.closed else "in time"
             self.complete(call, IndeterminateError(f"no answer {why}"), reason)
 
@@ -502,7 +502,7 @@ class Core(TicketTransitions):
             if call.kind is Kind.TOMBSTONE:
                 continue
             call.resent |= resent
-            # A stopped renewal would undo a keep (§5.4).
+            # A renewal that is resent after renewals have stopped could undo a keep (§5.4).
             stopped = call.renewed_lease is not None and call.renewed_lease not in self._scheduled_leases
             if call.kind is Kind.EXTEND and call.ticket_lease is not None:  # no keep follows a release
                 stopped = call.ticket_lease.state in RELEASE_STATES
@@ -527,7 +527,7 @@ class Core(TicketTransitions):
         link = self._search.poll_for_calls()
         if link is None:
             target = self._route.target
-            # While another server is silent, dial a leader poll, which takes over no channel until it finds the leader.
+            # While another server is silent, dial a leader poll (_search.py): it can take over that link's channel.
             link = self._dial(
                 target, now, is_poll=any(one.retired_for_silence and one.address != target for one in self._links)
             )
@@ -649,7 +649,7 @@ class Core(TicketTransitions):
             self._close_if_idle(link, now)
 
     def handle_server_full(self, link: Link, now: int) -> None:
-        """Fall back to a retired link that still works, because the server has refused a new one (§3.4)."""
+        """Fall back to a retired link, which may be why the full server has closed this new one (§3.4)."""
         for other in list(self._links):
             works = other.level == 2 and not other.retired_for_silence
             if self._current is None and other.address == link.address and works:
@@ -774,7 +774,7 @@ class Core(TicketTransitions):
         if may_deliver and link.has_unanswered_keep:  # longer keeps wait for a takeover (§5.5)
             self._broken[link] = now + TOMBSTONE_TTL
         self._mark_stale(link, now)
-        # The previous DNS answer may lead to another server, whose refusal must fail no wait (§4.2).
+        # The previous DNS answer may lead to another server, so a rejection there must not fail the calls (§4.2).
         if link.dns_failure and not link.responsive:
             error = ConnectionError(f"{link.address}: {link.dns_failure}; at the previous address: {error}")
         if link is self._current:
@@ -810,7 +810,7 @@ class Core(TicketTransitions):
             self._fail_queued(error)
 
     def _follow_poll_redirect(self, leader: str, now: int) -> None:
-        """Mark the link to the named leader as such, and dial a poll if there is none."""
+        """Follow a poll's redirect: mark the link to `leader` as the presumed leader, and dial one if there is none."""
         with contextlib.suppress(ValueError):
             check_address(leader)
             known = next((link for link in self._links if link.address == leader), None)

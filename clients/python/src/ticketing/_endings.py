@@ -49,7 +49,7 @@ class TicketTransitions(Leases):
             self.check_open()
         resent, lost = lease.state in RELEASE_STATES, is_lost(lease, now)
         note = self.explain_loss(lease, now) if lost else lease.loss_note or FREED_NOTE
-        lease.resends_release &= resent or lease.state is State.HELD  # never for a key that may have been kept
+        lease.resends_release &= resent or lease.state is State.HELD  # never resend for a key that may be kept
         lease.state = State.LOST if lost else State.RELEASING
         self.forget(lease)
         call = lease.last_release = self.release(lease.key, lease.token, lease.expiry, resent, now, lease)
@@ -70,7 +70,7 @@ class TicketTransitions(Leases):
             return release
         if lease.state in RELEASE_STATES:
             raise NotHeldError("the ticket was released")
-        # After a crash, the server could accept the keep (protocol.md §3.11).
+        # Send no keep after the expiry: a server that has crashed could accept it (protocol.md §3.11).
         if is_lost(lease, now) or now >= lease.expiry:
             raise NotHeldError("the lease has expired" + self.explain_loss(lease, now))
         if seconds > max_hold and lease.granted_after + duration > lease.expiry:
@@ -113,7 +113,7 @@ class TicketTransitions(Leases):
         elif lease.state is State.KEEPING:
             lease.state = State.HELD
             if call.resumes_renewals and lease.in_block:
-                # The next renewal may have been dropped.
+                # A queued renewal may have been dropped for the keep, so schedule another.
                 lease.due_at = call.wait_start if lease.due_at == NEVER else lease.due_at
                 self._schedule_lease(lease)
 

@@ -10,7 +10,7 @@ class Holdings:
 
     def __init__(self) -> None:
         self._by_key: dict[bytes, set[Lease]] = {}
-        self._until_sweep = 0  # additions until expired leases are removed; unreleased tickets would pile up
+        self._until_sweep = 0  # additions left until expired leases, which may never be released, are removed
 
     def add(self, lease: Lease, now: int) -> None:
         self._until_sweep -= 1

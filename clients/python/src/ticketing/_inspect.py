@@ -49,7 +49,7 @@ def parse_info(key: bytes, answer: bytes) -> KeyInfo:
 
 
 def describe(info: KeyInfo, limit: int) -> str:
-    """Describe who blocks the key, for a timeout message. `limit` is the caller's, or 1 if limits may mix."""
+    """Describe who blocks the key, for a timeout message. `limit` is the caller's holder limit; 1 omits limits."""
     named = info.names[:3]
     who = ", ".join(map(repr, named)) or "an unnamed client"
     if info.reserved:

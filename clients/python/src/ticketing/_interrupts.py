@@ -23,7 +23,7 @@ from ._block import Block
 
 
 class _ExitDescriptor:
-    """Wraps ``__exit__``, and offers the block a finalizer at each lookup before entry."""
+    """Wraps ``__exit__``. Each lookup before the block is entered creates a finalizer, for `_claim` to arm."""
 
     def __init__(self, method: Callable[..., None]) -> None:
         self._method = method
@@ -44,7 +44,7 @@ class GuardedExit(Block, ABC):
 
     def __init__(self, keys: list[bytes]) -> None:
         super().__init__(keys)
-        self._offered: dict[int, object] = {}  # by thread id: the finalizer of a statement that is about to enter
+        self._offered: dict[int, object] = {}  # maps a thread id to the finalizer of its statement, until entry
 
     def _claim(self) -> None:
         finalizer = self._offered.pop(threading.get_ident(), None)

@@ -65,7 +65,7 @@ class Leases(ABC):
         lease.expiry -= lease.expiry_margin
 
     def release_later(self, lease: Lease, when: int) -> None:
-        # A copy, which no late renewal reply changes.
+        # Schedule a copy, so that a late renewal reply cannot change the time of the release.
         later = Lease(lease.key, lease.token, lease.seconds, lease.granted_after)
         later.due_at, later.release_when_due = when, True
         self._schedule_lease(later)
@@ -91,7 +91,7 @@ class Leases(ABC):
         self.schedule_tick(lease.expiry)
 
     def _note_stall(self, lease: Lease, now: int) -> None:
-        """Blame a stall if the lease expired while the tick was late by a tenth of the lease or more (§9.4)."""
+        """Record a stall as the cause if the lease expired while a tick was late by a tenth of the lease (§9.4)."""
         late = now - max(self.next_tick_at, self._ticked) >= lease.seconds * SECOND // 10
         if late and now >= lease.expiry and lease in self._scheduled_leases and STALLED_NOTE not in lease.loss_note:
             lease.loss_note += STALLED_NOTE

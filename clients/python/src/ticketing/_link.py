@@ -1,7 +1,7 @@
 """One connection to a server, without I/O: its handshake, its requests in flight, and their replies.
 
-The server sends a greeting. The client sends two *hellos*, whose replies (H) give the protocol level, 0 to 2. The
-second hello names the link's channel; _core.py explains channels and the other terms.
+The server sends a greeting. The client sends two *hellos*, whose replies give the protocol level: 0 is the base
+protocol, and 1 and 2 extend it. The second hello names the link's channel; _core.py explains that and the other terms.
 
 A server that is silent while callers wait may just have nothing to grant, or it may be gone. The link finds out by
 sending something that is always answered: a *probe* (a release of token 0) or a *ping* (a repeated hello).
@@ -49,13 +49,13 @@ _RESEND_AFTER = SECOND  # doubles with each resend (§3.4)
 _TLS_TIMEOUT = 5 * SECOND
 _GREETING_TIMEOUT = 3 * SECOND
 _HELLO_TIMEOUT = 3 * SECOND  # applies only while a call waits for the hello's reply
-_NUDGE_DELAY = 250 * MILLISECOND
+_NUDGE_DELAY = 250 * MILLISECOND  # without a greeting by then, tick tests whether the server expects TLS
 _PROBE_SPACING = MILLISECOND  # per waiting call, which bounds the rate of probes (§2.11)
 _SILENCE_CHECK_INTERVAL = SECOND // 2
 _HANG_CHECKS = 10  # silent checks until a probe; twice as many mean a hung server
-_SUSPECT_CHECKS = 2  # the same in a cluster; twice as many make the link suspected
+_SUSPECT_CHECKS = 2  # the same if there are other addresses; twice as many make the link suspected
 _WAIT_OUTLASTING_HANG = 15 * SECOND  # a wait this long has time to retry after a hung server (§8.4)
-TOMBSTONE_TTL = 60 * SECOND  # the server closes a connection that delivers nothing within this time (protocol.md §1.9)
+TOMBSTONE_TTL = 60 * SECOND  # by then, the server has closed a connection that delivers nothing (protocol.md §1.9)
 _CANNOT_STORE = (
     "the server is unavailable: its disk cannot store the extension"
     "; or, after a crash, the hold has no place in its quota"
@@ -118,7 +118,7 @@ class Link:
     closed = False
     half_close = False  # tells the runner to shut down the sending side after the output
     responsive = False  # the server has answered a request
-    has_extensions: bool | None = None  # whether level > 0; None until the hellos are answered
+    has_extensions: bool | None = None  # whether the protocol level is above 0; None until the hellos are answered
     level = 0
     channel = generation = 0
     is_poll = False  # a leader poll, which has sent at most the first hello (_search.py)
@@ -129,7 +129,7 @@ class Link:
     dns_failure = ""  # the "no such host" error, if the link uses the previous DNS answer
     last_read_at = 0  # the time of the last input, or else of the dial
     silent_checks = 0  # checks since the last input
-    suspected = False
+    suspected = False  # the server is silent, and another one may be the leader by now
     retired_for_silence = False  # cleared by the next input (§3.4)
     transport: object = None  # belongs to the runner
     peer: object = None  # the socket address last dialled; None once a request is answered
@@ -137,7 +137,7 @@ class Link:
 
     _silence_check_at = NEVER  # NEVER while no acquire waits
     _pinged = False  # cleared by the next input
-    _retired = False
+    _retired = False  # the link takes no more calls
     _max_hold = 0  # the server's MAX_HOLD, from the hello's reply
     _user = ""  # the user that the secret identifies, from the hello's reply
     _name = ""  # the holder name in the last hello; empty means the client's name
@@ -262,7 +262,7 @@ class Link:
                 self._send_acquire(call, now)
             elif call.background and now >= call.deadline:
                 self._core.complete(call, IndeterminateError("the lease has expired"))
-            # NOT_HELD would look like a loss.
+            # With MAX_HOLD 0, the server would answer NOT_HELD, which looks like a lost lock.
             elif self.has_extensions and not self._max_hold and call.kind in _EXTENSIONS:
                 self._core.stop_extending()
                 self._core.complete(call, NoExtensionsError("the server's MAX_HOLD is 0: it extends no lease"))
@@ -285,11 +285,11 @@ class Link:
             wait = MAX_WAIT * SECOND
         if self._checks_by_ping(call):
             call.reply_deadline = min(call.deadline, now + _RESEND_AFTER // 2)
-        elif call.immediate:  # with slots, call.deadline covers all the attempts
+        elif call.immediate:  # call.deadline may be that of a longer wait for one of several keys
             call.reply_deadline = min(call.reply_deadline, now + IMMEDIATE_TIMEOUT)
         elif call.survives:
             call.reply_deadline = call.deadline + SECOND + _REPLY_GRACE
-            if self.level == 2:  # allow at least the timeout of a wait of 0 (§8.4)
+            if self.level == 2:  # a short wait gets at least as long as a wait of 0 (§8.4)
                 call.reply_deadline = max(call.reply_deadline, call.wait_start + IMMEDIATE_TIMEOUT)
                 call.ping_check_at = NEVER
                 if not call.is_retry and (wait < _WAIT_OUTLASTING_HANG or now - self.last_read_at >= SECOND):
@@ -659,7 +659,7 @@ class Link:
         if call is None:
             return
         call.token, call.confirmed = token, op != codec.NOT_HELD
-        if call.kind is Kind.CANCEL:  # on another channel of the same server, it may have overtaken its acquire
+        if call.kind is Kind.CANCEL:  # unconfirmed if it may have overtaken its acquire: same server, other channel
             call.confirmed = call.sent_on[0] != self.address or call.sent_on[1] == self.channel
             self._core.complete(call)
         elif call.confirmed and call.may_be_undone:
@@ -669,7 +669,7 @@ class Link:
         elif call.confirmed or (call.resent and now < call.expiry):  # an earlier copy has probably released it (§3.2)
             self._core.complete(call)
         elif call.kind is Kind.EXTEND and self.level < 2 and now + call.seconds * SECOND > call.max_expiry:
-            self._above_max_hold(call, now)  # the key may be held (§5.3)
+            self._above_max_hold(call, now)  # NOT_HELD may only mean that MAX_HOLD is reached (§5.3)
         else:
             again = ", or an earlier release did it, whose answer was lost" if call.resent else ""
             text = "the token does not hold the key: its lease has expired"
@@ -688,7 +688,7 @@ class Link:
             self._core.complete(call, IndeterminateError(text))
 
     def _match_refusal(self, id: int, op: int, reason: int, key: bytes, now: int) -> None:
-        """Handle a REFUSED reply: the server has not executed the request, whose kind is `op` (§7.9)."""
+        """Handle a REFUSED reply: the server has not executed the request, whose op letter is `op` (§7.9)."""
         if op == codec.GRANTED:
             self.abandoned.pop(id, None)
             call = self.acquires.pop(id, None)

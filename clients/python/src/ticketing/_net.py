@@ -33,7 +33,7 @@ class Resolver:
     def __init__(self) -> None:
         self._pending: dict[str, Future[AddrInfos]] = {}
         self._previous: dict[str, AddrInfos] = {}
-        self._unknown: dict[str, str] = {}  # by address: a "no such host" message since the last success
+        self._unknown: dict[str, str] = {}  # the addresses whose lookup said "no such host", and its message
 
     def look_up(self, address: str, may_use_stale: bool = False) -> tuple[Future[AddrInfos], bool]:
         """Start or join a lookup. Also return whether the caller may fall back to `previous` if it is slow."""

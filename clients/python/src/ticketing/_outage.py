@@ -1,4 +1,7 @@
-"""Warns when lead() reaches no server. It retries forever, and would look like a standby (client-rules.md §6.3)."""
+"""Logs a warning when lead(), the leader election, reaches no server (client-rules.md §6.3).
+
+lead() retries forever, so without the warning it would look like a healthy standby.
+"""
 
 from __future__ import annotations
 

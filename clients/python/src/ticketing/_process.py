@@ -63,6 +63,8 @@ _Runner = TypeVar("_Runner", bound=BaseRunner)
 
 
 class BaseClient(Generic[_Runner]):
+    """The base of Client and AsyncClient. It has one runner for each process and socket class."""
+
     _runner_type: type[_Runner]
 
     def __init__(

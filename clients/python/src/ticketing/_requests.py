@@ -8,7 +8,10 @@ from ._state import Call, Kind
 
 
 def acquire_request(call: Call, wait: int, level: int, now: int) -> bytes:
-    """Encode an acquire. `wait` is in nanoseconds; below level 2 it must be whole seconds."""
+    """Encode an acquire. `wait` is in nanoseconds; below level 2 it must be whole seconds.
+
+    A call that may be retried (`survives`) uses the newest frame. At level 2, a retry reports how long it has waited.
+    """
     if level == 2 and (call.survives or call.is_retry):
         waited = min(now - call.wait_start, MAX_LONG_WAIT * SECOND) if call.is_retry else 0
         times = waited // MILLISECOND, now // MILLISECOND

@@ -28,11 +28,11 @@ class Route:
     def __init__(self, addresses: list[str]) -> None:
         self.addresses = addresses
         self.target = addresses[0]  # a redirect can name a target that is not in addresses
-        self.target_confirmed = False  # since the last failure, a redirect has named the target or it has answered
+        self.target_confirmed = False  # since the last failure, the target has answered or a redirect has named it
         self.error: Exception | None = None  # why the last connection failed
         self.mismatch: HandshakeError | None = None  # the latest mismatch
         self._total_mismatches = 0
-        self.failed_peers: dict[str, object] = {}  # by address: the socket address that failed last
+        self.failed_peers: dict[str, object] = {}  # maps host:port to the socket address that failed last
         self._index = 0  # the position in addresses of the one tried last
         self._election_round: int | None = None  # the round in which the leader turned out to be missing
         self._behind_balancer = False  # a server has redirected to its own address
@@ -42,12 +42,12 @@ class Route:
         """Reset the history, because the target has answered a request."""
         self.error = self.mismatch = None
         self.target_confirmed = True
-        self.failed_peers.pop(self.target, None)  # the other addresses of its host may be unreachable
+        self.failed_peers.pop(self.target, None)  # restore the DNS order: the host's other IPs may be unreachable
         self._election_round, self._behind_balancer = None, False
         self._failures = self._mismatches = self._total_mismatches = self._redirects = 0
 
     def maybe_reset_backoff(self, idle: int) -> None:
-        """`idle` is the time since the last backoff elapsed."""
+        """Reset the backoff if no connection was needed for a while. `idle` is the time since it last elapsed."""
         if idle > _BACKOFF_RESET_AFTER:
             self._election_round, self._behind_balancer = None, False
             self._failures = self._redirects = 0
@@ -87,7 +87,7 @@ class Route:
 
     def handle_balancer(self) -> None:
         """Retry quickly after a redirect to the same address: a load balancer may reach the leader next time."""
-        self.failed_peers.pop(self.target, None)  # the host's other addresses may be unreachable
+        self.failed_peers.pop(self.target, None)  # as in mark_responsive
         if not self._behind_balancer:
             self._election_round, self._behind_balancer = self._round(), True
 
@@ -106,5 +106,5 @@ class Route:
         return backoff // 2 + random.randrange(backoff // 2)
 
     def _round(self) -> int:
-        """Count the failed rounds through all addresses, plus the redirects beyond the immediate ones."""
+        """Count the failed rounds through all addresses, plus the redirects beyond _IMMEDIATE_REDIRECTS."""
         return self._failures // len(self.addresses) + max(0, self._redirects - _IMMEDIATE_REDIRECTS)

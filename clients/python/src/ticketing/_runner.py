@@ -1,12 +1,12 @@
 """Does the I/O of the core (the state machine in _core.py) for the threaded client. One mutex guards the core.
 
-Who does the I/O. There is no permanent I/O thread, so that a lone caller pays for no thread switch. One waiting caller
-is the *reader*: it polls all sockets, runs the core's timers, and wakes the other callers. When its own call completes,
-it wakes a successor (`_ensure_reader`). Output is sent by a thread that has just left the mutex, one *sender* at a
-time. Each dial has a short-lived thread.
+The reader. There is no permanent I/O thread, so that a lone caller pays for no thread switch. One waiting caller is the
+*reader*: it polls all sockets, runs the core's timers, and wakes the other callers. When its own call completes, it
+wakes a successor (`_ensure_reader`). Output is sent by a thread that has just left the mutex, one *sender* at a time.
+Reader and sender are the *roles*. Each link (connection) is dialled on a short-lived thread.
 
 The helper. Renewals, cancels and releases of late grants have no waiting caller. If work remains and no caller can
-read, a daemon thread, the *helper*, becomes the reader. It exits after about a second without work.
+read, a daemon thread, the *helper*, becomes the reader. It exits when it is idle and was not requested for a second.
 
 The main thread. Python runs signal handlers there, between any two steps of this code.
 
@@ -59,7 +59,7 @@ class Runner(BaseRunner):
         self.ident = runtime.ident
         self._main = runtime.main
         self._dependents = Dependents()
-        self._cannot_start_threads = False  # so the main thread runs its call itself, even if excluded
+        self._cannot_start_threads = False  # if set, the main thread runs its call itself instead of delegating
         self._exiting = False  # see _handle_interpreter_exit
         self._sender = 0  # a thread id, or 0
         self._callers: set[int] = set()  # threads that are inside an acquire or release
@@ -106,7 +106,7 @@ class Runner(BaseRunner):
             self._callers.discard(me)
 
     def release(self, begin: Callable[[], Call | None], own: Lease | None = None) -> None:
-        """Run a release or a keep, and raise its error. `own` is the lease that it finishes."""
+        """Run the release or keep that `begin` starts, and raise its error. `own` is the lease that it finishes."""
         me = self.ident()
         if me in self._callers or me in self._mutex.threads or me == self._reader:
             # The garbage collector can exit a block on a thread that is inside this client. Waiting would deadlock.
@@ -283,7 +283,7 @@ class Runner(BaseRunner):
     # Waiting and reading
 
     def run(self, begin: Callable[[], _Begun], own: Lease | None = None) -> _Begun:
-        """Start a call with `begin`, under the mutex, and return it once it is completed. `own` is as in `release`."""
+        """Start a call with `begin`, under the mutex, and return it once it is completed. See `release` for `own`."""
         if self.ident() != self._main:
             self._dependents.register_thread()
         elif self._update_main_exclusion(own):
@@ -381,17 +381,17 @@ class Runner(BaseRunner):
         return thread != self._main or self._exiting or not (self._dependents.main_excluded or self.core.tracks_leases)
 
     def _maybe_preempt_main(self) -> None:
-        """Take the reader's role from the main thread if that is excluded by now."""
+        """Take the reader's role from the main thread if it has become excluded."""
         if self._dependents.main_excluded:
             self._reader = 0
             with contextlib.suppress(OSError, IndexError):  # the client was closed
                 self._wakers[0].send(b"!")  # only the main thread polls the other end
 
     def _read(self, done: Callable[[], bool], limit: int = NEVER) -> None:
-        """Act as the reader until `done` is true. It is checked at `limit` at the latest."""
+        """Act as the reader until `done()` is true, which is checked no later than the time `limit`."""
         me = self.ident()
         while True:
-            # The clock of poll may stop while the machine is suspended.
+            # Poll for at most 1 s, because poll's clock may stop while the machine is suspended.
             ready = self._poll(min(max(0, min(self._wake_at, limit) - clock()) / SECOND, 1))
             if self._reader != me:  # preempted
                 return
@@ -448,7 +448,7 @@ class Runner(BaseRunner):
             self._helper.signal()
 
     def _run_helper(self, waiter: Waiter) -> None:
-        """Read when signalled, or when a periodic check finds work. A signal would double a short job's cost."""
+        """Read when signalled, or when a periodic check finds work. Signalling each short job would double its cost."""
         while True:
             waiter.wait_for(_HELPER_INTERVAL)
             with self._mutex:

@@ -1,7 +1,7 @@
 """Decides which servers to poll for a lost leader's successor, and for how long (client-rules.md §2.13, §4.3).
 
-A *poll* is a link (a connection) that sends only the first hello of the handshake, which only a leader answers. The
-poll that finds the leader becomes the link that takes calls.
+A *poll* is a link (a connection) that sends only the first of the handshake's two hellos. Only a leader answers that
+hello, and it displaces no older connection. The poll that finds the leader sends the second hello, and takes calls.
 
 All clients of a lost leader reconnect at once, and each costs a node a TLS handshake. In this reconnect storm, a busy
 node looks like a frozen one. Redialling a busy node adds to its load; waiting for a frozen one loses time. So the
@@ -22,7 +22,7 @@ _MAX_POLLS = 2  # two, so that one frozen address does not delay the search
 
 
 class LeaderSearch:
-    """Reads the core's route and links, and changes neither."""
+    """Advises the core (_core.py) from its route and links, and changes neither."""
 
     def __init__(self, route: Route, links: set[Link], tls: bool) -> None:
         self._route = route
@@ -60,7 +60,7 @@ class LeaderSearch:
         return [link for link in self._links if link.is_poll]
 
     def _awaited_poll(self) -> Link | None:
-        """Return the poll to wait for instead of dialling another, or None if there is room."""
+        """Return the poll to wait for, or None if another one may be dialled."""
         polls = self.polls
         return next((one for one in polls if one.presumed_leader), polls[0] if len(polls) >= _MAX_POLLS else None)
 

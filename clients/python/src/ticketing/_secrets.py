@@ -27,7 +27,7 @@ _LONG_READ_TIMEOUT = 1.0
 
 
 class Secrets:
-    """Has no lock, which a forked child could inherit locked. A race costs at most one rejected connection."""
+    """The client's secret. It has no lock, which a fork could inherit locked; a race costs one rejected connection."""
 
     def __init__(self, given: SecretSetting) -> None:
         self._source: Callable[[], object] | None = None  # None if the secret never changes
@@ -41,11 +41,11 @@ class Secrets:
             variants = _require(given())
         else:
             variants = read_secret(given)
-        self._spellings = variants  # the current variants (the name is pickled); empty without a secret
+        self._spellings = variants  # the secret's variants; empty without a secret. Pickles fix the name
         self._accepted = b""  # the secret that a server accepted last
         self._first = 0  # the index of the variant to try first
         self._rejects = 0  # rejections since the secret last changed or was accepted
-        self._reading: dict[int, Future[None]] = {}  # by pid: a forked child has no thread for its parent's read
+        self._reading: dict[int, Future[None]] = {}  # the read in flight, by pid: a fork inherits no thread
         self._warned = False  # cleared by a read that succeeds in time
 
     def __getstate__(self) -> dict[str, object]:
@@ -82,7 +82,7 @@ class Secrets:
         self._accepted, self._first, self._rejects = secret, variants.index(secret) if secret in variants else 0, 0
 
     def handle_rejected(self, secret: bytes) -> None:
-        if secret == self.pick():  # otherwise the client has moved on already
+        if secret == self.pick():  # otherwise the client has already switched to another candidate
             self._rejects += 1
 
     def _read(self, source: Callable[[], object]) -> None:

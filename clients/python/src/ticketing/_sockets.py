@@ -1,4 +1,4 @@
-"""Socket operations of the threaded runner (_runner.py)."""
+"""Socket operations of the threaded runner (_runner.py). A `Link` is the protocol state of one connection."""
 
 from __future__ import annotations
 

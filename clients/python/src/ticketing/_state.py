@@ -1,7 +1,7 @@
 """The records of the core (_core.py): calls and leases. Times are clock() nanoseconds; § cites client-rules.md.
 
 A *keep* is a ticket's last lease extension, which leaves the key locked for a set time. A *job* is work that the client
-runs under a lock. A *link* is one connection.
+runs under a lock. A *link* is one connection; _core.py explains its *channel*, and _link.py its *probes* and *pings*.
 """
 
 from __future__ import annotations
@@ -12,8 +12,8 @@ from ._errors import TicketingError
 from ._inputs import SECOND
 
 NEVER = 1 << 63
-RELEASE_TIMEOUT = 5 * SECOND  # §3.1
-HANDSHAKE_TIMEOUT = 10 * SECOND  # the server's limit too (protocol.md §8.5)
+RELEASE_TIMEOUT = 5 * SECOND  # the total time of a release, with resends (§3.1)
+HANDSHAKE_TIMEOUT = 10 * SECOND  # the server allows a handshake no longer (protocol.md §8.5)
 CLOSE_TIMEOUT = SECOND  # close waits this long for work, late grants and releases (§9.5)
 STORE_TIMEOUT = 5 * SECOND  # for an extension above 250 s, which the server writes to disk first
 IMMEDIATE_TIMEOUT = 5 * SECOND  # the total time of an acquire with wait 0 (§2.4)
@@ -22,10 +22,10 @@ IMMEDIATE_TIMEOUT = 5 * SECOND  # the total time of an acquire with wait 0 (§2.
 class Kind(Enum):
     ACQUIRE = auto()
     RELEASE = auto()
-    COMPENSATION = auto()  # releases a grant that no caller got
+    COMPENSATION = auto()  # a release for which no caller waits, such as that of a late grant
     EXTEND = auto()
     CANCEL = auto()  # cancels an acquire whose outcome reaches no caller
-    MAX_HOLD = auto()  # queries that server setting
+    MAX_HOLD = auto()  # queries the server's limit on how long extensions can hold a key
     INSPECT = auto()
     TOMBSTONE = auto()  # the record of an extension that was given up, but may still execute (§5.5)
     GROUP = auto()  # never sent: waits for other calls, or for its deadline
@@ -68,16 +68,16 @@ class Call:
     immediate = False  # the wait is 0
     grace_used = False  # the call was given extra time once, after the process stalled
     group: Call | None = None  # see Core.first_of
-    open_calls = 0  # the members of a group that are not completed
-    lease_start = 0  # the lease cannot begin earlier: the send time, advanced by answered probes (§2.11)
+    open_calls = 0  # the result of Core.first_of, if the call is a member
+    lease_start = 0  # the send time, also of other calls; probes advance it. A lease starts no earlier (§2.11)
     probe_at = NEVER  # when to send the next probe
     token = 0  # the grant's fencing token
-    survives = False  # the wait outlasts a lost attempt: another one follows (§8.4)
+    survives = False  # if this attempt's outcome is lost, another attempt follows (§8.4)
     mixes_limits = False  # may share a semaphore with holders of other limits
     is_job = False  # made by hold() or lead()
-    is_retry = False  # not the first attempt; the server credits the time already waited
+    is_retry = False  # the call repeats an earlier request; level 2 credits the time already waited
     ping_check_at = NEVER  # when to check by ping that the attempt has reached the server (§8.4)
-    arrival_unconfirmed = False  # the check's ping was not answered
+    arrival_unconfirmed = False  # that ping was not answered, so the attempt was given up
     wait_truncated = False  # the wait was cut to the 255 s that an older server allows
     abandoned = False  # Core.abandon has handled the call
     cancellation: Call | None = None
@@ -138,4 +138,4 @@ class Lease:
         self.seconds = seconds
         self.granted_after = granted_after  # the grant was made no earlier than this
         self.received_at = granted_after  # the grant was made no later than this
-        self.expiry = granted_after + seconds * SECOND  # never later than the server's expiry
+        self.expiry = granted_after + seconds * SECOND  # never later than the server's expiry; 0 once the lock is lost

@@ -1,8 +1,8 @@
 """The logic of acquires that take several requests, shared by asyncio and threads.
 
-Each operation is a generator that yields calls of the core (_core.py). A runner resumes it when the call has completed.
-If the caller leaves, the runner closes the generator, which then releases what it has acquired. A *job* is a hold() or
-lead(). § cites docs/reference/client-rules.md.
+Each operation is a generator that yields calls of the core (_core.py). A runner, which does the I/O, resumes it when
+the call has completed. If the caller stops waiting, the runner closes the generator, which then releases what it has
+acquired. Here, *job* means a hold() or lead(). § cites docs/reference/client-rules.md.
 """
 
 from __future__ import annotations
@@ -33,7 +33,9 @@ from ._state import IMMEDIATE_TIMEOUT, Call, Lease
 _Result = TypeVar("_Result")
 Steps = Generator[Call, None, _Result]
 
-_FIRST_LEASE = 30  # seconds; a job's first lease is capped, in case the waiter's host has died (§8.5)
+# A job acquires a lease of at most this many seconds, and then extends it. So a grant to a waiter whose host has died
+# blocks the key no longer than that (§8.5).
+_FIRST_LEASE = 30
 _RETRY_DELAY = SECOND // 10
 _DIAGNOSIS_TIMEOUT = SECOND  # the most that a timeout is delayed in order to name the holder
 
@@ -46,12 +48,12 @@ class Terms:
     wait: int  # whole seconds, as is the lease
     lease: int
     extend: bool = False
-    keep: float = 0  # seconds
+    keep: float = 0  # seconds after the grant for which the key stays locked if the work succeeds
     slots: int = 0  # the size of a semaphore of the keys key/1, key/2...; 0 locks the key itself
     leads: bool = False  # the call is lead()
     holders: int = 1  # the holder limit; 1 is exclusive
     holds: bool = False  # the call is hold()
-    survives: bool = False  # a lost attempt is followed by another (§8.4)
+    survives: bool = False  # an attempt whose outcome is lost is followed by another (§8.4)
     name: str = ""  # the holder's name; empty means the client's name
 
     def deadline(self, now: int) -> int:
@@ -112,7 +114,7 @@ def acquire(
 
 
 def _extend_first_lease(core: Core, lease: Lease, seconds: int) -> Steps[bool]:
-    """Wait until the short first lease is extended, and return success. Later, the work could block the extension."""
+    """Extend the short first lease before the work can block the client. Return whether that has succeeded."""
     short = lease.expiry
     if renewal := core.extend_to(lease, seconds, clock()):
         yield renewal
@@ -153,7 +155,7 @@ def _wait_for(core: Core, key: bytes, terms: Terms, deadline: int, caller: objec
         except TicketingError as failed:
             error = failed
         in_doubt = [one for one in in_doubt if not (one.cancellation and one.cancellation.confirmed)]
-        if call.arrival_unconfirmed:  # allow at least the timeout of a wait of 0
+        if call.arrival_unconfirmed:  # the link was silent: a short wait gets as long as a wait of 0 (§8.4)
             limit = max(limit, wait_start + IMMEDIATE_TIMEOUT)
         if deadline <= clock() < limit and _is_unanswered(call) and not core.closing:
             wait, deadline = 0, limit
@@ -178,7 +180,7 @@ def _is_unanswered(call: Call) -> bool:
 
 def _is_retryable(call: Call, error: TicketingError, terms: Terms) -> bool:
     if isinstance(error, InsufficientLeaseError):
-        return terms.budget == 0  # this process has stalled
+        return terms.budget == 0  # a job's grant was read too late, so this process has stalled
     if isinstance(error, BusyError):
         return call.is_retry
     return isinstance(error, IndeterminateError) or (call.wait_truncated and isinstance(error, WaitTimeoutError))
@@ -246,7 +248,7 @@ def _acquire_slot(core: Core, key: bytes, terms: Terms, deadline: int) -> Steps[
     failed = next((call for call in calls if isinstance(call.error, IndeterminateError)), calls[0])
     lease = core.accept_grant(granted or failed, terms.budget, clock())
     try:
-        # The work may block the event loop. Then nothing would release the other slots.
+        # Wait for the other slots' cancels now: the work may block the event loop, and leave those slots locked.
         yield core.wait_for_cancels(calls, clock() + min(SECOND, terms.lease * SECOND // 10))
     except BaseException:
         core.release_in_background(lease, clock())

@@ -43,7 +43,7 @@ class Dependents:
     """
 
     def __init__(self) -> None:
-        self.alive: set[weakref.ref[_ThreadMarker]] = set()
+        self.alive: set[weakref.ref[_ThreadMarker]] = set()  # one entry for each such thread
         self._local = threading.local()
         self._has_other_tickets = False  # sampled at the main thread's last call
         self._may_have_handlers = True
@@ -112,7 +112,7 @@ class Mutex:
     def __init__(
         self, runtime: Runtime, send: Callable[[], None], run_deferred: Callable[[], None], recover: Callable[[], None]
     ) -> None:
-        self.lock = threading.RLock()  # an RLock, because only its owner can release it; see reset
+        self.lock = threading.RLock()  # an RLock, so that reset can release it only if this thread owns it
         self.threads: set[int] = set()  # threads that wait for the lock, hold it, or send
         self._ident = runtime.ident
         self._send = send

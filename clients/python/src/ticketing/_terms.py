@@ -103,7 +103,7 @@ def hold_terms(
     """Check the arguments of a hold (§8.1)."""
     keys = [check_key(key)] if isinstance(key, (str, bytes)) or not isinstance(key, Iterable) else check_set(key)
     try:
-        # Not cached with keep: it may warn.
+        # Bypass the cache with keep, because make_terms may have to log a warning.
         terms = _remembered_hold(wait, lease, keep, limit, shared) if not keep else None
     except TypeError:  # an argument has no hash
         terms = None

@@ -320,6 +320,7 @@ class Ticket(BaseTicket):
         self._keep(check_keep(seconds), by_work=self._lease.in_block)
 
     def _keep(self, seconds: float, by_work: bool) -> None:
+        """Leave the key locked. `by_work` means that the block is still running."""
         if self._inherited():
             return
         core = self._runner.core
@@ -423,14 +424,14 @@ class _Hold(GuardedExit):
 
 
 class Lock(_Hold):
-    """What `Client.lock` returns."""
+    """The context manager that `Client.hold`, `lock` and `lock_set` return."""
 
     def __enter__(self) -> Ticket:
         return self._enter()[0]
 
 
 class Locks(_Hold):
-    """What `Client.lock_all` returns."""
+    """The context manager that `Client.lock_all` returns."""
 
     def __enter__(self) -> Tickets[Ticket]:
         return Tickets(self._enter())

@@ -1,4 +1,7 @@
-"""The parts of tickets and ``with`` blocks that the asyncio and threaded clients share."""
+"""The parts of tickets and ``with`` blocks that the asyncio and threaded clients share.
+
+To *keep* a key is to leave it locked for a set time instead of releasing it. § cites client-rules.md.
+"""
 
 from __future__ import annotations
 
@@ -121,7 +124,7 @@ class BaseTicket:
             return None
         if keeps and self._relied_on:
             return "keep"
-        if self._lease.state is State.KEEPING:  # the keep's caller has left: renewals must not resume if it is refused
+        if self._lease.state is State.KEEPING:  # no caller waits for this keep now, so renewals must not resume
             self._lease.in_block = False
         doubtful = self._lease.state is State.DOUBTFUL_RELEASE
         return "release" if doubtful or self._unreleased else None
@@ -222,4 +225,5 @@ def learn_max_hold(core: Core, query: Call, deadline: int) -> bool:
 
 
 def is_retryable(error: TicketingError) -> bool:
+    """Tell whether a later attempt could succeed."""
     return not isinstance(error, (HandshakeError, InvalidInputError, ClientClosedError, UnsupportedError, RefusedError))
