@@ -180,5 +180,5 @@ class UnreachableServerTest(unittest.IsolatedAsyncioTestCase):
             self.assertTrue(link.closed)
         async with AsyncClient(address) as async_client:
             link = Link(async_client._runner.core, address, clock() + SECOND)
-            await async_client._runner._dial(link, async_client._runner.running())
+            await async_client._runner._dial(link, async_client._runner.bind_loop())
             self.assertTrue(link.closed)

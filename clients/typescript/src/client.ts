@@ -442,8 +442,8 @@ export class Client implements AsyncDisposable {
   async keepLocked(lease: Lease, ms: number, maxHoldMs: number, resumesRenewals: boolean): Promise<void> {
     const time = now();
     const until = lease.receivedAt + Math.ceil(ms); // counted from the reply, so that the key is never freed too early
-    const most = lease.receivedAt + maxHoldMs - time;
-    const seconds = Math.min(Math.ceil((until - time) / 1000), Math.floor(most / 1000));
+    const allowedMs = lease.receivedAt + maxHoldMs - time;
+    const seconds = Math.min(Math.ceil((until - time) / 1000), Math.floor(allowedMs / 1000));
     if (ms > maxHoldMs || seconds <= 0 || (this.closing && lease.grantedAfter + ms <= lease.expiry)) {
       this.#core.releaseLater(lease, until);
       this.#runner.scheduleTurn();

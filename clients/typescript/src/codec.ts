@@ -62,7 +62,7 @@ export function helloFrame(clientId: Buffer, name: string): string {
 }
 
 /** Return the same client's hello with another name. */
-export function renamed(hello: string, name: string): string {
+export function helloWithName(hello: string, name: string): string {
   return `${hello.slice(0, 1 + HELLO.length + 32)}${encodeText(name.replaceAll(" ", "\t"))}\n`;
 }
 

@@ -756,7 +756,7 @@ export class Core extends Leases implements LinkOwner {
       }
       for (const calls of link.repeatables.values()) this.requeue(calls, now, !how.unexecuted);
     }
-    if (!this.current && this.route.allRefused()) this.failQueued(error);
+    if (!this.current && this.route.allMismatched()) this.failQueued(error);
   }
 
   /** Follow a poll's redirect: mark the link to `leader` as the presumed leader, and dial one if there is none. */

@@ -108,9 +108,9 @@ export async function runAndRelease<T>(
     await releaseAfterFailure(tickets);
     throw error;
   }
-  const ends = tickets.toReversed().map((ticket) => releaseAfterWork(namesOf(tickets), ticket.finish(keep)));
-  await Promise.allSettled(ends); // if one fails, the others go on
-  await Promise.all(ends);
+  const releases = tickets.toReversed().map((ticket) => releaseAfterWork(namesOf(tickets), ticket.finish(keep)));
+  await Promise.allSettled(releases); // if one fails, the others go on
+  await Promise.all(releases);
   return result;
 }
 

@@ -53,10 +53,10 @@ const REPLIES_BY_KIND: Partial<Record<Kind, string>> = {
 };
 
 /** Whether the call is sent as a lease extension, as the MAX_HOLD query is too. */
-const isExtension = (call: Call): boolean => call.kind === "extend" || call.kind === "maxHold";
+const isLeaseExtension = (call: Call): boolean => call.kind === "extend" || call.kind === "maxHold";
 
 const dependsOnLevel = (call: Call): boolean =>
-  call.needsExtensions || call.survives || call.isRetry || call.kind === "inspect" || isExtension(call);
+  call.needsExtensions || call.survives || call.isRetry || call.kind === "inspect" || isLeaseExtension(call);
 
 /** Return a placeholder for an overdue extension, so that its late reply is not matched to a newer one. */
 function tombstone(call: Call, now: number): Call {
@@ -216,7 +216,7 @@ export class Link extends Connection {
       if ((call.needsExtensions && !this.hasExtensions) || (call.kind === "inspect" && this.level < 2)) {
         const kind = call.resent && call.kind !== "inspect" ? IndeterminateError : UnsupportedError;
         this.core.complete(call, new kind("the server does not support this"));
-      } else if (this.hasExtensions && this.maxHold === 0 && isExtension(call)) {
+      } else if (this.hasExtensions && this.maxHold === 0 && isLeaseExtension(call)) {
         // With MAX_HOLD 0, the server would answer "not held", which looks like a lost lock.
         this.core.complete(call, new NoExtensionsError("the server's MAX_HOLD is 0: it extends no lease"));
       } else if (this.hasExtensions && call.kind === "maxHold") {
@@ -227,7 +227,7 @@ export class Link extends Connection {
           this.name = call.name;
           this.out += this.hello;
         }
-        this.out += call.kind === "acquire" ? this.takeAcquire(call, now) : this.takeRepeatable(call, now);
+        this.out += call.kind === "acquire" ? this.trackAcquire(call, now) : this.trackRepeatable(call, now);
         this.core.scheduleTick(call.replyDeadline);
       }
     }
@@ -235,11 +235,11 @@ export class Link extends Connection {
   }
 
   private get hello(): string {
-    return this.name ? codec.renamed(this.core.hello, this.name) : this.core.hello;
+    return this.name ? codec.helloWithName(this.core.hello, this.name) : this.core.hello;
   }
 
   /** Note the call as sent, and return its frame. */
-  private takeAcquire(call: Call, now: number): string {
+  private trackAcquire(call: Call, now: number): string {
     // The wait is rounded up at the last moment (§2.3).
     const unit = call.survives && this.level === 2 ? 1 : SECOND;
     const wait = call.immediate ? 0 : Math.ceil((call.deadline - now) / unit) * unit;
@@ -277,7 +277,7 @@ export class Link extends Connection {
     return call.immediate && call.survives && !call.isRetry && this.level === 2;
   }
 
-  private takeRepeatable(call: Call, now: number): string {
+  private trackRepeatable(call: Call, now: number): string {
     let resendTimeout = call.seconds * SECOND > MAX_LEASE ? STORE_TIMEOUT : RESEND_AFTER;
     if (this.level === 2) resendTimeout = RESEND_AFTER / 2;
     call.leaseStart = now;
@@ -490,7 +490,7 @@ export class Link extends Connection {
       case "K":
       case "C":
         if (reply.token === codec.HELLO || reply.token === codec.HELLO_2) this.matchHello(reply, now);
-        else this.matchRelease(reply, now);
+        else this.matchRepeatable(reply, now);
         break;
       case "H":
         this.matchHello(reply, now);
@@ -527,8 +527,8 @@ export class Link extends Connection {
     }
     if (reason === "bad_op") {
       for (const [id, calls] of this.repeatables) {
-        const extensions = calls.filter((call) => isExtension(call));
-        const others = calls.filter((call) => !isExtension(call));
+        const extensions = calls.filter((call) => isLeaseExtension(call));
+        const others = calls.filter((call) => !isLeaseExtension(call));
         this.repeatables.set(id, others);
         if (extensions.length > 0) this.core.stopExtending();
         for (const call of extensions) {
@@ -577,7 +577,7 @@ export class Link extends Connection {
   }
 
   /** Handle the reply to a probe, release, extension or cancel. */
-  private matchRelease(reply: codec.Reply, now: number): void {
+  private matchRepeatable(reply: codec.Reply, now: number): void {
     if (reply.token === codec.NO_TOKEN && reply.op === "N") {
       this.handleProbeReply(reply.text);
       return;

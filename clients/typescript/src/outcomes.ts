@@ -64,7 +64,7 @@ export function completeRepeatable(
   } else if (call.confirmed || (call.resent && now < call.expiry)) {
     core.complete(call); // after N, an earlier copy has probably released it (§3.2)
   } else if (call.kind === "extend" && link.level < 2 && now + call.seconds * SECOND > call.maxExpiry) {
-    aboveMaxHold(core, link, call, now); // N may only mean that MAX_HOLD is reached (§5.3)
+    handleAboveMaxHold(core, link, call, now); // N may only mean that MAX_HOLD is reached (§5.3)
   } else {
     const again = call.resent ? ", or an earlier release did it, whose answer was lost" : "";
     core.complete(call, new NotHeldError(`the token does not hold the key: its lease has expired${again}`));
@@ -74,7 +74,7 @@ export function completeRepeatable(
 /** Handle F: the server has refused the request, and not executed it (§7.9). */
 export function completeRefused(core: Completer, link: Connection, call: Call, reason: number, now: number): void {
   if (call.kind === "extend" && reason === codec.ABOVE_MAX_HOLD) {
-    aboveMaxHold(core, link, call, now);
+    handleAboveMaxHold(core, link, call, now);
   } else if (call.kind === "extend" && reason === codec.CANNOT_STORE) {
     const kind = call.resent ? IndeterminateError : UnavailableError;
     call.error = new kind(
@@ -95,7 +95,7 @@ export function completeRefused(core: Completer, link: Connection, call: Call, r
 }
 
 /** Handle an extension that was refused, probably because it would exceed the server's MAX_HOLD. */
-function aboveMaxHold(core: Completer, link: Connection, call: Call, now: number): void {
+function handleAboveMaxHold(core: Completer, link: Connection, call: Call, now: number): void {
   const shorter = call.seconds - 1 - Math.floor((now - call.leaseStart) / SECOND);
   if (now + call.seconds * SECOND <= call.maxExpiry) {
     core.complete(call, new NoExtensionsError(`the server's MAX_HOLD is ${link.maxHold / SECOND} s now`));

@@ -98,7 +98,7 @@ export class Route {
   }
 
   /** Tell whether every server keeps rejecting the client's settings. */
-  allRefused(): boolean {
+  allMismatched(): boolean {
     return this.mismatches >= MISMATCH_ROUNDS * this.addresses.length;
   }
 

@@ -150,9 +150,9 @@ export class Runner {
 
   private keepAlive(busy: boolean): void {
     this.busy = busy;
-    for (const what of [this.timer, ...this.sockets.values()]) {
-      if (busy) what?.ref();
-      else what?.unref();
+    for (const handle of [this.timer, ...this.sockets.values()]) {
+      if (busy) handle?.ref();
+      else handle?.unref();
     }
   }
 

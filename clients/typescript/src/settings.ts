@@ -35,12 +35,13 @@ function decode(file: string | Uint8Array): string {
   return bytes.startsWith(BOM) ? bytes.slice(BOM.length) : bytes;
 }
 
-const isFile = (value: unknown): value is string | Uint8Array => typeof value === "string" || ArrayBuffer.isView(value);
+const isTextOrBytes = (value: unknown): value is string | Uint8Array =>
+  typeof value === "string" || ArrayBuffer.isView(value);
 
 /** Return the variants of a secret, or of the first secret in the contents of a file. */
 export function readSecret(secret: unknown): Buffer[] {
   if (!secret || (secret as Uint8Array).length === 0) return [];
-  if (!isFile(secret)) throw new TypeError(`secret is a ${typeof secret}, must be a string or a Uint8Array`);
+  if (!isTextOrBytes(secret)) throw new TypeError(`secret is a ${typeof secret}, must be a string or a Uint8Array`);
   const lines = decode(secret)
     .split("\n")
     .filter((line) => /[^ \t\r]/.test(line));
@@ -56,7 +57,7 @@ export function readSecret(secret: unknown): Buffer[] {
 /** Normalize the encoding of PEM files, and separate blocks that were concatenated without a newline. */
 function readPem<T>(value: T): T {
   if (Array.isArray(value)) return value.map(readPem) as T;
-  if (!isFile(value) || value.length === 0) return value;
+  if (!isTextOrBytes(value) || value.length === 0) return value;
   return `${decode(value).replaceAll(BOM, "").replaceAll("----------BEGIN", "-----\n-----BEGIN")}\n` as T;
 }
 

@@ -110,14 +110,14 @@ export class Ticket implements AsyncDisposable {
       this.controller = new AbortController();
       this.#lease.onLost = () => soon(() => this.lost);
       if (this.state === "lost") this.controller.abort(this.lossError());
-      this.watch();
+      this.checkExpiry();
     }
     return this.controller.signal;
   }
 
   /** Check for expiry at least once a second, because timers may stop while the machine is suspended. */
-  private watch(): void {
-    if (!this.lost && this.reliedOn) setTimeout(() => this.watch(), Math.min(this.remainingMs, 1000)).unref();
+  private checkExpiry(): void {
+    if (!this.lost && this.reliedOn) setTimeout(() => this.checkExpiry(), Math.min(this.remainingMs, 1000)).unref();
   }
 
   /** Whether the work relies on the lock: it has neither released nor kept it. */
@@ -127,17 +127,17 @@ export class Ticket implements AsyncDisposable {
 
   /** @internal Whether the lock is lost. Reading this after the expiry marks it so, and aborts the signal. */
   get lost(): boolean {
-    if (this.reliedOn && this.remainingMs === 0) this.lose(true);
+    if (this.reliedOn && this.remainingMs === 0) this.markLost(true);
     return this.state === "lost";
   }
 
-  /** Mark the lock as lost, and abort the signal if `tell`. No late reply revives the lease. */
-  private lose(tell: boolean): void {
+  /** Mark the lock as lost, and abort the signal if `notify`. No late reply revives the lease. */
+  private markLost(notify: boolean): void {
     this.state = "lost";
     this.#lease.lossNote = this.#client.explainLoss(this.#lease);
     this.#lease.expiry = 0;
     this.#client.forget(this.#lease);
-    if (tell) this.controller?.abort(this.lossError());
+    if (notify) this.controller?.abort(this.lossError());
   }
 
   /** @internal */
@@ -181,7 +181,7 @@ export class Ticket implements AsyncDisposable {
       );
     } catch (error) {
       if (error instanceof NotHeldError) {
-        if (!lost) this.lose(false); // the thrown error tells the work of the loss
+        if (!lost) this.markLost(false); // the thrown error tells the work of the loss
         error.message += lease.lossNote;
       } else {
         enter("doubtfulRelease");
@@ -259,7 +259,7 @@ export class Ticket implements AsyncDisposable {
           enter(before === "kept" ? "kept" : "doubtfulKeep");
         } else if (error instanceof NotHeldError) {
           lease.lossNote ||= FREED_NOTE;
-          if (this.state === "keeping") this.lose(before !== "kept");
+          if (this.state === "keeping") this.markLost(before !== "kept");
         } else {
           if (this.state === "keeping") this.state = before;
           if (!this.job) this.#client.forget(lease); // stop renewing, because no release may ever follow (§9.2)

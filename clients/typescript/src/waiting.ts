@@ -35,7 +35,7 @@ export class Wait {
     const { core, runner, params, signal } = this;
     let inDoubt: Call[] = []; // attempts that may have been granted
     let { deadline } = this;
-    let dropped = false;
+    let wasUnconfirmed = false;
     for (let isRetry = false; ; isRetry = true) {
       signal?.throwIfAborted();
       const call = this.attempt(key, immediate, isRetry, deadline);
@@ -50,10 +50,10 @@ export class Wait {
         signal?.throwIfAborted();
         inDoubt = inDoubt.filter((one) => !one.cancellation?.confirmed);
         if (call.error instanceof IndeterminateError) inDoubt.push(call);
-        dropped ||= call.arrivalUnconfirmed;
+        wasUnconfirmed ||= call.arrivalUnconfirmed;
         if (call.survives && this.isRetryable(call, error) && (await this.pause(call, isRetry))) continue;
         const limit = call.waitStart + IMMEDIATE_TIMEOUT;
-        if (dropped && deadline <= now() && now() < limit && isUnanswered(call) && !core.closing) {
+        if (wasUnconfirmed && deadline <= now() && now() < limit && isUnanswered(call) && !core.closing) {
           [immediate, deadline] = [true, limit]; // a short wait gets as long as a wait of 0
           continue;
         }
@@ -61,7 +61,7 @@ export class Wait {
           const { message } = error as Error;
           throw new IndeterminateError(`an earlier attempt may have been granted; then: ${message}`, { cause: error });
         }
-        throw error instanceof WaitTimeoutError && params.slots === 0 ? await this.explain(key, error) : error;
+        throw error instanceof WaitTimeoutError && params.slots === 0 ? await this.nameHolder(key, error) : error;
       }
     }
   }
@@ -96,9 +96,10 @@ export class Wait {
   }
 
   /** Add the key's holder to a timeout error (§8.6). A plain try-lock spends no round trip on that. */
-  private async explain(keys: string, error: WaitTimeoutError): Promise<WaitTimeoutError> {
+  private async nameHolder(keys: string, error: WaitTimeoutError): Promise<WaitTimeoutError> {
     const { core, params } = this;
-    const self = "timed out waiting for the lock: the caller's own client holds the key, and locks are not reentrant";
+    const ownText =
+      "timed out waiting for the lock: the caller's own client holds the key, and locks are not reentrant";
     const own = core.holdings.of(keys, now()).length > 0;
     const inspects = params.isHold || params.wait > 0 || (params.holderLimit > 1 && params.holderLimit < SHARED);
     if (inspects && core.level === 2 && !core.closing && !params.isLead) {
@@ -107,9 +108,9 @@ export class Wait {
       const infos = calls.filter((call) => !call.error).map((call) => parseInfo(call.key, call.inspectReply));
       const info = infos.find((one) => one.holders > 0 || one.reserved);
       const other = info?.own ? "timed out waiting for the lock: this client has the key" : error.message;
-      const text = own ? self : other;
+      const text = own ? ownText : other;
       if (info) return new WaitTimeoutError(`${text}; ${describe(info, params.isHold ? 1 : params.holderLimit)}`);
     }
-    return own ? new WaitTimeoutError(self) : error;
+    return own ? new WaitTimeoutError(ownText) : error;
   }
 }

@@ -78,9 +78,9 @@ class AsyncClient(BaseClient[AsyncRunner]):
     async def inspect(self, key: str) -> KeyInfo:
         """Return who holds a key, and how many wait for it. An older server raises `UnsupportedError`."""
         runner, data = self._runner, check_key(key)
-        loop = runner.running()
+        loop = runner.bind_loop()
         call = runner.core.inspect(data, clock() + RELEASE_TIMEOUT)
-        await runner.finish(call, loop)
+        await runner.wait_or_raise(call, loop)
         return parse_info(data, call.inspect_reply)
 
     def lock(
@@ -243,8 +243,8 @@ class AsyncClient(BaseClient[AsyncRunner]):
         """Release a key or a set by a stored token. Raises `NotHeldError` if it does not hold the key."""
         runner = self._runner
         data = check_set(key if isinstance(key, list) else [key])[0]
-        loop = runner.running()
-        await runner.finish(runner.core.release(data, check_token(token), 0, False, clock()), loop)
+        loop = runner.bind_loop()
+        await runner.wait_or_raise(runner.core.release(data, check_token(token), 0, False, clock()), loop)
 
     async def max_hold(self) -> int:
         """Return the server's MAX_HOLD: for how many seconds a key can be held by extensions. 0 disables them."""
@@ -254,7 +254,7 @@ class AsyncClient(BaseClient[AsyncRunner]):
         runner = self._runner
         known = runner.core.max_hold > 0 and not runner.core.max_hold_stale
         while not known:
-            loop = runner.running()
+            loop = runner.bind_loop()
             call = runner.core.query_max_hold(deadline, clock())
             await runner.wait_completed(call, loop)
             if isinstance(call.error, UnsupportedError):
@@ -262,7 +262,7 @@ class AsyncClient(BaseClient[AsyncRunner]):
                 other = AsyncRunner(self._settings.core(runner.core.addresses), runner.resolver)
                 try:
                     call = other.core.query_max_hold(deadline, clock(), dedicated=True)
-                    await other.wait_completed(call, other.running())
+                    await other.wait_completed(call, other.bind_loop())
                 finally:
                     await other.close()
             known = learn_max_hold(runner.core, call, deadline)
@@ -294,10 +294,10 @@ class AsyncTicket(BaseTicket):
 
         Raises `NotHeldError` if the lease had expired, and `IndeterminateError` if no reply came.
         """
-        if self._inherited():
+        if self._warn_if_inherited():
             return
-        loop = self._runner.running()
-        await self._runner.finish(self._runner.core.release_lease(self._lease, clock()), loop)
+        loop = self._runner.bind_loop()
+        await self._runner.wait_or_raise(self._runner.core.release_lease(self._lease, clock()), loop)
         self._warn_if_unconfirmed()
 
     async def keep(self, seconds: Duration) -> None:
@@ -310,15 +310,15 @@ class AsyncTicket(BaseTicket):
 
     async def _keep(self, seconds: float, by_work: bool) -> None:
         """Leave the key locked. `by_work` means that the block is still running."""
-        if self._inherited():
+        if self._warn_if_inherited():
             return
-        loop, core = self._runner.running(), self._runner.core
+        loop, core = self._runner.bind_loop(), self._runner.core
         self._pending_keeps += 1
         try:
             call = core.keep_lease(self._lease, seconds, await self._client.max_hold(), by_work, clock())
             self._runner.schedule_turn(loop)
             if call is not None:
-                await self._runner.finish(call, loop)
+                await self._runner.wait_or_raise(call, loop)
         except BaseException:
             if not by_work:  # stop renewing, because no release may ever follow (§9.2)
                 core.forget(self._lease)
@@ -355,12 +355,12 @@ class _AsyncHold(Block):
         runner = self._tickets[0]._runner
         if self._terms.extend:  # the server can reject a renewal, so the lock may be lost before its expiry
             for ticket in self._tickets:
-                runner.core.on_lost(ticket._lease, self._watch)
+                runner.core.on_lost(ticket._lease, self._check_expiry)
         if not (self._terms.holds and runner.core.is_renewing(self._tickets[0]._lease)):
-            self._watch()
+            self._check_expiry()
         return self._tickets
 
-    def _watch(self) -> None:
+    def _check_expiry(self) -> None:
         """Cancel the task if a lease has expired, or check again within 1 s: timers may stop during suspend."""
         assert self._task is not None
         if self.expired or self._ended:
@@ -370,14 +370,14 @@ class _AsyncHold(Block):
         remaining = min((ticket.remaining for ticket in self._tickets if ticket._relied_on), default=None)
         if any(ticket._pending_keeps and ticket._lease.state is State.LOST for ticket in self._tickets):
             # Let the keep raise its error first.
-            self._timer = call_later(asyncio.get_running_loop(), 0.001, self._watch)
+            self._timer = call_later(asyncio.get_running_loop(), 0.001, self._check_expiry)
         elif remaining == 0:
             self.expired = True
             if not self._task.cancel():  # the task that entered is done, as under gather; another task does the work
                 lost = next(ticket for ticket in self._tickets if ticket._relied_on and ticket.remaining == 0)
                 lost._warn_of_loss(lost._runner.core)
         elif remaining is not None:
-            self._timer = call_later(asyncio.get_running_loop(), min(remaining, 1), self._watch)
+            self._timer = call_later(asyncio.get_running_loop(), min(remaining, 1), self._check_expiry)
 
     async def __aexit__(
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
@@ -390,7 +390,7 @@ class _AsyncHold(Block):
         unnoticed = self._terms.holds and error is None and first._lost
         if (self.expired and self._was_cancelled(kind)) or unnoticed:
             self._abandon(keeps=False)
-            raise first._expired(first._runner.core, names) from error
+            raise first._expired_error(first._runner.core, names) from error
         failure: TicketingError | None = None
         for ticket in reversed(self._tickets):
             request = ticket._last_request(self._terms.keep > 0 and error is None)
@@ -412,10 +412,10 @@ class _AsyncHold(Block):
     def _abandon(self, keeps: bool) -> None:
         runner = self._tickets[0]._runner
         abandon_tickets(runner.core, self._tickets, keeps)
-        runner.schedule_turn(runner.running())
+        runner.schedule_turn(runner.bind_loop())
 
     def _was_cancelled(self, kind: type[BaseException] | None) -> bool:
-        """Undo the cancellation by `_watch`. Return whether the block has exited for no other reason."""
+        """Undo the cancellation by `_check_expiry`. Return whether the block has exited for no other reason."""
         if sys.version_info >= (3, 11):
             assert self._task is not None
             if self._task.uncancel() > self._cancelling:

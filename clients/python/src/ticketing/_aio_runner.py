@@ -38,7 +38,7 @@ class AsyncRunner(BaseRunner):
 
     async def drive(self, steps: Steps[_Result]) -> _Result:
         """Run a generator of _steps.py, waiting for each call that it yields."""
-        loop = self.running()
+        loop = self.bind_loop()
         try:
             await self.wait_completed(next(steps), loop)
             while True:  # later calls wait a turn, so that a pending close or cancellation finds them unsent
@@ -56,7 +56,7 @@ class AsyncRunner(BaseRunner):
         if self._loop is None:
             self.core.abort(clock())
             return
-        loop = self.running()
+        loop = self.bind_loop()
         self.core.close(clock())
         self._turn()
         limit = None
@@ -74,7 +74,7 @@ class AsyncRunner(BaseRunner):
 
     # Calls
 
-    def running(self) -> asyncio.AbstractEventLoop:
+    def bind_loop(self) -> asyncio.AbstractEventLoop:
         loop = asyncio.get_running_loop()
         if self._loop is not loop:
             if self._loop is not None:
@@ -97,7 +97,7 @@ class AsyncRunner(BaseRunner):
                 self.schedule_turn(loop)
         await future
 
-    async def finish(self, call: Call, loop: asyncio.AbstractEventLoop) -> None:
+    async def wait_or_raise(self, call: Call, loop: asyncio.AbstractEventLoop) -> None:
         """Wait for a call, and raise its error. If the task is cancelled, the call continues."""
         await self.wait_completed(call, loop)
         if call.error is not None:
@@ -135,7 +135,7 @@ class AsyncRunner(BaseRunner):
             self._timer_at = core.next_tick_at
             # Sleep for at most 1 s, because the loop's clock may stop while the machine is suspended.
             self._timer = call_later(loop, min((core.next_tick_at - now) / SECOND, 1), self._wake)
-        if self._drained is not None and not core.busy and not core.holdings.others_work(self._closer):
+        if self._drained is not None and not core.busy and not core.holdings.has_other_block(self._closer):
             self._end_drain()
 
     def _end_drain(self) -> None:

@@ -60,7 +60,7 @@ def hello_frame(client_id: bytes, name: str) -> bytes:
     return release_frame(HELLO, (client_id.hex() + name.replace(" ", "\t")).encode())
 
 
-def renamed(hello: bytes, name: str) -> bytes:
+def hello_with_name(hello: bytes, name: str) -> bytes:
     """Return the same client's hello with another name."""
     return hello_frame(bytes.fromhex(hello[9:41].decode()), name)
 

@@ -30,7 +30,6 @@ import contextlib
 import ssl
 
 from ._codec import HELLO, HELLO_2
-from ._endings import TicketTransitions
 from ._errors import (
     ClientClosedError,
     HandshakeError,
@@ -47,6 +46,7 @@ from ._route import Route
 from ._search import LeaderSearch
 from ._secrets import Secrets
 from ._state import FREED_NOTE, NEVER, RELEASE_STATES, RELEASE_TIMEOUT, Call, Kind, Lease
+from ._transitions import TicketTransitions
 
 _MIN_LINGER_TIME = 30 * SECOND  # how long a half-closed link is read for late grants, at least (§2.7)
 _CONNECT_TIMEOUT = 5 * SECOND
@@ -470,7 +470,7 @@ class Core(TicketTransitions):
     def _tick(self, now: int) -> None:
         for lease in self._scheduled_leases:
             self._note_stall(lease, now)
-        self.next_tick_at, self._ticked = NEVER, now
+        self.next_tick_at, self._last_tick_at = NEVER, now
         for call in [call for call in self._queue if call.deadline <= now]:
             del self._queue[call]
             self.fail_unsent(call)
@@ -806,7 +806,7 @@ class Core(TicketTransitions):
                     self.cancel(call, now)
                 self.complete(call, IndeterminateError(f"the connection closed without an answer: {error}"), error)
             self.requeue(repeatables, now, resent=not unexecuted)
-        if self._current is None and self._route.all_refused():
+        if self._current is None and self._route.all_mismatched():
             self._fail_queued(error)
 
     def _follow_poll_redirect(self, leader: str, now: int) -> None:

@@ -37,7 +37,7 @@ class Holdings:
         """Tell whether any lease is unexpired."""
         return any(now < lease.expiry for leases in self._by_key.values() for lease in leases)
 
-    def others_work(self, caller: object) -> bool:
+    def has_other_block(self, caller: object) -> bool:
         """Tell whether a thread or task other than `caller` is inside a ``with`` block."""
         return any(lease.in_block and lease.caller != caller for lease in self._all())
 

@@ -28,7 +28,7 @@ class Leases(ABC):
         self._loss_callbacks: dict[Lease, Callable[[], None]] = {}
         self._held_until = 0  # the latest expiry of any lease so far
         self.next_tick_at = NEVER  # when Core.advance is due
-        self._ticked = 0  # the time of the last tick
+        self._last_tick_at = 0  # the time of the last tick
 
     @abstractmethod
     def schedule_tick(self, time: int) -> None: ...
@@ -92,7 +92,7 @@ class Leases(ABC):
 
     def _note_stall(self, lease: Lease, now: int) -> None:
         """Record a stall as the cause if the lease expired while a tick was late by a tenth of the lease (§9.4)."""
-        late = now - max(self.next_tick_at, self._ticked) >= lease.seconds * SECOND // 10
+        late = now - max(self.next_tick_at, self._last_tick_at) >= lease.seconds * SECOND // 10
         if late and now >= lease.expiry and lease in self._scheduled_leases and STALLED_NOTE not in lease.loss_note:
             lease.loss_note += STALLED_NOTE
 

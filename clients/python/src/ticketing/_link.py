@@ -61,12 +61,12 @@ _CANNOT_STORE = (
     "; or, after a crash, the hold has no place in its quota"
 )
 _LIMIT_HINT = "; the server may have reached MAX_CONNECTIONS, or the user its max_connections"
-_EXTENSIONS = (Kind.EXTEND, Kind.MAX_HOLD)
-_DEPEND_ON_LEVEL = (*_EXTENSIONS, Kind.INSPECT)
+_LEASE_EXTENSIONS = (Kind.EXTEND, Kind.MAX_HOLD)
+_DEPEND_ON_LEVEL = (*_LEASE_EXTENSIONS, Kind.INSPECT)
 _KINDS_BY_REPLY = {
     codec.RELEASED: (Kind.RELEASE, Kind.COMPENSATION),
-    codec.EXTENDED: (*_EXTENSIONS, Kind.TOMBSTONE),
-    codec.NOT_HELD: (Kind.RELEASE, Kind.COMPENSATION, *_EXTENSIONS, Kind.TOMBSTONE),
+    codec.EXTENDED: (*_LEASE_EXTENSIONS, Kind.TOMBSTONE),
+    codec.NOT_HELD: (Kind.RELEASE, Kind.COMPENSATION, *_LEASE_EXTENSIONS, Kind.TOMBSTONE),
     codec.CANCELLED: (Kind.CANCEL,),
     codec.INSPECTED: (Kind.INSPECT,),
 }
@@ -263,7 +263,7 @@ class Link:
             elif call.background and now >= call.deadline:
                 self._core.complete(call, IndeterminateError("the lease has expired"))
             # With MAX_HOLD 0, the server would answer NOT_HELD, which looks like a lost lock.
-            elif self.has_extensions and not self._max_hold and call.kind in _EXTENSIONS:
+            elif self.has_extensions and not self._max_hold and call.kind in _LEASE_EXTENSIONS:
                 self._core.stop_extending()
                 self._core.complete(call, NoExtensionsError("the server's MAX_HOLD is 0: it extends no lease"))
             elif self.has_extensions and call.kind is Kind.MAX_HOLD:
@@ -332,7 +332,7 @@ class Link:
 
     @property
     def _hello(self) -> bytes:
-        return codec.renamed(self._core.hello, self._name) if self._name else self._core.hello
+        return codec.hello_with_name(self._core.hello, self._name) if self._name else self._core.hello
 
     def abandon(self, call: Call, now: int) -> None:
         """Stop waiting for an acquire, and cancel it. A late grant is released (§2.7)."""
@@ -545,7 +545,7 @@ class Link:
             elif op == codec.REFUSED:
                 self._match_refusal(owner, text[0], text[1], text[2:], now)
             elif op in _KINDS_BY_REPLY:
-                self._match_release(op, token or owner, text, now)
+                self._match_repeatable(op, token or owner, text, now)
             elif op == codec.LEADER:  # a hint, which says nothing about calls in flight (protocol.md §9)
                 self._core.handle_redirect(self, text.decode(errors="replace"), now)
             elif op == codec.MOVED:
@@ -588,7 +588,7 @@ class Link:
         if reason == "bad_op":  # the server has no lease extensions
             self._core.stop_extending()
             for calls in self.repeatables.values():
-                for call in [call for call in calls if call.kind in _EXTENSIONS]:
+                for call in [call for call in calls if call.kind in _LEASE_EXTENSIONS]:
                     calls.remove(call)
                     self._core.complete(call, NoExtensionsError("the server's MAX_HOLD is 0: it extends no lease"))
         unexecuted = reason in ("no_leader", "not_active")
@@ -650,7 +650,7 @@ class Link:
         self._mark_responsive()
         return None if call.kind is Kind.TOMBSTONE else call
 
-    def _match_release(self, op: int, token: int, key: bytes, now: int) -> None:
+    def _match_repeatable(self, op: int, token: int, key: bytes, now: int) -> None:
         """Handle the reply to a probe, release, extension or cancel."""
         if token == 0 and op == codec.NOT_HELD:
             self._handle_probe_reply(key)
@@ -669,13 +669,13 @@ class Link:
         elif call.confirmed or (call.resent and now < call.expiry):  # an earlier copy has probably released it (§3.2)
             self._core.complete(call)
         elif call.kind is Kind.EXTEND and self.level < 2 and now + call.seconds * SECOND > call.max_expiry:
-            self._above_max_hold(call, now)  # NOT_HELD may only mean that MAX_HOLD is reached (§5.3)
+            self._handle_above_max_hold(call, now)  # NOT_HELD may only mean that MAX_HOLD is reached (§5.3)
         else:
             again = ", or an earlier release did it, whose answer was lost" if call.resent else ""
             text = "the token does not hold the key: its lease has expired"
             self._core.complete(call, NotHeldError(text + again + call.loss_note))
 
-    def _above_max_hold(self, call: Call, now: int) -> None:
+    def _handle_above_max_hold(self, call: Call, now: int) -> None:
         """Handle an extension that was refused, probably because it would exceed the server's MAX_HOLD."""
         shorter = call.seconds - 1 - (now - call.lease_start) // SECOND
         if now + call.seconds * SECOND <= call.max_expiry:
@@ -705,7 +705,7 @@ class Link:
             else:
                 self._core.complete(call, refusal)
         elif reason == codec.ABOVE_MAX_HOLD:
-            self._above_max_hold(call, now)
+            self._handle_above_max_hold(call, now)
         else:
             kind = IndeterminateError if call.resent else UnavailableError
             call.error = kind(_CANNOT_STORE)

@@ -91,7 +91,7 @@ class Route:
         if not self._behind_balancer:
             self._election_round, self._behind_balancer = self._round(), True
 
-    def all_refused(self) -> bool:
+    def all_mismatched(self) -> bool:
         """Tell whether every server keeps rejecting the client's settings."""
         return self._mismatches >= _MISMATCH_ROUNDS * len(self.addresses)
 

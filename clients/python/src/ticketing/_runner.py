@@ -225,9 +225,9 @@ class Runner(BaseRunner):
         limit, me = clock() + CLOSE_TIMEOUT, self.ident()
         if me == self._main:
             self._update_main_exclusion()  # decides whether it may read
-        elif not self._enter_to_close():
+        elif not self._wait_for_mutex_to_close():
             return
-        interrupts = self._reader == me  # true in a signal handler that has interrupted the reader
+        interrupted_reader = self._reader == me  # true in a signal handler that has interrupted the reader
         with self._mutex:
             if self.core.closed and not self._wakers:  # already closed
                 return
@@ -238,8 +238,8 @@ class Runner(BaseRunner):
                 self._maybe_preempt_main()
         while clock() < limit:
             with self._mutex:
-                callers, busy = self._callers - {me} or self.core.holdings.others_work(me), self.core.busy
-                reads = busy and self._reader in (0, me) and (interrupts or self._may_read(me))
+                callers, busy = self._callers - {me} or self.core.holdings.has_other_block(me), self.core.busy
+                reads = busy and self._reader in (0, me) and (interrupted_reader or self._may_read(me))
                 if reads:
                     self._reader = me
             if reads:
@@ -254,14 +254,14 @@ class Runner(BaseRunner):
             self._wake()
             if self._helper is not None:
                 self._helper.signal()
-        if interrupts:
+        if interrupted_reader:
             return
         while self._reader:  # all calls are completed, so the reader is about to leave
             time.sleep(0.001)
         with self._mutex:
             _close_all(self._wakers)
 
-    def _enter_to_close(self) -> bool:
+    def _wait_for_mutex_to_close(self) -> bool:
         """Wait until the mutex is free, or defer the close and return False.
 
         The main thread may be inside the mutex, in a signal handler that waits for this thread.
@@ -328,7 +328,7 @@ class Runner(BaseRunner):
     def _read_idle_sockets(self) -> None:
         """Read without blocking, to notice a connection that was closed while there was no reader."""
         if self._connections and not self._reader and clock() > self._read_at + SECOND // 1000:
-            self._handle([connection.socket.fileno() for connection in self._connections.values()])
+            self._read_sockets([connection.socket.fileno() for connection in self._connections.values()])
 
     def _delegate(self, begin: Callable[[], _Begun]) -> _Begun:
         """Like `run`, for the excluded main thread: another thread starts the call and reads its reply."""
@@ -349,7 +349,7 @@ class Runner(BaseRunner):
             if call is None or call.completed:
                 waiter.signal()
             else:
-                _notify(call, waiter)
+                _add_waiter(call, waiter)
 
         self._post(begin_there)
         waiter.wait()
@@ -373,7 +373,7 @@ class Runner(BaseRunner):
             return None
         waiter = Waiter(self._runtime)
         self._waiting[waiter] = call
-        _notify(call, waiter)
+        _add_waiter(call, waiter)
         self._ensure_reader()
         return waiter
 
@@ -403,7 +403,7 @@ class Runner(BaseRunner):
                     self.core.abort(clock())
                 if self._to_close:
                     _close_all(self._to_close)
-                self._handle(ready)
+                self._read_sockets(ready)
                 self._turn()
                 if done():
                     if self._reader == me:
@@ -541,7 +541,7 @@ class Runner(BaseRunner):
         else:
             sock.close()
 
-    def _handle(self, ready: list[int]) -> None:
+    def _read_sockets(self, ready: list[int]) -> None:
         """Read the ready sockets, and pass their data to the links."""
         for waker in self._wakers:
             if waker.fileno() in ready:
@@ -582,16 +582,16 @@ class Runner(BaseRunner):
                 with self._mutex.lock:
                     connection.sending, connection.unsent = False, b""
                     self.core.handle_interrupted_send(link, clock())
-                    self._sent(link, connection, False)
+                    self._after_send(link, connection, False)
                     self._sender = 0
                 raise
             with self._mutex.lock:
                 connection.sending = False
                 connection.unsent = connection.unsent[sent:]
-                self._sent(link, connection, full)
+                self._after_send(link, connection, full)
                 self._sender = 0
 
-    def _sent(self, link: Link, connection: Connection, full: bool) -> None:
+    def _after_send(self, link: Link, connection: Connection, full: bool) -> None:
         """Close, block or half-close the connection after a send, as needed."""
         if connection.closed:
             self._discard(connection.socket)
@@ -628,7 +628,7 @@ class Runner(BaseRunner):
                 self._wake()
 
 
-def _notify(call: Call, waiter: Waiter) -> None:
+def _add_waiter(call: Call, waiter: Waiter) -> None:
     """Have the waiter signalled when the call completes."""
     if isinstance(call.waiter, list):
         call.waiter.append(waiter)

@@ -35,10 +35,10 @@ class Secrets:
             path = Path(os.fsdecode(given)).absolute()  # a daemon changes its directory
             if path.is_file():  # a pipe can be read only once
                 self._source = functools.partial(_read_again, path)
-            variants = _require(_read_file(path))
+            variants = _require_secret(_read_file(path))
         elif callable(given):
             self._source = given
-            variants = _require(given())
+            variants = _require_secret(given())
         else:
             variants = read_secret(given)
         self._spellings = variants  # the secret's variants; empty without a secret. Pickles fix the name
@@ -88,7 +88,7 @@ class Secrets:
     def _read(self, source: Callable[[], object]) -> None:
         pid, begun = os.getpid(), time.monotonic()
         try:
-            variants = _require(source())
+            variants = _require_secret(source())
             if variants[0] != self._spellings[0]:
                 self._first = self._rejects = 0
             self._spellings = variants
@@ -104,7 +104,7 @@ class Secrets:
             logging.getLogger("ticketing").warning("cannot read the secret; using the last one: %s", why)
 
 
-def _require(given: object) -> list[bytes]:
+def _require_secret(given: object) -> list[bytes]:
     variants = read_secret(given)
     if not variants:
         raise ValueError("the secret file or function gives no secret")

@@ -151,7 +151,7 @@ def _wait_for(core: Core, key: bytes, terms: Terms, deadline: int, caller: objec
         call.survives, call.mixes_limits, call.is_retry = terms.survives, terms.holds, attempts > 0
         attempts += 1
         try:
-            return (yield from _outcome(core, call, terms))
+            return (yield from _await_grant(core, call, terms))
         except TicketingError as failed:
             error = failed
         in_doubt = [one for one in in_doubt if not (one.cancellation and one.cancellation.confirmed)]
@@ -170,7 +170,7 @@ def _wait_for(core: Core, key: bytes, terms: Terms, deadline: int, caller: objec
     if in_doubt and not isinstance(error, IndeterminateError):
         raise IndeterminateError(f"an earlier attempt may have been granted; then: {error}") from error
     if isinstance(error, WaitTimeoutError):
-        error = yield from _explain(core, key, terms, caller, error)
+        error = yield from _name_holder(core, key, terms, caller, error)
     raise error
 
 
@@ -186,7 +186,9 @@ def _is_retryable(call: Call, error: TicketingError, terms: Terms) -> bool:
     return isinstance(error, IndeterminateError) or (call.wait_truncated and isinstance(error, WaitTimeoutError))
 
 
-def _explain(core: Core, keys: bytes, terms: Terms, caller: object, error: WaitTimeoutError) -> Steps[WaitTimeoutError]:
+def _name_holder(
+    core: Core, keys: bytes, terms: Terms, caller: object, error: WaitTimeoutError
+) -> Steps[WaitTimeoutError]:
     """Add the key's holder to a timeout error (§8.6). A plain try-lock spends no round trip on that."""
     text = str(error)
     if own := core.holdings.of(keys, clock()):
@@ -215,7 +217,7 @@ def _attempt(core: Core, key: bytes, terms: Terms, wait: int, deadline: int) -> 
     return call
 
 
-def _outcome(core: Core, call: Call, terms: Terms) -> Steps[Lease]:
+def _await_grant(core: Core, call: Call, terms: Terms) -> Steps[Lease]:
     try:
         yield call
         return core.accept_grant(call, _job_budget(terms.lease) if call.is_job else terms.budget, clock())
@@ -232,7 +234,7 @@ def _acquire_slot(core: Core, key: bytes, terms: Terms, deadline: int) -> Steps[
     first = random.randrange(terms.slots)
     for one in keys[first:] + keys[:first]:
         try:
-            return (yield from _outcome(core, _attempt(core, one, terms, 0, deadline), terms))
+            return (yield from _await_grant(core, _attempt(core, one, terms, 0, deadline), terms))
         except (NotGrantedError, PausedError):
             if terms.wait == 0 and one == keys[first - 1]:
                 raise

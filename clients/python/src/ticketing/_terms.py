@@ -84,11 +84,13 @@ def make_terms(
     )
 
 
-def _hold(wait: Duration, lease: Duration, keep: Duration, limit: int | None, shared: bool) -> Terms:
+def _make_hold_terms(wait: Duration, lease: Duration, keep: Duration, limit: int | None, shared: bool) -> Terms:
     return make_terms(0, wait, lease, extend=True, keep=keep, limit=limit, shared=shared, holds=True)
 
 
-_remembered_hold = lru_cache(maxsize=64, typed=True)(_hold)  # most programs give the same arguments each time
+_cached_hold_terms = lru_cache(maxsize=64, typed=True)(
+    _make_hold_terms
+)  # most programs give the same arguments each time
 
 
 def hold_terms(
@@ -104,10 +106,10 @@ def hold_terms(
     keys = [check_key(key)] if isinstance(key, (str, bytes)) or not isinstance(key, Iterable) else check_set(key)
     try:
         # Bypass the cache with keep, because make_terms may have to log a warning.
-        terms = _remembered_hold(wait, lease, keep, limit, shared) if not keep else None
+        terms = _cached_hold_terms(wait, lease, keep, limit, shared) if not keep else None
     except TypeError:  # an argument has no hash
         terms = None
-    terms = terms or _hold(wait, lease, keep, limit, shared)
+    terms = terms or _make_hold_terms(wait, lease, keep, limit, shared)
     if terms.holders > 1 and b" " in keys[0]:
         raise InvalidInputError("a key set is exclusive: it cannot have limit or shared")
     return keys, terms if name is None else replace(terms, name=check_name(name))

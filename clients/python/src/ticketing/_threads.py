@@ -302,7 +302,7 @@ class Ticket(BaseTicket):
         Raises `NotHeldError` if the lease had expired, and `IndeterminateError` if no reply came.
         """
         try:
-            if self._inherited():
+            if self._warn_if_inherited():
                 return
             self._runner.release(lambda: self._runner.core.release_lease(self._lease, clock()), self._lease)
         except BaseException:
@@ -321,7 +321,7 @@ class Ticket(BaseTicket):
 
     def _keep(self, seconds: float, by_work: bool) -> None:
         """Leave the key locked. `by_work` means that the block is still running."""
-        if self._inherited():
+        if self._warn_if_inherited():
             return
         core = self._runner.core
         try:
@@ -366,7 +366,9 @@ class _Hold(GuardedExit):
         self._claim()
         try:
             self._keeps, self._ended = self._terms.keep > 0, False  # an earlier wait may have failed
-            self._tickets = self._client._acquire(self._keys, self._terms, self._lose if self._terms.extend else None)
+            self._tickets = self._client._acquire(
+                self._keys, self._terms, self._handle_loss if self._terms.extend else None
+            )
             begin_block(self._tickets, self._terms)
         except BaseException:
             self._keeps, self._ended = False, True
@@ -377,7 +379,7 @@ class _Hold(GuardedExit):
             raise
         return self._tickets
 
-    def _lose(self, lease: Lease) -> None:
+    def _handle_loss(self, lease: Lease) -> None:
         ticket = Ticket(self._client, lease)  # the block may not have its tickets yet
 
         def report() -> None:
@@ -406,7 +408,7 @@ class _Hold(GuardedExit):
         first = self._tickets[0]
         if self._terms.holds and error is None and first._lost:
             self._keeps = False
-            raise first._expired(first._runner.core, self._names)
+            raise first._expired_error(first._runner.core, self._names)
         failure: TicketingError | None = None
         for ticket in reversed(self._tickets):
             request = ticket._last_request(keeps)

@@ -14,7 +14,6 @@ from typing import Literal, SupportsIndex, TypeVar, overload
 
 from ._clock import clock
 from ._core import Core
-from ._endings import describe_max_hold, is_lost
 from ._errors import (
     ClientClosedError,
     HandshakeError,
@@ -32,6 +31,7 @@ from ._inputs import (
 )
 from ._state import RELIED_ON, Call, Lease, State
 from ._steps import Terms
+from ._transitions import describe_max_hold, is_lost
 
 log = logging.getLogger("ticketing")
 
@@ -85,7 +85,7 @@ class BaseTicket:
     def _warn_of_loss(self, core: Core) -> None:
         log.warning("the lock %r is lost, and its work must stop%s", self.key, core.explain_loss(self._lease, clock()))
 
-    def _inherited(self) -> bool:
+    def _warn_if_inherited(self) -> bool:
         if self._pid == os.getpid():
             return False
         log.warning("%r stays locked: only process %d, which acquired it, releases this ticket", self.key, self._pid)
@@ -133,7 +133,7 @@ class BaseTicket:
         if self._unreleased and not core.closed:
             core.release_lease(self._lease, clock())
 
-    def _expired(self, core: Core, names: str) -> LeaseExpiredError:
+    def _expired_error(self, core: Core, names: str) -> LeaseExpiredError:
         cause = core.explain_loss(self._lease, clock())
         return LeaseExpiredError(f"the lease of {names} expired before the block did{cause}")
 
