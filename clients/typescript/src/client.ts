@@ -38,8 +38,8 @@ import { byKey, describeMaxHold, Ticket, type Tickets } from "./ticket.js";
 import { Wait } from "./waiting.js";
 
 /**
- * A hold or lead acquires a lease of at most this many seconds, and then extends it. So a grant to a waiter whose host
- * has died blocks the key no longer than that (§8.5).
+ * A hold or lead normally acquires at most this many seconds of lease, and then extends it. So a grant to a
+ * waiter whose host has died blocks the key no longer than that (§8.5).
  */
 const FIRST_LEASE = 30;
 /** Milliseconds before the first lease is checked or acquired again. */

@@ -88,7 +88,7 @@ export class Core extends Leases implements LinkOwner {
   private takeoverAt = 0;
   /** The server that last answered a hello, and when. */
   private leader = { address: "", when: 0 };
-  /** Pauses, and keeps that wait to be resent; see park. */
+  /** Calls that are held back: a pause, or a keep to resend; see park. */
   private readonly parked = new Set<Call>();
   private readonly cancelWaits = new Map<Call, readonly string[]>();
   private lastOwner = 0;

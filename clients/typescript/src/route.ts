@@ -92,7 +92,7 @@ export class Route {
 
   /** Retry quickly after a redirect to the same address: a load balancer may reach the leader next time. */
   handleBalancer(): void {
-    this.failedPeers.delete(this.target); // as in markResponsive
+    this.failedPeers.delete(this.target); // restore the DNS order: the host's other IPs may be unreachable
     if (!this.behindBalancer) this.electionRound = this.round();
     this.behindBalancer = true;
   }

@@ -9,7 +9,7 @@ import type { TicketingError } from "./errors.js";
 
 export const SECOND = 1000;
 export const RELEASE_TIMEOUT = 5 * SECOND; // the total time of a release, with resends (§3.1)
-/** The server allows a handshake no longer (protocol.md §8.5). */
+/** Also the server's limit for a handshake (protocol.md §8.5). */
 export const HANDSHAKE_TIMEOUT = 10 * SECOND;
 /** The time before an unanswered release is resent. It doubles with each resend (§3.4). */
 export const RESEND_AFTER = SECOND;
@@ -82,7 +82,7 @@ export class Call {
   isRetry = false;
   /** When to check by ping that the attempt has reached the server (§8.4). */
   pingCheckAt = Infinity;
-  /** That ping was not answered, so the attempt was given up. */
+  /** The ping of that check was not answered, so the attempt was given up. */
   arrivalUnconfirmed = false;
   /** The wait was cut to the 255 s that an older server allows. */
   waitTruncated = false;

@@ -286,7 +286,7 @@ export class Ticket implements AsyncDisposable {
     this.job = undefined;
     if (this.state === "keeping") return this.keeping!.then(() => this.finish(keepMs));
     if (keepMs > 0 && (this.reliedOn || (this.lost && !this.released))) return this.keep(keepMs);
-    const over = this.released || this.state === "kept" || this.state === "doubtfulKeep"; // by the work itself
+    const over = this.released || this.state === "kept" || this.state === "doubtfulKeep"; // the work has released or kept it
     return over ? undefined : this.release();
   }
 

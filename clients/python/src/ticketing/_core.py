@@ -89,7 +89,7 @@ class Core(TicketTransitions):
         self._takeover_at = 0  # when _retry_takeover may dial again
         self._leader = ("", 0)  # the address that last answered a hello, and when
         self._pending: dict[Call, None] = {}  # all calls that are not completed; see recover
-        self._parked: set[Call] = set()  # pauses, and keeps that wait to be resent; see park
+        self._parked: set[Call] = set()  # calls that are held back: a pause, or a keep to resend; see park
         self._cancel_waits: dict[Call, list[Call]] = {}  # see wait_for_cancels
         self._last_owner = 0
         self._compensations = 0  # how many are pending

@@ -55,7 +55,7 @@ _SILENCE_CHECK_INTERVAL = SECOND // 2
 _HANG_CHECKS = 10  # silent checks until a probe; twice as many mean a hung server
 _SUSPECT_CHECKS = 2  # the same if there are other addresses; twice as many make the link suspected
 _WAIT_OUTLASTING_HANG = 15 * SECOND  # a wait this long has time to retry after a hung server (§8.4)
-TOMBSTONE_TTL = 60 * SECOND  # by then, the server has closed a connection that delivers nothing (protocol.md §1.9)
+TOMBSTONE_TTL = 60 * SECOND  # the server closes a connection that delivers nothing for this long (protocol.md §1.9)
 _CANNOT_STORE = (
     "the server is unavailable: its disk cannot store the extension"
     "; or, after a crash, the hold has no place in its quota"

@@ -87,7 +87,7 @@ class Route:
 
     def handle_balancer(self) -> None:
         """Retry quickly after a redirect to the same address: a load balancer may reach the leader next time."""
-        self.failed_peers.pop(self.target, None)  # as in mark_responsive
+        self.failed_peers.pop(self.target, None)  # restore the DNS order: the host's other IPs may be unreachable
         if not self._behind_balancer:
             self._election_round, self._behind_balancer = self._round(), True
 

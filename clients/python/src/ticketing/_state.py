@@ -13,7 +13,7 @@ from ._inputs import SECOND
 
 NEVER = 1 << 63
 RELEASE_TIMEOUT = 5 * SECOND  # the total time of a release, with resends (§3.1)
-HANDSHAKE_TIMEOUT = 10 * SECOND  # the server allows a handshake no longer (protocol.md §8.5)
+HANDSHAKE_TIMEOUT = 10 * SECOND  # also the server's limit for a handshake (protocol.md §8.5)
 CLOSE_TIMEOUT = SECOND  # close waits this long for work, late grants and releases (§9.5)
 STORE_TIMEOUT = 5 * SECOND  # for an extension above 250 s, which the server writes to disk first
 IMMEDIATE_TIMEOUT = 5 * SECOND  # the total time of an acquire with wait 0 (§2.4)
@@ -77,7 +77,7 @@ class Call:
     is_job = False  # made by hold() or lead()
     is_retry = False  # the call repeats an earlier request; level 2 credits the time already waited
     ping_check_at = NEVER  # when to check by ping that the attempt has reached the server (§8.4)
-    arrival_unconfirmed = False  # that ping was not answered, so the attempt was given up
+    arrival_unconfirmed = False  # the ping of that check was not answered, so the attempt was given up
     wait_truncated = False  # the wait was cut to the 255 s that an older server allows
     abandoned = False  # Core.abandon has handled the call
     cancellation: Call | None = None

@@ -33,8 +33,8 @@ from ._state import IMMEDIATE_TIMEOUT, Call, Lease
 _Result = TypeVar("_Result")
 Steps = Generator[Call, None, _Result]
 
-# A job acquires a lease of at most this many seconds, and then extends it. So a grant to a waiter whose host has died
-# blocks the key no longer than that (§8.5).
+# A job normally acquires at most this many seconds of lease, and then extends it. So a grant to a waiter
+# whose host has died blocks the key no longer than that (§8.5).
 _FIRST_LEASE = 30
 _RETRY_DELAY = SECOND // 10
 _DIAGNOSIS_TIMEOUT = SECOND  # the most that a timeout is delayed in order to name the holder
