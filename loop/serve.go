@@ -101,7 +101,7 @@ func (l *loop) hintOtherLimit(a *shard.Attempt) {
 	}
 }
 
-func (l *loop) release(m *message, how shard.Terminating) bool {
+func (l *loop) release(m *message, how shard.Ending) bool {
 	return l.shard.ReleaseSet(l.now, m.key(), m.hash, m.set(), m.Token, how)
 }
 

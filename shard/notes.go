@@ -6,12 +6,12 @@ import (
 	"ticketing.example/lease"
 )
 
-// Terminating says how a hold or a wait ended.
-type Terminating uint8
+// Ending says how a hold or a wait ended.
+type Ending uint8
 
 // The first four values apply to holds.
 const (
-	ByRelease Terminating = iota
+	ByRelease Ending = iota
 	ByExpiry
 	ByOperator
 	ByCancel  // cancelled by the client, or the grant never reached it
@@ -33,13 +33,13 @@ type Note struct {
 	Held       time.Duration // until At
 	Limit      uint16        // above 1 for a shared hold
 	Kept       bool
-	Ending     Terminating
+	Ending     Ending
 }
 
 // Observer receives notes on the shard's goroutine. It must not block or call the shard.
 type Observer interface{ Observe(Note) }
 
-func (s *Shard) noteHold(at lease.Instant, i uint32, e *entry, how Terminating) {
+func (s *Shard) noteHold(at lease.Instant, i uint32, e *entry, how Ending) {
 	if s.observer == nil {
 		return
 	}

@@ -18,7 +18,7 @@ func (s *Shard) Release(now lease.Instant, key []byte, hash, token uint64) bool 
 }
 
 // ReleaseSet is Release for a hold on exactly the keys of set, whose first is key. A nil set means key alone.
-func (s *Shard) ReleaseSet(now lease.Instant, key []byte, hash uint64, set []byte, token uint64, how Terminating) bool {
+func (s *Shard) ReleaseSet(now lease.Instant, key []byte, hash uint64, set []byte, token uint64, how Ending) bool {
 	s.catchUp(now)
 	t, pos, i, e := s.findHold(now, key, hash, set, token)
 	if i == 0 || e.kind == unknownHolder && how != ByOperator {
@@ -86,7 +86,7 @@ func (s *Shard) expire(now lease.Instant, i uint32, e *entry) {
 }
 
 // endHold counts, records and reports the end of a hold. The caller must then vacate or remove the entry.
-func (s *Shard) endHold(at lease.Instant, i uint32, e *entry, how Terminating) {
+func (s *Shard) endHold(at lease.Instant, i uint32, e *entry, how Ending) {
 	if e.kind == unknownHolder {
 		s.counters.Unknown++
 		return

@@ -304,7 +304,7 @@ func TestHoldsAndNotesHaveTheCallersUser(t *testing.T) {
 	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	users := map[shard.Terminating]string{}
+	users := map[shard.Ending]string{}
 	for _, n := range w.notes {
 		c, _ := w.srv.Connection(n.Connection)
 		users[n.Ending] = c.User

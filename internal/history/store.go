@@ -19,7 +19,7 @@ type record struct {
 	limit        uint16
 	keys         uint8 // number of keys; above 1 for a set
 	kept         bool
-	ending       shard.Terminating
+	ending       shard.Ending
 }
 
 var endings = [...]string{
