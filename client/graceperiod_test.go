@@ -23,7 +23,7 @@ func lateBubble(t *testing.T, f func(r *rig)) {
 	bubble(t, func(cfg *client.Config) { cfg.DialContext = slowDials(lateBy, cfg.DialContext) }, f)
 }
 
-func TestClient_2_7_SettlementTakesTimeoutAndBusyAfterTheDeadline(t *testing.T) {
+func TestClient_2_7_GracePeriodTakesTimeoutAndBusyAfterTheDeadline(t *testing.T) {
 	for _, tc := range []struct {
 		order scripted.Order
 		want  error
@@ -40,7 +40,7 @@ func TestClient_2_7_SettlementTakesTimeoutAndBusyAfterTheDeadline(t *testing.T) 
 	}
 }
 
-func TestClient_2_7_SettlementReleasesALateGrant(t *testing.T) {
+func TestClient_2_7_GracePeriodReleasesALateGrant(t *testing.T) {
 	for _, sent := range []int{600, 601, 1000, 1249} { // 600 ms: exactly the deadline
 		lateBubble(t, func(r *rig) {
 			r.srv.Script(scripted.After(time.Duration(sent)*ms, scripted.Grant(7)))
