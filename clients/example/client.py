@@ -60,7 +60,7 @@ class Client:
     def __init__(self, addresses, secret):
         self.addresses, self.secret, self.owner = addresses, secret, 0
 
-    def call(self, make_frame, number, key, deadline, repeatable):
+    def call(self, make_frame, number, key, deadline, resendable):
         """Send a request with this owner ID or token (number). Return its send time, and the reply's op and header."""
         addresses, reason = list(self.addresses), "no answer"
         while clock() < deadline and reason != "auth_failed":
@@ -86,13 +86,13 @@ class Client:
                         if op == b"E":
                             raise OSError(f"the server says {text!r}")
                 except OSError as problem:
-                    if repeatable:
+                    if resendable:
                         continue
                     raise Indeterminate(str(problem))  # the acquire may have been sent: never resend it
             reason = text.decode()
             if op == b"M":
                 addresses.insert(0, reason)
-        raise (Indeterminate if repeatable else NotExecuted)(f"no server has answered: {reason}")
+        raise (Indeterminate if resendable else NotExecuted)(f"no server has answered: {reason}")
 
     def acquire(self, key, wait, lease, budget):
         """Return the fencing token and the lease's expiry. budget is the least lease that must be left."""

@@ -38,10 +38,10 @@ func TestExample(t *testing.T) {
 // injectedBugs are typical client bugs. The named case must find each.
 var injectedBugs = []struct{ mistake, file, right, wrong, found string }{
 	{"an acquire is sent again after a broken connection", example,
-		"if repeatable:", "if True:",
+		"if resendable:", "if True:",
 		"an acquire that may have been sent is never sent again"},
 	{"every other acquire is sent again", example,
-		"if repeatable:", "if repeatable or globals().update(cuts=globals().get('cuts', 0) + 1) or cuts % 2 == 0:",
+		"if resendable:", "if resendable or globals().update(cuts=globals().get('cuts', 0) + 1) or cuts % 2 == 0:",
 		"an acquire that may have been sent is never sent again"},
 	{"a lease counts from the arrival of its grant", example,
 		"sent + seconds", "clock() + seconds",

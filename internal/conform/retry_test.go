@@ -21,7 +21,7 @@ func TestOnlyMissedDeadlinesAreRetried(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			first := fmt.Sprintf("not __import__('os').path.exists(%q) and open(%[1]q, 'w')", filepath.Join(t.TempDir(), "ran"))
-			argv := injectBug(t, python(t), example, "if repeatable:", "if repeatable or "+first+" and "+c.mistake+":")
+			argv := injectBug(t, python(t), example, "if resendable:", "if resendable or "+first+" and "+c.mistake+":")
 			var got conform.Outcome
 			err := conform.Run(t.Context(), argv, conform.Cases()[:1], conform.Options{Parallelism: 1, Retry: true}, func(o conform.Outcome) { got = o })
 			if err != nil || (got.Err == nil) != c.retried || (len(got.Retried) > 0) != c.retried {

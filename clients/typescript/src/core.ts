@@ -448,7 +448,7 @@ export class Core extends Leases implements LinkOwner {
     }
   }
 
-  /** Queue repeatable calls again, or fail them if it is too late. `resent`: a copy may have executed. */
+  /** Queue resendable calls again, or fail them if it is too late. `resent`: a copy may have executed. */
   requeue(calls: Call[], now: number, resent: boolean): void {
     for (const call of calls) {
       if (call.kind === "tombstone") continue;
@@ -694,7 +694,7 @@ export class Core extends Leases implements LinkOwner {
     if (link === this.current) this.retireCurrent(now);
     this.markStale(link, now);
     if (link.abandoned.size === 0) {
-      if (link.repeatables.size === 0) this.discard(link); // otherwise it stays open for its tombstones
+      if (link.resendables.size === 0) this.discard(link); // otherwise it stays open for its tombstones
       return;
     }
     link.lingering = link.halfClose = true; // the half-close makes the server drop the link's waiters
@@ -747,14 +747,14 @@ export class Core extends Leases implements LinkOwner {
       // Requeue at the front. An acquire must not overtake the cancel or release of an earlier grant of its key.
       const later = this.queue;
       this.queue = new Set();
-      for (const calls of link.repeatables.values()) this.requeue(calls, now, false);
+      for (const calls of link.resendables.values()) this.requeue(calls, now, false);
       for (const call of [...link.acquires.values(), ...later]) this.queue.add(call);
     } else {
       for (const call of link.acquires.values()) {
         if (link.hasExtensions !== false) this.cancel(call, now);
         this.complete(call, new IndeterminateError(`the connection closed without an answer: ${error.message}`), error);
       }
-      for (const calls of link.repeatables.values()) this.requeue(calls, now, !how.unexecuted);
+      for (const calls of link.resendables.values()) this.requeue(calls, now, !how.unexecuted);
     }
     if (!this.current && this.route.allMismatched()) this.failQueued(error);
   }

@@ -8,7 +8,7 @@
  * - While acquires wait, it checks for input twice a second, and probes after 5 s of silence. After 10 s the server
  *   counts as hung, and the acquires are abandoned (§2.12).
  * - In a cluster it probes after 1 s. After 2 s the link is *suspected*, and the core polls for a new leader (§2.13).
- * - Other requests are repeatable. An overdue one is resent on another link; at protocol level 2, only if a ping is
+ * - Other requests are resendable. An overdue one is resent on another link; at protocol level 2, only if a ping is
  *   unanswered too, because the server may be waiting for its disk (§3.4, §7.8).
  *
  * Once a call is given up or resent, the core retires the link. At level 2 it is reinstated if it answers while callers
@@ -18,8 +18,8 @@ import * as codec from "./codec.js";
 import { Connection, type ConnectionOwner } from "./connection.js";
 import { HandshakeError, IndeterminateError, NoExtensionsError, TicketingError, UnsupportedError } from "./errors.js";
 import { MAX_LEASE, MAX_WAIT } from "./inputs.js";
-import { type Completer, completeAcquire, completeRefused, completeRepeatable } from "./outcomes.js";
-import { acquireRequest, repeatableRequest } from "./requests.js";
+import { type Completer, completeAcquire, completeRefused, completeResendable } from "./outcomes.js";
+import { acquireRequest, resendableRequest } from "./requests.js";
 import { Call, HANDSHAKE_TIMEOUT, IMMEDIATE_TIMEOUT, type Kind, RESEND_AFTER, SECOND, STORE_TIMEOUT } from "./state.js";
 
 /** A reply may be this late (§2.7). */
@@ -129,7 +129,7 @@ export class Link extends Connection {
   /** A lingering link keeps the process alive until this time. */
   keepAliveUntil = Infinity;
   /** All other calls in flight, by Call.replyKey. */
-  readonly repeatables = new Map<string, Call[]>();
+  readonly resendables = new Map<string, Call[]>();
 
   /** Infinity while no acquire waits. */
   private silenceCheckAt = Infinity;
@@ -169,25 +169,25 @@ export class Link extends Connection {
   /** Whether the link lingers, or a call other than a tombstone awaits its reply. */
   get busy(): boolean {
     if (this.acquires.size > 0 || this.lingering) return true;
-    for (const calls of this.repeatables.values()) if (calls.some((call) => call.kind !== "tombstone")) return true;
+    for (const calls of this.resendables.values()) if (calls.some((call) => call.kind !== "tombstone")) return true;
     return false;
   }
 
   /** Like busy, but without background requests, which neither keep the process alive nor delay close. */
   get keepsAlive(): boolean {
     if (this.acquires.size > 0 || this.lingering) return true;
-    for (const calls of this.repeatables.values()) {
+    for (const calls of this.resendables.values()) {
       if (calls.some((call) => call.kind !== "tombstone" && call.keepAliveUntil > 0)) return true;
     }
     return false;
   }
 
   get hasUnansweredKeep(): boolean {
-    return [...this.repeatables.values()].some((calls) => calls.some((call) => this.setsLease(call)));
+    return [...this.resendables.values()].some((calls) => calls.some((call) => this.setsLease(call)));
   }
 
   mayShorten(keep: Call): boolean {
-    return (this.repeatables.get(keep.replyKey) ?? []).some(
+    return (this.resendables.get(keep.replyKey) ?? []).some(
       (call) => this.setsLease(call) && call.seconds < keep.seconds,
     );
   }
@@ -227,7 +227,7 @@ export class Link extends Connection {
           this.name = call.name;
           this.out += this.hello;
         }
-        this.out += call.kind === "acquire" ? this.trackAcquire(call, now) : this.trackRepeatable(call, now);
+        this.out += call.kind === "acquire" ? this.trackAcquire(call, now) : this.trackResendable(call, now);
         this.core.scheduleTick(call.replyDeadline);
       }
     }
@@ -277,7 +277,7 @@ export class Link extends Connection {
     return call.immediate && call.survives && !call.isRetry && this.level === 2;
   }
 
-  private trackRepeatable(call: Call, now: number): string {
+  private trackResendable(call: Call, now: number): string {
     let resendTimeout = call.seconds * SECOND > MAX_LEASE ? STORE_TIMEOUT : RESEND_AFTER;
     if (this.level === 2) resendTimeout = RESEND_AFTER / 2;
     call.leaseStart = now;
@@ -285,10 +285,10 @@ export class Link extends Connection {
     call.replyDeadline = Math.min(call.deadline, now + resendTimeout * 2 ** call.resendCount);
     call.mayBeUndone = call.kind === "extend" && !call.renewedLease && this.core.hasRacingExtension(call, this);
     const { replyKey } = call;
-    const calls = this.repeatables.get(replyKey);
+    const calls = this.resendables.get(replyKey);
     if (calls) calls.push(call);
-    else this.repeatables.set(replyKey, [call]);
-    return repeatableRequest(call, this.level);
+    else this.resendables.set(replyKey, [call]);
+    return resendableRequest(call, this.level);
   }
 
   /** Stop waiting for an acquire, and cancel it. A late grant is released (§2.7). */
@@ -352,7 +352,7 @@ export class Link extends Connection {
       if (call.probeAt <= now + this.probeInterval(call.leaseSeconds) / 4) this.probe(call, now);
       this.core.scheduleTick(Math.min(call.replyDeadline, call.probeAt, call.pingCheckAt));
     }
-    for (const [id, calls] of this.repeatables) {
+    for (const [id, calls] of this.resendables) {
       for (const call of calls) this.maybeWaitLonger(call, now);
       const late = calls.filter((call) => call.replyDeadline <= now);
       const rest = calls
@@ -361,8 +361,8 @@ export class Link extends Connection {
       for (const call of rest) this.core.scheduleTick(call.replyDeadline);
       if (late.length === 0) continue;
       silent = true;
-      if (rest.length > 0) this.repeatables.set(id, rest);
-      else this.repeatables.delete(id);
+      if (rest.length > 0) this.resendables.set(id, rest);
+      else this.resendables.delete(id);
       for (const call of late) call.resendCount++;
       this.core.requeue(late, now, true);
     }
@@ -428,7 +428,7 @@ export class Link extends Connection {
 
   /** Return how often a waiting call's leaseStart is advanced by a probe. */
   private probeInterval(lease: number): number {
-    const waiting = this.acquires.size + this.repeatables.size;
+    const waiting = this.acquires.size + this.resendables.size;
     return Math.floor(Math.min(Math.max((lease * SECOND) / 10, waiting * PROBE_SPACING), (lease * SECOND) / 3));
   }
 
@@ -490,7 +490,7 @@ export class Link extends Connection {
       case "K":
       case "C":
         if (reply.token === codec.HELLO || reply.token === codec.HELLO_2) this.matchHello(reply, now);
-        else this.matchRepeatable(reply, now);
+        else this.matchResendable(reply, now);
         break;
       case "H":
         this.matchHello(reply, now);
@@ -526,10 +526,10 @@ export class Link extends Connection {
       return;
     }
     if (reason === "bad_op") {
-      for (const [id, calls] of this.repeatables) {
+      for (const [id, calls] of this.resendables) {
         const extensions = calls.filter((call) => isLeaseExtension(call));
         const others = calls.filter((call) => !isLeaseExtension(call));
-        this.repeatables.set(id, others);
+        this.resendables.set(id, others);
         if (extensions.length > 0) this.core.stopExtending();
         for (const call of extensions) {
           this.core.complete(call, new NoExtensionsError("the server's MAX_HOLD is 0: it extends no lease"));
@@ -566,24 +566,24 @@ export class Link extends Connection {
   /** Remove and return the oldest call that this reply answers. Return undefined for a tombstone. */
   private takeCall(op: string, id: string, key: string): Call | undefined {
     // The MAX_HOLD query has id 0.
-    const calls = this.repeatables.get(id + key) ?? this.repeatables.get(codec.NO_TOKEN + key) ?? [];
+    const calls = this.resendables.get(id + key) ?? this.resendables.get(codec.NO_TOKEN + key) ?? [];
     const at = calls.findIndex((call) => REPLIES_BY_KIND[call.kind]?.includes(op));
     const call = calls[at];
     if (!call) return undefined;
     calls.splice(at, 1);
-    if (calls.length === 0) this.repeatables.delete(call.replyKey);
+    if (calls.length === 0) this.resendables.delete(call.replyKey);
     this.markResponsive();
     return call.kind === "tombstone" ? undefined : call;
   }
 
   /** Handle the reply to a probe, release, extension or cancel. */
-  private matchRepeatable(reply: codec.Reply, now: number): void {
+  private matchResendable(reply: codec.Reply, now: number): void {
     if (reply.token === codec.NO_TOKEN && reply.op === "N") {
       this.handleProbeReply(reply.text);
       return;
     }
     const call = this.takeCall(reply.op, reply.token || reply.owner, reply.text);
-    if (call) completeRepeatable(this.core, this, call, reply, now);
+    if (call) completeResendable(this.core, this, call, reply, now);
   }
 
   private matchRefusal({ owner: id, text }: codec.Reply, now: number): void {

@@ -44,7 +44,7 @@ export function completeAcquire(core: Completer, call: Call, reply: codec.Reply)
 }
 
 /** Handle R (released), N (not held), K (extended) or C (cancelled). */
-export function completeRepeatable(
+export function completeResendable(
   core: Completer,
   link: Connection,
   call: Call,

@@ -19,7 +19,7 @@ export function acquireRequest(call: Call, wait: number, level: number, now: num
 }
 
 /** Encode any call but an acquire. These calls may be resent. */
-export function repeatableRequest(call: Call, level: number): string {
+export function resendableRequest(call: Call, level: number): string {
   if (call.kind === "cancel") return codec.cancelFrame(call.id, call.key);
   if (call.kind === "inspect") return codec.inspectFrame(call.id, call.key);
   if (call.kind !== "extend" && call.kind !== "maxHold") return codec.releaseFrame(call.id, call.key);

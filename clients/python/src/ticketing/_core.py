@@ -308,7 +308,7 @@ class Core(TicketTransitions):
                 link.abandon(call, now)
                 self.complete(call, IndeterminateError("the client was closed"))
             self._close_if_idle(link, now)
-            if link.has_extensions and not link.repeatables and now >= link.lingering_since + RELEASE_TIMEOUT:
+            if link.has_extensions and not link.resendables and now >= link.lingering_since + RELEASE_TIMEOUT:
                 self._discard(link)  # the cancels release a late grant
 
     def abort(self, now: int) -> None:
@@ -329,7 +329,7 @@ class Core(TicketTransitions):
         if self._queue or self._parked:
             return True
         for link in self._links:  # noqa: SIM110 a generator costs three times as much
-            if (link.acquires or link.repeatables or link.lingering) and link.busy:
+            if (link.acquires or link.resendables or link.lingering) and link.busy:
                 return True
         return False
 
@@ -497,7 +497,7 @@ class Core(TicketTransitions):
             self.complete(call, IndeterminateError(f"no answer {why}"), reason)
 
     def requeue(self, calls: list[Call], now: int, resent: bool) -> None:
-        """Queue repeatable calls again, or fail them if it is too late. `resent`: a copy may have executed."""
+        """Queue resendable calls again, or fail them if it is too late. `resent`: a copy may have executed."""
         for call in calls:
             if call.kind is Kind.TOMBSTONE:
                 continue
@@ -739,7 +739,7 @@ class Core(TicketTransitions):
             self._retire_current(now)
         self._mark_stale(link, now)
         if not link.abandoned:
-            if not link.repeatables:  # otherwise it stays open for its tombstones
+            if not link.resendables:  # otherwise it stays open for its tombstones
                 self._discard(link)
             return
         link.lingering = link.half_close = True  # the half-close makes the server drop the link's waiters
@@ -791,21 +791,21 @@ class Core(TicketTransitions):
         elif link.is_poll and leader and not link.presumed_leader:
             self._follow_poll_redirect(leader, now)
         acquires = list(link.acquires.values())
-        repeatables = [call for calls in link.repeatables.values() for call in calls]
+        resendables = [call for calls in link.resendables.values() for call in calls]
         if unexecuted and not self.closing:
             for call in acquires:
                 call.is_retry |= link.level == 2 or call.survives
                 self.schedule_tick(call.deadline)
             # Requeue at the front. An acquire must not overtake the cancel or release of an earlier grant of its key.
             later, self._queue = self._queue, {}
-            self.requeue(repeatables, now, resent=False)
+            self.requeue(resendables, now, resent=False)
             self._queue |= dict.fromkeys(acquires) | later
         else:
             for call in acquires:
                 if link.has_extensions is not False:
                     self.cancel(call, now)
                 self.complete(call, IndeterminateError(f"the connection closed without an answer: {error}"), error)
-            self.requeue(repeatables, now, resent=not unexecuted)
+            self.requeue(resendables, now, resent=not unexecuted)
         if self._current is None and self._route.all_mismatched():
             self._fail_queued(error)
 

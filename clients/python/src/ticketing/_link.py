@@ -9,7 +9,7 @@ sending something that is always answered: a *probe* (a release of token 0) or a
 - While acquires wait, it checks for input twice a second, and probes after 5 s of silence. After 10 s the server counts
   as hung, and the acquires are abandoned (§2.12).
 - In a cluster it probes after 1 s. After 2 s the link is *suspected*, and the core polls for a new leader (§2.13).
-- Other requests are repeatable. An overdue one is resent on another link; at level 2, only if a ping is unanswered too,
+- Other requests are resendable. An overdue one is resent on another link; at level 2, only if a ping is unanswered too,
   because the server may be waiting for its disk (§3.4, §7.8).
 
 Once a call is given up or resent, the core retires the link. At level 2 it is reinstated if it answers while callers
@@ -38,7 +38,7 @@ from ._errors import (
     WaitTimeoutError,
 )
 from ._inputs import MAX_LEASE, MAX_WAIT, MILLISECOND, SECOND, check_address
-from ._requests import acquire_request, repeatable_request
+from ._requests import acquire_request, resendable_request
 from ._secrets import Secrets
 from ._state import HANDSHAKE_TIMEOUT, IMMEDIATE_TIMEOUT, NEVER, STORE_TIMEOUT, Call, Kind
 from ._tls import Tls
@@ -152,7 +152,7 @@ class Link:
         self.acquires: dict[int, Call] = {}  # acquires in flight, by owner ID
         self.abandoned: dict[int, bytes] = {}  # owner ID to key, for unanswered acquires whose callers have left
         self.abandoned_wait_end = 0  # when the last abandoned acquire times out at the server
-        self.repeatables: dict[tuple[int, bytes], list[Call]] = {}  # all other calls in flight, by Call.reply_key
+        self.resendables: dict[tuple[int, bytes], list[Call]] = {}  # all other calls in flight, by Call.reply_key
         self._core = core
         self._out: list[bytes] = []
         # Key to the send time of its probe in flight, and the calls that the probe covers.
@@ -223,16 +223,16 @@ class Link:
     def busy(self) -> bool:
         """Whether the link lingers, or a call other than a tombstone awaits its reply."""
         return bool(self.acquires or self.lingering) or any(
-            call.kind is not Kind.TOMBSTONE for calls in self.repeatables.values() for call in calls
+            call.kind is not Kind.TOMBSTONE for calls in self.resendables.values() for call in calls
         )
 
     @property
     def has_unanswered_keep(self) -> bool:
-        return any(self._sets_lease(call) for calls in self.repeatables.values() for call in calls)
+        return any(self._sets_lease(call) for calls in self.resendables.values() for call in calls)
 
     def may_shorten(self, keep: Call) -> bool:
         return any(
-            self._sets_lease(call) and call.seconds < keep.seconds for call in self.repeatables.get(keep.reply_key, ())
+            self._sets_lease(call) and call.seconds < keep.seconds for call in self.resendables.get(keep.reply_key, ())
         )
 
     def _sets_lease(self, call: Call) -> bool:
@@ -270,7 +270,7 @@ class Link:
                 call.token = self._max_hold
                 self._core.complete(call)
             else:
-                self._send_repeatable(call, now)
+                self._send_resendable(call, now)
         self._core.changed.append(self)
 
     def _send_acquire(self, call: Call, now: int) -> None:
@@ -311,7 +311,7 @@ class Link:
         """Tell whether the acquire is given up once a ping is unanswered, which leaves time for a retry (§8.4)."""
         return call.immediate and call.survives and not call.is_retry and self.level == 2
 
-    def _send_repeatable(self, call: Call, now: int) -> None:
+    def _send_resendable(self, call: Call, now: int) -> None:
         resend_timeout = STORE_TIMEOUT if call.seconds > MAX_LEASE else _RESEND_AFTER
         if self.level == 2:
             call.pinged_at, resend_timeout = 0, _RESEND_AFTER // 2
@@ -320,10 +320,10 @@ class Link:
             call.kind is Kind.EXTEND and call.renewed_lease is None and self._core.has_racing_extension(call, self)
         )
         self._core.schedule_tick(call.reply_deadline)
-        self.repeatables.setdefault(call.reply_key, []).append(call)
+        self.resendables.setdefault(call.reply_key, []).append(call)
         if call.name != self._name and call.kind is Kind.EXTEND:
             self._set_holder_name(call.name)
-        self._out.append(repeatable_request(call, self.level))
+        self._out.append(resendable_request(call, self.level))
 
     def _set_holder_name(self, name: str) -> None:
         """Send a hello that sets the holder name for the following acquires and extensions (§7.11)."""
@@ -346,11 +346,11 @@ class Link:
 
     def forget(self, release: Call) -> None:
         """Stop waiting for the reply to a release, if it was sent on this link."""
-        calls = self.repeatables.get(release.reply_key, [])
+        calls = self.resendables.get(release.reply_key, [])
         if release in calls:
             calls.remove(release)
             if not calls:
-                del self.repeatables[release.reply_key]
+                del self.resendables[release.reply_key]
 
     def retire(self) -> None:
         """Mark the link as taking no more calls."""
@@ -408,7 +408,7 @@ class Link:
             if call.probe_at <= now + self._probe_interval(call.lease_seconds) // 4:
                 self._probe(call, now)
             self._core.schedule_tick(min(call.reply_deadline, call.probe_at, call.ping_check_at))
-        for id, calls in list(self.repeatables.items()):
+        for id, calls in list(self.resendables.items()):
             for call in calls:
                 self._maybe_wait_longer(call, now)
             late = [call for call in calls if call.reply_deadline <= now]
@@ -420,7 +420,7 @@ class Link:
             for call in calls:
                 self._core.schedule_tick(call.reply_deadline)
             if not calls:
-                del self.repeatables[id]
+                del self.resendables[id]
             for call in late:
                 silent = True
                 call.resend_count += 1
@@ -482,7 +482,7 @@ class Link:
 
     def _probe_interval(self, lease: int) -> int:
         """Return how often a waiting call's lease_start is advanced by a probe."""
-        waiting = len(self.acquires) + len(self.repeatables)
+        waiting = len(self.acquires) + len(self.resendables)
         return min(max(lease * SECOND // 10, waiting * _PROBE_SPACING), lease * SECOND // 3)
 
     def _probe(self, call: Call, now: int) -> None:
@@ -545,7 +545,7 @@ class Link:
             elif op == codec.REFUSED:
                 self._match_refusal(owner, text[0], text[1], text[2:], now)
             elif op in _KINDS_BY_REPLY:
-                self._match_repeatable(op, token or owner, text, now)
+                self._match_resendable(op, token or owner, text, now)
             elif op == codec.LEADER:  # a hint, which says nothing about calls in flight (protocol.md §9)
                 self._core.handle_redirect(self, text.decode(errors="replace"), now)
             elif op == codec.MOVED:
@@ -587,7 +587,7 @@ class Link:
             return
         if reason == "bad_op":  # the server has no lease extensions
             self._core.stop_extending()
-            for calls in self.repeatables.values():
+            for calls in self.resendables.values():
                 for call in [call for call in calls if call.kind in _LEASE_EXTENSIONS]:
                     calls.remove(call)
                     self._core.complete(call, NoExtensionsError("the server's MAX_HOLD is 0: it extends no lease"))
@@ -640,17 +640,17 @@ class Link:
 
     def _take_call(self, op: int, id: int, key: bytes) -> Call | None:
         """Remove and return the oldest call that this reply answers. Return None for a tombstone."""
-        calls = self.repeatables.get((id, key)) or self.repeatables.get((0, key)) or []  # the MAX_HOLD query has id 0
+        calls = self.resendables.get((id, key)) or self.resendables.get((0, key)) or []  # the MAX_HOLD query has id 0
         call = next((one for one in calls if one.kind in _KINDS_BY_REPLY.get(op, ())), None)
         if call is None:
             return None
         calls.remove(call)
         if not calls:
-            del self.repeatables[call.reply_key]
+            del self.resendables[call.reply_key]
         self._mark_responsive()
         return None if call.kind is Kind.TOMBSTONE else call
 
-    def _match_repeatable(self, op: int, token: int, key: bytes, now: int) -> None:
+    def _match_resendable(self, op: int, token: int, key: bytes, now: int) -> None:
         """Handle the reply to a probe, release, extension or cancel."""
         if token == 0 and op == codec.NOT_HELD:
             self._handle_probe_reply(key)

@@ -23,7 +23,7 @@ def acquire_request(call: Call, wait: int, level: int, now: int) -> bytes:
     return codec.acquire_frame(call.id, wait // SECOND, call.lease_seconds, call.key)
 
 
-def repeatable_request(call: Call, level: int) -> bytes:
+def resendable_request(call: Call, level: int) -> bytes:
     """Encode any call but an acquire. These calls may be resent."""
     if call.kind is Kind.CANCEL:
         return codec.cancel_frame(call.id, call.key)
