@@ -70,7 +70,7 @@ def table(samples: dict[tuple[str, int], list[dict[str, float]]]) -> str:
 
 def pairs(*addresses: str) -> str:
     node = subprocess.run(["node", "--version"], check=True, stdout=subprocess.PIPE, text=True).stdout.strip()
-    when = f"{time.strftime('%Y-%m-%d')}. Python {platform.python_version()}, Node {node}, the median of {ROUNDS} paired turns of {SECONDS} s."
+    when = f"{time.strftime('%Y-%m-%d')}. Python {platform.python_version()}, Node {node}, the median of {ROUNDS} paired trials of {SECONDS} s."
     return f"{when}\n\n{table(measure(*addresses))}\n"
 
 

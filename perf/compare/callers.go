@@ -64,7 +64,7 @@ func callers(server *process, count, keys int, newPair func() (pairFunc, error))
 				return nil, fmt.Errorf("%w: %w", errDisturbed, err)
 			}
 		case <-time.After(servertest.Timeout):
-			return nil, fmt.Errorf("a caller still waits %v after its turn", servertest.Timeout)
+			return nil, fmt.Errorf("a caller still waits %v after its trial", servertest.Timeout)
 		}
 		for i := range all {
 			t.latency.Merge(all[i].latency)

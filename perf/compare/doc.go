@@ -5,8 +5,8 @@
 //	make compare           # everything
 //	make compare QUICK=1   # shorter trials; prints only
 //
-// It never measures two servers at once. All are running, and one at a time is under load for a short trial
-// ("turn" in flags and messages), round after round, so that drift in the machine's speed affects all alike.
+// It never measures two servers at once. All are running, and one at a time is under load for a short trial,
+// round after round, so that drift in the machine's speed affects all alike.
 // The unit of work is a pair: one acquire and its release.
 //
 // Read main.go (the parts), figure.go (their results) and trials.go first. Loads come from generator.go, which

@@ -37,7 +37,7 @@ var parts = []struct {
 	{"lateness", measureLateness},
 }
 
-// options holds the command line and the settings derived from it. A trial (a "turn" in the flags) is one
+// options holds the command line and the settings derived from it. A trial is one
 // short measurement of one server.
 type options struct {
 	binary   string
@@ -108,7 +108,7 @@ func run() error {
 		names = append(names, part.name)
 	}
 	binary := flag.String("ticketing", "bin/ticketing", "the server's binary")
-	quick := flag.Bool("quick", false, "short turns; prints only")
+	quick := flag.Bool("quick", false, "short trials; prints only")
 	docs := flag.String("docs", "docs/reference", "the directory of performance.md")
 	profiles := flag.String("profiles", "", "capture profiles of the server into this directory instead")
 	loops := flag.Int("loops", defaultLoops(), "LOOPS of the server whose profiles are captured")
@@ -116,7 +116,7 @@ func run() error {
 	servers := flag.String("servers", "", "pairs of only these servers, such as ticketing-1,floor,redis-set-del; prints only")
 	before := flag.String("before", "", "an earlier binary to compare with; among the servers, before-1 and before-2")
 	shape := flag.String("shape", "", "only this shape, such as 16x64; prints only")
-	rounds := flag.Int("rounds", 0, "turns of each server; 0: as many as usual")
+	rounds := flag.Int("rounds", 0, "trials of each server; 0: as many as usual")
 	update := flag.Bool("update", false, "with -only: put those parts into the docs")
 	flag.Parse()
 	o := newOptions(*binary, *quick)

@@ -13,7 +13,7 @@ import (
 // load runs one trial against a server: it warms up, then measures for d. It sends nothing between trials.
 type load func(warmup, d time.Duration) (*trial, error)
 
-// trial is the result of one short measurement of one server. Flags and messages call it a "turn".
+// trial is the result of one short measurement of one server.
 type trial struct {
 	wall      time.Duration
 	cpu       time.Duration // CPU time of the server, or of a cluster's leader
@@ -61,7 +61,7 @@ type contestant func(*rig) (load, error)
 type series []*trial
 
 // errDisturbed marks a trial that must be repeated, because a busy machine can make any cluster elect a new leader.
-var errDisturbed = errors.New("the turn was disturbed")
+var errDisturbed = errors.New("the trial was disturbed")
 
 // compete starts all contestants and runs one trial of each per round. The order is reversed every round, so
 // that drift in the machine's speed affects all alike.

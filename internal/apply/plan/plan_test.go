@@ -171,16 +171,16 @@ func TestPlans(t *testing.T) {
 		{"all are empty, and the directory knows", 3, func(w *world) { w.wipe(all); w.Bootstrapped = true }, "", "recover.md"},
 		{"all are empty, and a node knows", 3, func(w *world) { w.wipe(all); w.node("n2").Bootstrapped = true }, "", "recover.md"},
 		{"all are empty, and have joined later", 3, func(w *world) { w.recovered(0); w.wipe(all); w.Bootstrapped = true }, "", "recover.md"},
-		{"an empty founder that was removed by hand", 3, func(w *world) { w.wipe("n3"); w.status.Members = w.status.Members[:2] }, "", "members.md"},
-		{"the cluster awaits an empty founder, as after an import", 3, func(w *world) {
+		{"an empty initial member that was removed by hand", 3, func(w *world) { w.wipe("n3"); w.status.Members = w.status.Members[:2] }, "", "members.md"},
+		{"the cluster awaits an empty initial member, as after an import", 3, func(w *world) {
 			w.wipe("n3")
 			w.status.Members[2].ID, w.status.Members[2].Voter = "", false
 		}, "start n3", ""},
 		{"or after a recovery", 3, func(w *world) { w.recovered(3) }, "start n1, start n2", ""},
-		{"but all founders are empty, and know no other node", 5, func(w *world) { w.recovered(3) }, "start n4", "n3: stopped; its data directory is empty, and it cannot find"},
+		{"but all initial members are empty, and know no other node", 5, func(w *world) { w.recovered(3) }, "start n4", "n3: stopped; its data directory is empty, and it cannot find"},
 		{"as is the only one", 3, func(w *world) { w.recovered(1) }, "start n2", "replace the member"},
 		{"a removal outlasts a recovery", 3, func(w *world) { w.recovered(3); w.remove("n2"); w.add("n4", "n4:1") }, "start n1, remove n2, add n4, start n4", ""},
-		{"the only founder is replaced, and joins", 3, func(w *world) {
+		{"the only initial member is replaced, and joins", 3, func(w *world) {
 			w.recovered(1)
 			w.Wanted.Nodes[0].InitialMembers, w.Removals = nil, []Removal{{"n1", "n1:1", "disk-n1"}}
 		}, "start n1, start n2", ""},
@@ -548,7 +548,7 @@ func TestAnyState(t *testing.T) {
 			}
 			switch state := w.node(step.On); {
 			case step.Action == Start && !state.HasData && w.Wanted.Nodes[step.On[1]-'1'].InitialMembers != nil:
-				t.Fatalf("an empty founder starts: %s", summary(steps))
+				t.Fatalf("an empty initial member starts: %s", summary(steps))
 			case step.Action == Restart && usable-1 <= len(w.Wanted.Nodes)/2:
 				t.Fatalf("a restart costs the quorum: %s", summary(steps))
 			case step.Action == Remove && w.node("n3").Disk == "second":
