@@ -15,7 +15,7 @@ import (
 // Sizes in the handshake of protocol 3, in bytes.
 const (
 	V3NonceSize = 16
-	V3HelloSize = len(v3Magic) + len(v3Version) + 1 + 1 + V3NonceSize
+	V3HelloSize = len(v3Magic) + len(v3Version) + 1 + 1 + V3NonceSize // the single bytes are mode and Slot
 	V3ProofSize = sha256.Size
 )
 
@@ -68,7 +68,7 @@ func (n *V3Node) Proof(secret []byte, nonce [V3NonceSize]byte) []byte {
 	return mac.Sum(nil)
 }
 
-// Step is Handshake.Step for protocol 3. If secrets is nil, it expects the proof of the empty secret.
+// Step checks a client's proof, like Handshake.Step. If secrets is nil, it expects that of the empty secret.
 func (n *V3Node) Step(data []byte, nonce [V3NonceSize]byte, secrets *Secrets) (used int, v Verdict) {
 	if len(data) < V3ProofSize {
 		return 0, NeedMore

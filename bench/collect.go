@@ -11,7 +11,7 @@ import (
 // Progress is a snapshot of a running benchmark, reported once per interval.
 type Progress struct {
 	Warming    bool
-	Elapsed    time.Duration // since the phase began
+	Elapsed    time.Duration // since the warm-up or the measurement began
 	Of         time.Duration // total length of the phase; 0 if the run is limited by Ops
 	Done, Ops  int64         // attempts answered, and the target; Ops is 0 in a timed run
 	Rate       float64       // attempts answered per second in the last interval
@@ -25,17 +25,17 @@ type Progress struct {
 type collector struct {
 	run           *run
 	result        *Result
-	partials      map[int]*partialInterval // the keys are interval indexes
+	partials      map[int]*partialInterval // keyed by interval index
 	lastIntervals []int                    // the last interval index of each worker that has stopped measuring
 	total         [numKinds]*hdrhistogram.Histogram
-	done          int64
+	done          int64                     // attempts answered in the completed intervals
 	spare         []*hdrhistogram.Histogram // empty histograms for reuse
 }
 
 // partialInterval is the sum of the tallies received so far for one interval.
 type partialInterval struct {
-	threads  int // number of tallies
-	from, to int64
+	threads  int   // number of tallies
+	from, to int64 // ns since the run began
 	counts   [numKinds]int64
 	grants   *hdrhistogram.Histogram // grant latencies; nil if there were none
 }
@@ -46,7 +46,7 @@ func newCollector(r *run, result *Result) *collector {
 
 // add merges one tally. It retains no reference to t.
 func (c *collector) add(t *tally) {
-	if t.late {
+	if t.late { // replies after the measurement: they add to the latencies, but to no interval
 		for kind, h := range t.latency {
 			c.result.Late += t.counts[kind]
 			c.merge(&c.total[kind], h)
@@ -60,7 +60,7 @@ func (c *collector) add(t *tally) {
 	if t.last {
 		c.lastIntervals = append(c.lastIntervals, index)
 	}
-	if index < t.index {
+	if index < t.index { // an empty interval
 		return
 	}
 	p := c.partials[t.index]
@@ -148,7 +148,7 @@ func (c *collector) reportProgress(warming bool, p *partialInterval, point *Poin
 	cfg.Progress(progress)
 }
 
-// finish completes the result.
+// finish fills in the result's totals.
 func (c *collector) finish(workers []*worker) {
 	for _, index := range slices.Sorted(maps.Keys(c.partials)) {
 		c.complete(index)

@@ -30,7 +30,7 @@ type Dist string
 const (
 	Uniform Dist = "uniform" // every key alike
 	Zipf    Dist = "zipf"    // key i in proportion to 1/(i+1)^0.99
-	Single  Dist = "single"  // always the same one
+	Single  Dist = "single"  // one key
 )
 
 // Config describes a benchmark run. An attempt is one acquire, followed by a release if it is granted.
@@ -48,7 +48,7 @@ type Config struct {
 	KeySize int // bytes, 1..128; must be long enough for Keys distinct names
 	Dist    Dist
 
-	Wait  time.Duration // whole seconds, 0..255 s
+	Wait  time.Duration // how long an acquire may queue; whole seconds, 0..255 s
 	Lease time.Duration // whole seconds, 1..250 s
 	Hold  time.Duration // time from grant to release
 
@@ -56,8 +56,7 @@ type Config struct {
 	// soon as an earlier one completes (closed loop).
 	Rate float64
 
-	// The run is measured for Duration, or until Ops attempts are answered: one
-	// of them is set.
+	// The run is measured for Duration, or until Ops attempts are answered. Exactly one of them must be set.
 	Duration time.Duration
 	Ops      int64
 	Warmup   time.Duration // precedes the measurement
@@ -74,7 +73,7 @@ type Config struct {
 	SetSize     int    // keys of each attempt, up to 16; 0 means 1. More than 1 needs V3
 }
 
-// Defaults returns a Config that only lacks what to talk to and for how long.
+// Defaults returns the default Config.
 func Defaults() Config {
 	return Config{
 		Connections: 16, Pipeline: 16, Threads: max(1, runtime.GOMAXPROCS(0)/2),

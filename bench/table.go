@@ -29,7 +29,6 @@ func (r *Result) WriteTable(to io.Writer) error {
 	return err
 }
 
-// describe returns a one-line summary of the setup.
 func (s *Setup) describe() string {
 	var b strings.Builder
 	server := s.Addr
@@ -139,7 +138,7 @@ func withCommas(n float64) string {
 	return text
 }
 
-// latencyText writes a latency with three digits.
+// latencyText formats a latency with three significant digits.
 func latencyText(ns int64) string {
 	for _, unit := range []struct {
 		size float64

@@ -10,7 +10,7 @@ import (
 const (
 	minLatency = 100 * time.Nanosecond
 	maxLatency = MaxDuration + time.Hour
-	digits     = 3
+	digits     = 3 // significant digits
 )
 
 func newHistogram() *hdrhistogram.Histogram {
@@ -55,11 +55,11 @@ func (t *tally) reset() {
 	}
 }
 
-// record counts a reply to a slot's request. During the drain it counts only replies to the measured acquires
-// of an open loop.
+// record counts a reply to a slot's request. After the measurement (draining), it counts only replies to the
+// measured acquires of a run at a fixed rate. While a run limited by Ops is measured, it skips unmeasured attempts.
 func (w *worker) record(kind int, s *slot, now int64) {
 	if w.phase == draining {
-		if w.rate == 0 || !s.measured || kind >= released {
+		if w.rate == 0 || !s.measured || kind >= released { // kinds from released on answer a release
 			return
 		}
 	} else if w.cfg.Ops > 0 && w.phase == measuring && !s.measured {
@@ -88,7 +88,7 @@ func (w *worker) submitTally(end int64) {
 		t.flushRun(kind)
 	}
 	t.to, t.late = end, w.phase == draining
-	t.index = int((w.nextTick-w.start)/w.run.interval) - 1
+	t.index = int((w.nextTick-w.start)/w.run.interval) - 1 // nextTick is the interval's end
 	w.run.tallies <- t
 	select {
 	case w.tally = <-w.run.spare:

@@ -27,7 +27,7 @@ func (c *Config) checkBootstrap(k *storage.Contents) (noBootstrap string, err er
 		return "", err
 	}
 	dirs := []string{c.Dir}
-	if c.StateDir != "" { // the container image sets /data, and single.yaml sets /data/state
+	if c.StateDir != "" { // the container image sets /data, and the manifest single.yaml sets /data/state
 		dirs = append(dirs, c.StateDir, filepath.Join(c.StateDir, "state"))
 	}
 	for _, dir := range dirs {
@@ -51,8 +51,8 @@ func (c *Config) checkBootstrap(k *storage.Contents) (noBootstrap string, err er
 
 // maybeBootstrap bootstraps a new cluster once every node of CLUSTER_PEERS has answered a hello (hello.go) and
 // reported that it has no data. All must answer, because an unreachable node may have the data of an existing
-// cluster, with held locks. A forced bootstrap needs only a quorum. Just one node acts: the first by name, or
-// the first of those that force the bootstrap. The others then get its snapshot through Raft.
+// cluster, with held locks. A forced bootstrap (Config.Found) needs only a quorum. Just one node acts: the first
+// by name, or the first of those that force the bootstrap. The others then get its snapshot through Raft.
 func (l *links) maybeBootstrap() {
 	n := l.node
 	if len(n.view.Load().Members) != 0 {
@@ -69,10 +69,10 @@ func (l *links) maybeBootstrap() {
 		l.logWaitReason("%s", n.noBootstrap)
 		return
 	}
-	first := max(n.cfg.FirstToken, 1)
+	first := max(n.cfg.FirstToken, 1) // the cluster's first fencing token
 	var members []state.Member
-	var missing, bootstrappers []string // node names
-	otherForces := false                // another node forces the bootstrap
+	var missing, bootstrappers []string // node names; the first of bootstrappers acts
+	otherForces := false
 	for _, p := range sortedByName(n.cfg.Peers) {
 		if p.Name == n.cfg.Node {
 			members = append(members, state.Member{Name: p.Name, ID: n.id, Peer: p.Addr, Client: n.cfg.Client})
@@ -120,7 +120,7 @@ func (l *links) maybeBootstrap() {
 		l.logWaitReason("a new cluster needs all nodes of CLUSTER_PEERS, and %s cannot be reached: start what is missing;"+
 			" if its data is lost for good, set CLUSTER_FORCE_BOOTSTRAP=true on the other nodes", strings.Join(missing, ", "))
 		return
-	case len(missing) > len(n.cfg.Peers)/2 || len(missing) == len(n.cfg.Peers)-len(missing):
+	case len(missing) > len(n.cfg.Peers)/2 || len(missing) == len(n.cfg.Peers)-len(missing): // half or more are missing
 		l.logWaitReason("CLUSTER_FORCE_BOOTSTRAP=true needs a quorum of CLUSTER_PEERS, and %s cannot be reached", strings.Join(missing, ", "))
 		return
 	case bootstrappers[0] != n.cfg.Node:

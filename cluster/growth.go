@@ -29,7 +29,7 @@ func (g *logGrowth) add(entries []*raftpb.Entry) {
 func (g *logGrowth) entriesToKeep(every uint64) uint64 {
 	kept := min(keptEntries, every)
 	if g.bytes > keptBytes {
-		kept = min(kept, g.entries*keptBytes/g.bytes)
+		kept = min(kept, g.entries*keptBytes/g.bytes) // assumes entries of average size
 	}
 	return kept
 }

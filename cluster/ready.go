@@ -18,8 +18,8 @@ const (
 )
 
 // whyNotReady implements the readiness check. It returns why this node cannot take part in a quorum, or "" if it
-// can. The check is stricter until it first succeeds, because a rolling update then stops the next node. What it
-// knows about peers comes from their answers to hellos (hello.go).
+// can. The check is stricter until it first succeeds (starting), because a rolling update then stops the next
+// node. What it knows about peers comes from their answers to periodic hellos (hello.go).
 func (n *Node) whyNotReady() string {
 	v := n.view.Load()
 	switch {
@@ -40,6 +40,8 @@ func (n *Node) whyNotReady() string {
 			}
 			continue
 		}
+		// The peer had applied catchUpIndex at catchUpSetAt. This node has maxLag to reach it, but while starting
+		// it must first have caught up once.
 		if applied < h.catchUpIndex && (!h.caughtUpOnce && starting || time.Since(h.catchUpSetAt) > maxLag) {
 			return fmt.Sprintf("this node is %d entries behind %s", max(h.Applied, h.catchUpIndex)-applied, m.Name)
 		}

@@ -29,6 +29,7 @@ func (c *Config) initialSlot() uint8 {
 // Slot returns this node's slot, or NoSlot.
 func (n *Node) Slot() uint8 { return n.slotIn(n.peers.Load()) }
 
+// slotIn returns the configured slot, or else the one chosen in t.
 func (n *Node) slotIn(t *peerTable) uint8 {
 	if given := n.configuredSlot(); given != NoSlot || t.slot == nil {
 		return given
@@ -54,10 +55,12 @@ func (n *Node) maybeChooseSlot(t *peerTable, v *view) {
 		return
 	}
 	own := n.slotIn(t)
+	// needed: this node has no slot, or must yield it to a member that is configured with it or sorts first.
+	// sameInitialPeers: a member with a configured slot has this node's CLUSTER_PEERS.
 	needed, sameInitialPeers := own == NoSlot, false
 	var taken [NoSlot + 1]bool
 	for _, m := range v.Members {
-		if m.ID == 0 || m.ID == n.id {
+		if m.ID == 0 || m.ID == n.id { // ID 0: has not joined yet
 			continue
 		}
 		h := t.of(m.ID)
@@ -68,8 +71,8 @@ func (n *Node) maybeChooseSlot(t *peerTable, v *view) {
 		needed = needed || h.slot() == own && !h.answeredAt.IsZero() && (!h.SlotChosen || m.Name < n.cfg.Node)
 		sameInitialPeers = sameInitialPeers || !h.SlotChosen && h.Peers == n.cfg.peersText()
 	}
-	// Several slots may be vacant. Prefer this node's index in CLUSTER_PEERS, because a replacement usually
-	// has the same list as the node that it replaces.
+	// Prefer this node's index in CLUSTER_PEERS, because a replacement usually has the same list as the node that
+	// it replaces. An index beyond the number of members is used only with sameInitialPeers.
 	slot := n.cfg.peerIndex()
 	if slot < 0 || slot > MaxSlot || taken[slot] || slot >= len(v.Members) && !sameInitialPeers {
 		slot = slices.Index(taken[:MaxSlot+1], false)
@@ -81,7 +84,7 @@ func (n *Node) maybeChooseSlot(t *peerTable, v *view) {
 }
 
 // LeaderSlot returns the leader's slot, or NoSlot if no other node leads. It takes no lock, and is up to date
-// when the server's Follow or Depose is called.
+// by the time the server is told of a leader change (Follow or Depose).
 func (n *Node) LeaderSlot() uint8 {
 	return n.peers.Load().of(n.redirect.Load()).slot()
 }

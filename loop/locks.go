@@ -17,10 +17,10 @@ import (
 type Lock struct {
 	Key          []byte // valid only during the callback of Locks
 	Token        uint64
-	Owner        uint64
-	OwnerLost    bool      // the hold was adopted after a crash, which lost its owner
-	Connection   uint32    // the holder's number, for Server.Connection; 0 if unknown
-	Granted      time.Time // zero for an unknown holder, in the pause after a crash
+	Owner        uint64    // the client's ID for the acquire
+	OwnerLost    bool      // a crash lost Owner; the holder restored the hold by extending it
+	Connection   uint32    // the holder's connection number, for Server.Connection; 0 if unknown
+	Granted      time.Time // zero for an unknown holder, which the server assumes for a while after a crash
 	Ends         time.Time // when the lease expires
 	Waiters      int
 	WaitingSince time.Time // when the first waiter arrived; zero without waiters
@@ -28,7 +28,7 @@ type Lock struct {
 
 	Name     string   // the name that the holder gave itself
 	User     string   // the holder's user in ACCESS_FILE, also over HTTP; empty if none, or unknown after a failover
-	Set      []string // all keys, if the key belongs to a set
+	Set      []string // all keys, if several were acquired together
 	Limit    int      // the holder limit of a shared key, codec.LimitShared for readers; else 0
 	Holders  int      // the number of holders of a shared key; else 0
 	Kept     bool     // the holder has finished its work, and lets the lease expire
@@ -52,7 +52,7 @@ func (srv *Server) Locks(ctx context.Context, f func(*Lock)) error {
 	var chunk []shard.Hold
 	var keys []byte
 	for _, l := range srv.loops {
-		for from, begun := uint32(0), false; !begun || from != 0; begun = true {
+		for from, begun := uint32(0), false; !begun || from != 0; begun = true { // cursor; 0 at the end
 			chunk, keys = chunk[:0], keys[:0]
 			err := srv.runOnLeader(ctx, l, func() {
 				from = l.shard.List(l.now, from, shard.ListPiece, func(h *shard.Hold) {
@@ -100,8 +100,8 @@ func (srv *Server) waitingOf(w *shard.Waiting) Waiting {
 	return Waiting{w.Owner, w.Connection, srv.wallTime(w.Since), srv.wallTime(w.Deadline), w.Name, w.Limit, ""}
 }
 
-// resolve fills in the waiter's user, and replaces an HTTP user's alias number (callers.go) with the real
-// connection. It takes a mutex, so no loop calls it.
+// resolve fills in the waiter's user. HTTP users share a connection under alias numbers (callers.go), which it
+// replaces with the real one. It takes a mutex, so no loop calls it.
 func (srv *Server) resolve(w *Waiting) *Waiting {
 	w.Connection, w.User = srv.connections.resolveHolder(w.Connection, "")
 	return w

@@ -6,23 +6,27 @@ import (
 	"ticketing.example/lease"
 )
 
-// Inspection is the state of a key as a client's inspect request sees it. Names, LeftMillis, Kept and Own
-// describe the oldest holders, up to maxInspected. E11 defines the fields.
+// Inspection is the reply to a client's inspect request (docs/reference/protocol-extensions.md, E11). Names,
+// LeftMillis, Kept and Own describe only the oldest holders, up to maxInspected.
 type Inspection struct {
 	Names                                 []string
-	LeftMillis                            uint64
-	Holders, Waiters, Limit, LargestLimit uint16
-	Kept, Reserved, Own, Paused           bool
+	LeftMillis                            uint64 // until their last lease expires
+	Holders, Waiters, Limit, LargestLimit uint16 // the limits are the smallest and largest that holders asked for
+
+	// Kept: all have finished their work, and let the lease expire. Reserved: an acquire of several keys has
+	// this one, and waits for another. Own: one is the asking client. Paused: after a crash, the server waits
+	// for forgotten leases to expire, so the key may have unknown holders (pause.go).
+	Kept, Reserved, Own, Paused bool
 }
 
 // maxInspected is how many holders an Inspection describes, so that it fits a frame.
 const maxInspected = 16
 
-// Inspect describes a's key to a's client. It includes uncommitted grants, because the answer is sent only
+// Inspect answers the inspect request a. It includes uncommitted grants, because the answer is sent only
 // after they commit. It allocates the list of names.
 func (s *Shard) Inspect(now lease.Instant, a *Attempt) Inspection {
 	s.catchUp(now)
-	s.lookup(now, fragmentOf(a.Hash), a.Key)
+	s.lookup(now, fragmentOf(a.Hash), a.Key) // expires the key if that is due
 	s.Deliver(now)
 	view := Inspection{Paused: now < s.pausedUntil}
 	until := s.pausedUntil
@@ -35,13 +39,13 @@ func (s *Shard) Inspect(now lease.Instant, a *Attempt) Inspection {
 	return view
 }
 
-// describeHolders fills in the holders of a key, and returns when the last described lease expires.
+// describeHolders fills in the holders of key, whose index is g, and returns when their last lease expires.
 func (s *Shard) describeHolders(now lease.Instant, a *Attempt, g uint32, key *entry, view *Inspection) (until lease.Instant) {
 	described := 0
 	view.Kept = true
 	for i, e := range s.holdsOf(g, key) {
 		h, _ := s.holdOf(now, i, e)
-		if h.Deadline == lease.Never {
+		if h.Deadline == lease.Never { // the grant is uncommitted, so its lease has not started
 			h.Deadline = now.Add(lease.Seconds(e.leaseSeconds))
 		}
 		if name := h.Client.Name(); name != "" {
@@ -54,8 +58,8 @@ func (s *Shard) describeHolders(now lease.Instant, a *Attempt, g uint32, key *en
 		}
 	}
 	if x := s.readExtra(key); !view.Reserved {
-		view.Holders, view.Limit, view.LargestLimit = max(x.holders, 1), max(x.limit, 1), 1
-		for n := x.tallies; n != 0; n = s.tallies.At(n).next {
+		view.Holders, view.Limit, view.LargestLimit = max(x.holders, 1), max(x.limit, 1), 1 // both 0 if exclusive
+		for n := x.tallies; n != 0; n = s.tallies.At(n).next {                              // the holders' limits, ascending
 			view.LargestLimit = s.tallies.At(n).limit
 		}
 	}

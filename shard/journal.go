@@ -22,9 +22,9 @@ type journal struct {
 
 func (j *journal) hasExtendedRecords() bool { return j.gate != nil && j.gate.ExtendedRecords() }
 
-// The journal's gate says whether every cluster member can apply the newer kinds of record. It can close while
-// an attempt waits, if a member is downgraded, so it is checked before each grant. A grant that has been
-// decided is recorded whatever the gate says by then.
+// The journal's gate says whether every cluster member can apply the newer, "extended" kinds of record. It can
+// close while an attempt waits, if a member is downgraded, so it is checked before each grant. A grant that has
+// been decided is recorded whatever the gate says by then.
 
 // forbidsExtendedRecords reports whether the gate forbids granting a key set or a shared hold now.
 func (j *journal) forbidsExtendedRecords() bool {
@@ -43,7 +43,7 @@ func (j *journal) forbidsMixing() bool {
 // maxRetainedRecordBytes is the largest record buffer that is reused.
 const maxRetainedRecordBytes = 1 << 20
 
-// Records returns the records since the last TakeRecords, in order. They are valid until the next command.
+// Records returns the records since the last TakeRecords, in order. They are valid until the shard changes.
 func (s *Shard) Records() []byte { return s.journal.records }
 
 // TakeRecords returns the records and passes their buffer to the caller. Later records go into next.
@@ -56,7 +56,7 @@ func (s *Shard) TakeRecords(next []byte) []byte {
 	return records
 }
 
-// Grants returns the number of grants recorded so far, which is also the number of the last one.
+// Grants returns the number of grants recorded so far.
 func (s *Shard) Grants() uint64 { return s.journal.grants }
 
 // Confirm tells the shard that the grants numbered up to upTo are committed, and starts the leases of those
@@ -72,11 +72,11 @@ func (s *Shard) Confirm(now lease.Instant, upTo uint64) {
 	}
 }
 
-// Abandon drops every key, waiter, event and record when the node loses leadership, and releases the shard's
-// permits. The counters and the numbering of grants continue.
+// Abandon drops every key, waiter, event and record when the node loses leadership, and returns the shard's
+// permits to the server-wide limits (budgets and quotas). The counters and the numbering of grants continue.
 func (s *Shard) Abandon(now lease.Instant) {
 	keys, waiters := s.Keys(), s.Waiters()
-	extraPermits := 0
+	extraPermits := 0 // taken for the additional holders of shared keys
 	s.extras.Live(0, math.MaxInt, func(i uint32) { extraPermits += int(s.extras.At(i).extraPermits) })
 	s.countInQuotas(-1)
 	c, j, quotas := s.counters, *s.journal, s.quotas
@@ -86,7 +86,7 @@ func (s *Shard) Abandon(now lease.Instant) {
 	}, now)
 	s.sweepOne = s.sweepEntry // New has bound it to the temporary shard
 	s.counters, s.quotas = c, quotas
-	s.counters.Abandoned = c.Granted + c.Loaded - c.Released - c.Expiries - c.Unknown
+	s.counters.Abandoned = c.Granted + c.Loaded - c.Released - c.Expiries - c.Unknown // all holds that did not end otherwise
 	s.counters.Left += uint64(waiters)
 	s.journal.grants, s.journal.started = j.grants, j.grants
 	s.budgets.Keys.Give(keys + extraPermits)
@@ -99,8 +99,8 @@ func (s *Shard) recordGrant(i uint32, e *entry) {
 	j.grants++
 	j.pending.Push(expiry{lease.Never, e.token, i})
 	r := replica.Record{Kind: replica.RecordGrant, Token: e.token, Lease: uint32(e.leaseSeconds), Key: s.keysOf(e), Terms: s.termsOf(i, e)}
-	// For a set or a shared hold, the gate was checked before the grant. A client's name is omitted if the
-	// gate is closed.
+	// A shared hold (Limit) or a key set (more than the entry's own key) needs an extended record; the gate was
+	// checked before the grant. A client's identity needs one too, but is omitted if the gate is closed.
 	if r.Limit != 0 || len(r.Key) > int(e.keyLen) || r.Client != "" && j.hasExtendedRecords() {
 		r.Kind = replica.RecordGrantWith
 	}

@@ -20,8 +20,8 @@ const (
 	moveSlots = 16
 )
 
-// fragmentOf spreads the low half of a hash so that its upper bits depend on
-// all of them, whatever the caller used to choose the shard.
+// fragmentOf multiplies the low half of a hash by 2^32 divided by the golden ratio. The result's upper bits
+// then depend on all bits of that half, even if some were used to choose the shard.
 func fragmentOf(hash uint64) uint32 { return uint32(hash) * 0x9e3779b1 }
 
 type segment [segmentSlots]uint64
@@ -34,7 +34,7 @@ var noSlots segment
 type table struct {
 	segments []*segment
 	slots    uint32
-	spare    *segment // an empty segment to reuse, since as garbage it would stay for long; may be nil
+	spare    *segment // an empty segment to reuse rather than leave to the GC; may be nil
 }
 
 func newTable(segments int) table {
@@ -49,7 +49,6 @@ func (t *table) home(fragment uint32) uint32 {
 	return uint32(uint64(fragment) * uint64(t.slots) >> 32)
 }
 
-// next returns the position after pos, wrapping around.
 func (t *table) next(pos uint32) uint32 {
 	if pos++; pos == t.slots {
 		return 0
@@ -69,7 +68,6 @@ func (t *table) at(pos uint32) uint64 {
 	return t.segments[pos>>segmentBits][pos%segmentSlots]
 }
 
-// put fills the slot at pos, and allocates its segment if necessary.
 func (t *table) put(pos uint32, slot uint64) {
 	seg := &t.segments[pos>>segmentBits]
 	if *seg == &noSlots {
@@ -80,7 +78,6 @@ func (t *table) put(pos uint32, slot uint64) {
 	(*seg)[pos%segmentSlots] = slot
 }
 
-// insert puts a slot where a search for it will find it.
 func (t *table) insert(slot uint64) {
 	pos := t.home(uint32(slot >> 32))
 	for t.at(pos) != 0 {
@@ -89,8 +86,8 @@ func (t *table) insert(slot uint64) {
 	t.put(pos, slot)
 }
 
-// clearSlot empties the slot at hole by backward-shift deletion: later slots that a search could no longer
-// reach move up.
+// clearSlot empties the slot at hole by backward-shift deletion: a later slot moves into the hole if that lies
+// between its home and its position.
 func (t *table) clearSlot(hole uint32) {
 	for pos := t.next(hole); ; pos = t.next(pos) {
 		slot := t.at(pos)
@@ -112,12 +109,11 @@ type index struct {
 	old      table  // the slots not yet moved to main; has no segments outside a resize
 	start    uint32 // the migration begins at this slot of old, which follows an empty one
 	moved    uint32 // the number of slots moved, from start on; the last of them was empty
-	count    int
-	growAt   int // main is due for growth when count reaches it
-	shrinkAt int // main is due for shrinking when count falls below it
+	count    int    // entries in both tables
+	growAt   int    // main is due for growth when count reaches it
+	shrinkAt int    // main is due for shrinking when count falls below it
 }
 
-// init makes the zero index ready.
 func (x *index) init() { x.setMain(newTable(1)) }
 
 func (x *index) setMain(t table) {
@@ -202,6 +198,7 @@ func (x *index) move() {
 			x.main.insert(slot)
 		}
 		x.moved++
+		// Recycle a segment once its last slot has moved. The segment of start may still have slots before start.
 		if pos%segmentSlots == segmentSlots-1 && pos>>segmentBits != x.start>>segmentBits {
 			x.main.spare, old.segments[pos>>segmentBits] = old.segments[pos>>segmentBits], &noSlots
 		}

@@ -67,7 +67,8 @@ func Busy() Order {
 	return reply(func(f Frame) []byte { return codec.AppendBusy(nil, f.ID, f.Key) })
 }
 
-// Unavailable answers as a server with protocol extensions does in the pause after a crash (U).
+// Unavailable answers as a server with protocol extensions does after a crash, while it waits for forgotten
+// leases to expire (U).
 func Unavailable() Order {
 	return reply(func(f Frame) []byte { return answer(codec.StatusUnavailable, f) })
 }
@@ -102,9 +103,8 @@ func reply(make func(Frame) []byte) Order {
 // Silent never answers.
 func Silent() Order { return whole(func(*Conn, Frame, func([]byte)) {}) }
 
-// After carries out o when d has passed, unless the connection has ended.
-// Frames behind it are not held up. For an answer after the deadline, d is
-// longer than the frame's wait.
+// After carries out o when d has passed, unless the connection has ended. Later frames are not held up. A d
+// longer than the frame's wait makes the answer late.
 func After(d time.Duration, o Order) Order {
 	return whole(func(c *Conn, f Frame, send func([]byte)) {
 		c.srv.wg.Go(func() {
@@ -181,7 +181,7 @@ func Hang() Order { return whole(stall) }
 
 func stall(c *Conn, _ Frame, _ func([]byte)) { <-c.gone }
 
-// Hold carries out o and keeps its reply back until a Flush.
+// Hold carries out o, but withholds its reply until a Flush order.
 func Hold(o Order) Order {
 	return whole(func(c *Conn, f Frame, _ func([]byte)) {
 		o.act(c, f, func(frame []byte) {
@@ -192,7 +192,7 @@ func Hold(o Order) Order {
 	})
 }
 
-// Flush carries out o and then sends what Hold has kept back, last first.
+// Flush carries out o, and then sends the replies that Hold has withheld, newest first.
 func Flush(o Order) Order {
 	return whole(func(c *Conn, f Frame, send func([]byte)) {
 		o.act(c, f, send)
@@ -206,8 +206,7 @@ func Flush(o Order) Order {
 	})
 }
 
-// Reorder carries out these orders for as many frames, and sends their replies
-// in reverse when the last frame has arrived.
+// Reorder returns a script with one order per frame, whose replies are sent in reverse after the last frame.
 func Reorder(orders ...Order) []Order {
 	all := make([]Order, len(orders))
 	for i, o := range orders {

@@ -9,13 +9,13 @@ import (
 	"ticketing.example/codec"
 )
 
-// table is the lock table behind the order Honest, which behaves like a real server. It is as simple as
-// possible: one mutex, and one timer per attempt. A key set joins all its queues at once.
+// table is the lock table with which Honest (order.go) imitates a real server. It is as simple as possible:
+// one mutex, and one timer per attempt. An acquire of several keys joins all their queues at once.
 type table struct {
 	mu     sync.Mutex
-	token  uint64
+	token  uint64                // the last fencing token issued
 	queues map[string][]*attempt // each key's holders, then its waiters
-	grants map[string]int        // number of grants so far, by key
+	grants map[string]int        // counts, by key
 	closed bool
 
 	maxHold time.Duration // 0 means that extend frames are rejected as an unknown op
@@ -58,7 +58,8 @@ func (t *table) acquire(c *Conn, f Frame, send func([]byte)) {
 	}
 }
 
-// maybeGrant grants a's keys if only compatible holders are ahead of it. The lease starts now (§3.5).
+// maybeGrant grants a's keys if, in each queue, only holders with a's Limit are ahead of it, and fewer than
+// that limit. The lease starts now (§3.5).
 func (t *table) maybeGrant(a *attempt) bool {
 	for _, key := range a.keys() {
 		for i, ahead := range t.queues[key] {
@@ -164,7 +165,7 @@ func (t *table) extend(c *Conn, f Frame, send func([]byte)) {
 	switch {
 	case f.ID == 0 && f.Seconds == 0:
 		send(codec.AppendExtended(nil, uint64(t.maxHold/time.Second), f.Key))
-	case a != nil && c.channel != nil && time.Since(a.granted) > t.maxHold-lease:
+	case a != nil && c.channel != nil && time.Since(a.granted) > t.maxHold-lease: // a channel means protocol level 2
 		send(codec.AppendRefused(nil, f.ID, f.Op, codec.RefusalMaxHold, f.Key))
 	case a == nil || time.Since(a.granted) > t.maxHold-lease:
 		send(codec.AppendNotHeld(nil, f.ID, f.Key))
@@ -177,7 +178,7 @@ func (t *table) extend(c *Conn, f Frame, send func([]byte)) {
 	}
 }
 
-// cancel removes the same client's attempt with the frame's owner ID, whether it waits or holds (E6).
+// cancel removes the same client's attempt with the frame's owner ID, whether it waits or holds.
 func (t *table) cancel(c *Conn, f Frame, send func([]byte)) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -252,7 +253,7 @@ func (s *Server) Waiting(key string) (n int) {
 	return n
 }
 
-// Granted returns how often the order Honest has granted key.
+// Granted returns how often the lock table has granted key.
 func (s *Server) Granted(key string) int {
 	t := s.table
 	t.mu.Lock()

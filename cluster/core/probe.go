@@ -6,12 +6,13 @@ import (
 	"go.etcd.io/raft/v3/tracker"
 )
 
-// This file limits Raft's probing of a lagging follower. Raft answers each of that follower's heartbeat
-// responses with an append, in case the last one was lost. Every read index causes a heartbeat, and a slow
-// disk acknowledges late, so the follower would get the same entries thousands of times.
+// This file limits Raft's probes: the appends that find where a follower's log matches (StateProbe). Raft answers
+// each of that follower's heartbeat responses with a probe, in case the last one was lost. Every ReadIndex request
+// causes a heartbeat, and a slow disk acknowledges late, so the follower would get the same entries thousands of
+// times.
 
 // admitHeartbeatAck reports whether to pass a heartbeat response to Raft. From a follower in StateProbe, only the
-// first of each tick passes. A read index that needed a dropped response completes with the next tick's heartbeat.
+// first of each tick passes. A ReadIndex that needed a dropped response completes with the next tick's heartbeat.
 func (c *Core) admitHeartbeatAck(from uint64) bool {
 	if !c.ackedThisTick[from] {
 		c.ackedThisTick[from] = true

@@ -11,9 +11,9 @@ import (
 // MaxKeys is how many keys may be held in a cluster (§7).
 const MaxKeys = 65536
 
-// AgreeWithin is the time allowed for committing a grant. On the leader a lease starts at the commit, which
-// is later than the clock reading in the grant's entry. So the replicated expiry includes AgreeWithin, and
-// the cluster clock pauses while a commit takes longer (package core).
+// AgreeWithin is the time allowed for committing a grant. A grant's log entry is stamped before it commits, but
+// the leader starts the lease only at the commit. So the replicated expiry adds AgreeWithin, and cluster time,
+// the clock of those stamps, pauses while a commit takes longer (package core).
 const AgreeWithin = 500 * time.Millisecond
 
 // A Machine is the replicated state (locks, token counter and members) after the entry at Index. It is not
@@ -21,15 +21,15 @@ const AgreeWithin = 500 * time.Millisecond
 type Machine struct {
 	index, term uint64
 	counter     uint64        // the greatest token granted; 0 before the first
-	termCounter uint64        // the counter when the term began: termCounter <= counter
+	termCounter uint64        // the counter when the term began; the term's grants must exceed it
 	clock       time.Duration // the latest cluster time in an applied entry
 	members     []Member      // sorted by name
 	holds       holds
-	extended    bool // an extended record was applied
-	mixed       bool // a RecordGrantMixed was applied; implies extended
+	extended    bool // the log needs the format for key sets, shared holds and holder names
+	mixed       bool // a grant that mixes semaphore limits was applied; implies extended
 	parser      replica.Parser
 
-	checkpoints [keptCheckpoints]checkpoint
+	checkpoints [keptCheckpoints]checkpoint // recent hashes of the state
 
 	undo  []undo  // changes made by the entry being applied; reused
 	spare []*hold // free list
@@ -61,11 +61,10 @@ func (m *Machine) Format() int {
 	return SnapshotVersion
 }
 
-// Extended reports whether the log has had an extended record. From then on, only
-// members that know the extended version can follow it.
+// Extended reports whether Format is at least ExtendedSnapshotVersion.
 func (m *Machine) Extended() bool { return m.extended }
 
-// Len is how many keys are held. A shared key counts once for each holder.
+// Len returns how many keys are held. A shared key counts once for each holder.
 func (m *Machine) Len() int { return m.holds.count }
 
 // Get returns the token and the total lease of the exclusive hold whose only or first key is key.

@@ -17,8 +17,8 @@ import (
 	"ticketing.example/internal/setting"
 )
 
-// selection returns the filter for a "keys free" of many holds (--prefix, --holder or --all), or nil if the
-// command names a single hold.
+// selection returns the filter for a "keys free" of many holds (--prefix, --holder, or --all holders of one
+// key), or nil if the command names a single hold.
 func (c *freeKeyCmd) selection() (*api.FreeMatching, error) {
 	switch many := c.Prefix.Given || c.Holder.Given || c.All; {
 	case c.Prefix.Given && c.Prefix.Value == "", c.Holder.Given && c.Holder.Value == "":
@@ -33,8 +33,9 @@ func (c *freeKeyCmd) selection() (*api.FreeMatching, error) {
 	return &api.FreeMatching{Key: c.Key, Prefix: c.Prefix.Value, Holder: c.Holder.Value}, nil
 }
 
-// freeMatching lists the holds that match, and frees them once the operator confirms. The first request only
-// lists. Later ones set UpToToken, which frees in batches and spares holds granted since the listing.
+// freeMatching lists the holds that match, and frees them once the operator confirms. token is the admin token.
+// The first request only lists. Later ones free in batches, up to the greatest fencing token listed, which
+// spares holds granted since.
 func (c *freeKeyCmd) freeMatching(ctx context.Context, p *process, token []byte, want *api.FreeMatching) error {
 	send := func() (answer api.Matching, err error) {
 		body, _ := json.Marshal(want)
@@ -59,7 +60,7 @@ func (c *freeKeyCmd) freeMatching(ctx context.Context, p *process, token []byte,
 		part, err = send()
 	}
 	fmt.Fprintf(p.stdout, "freed: %d of %d\n", freed, found.Holds)
-	if found.Paused {
+	if found.Paused { // after a crash, the server waits for forgotten leases to expire
 		fmt.Fprintln(p.stdout, "In the pause after a crash, their keys may stay locked for unknown holders.")
 	}
 	return err

@@ -24,7 +24,7 @@ type blockedKey struct {
 	held time.Duration
 }
 
-// watchBlocked refreshes Server.blocked periodically, until ctx is done.
+// watchBlocked refreshes Server.blocked until ctx is done.
 func (s *Server) watchBlocked(ctx context.Context) {
 	next := time.NewTicker(blockedCheckInterval)
 	defer next.Stop()
@@ -52,12 +52,13 @@ func (s *Server) findBlocked(ctx context.Context, now time.Time) (all []blockedK
 	}
 	lately := now.Add(-blockedCheckInterval - time.Second) // GaveUp has a resolution of one second
 	err := s.eachKey(ctx, func(*loop.Lock) bool { return true }, func(one *loop.Lock, _ bool) {
-		// A reserved key belongs to a key set that is blocked by another key. A kept key stays locked on
-		// purpose.
+		// A reserved key belongs to a key set that is blocked by another key. A kept key stays locked on purpose
+		// after its holder's work is done.
 		if one.Reserved || one.Kept && one.Waiters == 0 {
 			return
 		}
 		held := now.Sub(one.Granted)
+		// Skip unknown holders, short holds, and keys that nobody waits for or has lately given up on.
 		if one.Granted.IsZero() || held < blockedMinHold || one.Waiters == 0 && !one.GaveUp.After(lately) {
 			return
 		}

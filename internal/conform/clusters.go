@@ -8,8 +8,8 @@ import (
 	"ticketing.example/codec"
 )
 
-// clusterCases test leader changes. The reply M redirects, and says that no unanswered request was executed. The
-// reply L only names the leader.
+// clusterCases test leader changes. The reply M (moved) redirects, and says that no unanswered request was
+// executed. The reply L only names the leader. An indeterminate request may or may not have been executed.
 var clusterCases = []Case{
 	{
 		Name: "a request that was not executed goes to the leader that M names",

@@ -15,7 +15,7 @@ import (
 // All HTTP requests share one connection to the leader, yet operators should see which user and which holder
 // name each lock belongs to. A hello frame names the holder for the requests that follow it. The HTTP caller
 // chooses that name, and it may fill the frame, so the user travels in a separate hello just before it
-// (E12.6).
+// (docs/reference/protocol-extensions.md, E12.6).
 //
 // The Go client knows only holder names. So the gateway gives it a numeric handle as the name, and
 // attributingConn replaces each hello that carries a handle with the two real hellos.
@@ -39,8 +39,8 @@ func (g *Gateway) clientNameFor(r *http.Request, req *request) (name string, don
 	return handle, func() { g.holders.byHandle.Delete(handle) }
 }
 
-// attributingConn wraps the connection to the leader on a server with ACCESS_FILE. It rewrites outgoing
-// hellos, and delays probes (probes.go).
+// attributingConn wraps the connection to the leader on a server with users (ACCESS_FILE). It rewrites
+// outgoing hellos, and delays probes, a waiting client's no-op requests (probes.go).
 type attributingConn struct {
 	net.Conn
 	g      *Gateway
@@ -91,7 +91,7 @@ func (c *attributingConn) Write(frames []byte) (int, error) {
 		return len(frames), nil
 	}
 	n, err := c.Conn.Write(c.out)
-	if n > 0 { // the client would treat unwritten frames as certainly not executed
+	if n > 0 { // after a partial write, report all: the client treats unwritten frames as certainly not executed
 		n = len(frames)
 	}
 	return n, err

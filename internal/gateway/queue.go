@@ -19,8 +19,8 @@ import (
 // everything sent before it. All permits issued before the barrier are then released.
 
 const (
-	// A user gets a permit while it holds fewer than are free, or fewer than minUserPermits. So a lone user
-	// gets half of queueCapacity, which stays below 256 for both queues together.
+	// A user gets a permit while it holds fewer than are free, or fewer than minUserPermits. So a lone user gets
+	// half of queueCapacity in each of the two queues, and stays below the leader's 256 in total.
 	queueCapacity, minUserPermits = 224, 4
 
 	queueTimeout = 5 * time.Second // bounds the wait for a permit, unless the request's wait_seconds is longer
@@ -150,8 +150,8 @@ func (g *Gateway) enqueue(ctx context.Context, q *queue, req *request) (leave fu
 	return q.enter(ctx, req.user(), req.keys[0], max(queueTimeout, seconds(req.waitSeconds)))
 }
 
-// withQueuedCancel returns the context to pass to the client's acquire. Canceling that context makes the
-// client send a cancel request, which needs a permit too. So it is canceled only after ctx is done and that
+// withQueuedCancel returns the context to pass to the Go client's acquire. Canceling it makes the client send a
+// cancel request, which needs a permit too. So the returned context is canceled only after ctx is done and that
 // permit is issued. Nothing awaits the cancel's reply, so reclaim releases the permit.
 func (g *Gateway) withQueuedCancel(ctx context.Context, req *request) (_ context.Context, stop func()) {
 	if !req.perUserLimits {
@@ -167,9 +167,9 @@ func (g *Gateway) withQueuedCancel(ctx context.Context, req *request) (_ context
 	return queued, func() { stopWaiting(); cancel(nil) }
 }
 
-// extensionLocks lets each user have one lease extension per token in flight. The client sends the extensions
-// of one hold sequentially. If they waited inside the client, reclaim would release their permits before they
-// are sent.
+// extensionLocks lets each user have one lease extension per token in flight. The Go client sends the extensions
+// of one hold sequentially. If they waited there instead of here, reclaim would release their permits before
+// they are sent.
 type extensionLocks struct {
 	mu   sync.Mutex
 	byID map[extensionID]*extensionLock

@@ -23,9 +23,9 @@ import (
 	"ticketing.example/internal/signals"
 )
 
-// guardName is the process name of the guard, which runs the command CMD for ticketing lock (doc.go). The
-// guard has its own name and process group, so that a signal to ticketing lock's group, or to all processes
-// called ticketing, spares it.
+// guardName is the process name of the guard, which runs the user's command CMD for its parent process,
+// "ticketing lock" (doc.go). The guard has its own name and process group, so that a signal to the parent's
+// group, or to all processes called ticketing, spares it.
 const guardName = "lock-guard"
 
 // nonTerminating lists the signals that ticketing lock only forwards to CMD.
@@ -34,12 +34,12 @@ var nonTerminating = []syscall.Signal{syscall.SIGCONT, syscall.SIGTSTP, syscall.
 // IsMain reports whether this process was started as a guard, and so must call Main.
 func IsMain() bool { return filepath.Base(os.Args[0]) == guardName }
 
-// Main is the entry point of the guard process. It receives a job from ticketing lock, supervises it, and
+// Main is the entry point of the guard process. It receives a Job from ticketing lock, supervises CMD, and
 // sends back a Report. Normally ticketing lock then releases the keys and kills the guard. If ticketing lock
-// is killed instead, Main releases the keys by passing each of Job.Release to run, unless Job.Keep applies.
+// is killed instead, Main releases them by passing each command line of Job.Release to run.
 //
-// The only argument is the socket's file descriptor. The key is left out so that "pkill -f KEY" does not
-// match the guard.
+// args has only the file descriptor of the socket to ticketing lock. The lock's key is left out so that
+// "pkill -f KEY" does not match the guard.
 func Main(ctx context.Context, args []string, warn func(error), run func(context.Context, []string) error) error {
 	if len(args) != 1 {
 		return errors.New(guardName + " is started by ticketing lock alone")
@@ -49,9 +49,9 @@ func Main(ctx context.Context, args []string, warn func(error), run func(context
 		return err
 	}
 	unix.CloseOnExec(fd)
-	os.WriteFile("/proc/self/comm", []byte(guardName), 0) // killall matches this name
-	direct, _ := signals.Catch(slices.Concat(signals.Terminating, nonTerminating))
-	signals.Catch([]syscall.Signal{syscall.SIGPIPE}) // see lockCmd.Run in cmd/ticketing
+	os.WriteFile("/proc/self/comm", []byte(guardName), 0)                          // killall matches this name
+	direct, _ := signals.Catch(slices.Concat(signals.Terminating, nonTerminating)) // not forwarded by the parent
+	signals.Catch([]syscall.Signal{syscall.SIGPIPE})                               // see lockCmd.Run in cmd/ticketing
 	conn, err := net.FileConn(os.NewFile(uintptr(fd), "ticketing lock"))
 	if err != nil {
 		return err
@@ -76,8 +76,8 @@ func Main(ctx context.Context, args []string, warn func(error), run func(context
 	if err != nil {
 		return err
 	}
-	out.Encode(report) // fails if ticketing lock was killed, which closes updates
-	succeeded := report == Report{Interrupted: report.Interrupted}
+	out.Encode(report)                                             // fails if ticketing lock was killed, which closes updates
+	succeeded := report == Report{Interrupted: report.Interrupted} // all other fields are zero
 	if !awaitLockKilled(updates, job.Expiry) || succeeded && job.Keep {
 		return nil
 	}
@@ -120,7 +120,7 @@ func watchCommand(job *startMessage, warn func(error), direct <-chan os.Signal, 
 		return Report{LeaseExpired: true}, nil
 	}
 	if w.tty.fd >= 0 {
-		w.witness.start()
+		w.witness.start() // a helper process that detects Ctrl-C
 		defer w.witness.finish()
 	}
 	w.child, err = startChild(job.Path, job.Argv, job.Environ, w.tty)

@@ -27,14 +27,14 @@ import (
 
 // With the longest keys and names, these limits add up to about 9 MB.
 const (
-	ringSlots       = 8192 // divided among the loops
+	ringSlots       = 8192 // divided among the loops; one per event
 	collectInterval = 100 * time.Millisecond
 	notesPerYield   = 128 // about 100 µs of work
 	maxEvents       = 12_000
 	maxPerSeries    = 1000 // holds of one key, and separately its timeouts
-	topMinutes      = 60
+	topMinutes      = 60   // how far back the wait totals reach
 	topPerMinute    = 128  // keys kept for each past minute
-	topRows         = 2048 // rows of the current minute; when full, they are summed and cut to half
+	topRows         = 2048 // rows of the current minute; when full, they are summed by key and cut to half
 )
 
 // Config configures a Recorder.
@@ -67,8 +67,8 @@ type ring struct {
 	freed         freedKeys
 
 	// Only the writer uses these fields. usedByQuota counts the slots that each quota has taken while the
-	// ring was more than half full; index 0 is for keys without a quota. resetAt is the value of read when
-	// the counts were last cleared.
+	// ring was more than half full; index 0 is for keys without a quota. The counts are cleared once the
+	// reader has advanced by half a ring from resetAt.
 	usedByQuota [1 + quota.MaxPrefixes]uint16
 	resetAt     uint64
 }
@@ -104,7 +104,7 @@ func (s *slot) fill(r *record, connection uint32, key []byte) {
 	s.record, s.connection, s.keyLen = *r, connection, uint8(copy(s.key[:], key))
 }
 
-// New returns an empty Recorder whose coverage starts at now.
+// New returns an empty Recorder, whose history begins at now.
 func New(cfg Config, now time.Time) *Recorder {
 	r := &Recorder{cfg: cfg, started: now, rings: make([]ring, cfg.Loops), store: store{partitions: map[string]*partition{}, series: map[seriesID]*series{}}}
 	for i := range r.rings {
@@ -116,7 +116,7 @@ func New(cfg Config, now time.Time) *Recorder {
 // SetQuotas sets the key prefixes that must not displace each other's events.
 func (r *Recorder) SetQuotas(t *quota.Table) { r.quotas.Store(t) }
 
-// Observe implements loop.Observer.
+// Observe queues one event for each key of n.
 func (r *Recorder) Observe(loop int, at time.Time, n shard.Note) {
 	q, space := &r.rings[loop], []byte{' '}
 	rec := record{
@@ -124,7 +124,7 @@ func (r *Recorder) Observe(loop int, at time.Time, n shard.Note) {
 		keys: uint8(bytes.Count(n.Keys, space) + 1),
 	}
 	next, size := q.written.Load(), uint64(len(q.slots))
-	freed := n.Ending == shard.ByOperator
+	freed := n.Ending == shard.ByOperator // never dropped, so it bypasses the ring
 	if !freed && !q.admits(n.Keys, rec.keys, r.quotas.Load()) {
 		r.dropped.Add(uint64(rec.keys))
 		return
@@ -196,7 +196,7 @@ func (r *Recorder) add(s *slot) {
 	}
 	key := string(s.key[:s.keyLen])
 	r.top.add(key, &s.record, r.quotas.Load())
-	if s.ending == shard.ShortWaits {
+	if s.ending == shard.ShortWaits { // a sum of brief waits, not an event
 		return
 	}
 	if s.name == "" {
@@ -273,6 +273,7 @@ func (r *Recorder) Top(now time.Time, q Query) api.Top {
 	return api.Top{Keys: api.Rank(rows, q.Limit), Coverage: r.coverage(time.Unix(0, max(evictedUpTo, q.Since.UnixNano())))}
 }
 
+// coverage says since when an answer is complete.
 func (r *Recorder) coverage(since time.Time) []api.Coverage {
 	if since.Before(r.started) {
 		since = r.started

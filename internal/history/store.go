@@ -11,14 +11,14 @@ import (
 	"ticketing.example/shard"
 )
 
-// record is an event, a finished hold or a wait that timed out, without its key.
+// record is an event (a finished hold, or a wait that timed out) without its key.
 type record struct {
 	name, user   string
 	at           int64 // when the hold or wait was over, in Unix nanoseconds
 	waited, held time.Duration
-	limit        uint16
-	keys         uint8 // number of keys; above 1 for a set
-	kept         bool
+	limit        uint16 // how many holders may share the key
+	keys         uint8  // number of keys; above 1 for a set
+	kept         bool   // the holder finished its work, and left the lease to expire
 	ending       shard.Ending
 }
 
@@ -48,8 +48,8 @@ func (r *record) event(key, node string) api.Event {
 // Its series has either the holds or the timeouts of one key. A full series evicts its own oldest event, so a
 // hot key does not evict other keys, and a key's timeouts do not evict its holds.
 //
-// Its partition has the events of all keys under one quota's prefix. A full store evicts only from a
-// partition that has more than an equal share.
+// Its partition has the events of all keys under the prefix of one quota (package quota). A full store evicts
+// only from a partition that has more than an equal share.
 type store struct {
 	partitions map[string]*partition // keyed by quota prefix; "" for keys without a quota
 	series     map[seriesID]*series
@@ -132,7 +132,7 @@ func (s *store) evictOldest(of *series) {
 
 // find returns all matches, newest first, and the time up to which some may have been evicted.
 func (s *store) find(q Query, quotas *quota.Table) (found []*entry, evictedUpTo int64) {
-	within := quotas.Find([]byte(cmp.Or(q.Key, q.Prefix)))
+	within := quotas.Find([]byte(cmp.Or(q.Key, q.Prefix))) // the one quota that covers the query, or nil
 	for prefix, p := range s.partitions {
 		if within == nil || within.Prefix == prefix {
 			evictedUpTo = max(evictedUpTo, p.evictedUpTo)

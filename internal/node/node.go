@@ -36,8 +36,8 @@ type Config struct {
 	Cluster *cluster.Config
 	State   string // STATE_DIR of a single node; empty: nothing is persisted
 
-	History    bool
-	HistoryLog string // a file, or - for Stdout; empty: none
+	History    bool   // record recent holds and timeouts
+	HistoryLog string // also log them to this file, or - for Stdout; empty: no log
 
 	AdminToken   auth.Secret // nil: none
 	ReadToken    auth.Secret // read-only token for the admin endpoint
@@ -76,12 +76,11 @@ type node struct {
 	reloadError atomic.Value      // string: see lastReloadError
 
 	history      *history.Recorder // nil: off
-	gateway      *gateway.Gateway  // nil: off
-	httpListener net.Listener      // the gateway's listener
-	oldSecrets   oldSecretCallers  // the gateway's callers with an old secret
+	gateway      *gateway.Gateway  // the HTTP API; nil: off
+	httpListener net.Listener
+	oldSecrets   oldSecretCallers // the gateway's callers with an old secret
 }
 
-// readyPollInterval is how often a starting server is checked for readiness.
 const readyPollInterval = time.Millisecond
 
 // repeatedSignalWindow is how long after the first signal a second one is ignored instead of aborting the
@@ -148,7 +147,7 @@ func Run(ctx context.Context, cfg Config) error {
 	return n.serve(ctx, signals, adminListener)
 }
 
-// bindAdmin binds the admin endpoint, or returns nil when it is off.
+// bindAdmin returns nil if the admin endpoint is off.
 func (n *node) bindAdmin() (net.Listener, error) {
 	if n.Admin == nil {
 		return nil, nil
@@ -203,7 +202,6 @@ func (n *node) startAdmin(ctx context.Context, ln net.Listener, state *statedir.
 	return func() { cancel(); <-ended }, nil
 }
 
-// serve runs the server and handles signals.
 func (n *node) serve(ctx context.Context, signals <-chan os.Signal, adminListener net.Listener) error {
 	ctx, drain := context.WithCancel(ctx)
 	defer drain()
@@ -228,7 +226,7 @@ func (n *node) serve(ctx context.Context, signals <-chan os.Signal, adminListene
 // fails (failed). The first SIGTERM or SIGINT starts the drain.
 func (n *node) handleSignals(ctx context.Context, drain func(), signals <-chan os.Signal, ended, failed <-chan error) error {
 	var drainStart time.Time // zero before the drain
-	var memberErr error      // the member failed only because the server had stopped
+	var memberErr error      // the member's loop.ErrStopped, if any
 	for {
 		select {
 		case err := <-ended:
@@ -241,8 +239,10 @@ func (n *node) handleSignals(ctx context.Context, drain func(), signals <-chan o
 			n.log.Info("ended")
 			return nil
 		case err := <-failed: // unanswered requests can no longer complete, so a drain would be pointless
+			// The member has found the server stopped. Either this node was elected just as its drain finished,
+			// or the server has failed. ended tells which.
 			if errors.Is(err, loop.ErrStopped) {
-				memberErr = err // either this node was elected as its drain finished, or the server's own error follows on ended
+				memberErr = err
 				continue
 			}
 			return err
@@ -268,7 +268,7 @@ func (n *node) handleSignals(ctx context.Context, drain func(), signals <-chan o
 	}
 }
 
-// awaitReady waits until the server is ready, or returns an error if it stops first.
+// awaitReady fails if the server stops before it is ready.
 func (n *node) awaitReady(ended <-chan error) error {
 	poll := time.NewTicker(readyPollInterval)
 	defer poll.Stop()

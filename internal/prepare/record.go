@@ -14,22 +14,21 @@ import (
 	"ticketing.example/internal/setting"
 )
 
-// record is the content of prepared.json: the state that a run leaves for the next one. Release 0.4.0 wrote
-// only the first three fields.
+// record is the content of prepared.json: the state that one run of "cluster prepare" or "cluster apply" leaves
+// for the next. A run generates a folder of configuration per node. Version 0.4.0 wrote only the first three fields.
 type record struct {
 	Format int               `json:"format"`
 	Nodes  []*member         `json:"nodes"`
 	Files  map[string]string `json:"files"` // hashes of the generated files as written, by path
 
-	Revisions    []string       `json:"revisions"` // an ID for each change of the folders
-	Removals     []plan.Removal `json:"removals,omitempty"`
-	Bootstrapped bool           `json:"bootstrapped,omitempty"`
-	Teams        bool           `json:"teams,omitempty"` // the nodes' settings include ACCESS_FILE
+	Revisions    []string       `json:"revisions"`              // an ID for each change of the folders
+	Removals     []plan.Removal `json:"removals,omitempty"`     // pending removals of members
+	Bootstrapped bool           `json:"bootstrapped,omitempty"` // the cluster is known to exist
+	Teams        bool           `json:"teams,omitempty"`        // the nodes' settings include ACCESS_FILE
 }
 
 const recordFormat = 1
 
-// member is a node's entry in the record.
 type member struct {
 	Node
 	Round int `json:"round"` // 0 for an initial member; a node added later gets a higher round than all existing ones
@@ -59,8 +58,8 @@ func (r *record) find(name string) *member {
 	return nil
 }
 
-// formerHosts returns the earlier hosts at which the cluster may still know a node, including that of a
-// pending removal that may be cancelled.
+// formerHosts returns the earlier hosts at which the cluster may still know a node. If the node was added again
+// without --remove, that may cancel its pending removal, so the removal's host counts too.
 func (r *record) formerHosts(name string) []string {
 	m := r.find(name)
 	hosts := slices.Clone(m.Former)
@@ -134,7 +133,7 @@ func saveJSON(path string, value any, mode os.FileMode) error {
 	return writeFile(path, data, mode)
 }
 
-// Bundle returns a node's folder.
+// Bundle returns the files of a node's folder, with their manifest.
 func (r *Result) Bundle(f *Folder) *Bundle {
 	m := Manifest{Revisions: r.record.Revisions, Bootstrapped: r.record.Bootstrapped, Names: slices.Sorted(maps.Keys(f.files))}
 	for _, other := range r.Nodes {

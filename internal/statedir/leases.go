@@ -17,18 +17,18 @@ import (
 
 // The file "leases" is a bbolt database with the bucket "leases". Numbers are big-endian:
 //
-//	token(8) keys → expires(8) terms   a stored lease
+//	token(8) keys → expires(8) terms   a stored lease; terms are replica.Terms
 //	0x00          → now(8)             the server's clock at the last write; both times in nanoseconds
 //
-// bbolt has no checksum of its data, so the bucket's sequence is the sum of the hashes of all pairs.
+// bbolt has no checksum of its data, so the bucket's sequence number is set to the sum of the hashes of all pairs.
 //
 // bbolt's two meta pages point to its last two commits, and a damaged meta page cannot be told from a torn
-// write. Falling back to the older page could then lose a confirmed commit. So each real commit is followed
-// by an empty one before it is confirmed, and either page has all confirmed data. The sequence of markBucket
-// is the transaction ID of the last real commit; it shows readers that this rule was followed.
+// write. Falling back to the older page could then lose a commit that was reported as durable. So each real
+// commit is first followed by an empty one, and either page has all its data. The sequence of markBucket is the
+// transaction ID of the last real commit; it shows readers that this rule was followed.
 const (
 	leasesBucket = "leases"
-	markBucket   = "staging" // release 0.3.0 makes no empty commits, and drops this bucket when it starts
+	markBucket   = "staging" // version 0.3.0 makes no empty commits, and drops this bucket when it starts
 	clockKey     = "\x00"
 )
 
@@ -41,8 +41,8 @@ const (
 	fileLockTimeout = 30 * time.Second
 )
 
-// secondMetaSyncTimeout is how long a commit waits for the sync of its second meta page. On a slower disk, a
-// third sync in a row would make requests time out, so it finishes in the background. Tests raise it.
+// secondMetaSyncTimeout is how long a commit waits for the sync of the empty commit, which follows bbolt's own
+// two. On a slower disk, waiting would make requests time out, so it finishes in the background. Tests raise it.
 var secondMetaSyncTimeout = 100 * time.Millisecond
 
 var errModifiedExternally = errors.New("its file \"leases\" was removed or changed by another program")
@@ -129,9 +129,10 @@ func (b *database) commit(s *leaseTable, changed []leaseID, now time.Duration) e
 	return err
 }
 
-// put writes the current state of the given leases in one transaction, and deletes those that s lacks.
+// put writes the current state of the given leases in one transaction, and deletes those that s lacks. fill is
+// the fraction to which pages are filled.
 func (b *database) put(s *leaseTable, ids []leaseID, now time.Duration, fill float64) error {
-	tx, err := b.db.Begin(true) // after a panic, DB.Update would walk all pages on a goroutine of its own
+	tx, err := b.db.Begin(true) // not DB.Update, which after a panic would walk all pages on a goroutine of its own
 	if err != nil {
 		return err
 	}

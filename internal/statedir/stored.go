@@ -11,12 +11,11 @@ import (
 	"ticketing.example/cluster/replica"
 )
 
-// Lease is a change of one stored lease, which is a lease that is written to disk individually so that it
-// survives a crash.
+// Lease adds, changes or removes a stored lease: one that is written to disk individually, to survive a crash.
 type Lease struct {
 	Key     []byte // one key, or a space-separated set
 	Token   uint64
-	Expires time.Duration // on the clock of Update's now; 0 removes the lease
+	Expires time.Duration // on the clock that is passed to Dir.Update; 0 removes the lease
 	replica.Terms
 }
 
@@ -26,7 +25,7 @@ type leaseID struct {
 	keys  string
 }
 
-// compare orders IDs like their database keys. Inserting in any other order takes quadratic time.
+// compare orders IDs like their database keys (leases.go). Inserting in any other order takes quadratic time.
 func (a leaseID) compare(b leaseID) int {
 	return cmp.Or(cmp.Compare(a.token, b.token), strings.Compare(a.keys, b.keys))
 }
@@ -48,13 +47,13 @@ func (l leaseState) appendValue(b []byte) []byte {
 // it and never reads them back, so damage to a file cannot spread.
 type leaseTable struct {
 	all         map[leaseID]leaseState
-	unconfirmed map[leaseID]bool // added since the last successful Update; nil before the first
-	sum         uint64           // sum of the hashes of all leases' database pairs
-	size        int64            // upper bound on the bytes of all leases' lines in the state
+	unconfirmed map[leaseID]bool // added since the last successful Dir.Update; nil before the first
+	sum         uint64           // sum of the hashes of all leases' database keys and values
+	size        int64            // upper bound on the bytes of all leases as lines of the text file "state"
 	peak        int              // maximum len(all) since the map was last copied; Go maps never shrink
 }
 
-// apply applies the changes to the table, and returns the IDs of the changed leases.
+// apply returns the IDs of the leases that it has changed.
 func (s *leaseTable) apply(changes []Lease) []leaseID {
 	if s.all == nil {
 		s.all = make(map[leaseID]leaseState, len(changes))
@@ -91,6 +90,7 @@ func hashAndSize(id leaseID, l leaseState) (hash uint64, size int64) {
 	const overhead = len("hold  9223372036854775807 4294967295 \n")
 	var keyRoom, valueRoom [256]byte
 	key, value := id.appendKey(keyRoom[:0]), l.appendValue(valueRoom[:0])
+	// A line has the terms, which follow the value's 8-byte expiry, in hexadecimal.
 	return hashPair(key, value), int64(overhead + 2*(len(value)-8) + len(id.keys))
 }
 

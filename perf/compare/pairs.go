@@ -13,7 +13,7 @@ type shape struct{ connections, depth int }
 
 func (s shape) String() string { return fmt.Sprintf("%d×%d", s.connections, s.depth) }
 
-// work returns a workload of uncontended pairs. A pair is one acquire and its release.
+// work returns a workload of uncontended pairs, with a lease of 250 s. A pair is one acquire and its release.
 func (s shape) work() workload {
 	return workload{connections: s.connections, depth: s.depth, lease: 250}
 }
@@ -27,7 +27,6 @@ func (o *options) shapes() []shape {
 	})
 }
 
-// compareSubjects measures several servers under the same workload.
 func compareSubjects(o *options, w workload, subjects ...subject) ([]series, error) {
 	var all []contestant
 	for _, s := range subjects {
@@ -44,7 +43,7 @@ func measurePairs(o *options, out *figures) error {
 		subjects = slices.DeleteFunc(subjects, func(s subject) bool { return !slices.Contains(o.servers, s.id) })
 	}
 	index := func(id string) int { return slices.IndexFunc(subjects, func(s subject) bool { return s.id == id }) }
-	targets := map[shape]float64{{1, 1}: .88, {64, 1}: .88, {16, 16}: .41, pipelined: .23}
+	targets := map[shape]float64{{1, 1}: .88, {64, 1}: .88, {16, 16}: .41, pipelined: .23} // max CPU relative to Redis
 	for _, sh := range o.shapes() {
 		all, err := compareSubjects(o, sh.work(), subjects...)
 		if err != nil {
@@ -98,7 +97,7 @@ func measureHandOvers(o *options, out *figures) error {
 	for _, c := range []struct {
 		title       string
 		keys, depth int
-		target      float64
+		target      float64 // max CPU relative to Redis
 	}{{"64 waiters on one key", 1, 1, .75}, {"4,096 waiters on 16 keys", 16, 64, .5}} {
 		ours := workload{connections: 64, depth: c.depth, wait: 255, lease: 250, contended: c.keys}
 		theirs := ours

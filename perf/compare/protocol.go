@@ -6,10 +6,9 @@ import (
 	"net"
 )
 
-// protocol encodes acquires and releases in one server's wire protocol, for the generator. All per-connection
-// state is in conn.
+// protocol encodes acquires and releases in one server's wire protocol, for the load generator. All
+// per-connection state is in conn.
 type protocol interface {
-	// appendAcquire and appendRelease append the request of a slot.
 	appendAcquire(dst []byte, c *conn, s *slot) []byte
 	appendRelease(dst []byte, c *conn, s *slot) []byte
 	// parse calls c.granted or c.released for each complete reply in b, and returns the bytes consumed.
@@ -26,7 +25,6 @@ type greeter interface {
 	greet(conn net.Conn) error
 }
 
-// slotState is what the slot waits for.
 type slotState uint8
 
 const (
@@ -38,9 +36,9 @@ const (
 // slot is one position in a connection's pipeline. It runs one acquire and release at a time.
 type slot struct {
 	key   key
-	owner uint64
+	owner uint64 // identifies the acquire to the server
 	token uint64 // Ticketing only
-	sent  int64
+	sent  int64  // when the acquire was sent, on the generator's clock
 	index uint16
 	state slotState
 }

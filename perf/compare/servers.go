@@ -12,11 +12,11 @@ import (
 	"ticketing.example/internal/test/servertest"
 )
 
-// This file starts the servers that the generator measures. trials.go defines rig, load and contestant.
+// This file starts the servers that the load generator measures. trials.go defines rig, load and contestant.
 
 // subject is a server under test: how to start it, and the wire protocol that takes its locks.
 type subject struct {
-	id      string // for -servers
+	id      string // for the -servers flag
 	title   string
 	program string // must be installed; empty for our own servers
 	start   func(*rig) (*process, error)
@@ -43,7 +43,7 @@ func ticketing(loops int, settings ...string) subject {
 	return s
 }
 
-// ticketingBinary returns a subject that runs the given Ticketing binary, such as an earlier release. An empty
+// ticketingBinary returns a subject that runs the given Ticketing binary, such as an earlier version. An empty
 // binary means the one under test.
 func ticketingBinary(binary string, loops int, settings ...string) subject {
 	id := fmt.Sprint("before-", loops)
@@ -76,7 +76,7 @@ func (o *options) installed(all ...subject) []subject {
 	return slices.DeleteFunc(all, func(s subject) bool { return s.program != "" && !o.isInstalled(s.program) })
 }
 
-// startSelf runs this program as a baseline server (package floor).
+// startSelf runs this program as a minimal baseline server (package floor).
 func (r *rig) startSelf(variables ...string) (*process, error) {
 	self, err := os.Executable()
 	if err != nil {

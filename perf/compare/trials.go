@@ -18,7 +18,7 @@ type trial struct {
 	wall      time.Duration
 	cpu       time.Duration // CPU time of the server, or of a cluster's leader
 	followers time.Duration // CPU of the other nodes together
-	pairs     int64         // acquire-release pairs; hand-overs if the generator contends for keys
+	pairs     int64         // acquire-release pairs; with contended keys, hand-overs to a waiter
 	latency   *histogram    // acquire latency
 
 	unfairness float64 // most grants of any connection divided by the fewest; only with contended keys
@@ -29,7 +29,7 @@ type metric func(*trial) float64
 
 func rate(t *trial) float64        { return float64(t.pairs) / t.wall.Seconds() }
 func serverCPU(t *trial) float64   { return t.perPair(t.cpu) }
-func followerCPU(t *trial) float64 { return t.perPair(t.followers / 2) }
+func followerCPU(t *trial) float64 { return t.perPair(t.followers / 2) } // a cluster has two followers
 func totalCPU(t *trial) float64    { return t.perPair(t.cpu + t.followers) }
 func p50(t *trial) float64         { return quantile(t.latency, .5) }
 
@@ -63,8 +63,8 @@ type series []*trial
 // errDisturbed marks a trial that must be repeated, because a busy machine can make any cluster elect a new leader.
 var errDisturbed = errors.New("the trial was disturbed")
 
-// compete starts all contestants and runs one trial of each per round. The order is reversed every round, so
-// that drift in the machine's speed affects all alike.
+// compete runs o.rounds rounds of one trial per contestant, and does so o.starts times with fresh servers. The
+// order is reversed every round, so that drift in the machine's speed affects all alike.
 func compete(o *options, all ...contestant) ([]series, error) {
 	results := make([]series, len(all))
 	for range o.starts {

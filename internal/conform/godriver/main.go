@@ -20,6 +20,8 @@ import (
 	"ticketing.example/client"
 )
 
+// request is one line from the kit. Do selects the call, and durations are in seconds. The fields of request
+// and report are explained in internal/conform/driver.go.
 type request struct {
 	ID         int      `json:"id"`
 	Do         string   `json:"do"`
@@ -72,8 +74,8 @@ type driver struct {
 	mu      sync.Mutex // guards the rest, and stdout
 	cancels map[int]context.CancelFunc
 	tickets map[int]*client.Ticket
-	jobs    map[int]func() error // each function lets a hold's work return, and returns the outcome
-	steps   map[int]chan *request
+	jobs    map[int]func() error  // each lets the work of a "hold" return, and returns the outcome
+	steps   map[int]chan *request // queued steps for the work of a "job" (job.go)
 }
 
 func main() {
@@ -204,7 +206,7 @@ func (d *driver) call(ctx context.Context, c *client.Client, q *request) report 
 	return report{Result: "unsupported"}
 }
 
-// hold reports as soon as the work has started. The work blocks until a release request.
+// hold takes a lock for work that blocks until a release request. It reports as soon as the work has started.
 func (d *driver) hold(ctx context.Context, c *client.Client, q *request) report {
 	begun, stop, outcome := make(chan *client.Ticket), make(chan struct{}), make(chan error)
 	go func() {
