@@ -14,7 +14,7 @@ import (
 type Display struct {
 	out         io.Writer
 	columns     int           // terminal width; 0 if out is not a terminal
-	lastPrinted time.Duration // Progress.Elapsed of the last printed line
+	lastPrinted time.Duration // Progress.Elapsed of the last printed line; -1 s makes the next one due
 	warming     bool
 	drawn       bool
 }
@@ -30,7 +30,7 @@ func NewDisplay(out io.Writer) *Display {
 	return d
 }
 
-// Tell shows the progress after an interval. It fits Config.Progress.
+// Tell shows p. It is meant for Config.Progress.
 func (d *Display) Tell(p Progress) {
 	if p.Warming != d.warming {
 		d.warming, d.lastPrinted = p.Warming, -time.Second
@@ -43,7 +43,7 @@ func (d *Display) Tell(p Progress) {
 		d.drawn = true
 		return
 	}
-	if p.Elapsed-d.lastPrinted >= time.Second-50*time.Millisecond {
+	if p.Elapsed-d.lastPrinted >= time.Second-50*time.Millisecond { // tolerates timer jitter
 		d.lastPrinted = p.Elapsed
 		fmt.Fprintln(d.out, text)
 	}

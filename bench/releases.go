@@ -6,7 +6,7 @@ import "math/bits"
 // is a hash table with linear probing, and is at most half full.
 type releaseTable struct {
 	cells []uint16 // slot+1; 0: empty
-	shift uint
+	shift uint     // reduces a 64-bit hash to a cell index
 }
 
 func newReleaseTable(slots int) releaseTable {
@@ -44,7 +44,7 @@ func (t *releaseTable) deleteCell(slots []slot, hole int) {
 	mask := len(t.cells) - 1
 	for at := (hole + 1) & mask; t.cells[at] != 0; at = (at + 1) & mask {
 		home := t.homeCell(slots[t.cells[at]-1].token)
-		if (at-home)&mask >= (at-hole)&mask {
+		if (at-home)&mask >= (at-hole)&mask { // the hole is on this entry's probe path
 			t.cells[hole] = t.cells[at]
 			hole = at
 		}

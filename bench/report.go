@@ -13,7 +13,7 @@ import (
 //go:embed report.html
 var reportPage string
 
-// reportRow is a line of the report's table.
+// reportRow is the table's line for one kind of reply. Class is for CSS.
 type reportRow struct {
 	Name, Class string
 	Cells       []string
@@ -99,7 +99,7 @@ func roundNanos(v float64) string {
 		size float64
 		name string
 	}{{1e9, "s"}, {1e6, "ms"}, {1e3, "µs"}} {
-		if v >= unit.size*0.999 {
+		if v >= unit.size*0.999 { // 0.999 allows for floating-point error
 			return strconv.FormatFloat(v/unit.size, 'g', 3, 64) + " " + unit.name
 		}
 	}
@@ -119,7 +119,7 @@ func shortCount(v float64) string {
 
 func (r *Result) timeAxis() axis { return linearAxis(max(r.Seconds, 0.001), secondsText) }
 
-// middle returns the midpoint of the interval, in seconds.
+// middle returns the interval's midpoint in seconds.
 func (p *Point) middle() float64 { return p.From + p.Seconds/2 }
 
 // throughputPlot plots replies per second over time, one curve per kind. It returns nil if there were no replies.
@@ -145,7 +145,6 @@ func (r *Result) throughputPlot() *plot {
 	return p
 }
 
-// latencyPlot draws the latency of grants over time.
 func (r *Result) latencyPlot() *plot {
 	p := &plot{title: "Latency of grants", x: r.timeAxis()}
 	for _, c := range []struct {
@@ -188,7 +187,7 @@ func (r *Result) distributionPlot() *plot {
 		smallest := min(1/float64(l.Count), 0.5)
 		least = min(least, smallest)
 		c := curve{name: kindOps[kind] + " " + kindLabel(kind), class: "k" + kindOps[kind]}
-		for slower := 1.0; slower > smallest; slower *= 0.85 {
+		for slower := 1.0; slower > smallest; slower *= 0.85 { // slower: the fraction of replies above this point
 			c.points = append(c.points, point{1 / slower, float64(h.ValueAtQuantile(100 * (1 - slower)))})
 		}
 		c.points = append(c.points, point{1 / smallest, float64(h.Max())})

@@ -35,15 +35,15 @@ const (
 	// hungWriteTimeout is how long a write may take before any node goes silent.
 	hungWriteTimeout = 10 * time.Second
 
-	// slowWriteFactor is how many times longer a leader's write may take than its slowest recent write, and
-	// than the same write on a quorum of followers. So a leader is replaced if its disk stalls or is the only
-	// slow one, and stays if no other leader would be faster.
+	// A leader's write times out after slowWriteFactor times the shorter of two durations: its slowest recent
+	// write, and the same write on a quorum of followers. So a leader is replaced if its disk stalls or is the
+	// only slow one, and stays if no other leader would be faster.
 	slowWriteFactor = 3
 
 	// A write that takes minStall is a stall: it comes close to the election timeout, and could cause an election.
 	// If another voter has stalled within stallWindow, an election may find no better leader. The leader then keeps
-	// sending heartbeats until it has lagged behind its followers for maxDiskLag, and chooses its successor itself
-	// (slowdisk.go).
+	// sending heartbeats until its disk has lagged (see writeMonitor) for maxDiskLag, and chooses its successor
+	// itself (slowdisk.go).
 	minStall    = 400 * time.Millisecond
 	stallWindow = time.Minute
 	maxDiskLag  = 3 * time.Second
@@ -75,6 +75,7 @@ func (w *writeMonitor) begin(now time.Time) {
 	w.began, w.quorumTook = now, 0
 }
 
+// end adds a lagging write, and any short gap before it, to lag. Any other write resets lag.
 func (w *writeMonitor) end(now time.Time) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -176,7 +177,7 @@ func (n *Node) maybeKeepAlive() {
 		n.mesh.Add(w)
 	}
 	n.mesh.Drain()
-	if n.writing.quorumTook == 0 && n.core.Outrun(n.received) {
+	if n.writing.quorumTook == 0 && n.core.Outrun(n.received) { // a quorum has finished this write
 		n.writing.quorumTook = took
 	}
 	out := n.core.KeepAlive()

@@ -7,9 +7,10 @@ import (
 	"ticketing.example/cluster/internal/storage"
 )
 
-// Notes are the part of the peerTable that must survive a restart, such as each member's traits (its record
-// format, gate.go, and its slot, slots.go). They are stored as storage.Notes. Members also pass traits on in
-// hello answers (hello.go), so that a node that joins learns about a member that is down.
+// Notes (storage.Notes) are the part of the peerTable that must survive a restart, such as each member's traits:
+// the newest log record format that it can apply (gate.go), and its slot, an index in clients' address lists
+// (slots.go). Members also pass traits on when they answer a peer's hello (hello.go), so that a node that joins
+// learns about a member that is down.
 
 // notesRetryDelay is the wait after a failed write of the notes.
 const notesRetryDelay = 5 * time.Second
@@ -20,8 +21,8 @@ func newPeerTable(notes *storage.Notes) *peerTable {
 	return t
 }
 
-// mergeTraits adopts stored or second-hand traits for nodes that this process has not heard from directly. Of
-// two formats the lower one wins, since the node may have been downgraded.
+// mergeTraits records stored or second-hand traits for nodes that this process has not heard from directly (zero
+// traitsAt). Of two formats the lower one wins, since the node may have been downgraded.
 func (t *peerTable) mergeTraits(all map[uint64]storage.Traits) {
 	for id, traits := range all {
 		if known := t.byID[id]; known == nil || known.traitsAt.IsZero() && traits.Format <= known.Format {

@@ -12,13 +12,13 @@ import (
 	"ticketing.example/cluster/state"
 )
 
-// leadershipNotifier tells the server about leadership changes (Lead, Depose and Follow), in order and on its
-// own goroutine: the server takes a while to load its keys, and Raft must not miss a heartbeat meanwhile. An
-// epoch numbers one period in which this node serves as leader.
+// leadershipNotifier tells the server that this node leads (Lead), no longer leads (Depose) or follows another
+// (Follow). It does so in order and on its own goroutine: the server takes a while to load its keys, and Raft must
+// not miss a heartbeat meanwhile. An epoch numbers one period in which this node serves as leader.
 //
-// A turn (replica.Turn) holds the decisions of one pass of an event loop. Confirmations of committed turns
-// bypass this queue, but cannot overtake it: a turn is submitted only after its epoch's Lead, and is never
-// confirmed after that epoch's Depose is queued.
+// Server.Confirm, which reports a committed turn (a batch of an event loop's decisions), bypasses this queue but
+// cannot overtake it: a turn is submitted only after its epoch's Lead, and is never confirmed after that
+// epoch's Depose is queued.
 type leadershipNotifier struct {
 	server  replica.Server
 	onError func(error)
@@ -42,7 +42,7 @@ func (l *leadershipNotifier) add(n core.Notice, c *core.Core) {
 	switch n.Kind {
 	case core.NoticeLead:
 		keys := make([]replica.Held, 0, c.Machine().Len())
-		var pause time.Duration
+		var pause time.Duration // remaining time without grants after a disaster recovery
 		for held := range c.Machine().Held {
 			left := max(0, held.Ends-c.Clock()) // exceeds the lease if the previous leader may still confirm the grant
 			if held.Key == state.PauseKey {

@@ -10,16 +10,17 @@ import (
 
 // This file guards against two clusters of the same name, which would grant the same keys.
 //
-// A cluster created by Recover supersedes the old one: it lists the old node IDs in every hello (hello.go), and
-// an old node that sees the list stops permanently. Any other two clusters are rivals, and neither is known to
-// be the right one. A node refuses to start if it finds a rival, and only reports a rival that appears later.
+// A cluster created by Recover supersedes the old one: it lists the old node IDs in every hello, a node's
+// self-description (hello.go), and an old node that sees the list stops permanently. Any other two clusters are
+// rivals, and neither is known to be the right one. A node refuses to start if it finds a rival, and only
+// reports a rival that appears later.
 
 func errSuperseded(dir, by string) error {
 	return fmt.Errorf("the cluster of the data in %s was replaced by `ticketing cluster recover`, as node %s has reported, "+
 		"and would grant the same keys as the new one: move CLUSTER_DATA_DIR away and start this node again; it then joins the new cluster", dir, by)
 }
 
-// readNotes reads a node's stored notes (notes.go), and fails if its cluster has been superseded.
+// readNotes reads the facts that a node has stored (notes.go), and fails if its cluster has been superseded.
 func readNotes(dir string, id storage.Identity) (*storage.Notes, error) {
 	notes, err := storage.ReadNotes(dir, id.ID)
 	if err != nil {
@@ -39,7 +40,7 @@ func union(lists ...[]uint64) []uint64 {
 // stopIfSuperseded stops the node permanently if h comes from a cluster that supersedes its own. Any member's
 // ID in h.Supersedes proves that, since this node may have joined after the recovered data was written.
 func (n *Node) stopIfSuperseded(h *hello) {
-	v, own := n.view.Load(), n.peers.Load().supersedes
+	v, own := n.view.Load(), n.peers.Load().supersedes // own: the IDs that this cluster supersedes
 	ours := func(id uint64) bool { return (id == n.id || v.isMember(id)) && !slices.Contains(own, id) }
 	if h.Cluster == n.cfg.Cluster && !v.isMember(h.ID) && slices.ContainsFunc(h.Supersedes, ours) {
 		n.updatePeers(func(t *peerTable) { t.supersededBy = fmt.Sprintf("%s at %s", h.Node, h.Peer) })
@@ -52,7 +53,7 @@ func (n *Node) stopIfSuperseded(h *hello) {
 func (l *links) rival() (found *helloAnswer) {
 	for _, p := range l.known {
 		switch answer := &l.infoOf(p).helloAnswer; {
-		case answer.hasMember(l.node.id) && !answer.CheckingDisk:
+		case answer.hasMember(l.node.id) && !answer.CheckingDisk: // this node's cluster is running
 			return nil
 		case l.node.isRival(answer):
 			found = answer
@@ -61,7 +62,8 @@ func (l *links) rival() (found *helloAnswer) {
 	return found
 }
 
-// isRival reports whether an answer is from another cluster of this name that can grant keys.
+// isRival reports whether an answer is from another cluster of this name that can grant keys, because the sender
+// leads it or it has only one joined member. A cluster with one of our present or superseded members is no rival.
 func (n *Node) isRival(a *helloAnswer) bool {
 	v, superseded := n.view.Load(), n.peers.Load().supersedes
 	joined := 0
@@ -69,7 +71,7 @@ func (n *Node) isRival(a *helloAnswer) bool {
 		if v.isMember(m.ID) || slices.Contains(superseded, m.ID) {
 			return false
 		}
-		if m.ID != 0 {
+		if m.ID != 0 { // 0: added, but not joined yet
 			joined++
 		}
 	}
@@ -88,7 +90,7 @@ func (n *Node) otherClusters(t *peerTable, v *view) (all []string) {
 	for _, m := range v.Members {
 		switch h := t.named(m.Name); {
 		case time.Since(h.answeredAt) >= unreachableAfter:
-		case slices.Contains(t.supersedes, h.ID): // release 0.2.0 does not stop by itself
+		case slices.Contains(t.supersedes, h.ID): // version 0.2.0 does not stop by itself
 			all = append(all, fmt.Sprintf("CLUSTER_DATA_DIR: %s runs with data from before the recovery, and may grant the same keys; "+
 				"stop it, and start it with an empty directory", m.Name))
 		case n.isRival(&h.helloAnswer):

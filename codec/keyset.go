@@ -10,7 +10,7 @@ import (
 // separated by spaces. No key contains a space, so a set of one key is just that key.
 const (
 	MaxSetKeys = 16
-	MaxKeySet  = MaxSetKeys*(MaxKey+1) - 1 // bytes
+	MaxKeySet  = MaxSetKeys*(MaxKey+1) - 1 // bytes, including spaces
 )
 
 // JoinKeys returns the key set of legal keys, given in any order. Duplicates count once.

@@ -5,11 +5,11 @@ import (
 	"errors"
 )
 
-// Reply is one frame from the server (§1).
+// Reply is one frame from the server (docs/reference/protocol.md §1).
 type Reply struct {
 	Op    Op
 	Token uint64 // OpGranted, OpReleased, OpExtended, OpNotHeld; otherwise 0
-	Owner uint64 // OpGranted, OpTimeout, OpBusy; otherwise 0
+	Owner uint64 // the acquire's ID in OpGranted, OpTimeout, OpBusy; otherwise 0
 	Text  []byte // the key; the address of OpMoved and OpLeader; the reason of OpError. Aliases the input.
 }
 
@@ -34,7 +34,7 @@ func ParseReply(b []byte, r *Reply) (n int, err error) {
 		*r = Reply{Op: OpKeepAlive}
 		return 1, nil
 	}
-	var head int
+	var head int // bytes before the text
 	switch op {
 	case OpGranted:
 		head = grantedHead
@@ -49,7 +49,7 @@ func ParseReply(b []byte, r *Reply) (n int, err error) {
 		return 0, nil
 	}
 	text := b[head:min(len(b), MaxFrame+1)]
-	length, clean := plainPrefix(text), true
+	length, clean := plainPrefix(text), true // clean: only legal key characters
 	if length == len(text) || text[length] != '\n' {
 		length, clean = scanRest(text, length)
 	}

@@ -15,8 +15,8 @@ import (
 //
 // A request that gets no permit pauses its session (its client connection): the request and all later input
 // wait, and TCP applies backpressure (§4.3). The session joins the queue of its userBudget. When permits
-// return, each loop resumes the budgets round robin, and the sessions of each in FIFO order. Only users and
-// the HTTP API wait with an acquire, and only with ACCESS_FILE; other clients' acquires are refused as busy.
+// return, each loop resumes the budgets round robin, and the sessions of each in FIFO order. An acquire waits like
+// this only with ACCESS_FILE, and only if it is from a user or the HTTP API. Other acquires are refused as busy.
 //
 // With ACCESS_FILE, one user must not be able to exhaust a budget for the others. So each tenant (usually one
 // user) counts the permits that it holds, and gets another only while that count is less than the number still
@@ -29,8 +29,8 @@ import (
 // one node. It survives a reload of ACCESS_FILE.
 type tenant struct {
 	budgets  [permitKinds]userBudget
-	getsBusy bool // set for AUTH_SECRET: its acquires use the server-wide budget directly, and are refused at its limit
-	clients  tenantClients
+	getsBusy bool          // set for AUTH_SECRET: its acquires use the server-wide budget directly, and are refused at its limit
+	clients  tenantClients // for max_connections (surplus.go)
 }
 
 // userBudget is a tenant's part of one server-wide budget. Sessions without a tenant all use the same one,
@@ -39,7 +39,7 @@ type userBudget struct {
 	kind    permitKind
 	perPass int           // how many sessions a loop resumes in one pass of the poller
 	used    atomic.Int32  // permits held; stays 0 for releaseLane, which may thus use the whole budget (see level)
-	waiting atomic.Int32  // the number of queued sessions, on all loops
+	waiting atomic.Int32  // queued sessions, on all loops
 	queues  []budgetQueue // indexed by loop; each loop accesses only its own
 }
 
@@ -54,7 +54,7 @@ type budgetScheduler struct {
 	due       queue.Queue[*userBudget] // budgets with waiting sessions, the least recently served first
 	served    []*userBudget            // budgets served in this pass, which go to the back of due
 	current   *userBudget              // the budget whose session is being resumed
-	allowance int                      // permits that this session may still take ahead of waiting sessions
+	allowance int                      // permits that the resumed session may still take ahead of waiting ones
 }
 
 func newTenant(loops int) *tenant {
@@ -71,7 +71,7 @@ func newReleaseLane(loops int) *userBudget {
 
 func (l *loop) setTenant(s *session, t *tenant) { s.tenant, l.slots[s.id.Slot].tenant = t, t }
 
-// level returns the server-wide use below which this budget may take another permit.
+// level returns the server-wide count of permits below which this budget may take another.
 func (budget *userBudget) level() int {
 	if used := int(budget.used.Load()); used > 0 {
 		return budgetLevels[budget.kind].ceiling - used
@@ -156,8 +156,8 @@ func (srv *Server) freeReleasePermits(n int) {
 }
 
 // returnTenantPermit subtracts the permit of an answered request from its tenant's count. The session may have
-// closed, so its slot, which names the tenant, is not reused until the last such permit is back. Hence, if the
-// slot has a new generation, the request counted against no tenant.
+// closed, so its entry in l.slots, which names the tenant, is not reused until the last such permit is back. A
+// reused entry (another gen) thus means that the request counted against no tenant.
 func (l *loop) returnTenantPermit(id shard.Session, p permitKind) {
 	sl := &l.slots[id.Slot]
 	if sl.gen != id.Gen || p == acquirePermit && sl.tenant.getsBusy {
@@ -197,7 +197,8 @@ func (l *loop) relist(budget *userBudget) {
 	}
 }
 
-// serveBudget resumes up to limit sessions while the budget has room, and reports whether it resumed any.
+// serveBudget resumes up to limit sessions while the budget has room, and reports whether it resumed any. It
+// drops sessions that are no longer open, and stops if a panic has broken the thread.
 func (l *loop) serveBudget(budget *userBudget, limit int) bool {
 	q, resumed := &budget.queues[l.idx].sessions, 0
 	for resumed < limit && q.Len() > 0 && ((*q.At(0)).state != open || l.hasRoom(budget)) && !l.thread.Load().broken {

@@ -12,14 +12,16 @@ import (
 
 // diskQueue has a loop's answers that wait for a write to a single node's state directory.
 //
-// After a crash, the server pauses for the longest lease that it has written down; leases up to that length
-// are covered. An acquire with a longer lease raises that length; an extension beyond it stores the hold with
-// its key (persister.go). The shard executes every request at once, but the answer waits here until the
-// persister has written what a crash must not lose: the change of a stored hold, or a pause that covers a
-// grant's lease. Later answers about the same hold wait behind it, and all others pass. If the write fails,
-// uncovered grants and the extensions that lengthen a lease are undone.
+// After a crash, the server grants nothing for as long as the longest lease that it has written down. This pause
+// "covers" leases up to that length. An acquire with a longer lease raises the length. An extension beyond it
+// instead stores the hold (the granted lock) on disk. The persister (persister.go) does the writing.
+//
+// The shard executes every request at once, but the answer waits here until the disk has what a crash must not
+// lose: the change of a stored hold, or a pause that covers a grant's lease. Later answers about the same hold
+// wait behind it, and all others pass. If the write fails, uncovered grants and the extensions that lengthen a
+// lease are undone.
 type diskQueue struct {
-	submitted uint64            // the number of changes given to the persister so far
+	submitted uint64            // changes given to the persister so far
 	answers   []queuedAnswer    // the waiting answers, in the order of their decisions
 	orderKeys map[orderKey]bool // the order keys of those answers
 }
@@ -32,7 +34,7 @@ type queuedAnswer struct {
 }
 
 // orderKey groups the answers that must keep their order: those about one token and its keys, on one session
-// (E8.4). Token 0 stands for the grants of the keys, and for the cancels and probes (releases of token 0) that
+// (protocol-extensions.md E8.4). Grants use token 0, as do the cancels and probes (releases of token 0) that
 // must not overtake them.
 type orderKey struct {
 	session shard.Session
@@ -67,7 +69,7 @@ func (q *diskQueue) add(queued *queuedAnswer) {
 // extend extends a lease on the shard. If the pause after a crash would not cover it, the hold is stored.
 func (l *loop) extend(x *shard.Extension) shard.Outcome {
 	p := l.srv.persister
-	x.Store = p != nil && !(p.granting.Load() && p.covers(x.Seconds))
+	x.Store = p != nil && !(p.granting.Load() && p.covers(x.Seconds)) // covers reflects the disk only while granting
 	x.Unstorable = x.Store && p.failing.Load()
 	o := l.shard.ExtendWith(l.now, x)
 	if o == shard.Extended && x.Store && x.Seconds <= codec.MaxLease && !x.Keep {
@@ -85,7 +87,7 @@ func (l *loop) admitLongerLease(s *session, m *message) bool {
 		l.reply(s, m, codec.StatusBusy)
 	case s.channelEntry == nil:
 		s.pause = untilWritten
-	default: // at level 2 of the protocol extensions only the grant waits, not the session
+	default: // a client with level 2 of the protocol extensions is not paused: only its grant waits
 		return true
 	}
 	return false
@@ -101,10 +103,11 @@ func (l *loop) isUncovered(m *message) bool {
 	return m.outcome == shard.Granted && !l.srv.persister.covers(m.Seconds)
 }
 
-// awaitDisk queues an answer if it has to wait, and reports whether it did. A request's first answer is then
-// the interim Pending, which returns its permit, so a slow disk holds up no other request.
+// awaitDisk queues an answer if it has to wait, and reports whether it did. The session then gets the interim
+// answer Pending, which returns the request's permit (budgets.go), so a slow disk holds up no other request.
 func (l *loop) awaitDisk(m *message) bool {
 	queued := queuedAnswer{message: *m}
+	// An extension waits for its hold's latest change, if any. So does a release, unless the disk is failing.
 	if m.kind == fromClient && (m.outcome == shard.Extended || m.outcome == shard.Released && !l.srv.persister.failing.Load()) {
 		for i, c := range slices.Backward(l.shard.Changes()) {
 			if c.Token == m.Token && bytes.Equal(c.Keys, m.Keys) {
@@ -136,7 +139,7 @@ func (l *loop) submitChanges() {
 // revertExtensions refuses and undoes the extensions that a failed write has not stored. One that shortens a
 // lease stands, because a write that seems to have failed may yet store it.
 func (l *loop) revertExtensions(all []queuedAnswer) {
-	covered := map[holdID]lease.Instant{}
+	covered := map[holdID]lease.Instant{} // the earliest expiry that the disk may have for each hold
 	for i := range all {
 		c := &all[i].change
 		id := holdID{c.Token, string(c.Keys)}

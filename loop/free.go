@@ -19,8 +19,8 @@ type operatorReleases struct {
 	waiting map[uint64]chan shard.Outcome
 }
 
-// Free releases a key for an operator, with all other keys of its set, and the next waiter gets it. If the
-// token does not hold the key, Free changes nothing and returns false. In a cluster it returns once the
+// Free releases a key for an operator, with all keys that were locked together with it, and the next waiter gets
+// it. If the token does not hold the key, Free changes nothing and returns false. In a cluster it returns once the
 // release is committed. After the error of ctx, and after ErrUnknown, the release may or may not take effect.
 func (srv *Server) Free(ctx context.Context, key string, token uint64) (freed bool, err error) {
 	lock, _, _, err := srv.Lock(ctx, key, 0)
@@ -34,8 +34,8 @@ func (srv *Server) Free(ctx context.Context, key string, token uint64) (freed bo
 	return n == 1, err
 }
 
-// noteFreed adds to the history that an operator freed a key which only the pause after a crash had locked.
-// The shard makes no note, because the key had no known hold.
+// noteFreed adds to the history that an operator freed a key whose holder was unknown, as all are for a while
+// after a crash (shard/pause.go). The shard reports only the end of known holds.
 func (srv *Server) noteFreed(key []byte) {
 	if srv.cfg.Observer != nil {
 		dst, _ := srv.shardOf(key)
@@ -44,12 +44,12 @@ func (srv *Server) noteFreed(key []byte) {
 	}
 }
 
-// freesPerTurn is how many holds the loops free in one turn: about a millisecond.
+// freesPerTurn is how many holds the loops free in one turn: about a millisecond's work.
 const freesPerTurn = 1024
 
 // FreeAll is Free for several holds, each named by Token and by Key or Set. It returns how many it has freed.
 func (srv *Server) FreeAll(ctx context.Context, holds []Lock) (freed int, err error) {
-	if err := srv.persister.allowGrants(); err != nil {
+	if err := srv.persister.allowGrants(); err != nil { // a waiter may get a freed key, even just after a crash
 		return 0, err
 	}
 	number, answers := srv.operatorReleases.begin(len(holds))
@@ -71,12 +71,12 @@ func (srv *Server) FreeAll(ctx context.Context, holds []Lock) (freed int, err er
 		}
 	}
 	switch freed = outcomes[shard.Released]; {
-	case outcomes[shard.MaybeDone] > 0 || outcomes[shard.Undone] > 0 && freed > 0:
+	case outcomes[shard.MaybeDone] > 0 || outcomes[shard.Undone] > 0 && freed > 0: // leadership was lost; Undone means not executed
 		return freed, ErrUnknown
 	case outcomes[shard.Undone] > 0:
 		return 0, replica.ErrNotLeader
 	case freed > 0 && srv.persister != nil:
-		_ = srv.persister.write() // or a crash would bring a stored hold back; the persister's own write logs a failure
+		_ = srv.persister.write() // or a crash would restore a hold from disk; the persister's own write logs a failure
 	}
 	return freed, nil
 }

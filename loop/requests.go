@@ -31,7 +31,7 @@ type request struct {
 // random seed, so that no client can choose keys that collide.
 func (srv *Server) shardOf(key []byte) (dst int, hash uint64) {
 	if n := uint64(len(srv.loops)); n > 1 {
-		dst = int((xxhash.Sum64(key) >> 32) * n >> 32)
+		dst = int((xxhash.Sum64(key) >> 32) * n >> 32) // scales 32 bits of the hash to 0..n-1
 	}
 	return dst, maphash.Bytes(srv.seed, key)
 }
@@ -62,19 +62,21 @@ func (l *loop) dispatch(s *session, r *request) bool {
 	m := &r.message
 	m.kind, m.outcome, m.permit, m.session, m.connection, m.client = fromClient, 0, noPermit, s.id, s.holderNumber, s.client
 	target := l.localLoop(r.dst)
-	atOnce := target != nil && !l.member.withholds() && m.set() == nil // the request executes right here, so it needs no in-flight permit
+	// atOnce: the request executes right here (same thread, no cluster, one key), so it needs no permit from the
+	// budgets of requests in flight (budgets.go).
+	atOnce := target != nil && !l.member.withholds() && m.set() == nil
 	switch {
 	case m.Verb == codec.VerbInvalid:
 		return l.answerNow(s, m, m.Fault)
 	case !l.member.leads():
 		return l.redirect(s, m)
-	case s.surplus:
+	case s.surplus: // the session exceeds its user's max_connections
 		return l.dispatchSurplus(s, m)
 	case s.needsAccessCheck(m) && s.denies(m):
 		return l.deny(s, m)
 	case m.Verb == codec.VerbAcquire:
 		if !l.admitAcquire(s, m, atOnce) {
-			return s.pause == running
+			return s.pause == running // true if it was answered as busy
 		}
 	case m.Verb == codec.VerbHello2:
 		return l.handleHello2(s, m)
@@ -98,13 +100,13 @@ func (l *loop) dispatch(s *session, r *request) bool {
 	return true
 }
 
-// admitAcquire checks that the state directory covers an acquire's lease, and that the budget of acquires in
-// flight has room. If it returns false, the acquire has been answered as busy, or s is paused.
+// admitAcquire checks that an acquire's lease is safe across a crash (diskqueue.go), and that the budget of
+// acquires in flight has room. If it returns false, the acquire has been answered as busy, or s is paused.
 func (l *loop) admitAcquire(s *session, m *message, atOnce bool) bool {
 	if !l.srv.persister.covers(m.Seconds) && !l.admitLongerLease(s, m) {
 		return false
 	}
-	if s.tenant != nil && !s.tenant.getsBusy {
+	if s.tenant != nil && !s.tenant.getsBusy { // waits instead of getting busy
 		if !atOnce && !l.takePermit(s, m, acquirePermit) {
 			return false
 		}
@@ -115,7 +117,7 @@ func (l *loop) admitAcquire(s *session, m *message, atOnce bool) bool {
 	} else if !atOnce {
 		m.permit = acquirePermit
 	}
-	if m.ClockMillis != 0 && m.WaitedMillis != 0 {
+	if m.ClockMillis != 0 && m.WaitedMillis != 0 { // a repeated acquire: credit its time in transit
 		m.WaitedMillis += s.channelEntry.delayMillis(l.now, m.ClockMillis)
 	}
 	return true
@@ -131,7 +133,7 @@ func (l *loop) redirect(s *session, m *message) bool {
 	return true
 }
 
-// answerNow appends the reply to a request. It returns true, as the result for dispatch.
+// answerNow replies, and returns true as the result for dispatch.
 func (l *loop) answerNow(s *session, m *message, status codec.Status) bool {
 	l.reply(s, m, status)
 	return true
@@ -178,7 +180,7 @@ func (l *loop) answer(m *message) {
 	if invariants.Debug {
 		defer s.checkCounts()
 	}
-	if m.kind != waitResult { // a wait's outcome only adds a reply, which marks s as dirty anyway
+	if m.kind != waitResult { // a wait's outcome only adds a reply, which schedules the flush anyway
 		l.markDirty(s)
 	}
 	switch {
@@ -197,7 +199,7 @@ func (l *loop) answer(m *message) {
 	case o == shard.Parked: // the outcome follows
 		s.parked++
 	case (o == shard.Undone || o == shard.MaybeDone) && !s.parser.FailsPerRequest():
-		s.doubt = max(s.doubt, doubtOf(o))
+		s.doubt = max(s.doubt, doubtOf(o)) // the session's last frame reports such failures together
 	case o == shard.Undone:
 		l.reply(s, m, l.notExecuted(s))
 	default:
@@ -234,8 +236,8 @@ func (l *loop) releaseGrant(keys []byte, token uint64) {
 	l.toShard(l.srv.address(&m, keys), &m)
 }
 
-// removeWaiters removes the waiters of s from the queues of all shards (§3.7). In a shutdown each waiter of a
-// protocol 3 session gets a reply; for other sessions the last frame answers them all.
+// removeWaiters removes the waiters of s from the queues of all shards (protocol.md §3.7). In a shutdown each
+// waiter of a protocol 3 session gets a reply; for other sessions the last frame answers them all.
 func (l *loop) removeWaiters(s *session) {
 	if !s.mayHaveWaiters {
 		return

@@ -6,12 +6,13 @@ import "ticketing.example/lease"
 // passed around as its index i and its pointer e. If the key is held, the attempt is parked: it waits in the
 // key's queue (queue.go).
 
-// Acquire handles a request for a lock (§3). It returns the outcome, and the token if the key was granted.
+// Acquire handles a request for a lock (protocol.md §3). It returns the outcome, and the token if it is Granted.
 // Parked means that the attempt waits in the key's queue; an Event of a later command has the final outcome.
 // For a key set (set.go) the outcome is always Pending.
 //
-// For a new key or shared hold, the budget of keys is checked before the tokens. For a held key, the limit of
-// its queue is checked before the budget of waiters. A refused attempt changes nothing.
+// The order of checks decides which refusal is returned. For a new key or shared hold, the limit on keys precedes
+// the supply of tokens. For a held key, the limit of its queue precedes that on all waiters. A refused attempt
+// changes nothing.
 func (s *Shard) Acquire(now lease.Instant, a *Attempt) (Outcome, uint64) {
 	s.catchUp(now)
 	if a.Set != nil {
@@ -27,8 +28,8 @@ func (s *Shard) Acquire(now lease.Instant, a *Attempt) (Outcome, uint64) {
 	return Granted, token
 }
 
-// admit grants, queues or refuses an attempt on one key. A nonzero part is a key of a set (set.go), which is
-// reserved instead of granted.
+// admit grants, queues or refuses an attempt on one key. If the key belongs to a set (set.go), part is its nonzero
+// index in s.parts, and the key is only reserved for the set.
 func (s *Shard) admit(now lease.Instant, a *Attempt, part uint32) (Outcome, uint64) {
 	fragment := fragmentOf(a.Hash)
 	t, pos, i, e := s.find(fragment, a.Key)
@@ -36,7 +37,8 @@ func (s *Shard) admit(now lease.Instant, a *Attempt, part uint32) (Outcome, uint
 		t, pos, i, e = s.lookup(now, fragment, a.Key)
 	}
 	if i == 0 {
-		// In the pause after a crash, a key without an entry counts as held by an unknown client (pause.go).
+		// After a crash, grants pause until forgotten leases have expired. Meanwhile a key without an entry counts as
+		// held by an unknown client (pause.go).
 		paused := now < s.pausedUntil
 		switch {
 		case !paused:
@@ -52,9 +54,10 @@ func (s *Shard) admit(now lease.Instant, a *Attempt, part uint32) (Outcome, uint
 		}
 		if i, e = s.add(now, t, pos, fragment, a.Key); paused {
 			s.makeUnknown(i, e)
-			e.flags |= unclaimed
+			e.flags |= unclaimed // the key does not count against its quota yet
 		}
 	}
+	// A set that has reserved keys must not wait for a full quota, or sets could deadlock.
 	if e.lacksPermit() && s.hasReserved(part) {
 		return BusyQuota, 0
 	}
@@ -65,7 +68,7 @@ func (s *Shard) admit(now lease.Instant, a *Attempt, part uint32) (Outcome, uint
 	}
 	o, token := s.grant(now, a, part, i, e, 0)
 	if o != Granted {
-		s.promote(now, i, e) // releases the permits that were taken
+		s.promote(now, i, e) // removes the entry if it stays vacant, which returns its permits
 	}
 	return o, token
 }
@@ -85,7 +88,7 @@ func (s *Shard) grant(now lease.Instant, a *Attempt, part, i uint32, e *entry, s
 		s.reserve(part, i, e)
 		return Granted, 0
 	}
-	if a.Limit > 1 && s.journal.forbidsExtendedRecords() {
+	if a.Limit > 1 && s.journal.forbidsExtendedRecords() { // a cluster member is too old for shared holds
 		return Unsupported, 0
 	}
 	if e.kind == sharedKey {
@@ -106,7 +109,7 @@ func (s *Shard) grant(now lease.Instant, a *Attempt, part, i uint32, e *entry, s
 	}
 	s.longestLease = max(s.longestLease, a.LeaseSeconds)
 	switch {
-	case s.journal != nil:
+	case s.journal != nil: // a cluster starts the lease at the commit
 		s.recordGrant(i, e)
 	case e.kind == exclusive && s.readExtra(e).part == 0: // promote schedules the expiry if there are waiters
 		e.deadline = now.Add(lease.Seconds(a.LeaseSeconds))

@@ -10,19 +10,19 @@ import (
 )
 
 // quotaQueue lists the keys whose first waiter is blocked only by a full quota, the limit on holds under one
-// key prefix (quotas.go). They are shared keys with room for another holder, and keys whose pause after a
-// crash is over (pause.go).
+// key prefix (quotas.go). They are shared keys with room for another holder, and keys that were locked as a
+// precaution after a crash, until that pause ended (pause.go).
 //
-// A permit that this shard releases goes to these keys before the next command. Other shards do not announce
-// their releases, so the shard also polls while it has such keys.
+// Room in the quota that this shard frees goes to these keys before its next command. Other shards do not
+// announce the room that they free, so the shard also polls while it has such keys.
 type quotaQueue struct {
 	quota   *quota.Quota        // nil after a reload has replaced the quota
-	entries queue.Queue[uint32] // oldest first; an item is stale unless its entry has inQuotaQueue set
+	entries queue.Queue[uint32] // entry indexes, oldest first; stale unless the entry has inQuotaQueue set
 }
 
 const (
 	quotaPollInterval               = 2 * time.Millisecond
-	immediately       lease.Instant = 1 // a retryAt that is due at the next command
+	immediately       lease.Instant = 1 // a Shard.retryAt that is due at the next command
 )
 
 // quotaQueueOf returns the position of q's queue in s.quotaQueues, or -1.
@@ -45,7 +45,7 @@ func (s *Shard) waitForQuota(now lease.Instant, i uint32, e *entry) {
 }
 
 func (s *Shard) retryQuotaQueues(now lease.Instant) {
-	for at := range s.quotaQueues { // promote may append
+	for at := range s.quotaQueues { // retryFirst may append
 		for range s.quotaQueues[at].entries.Len() {
 			if !s.retryFirst(now, &s.quotaQueues[at]) {
 				break
@@ -58,7 +58,7 @@ func (s *Shard) retryQuotaQueues(now lease.Instant) {
 	}
 }
 
-// retryFirst offers the oldest key in st to its waiters. It returns false if the quota is still full.
+// retryFirst offers the oldest key in blocked to its waiters. It returns false if the quota is still full.
 func (s *Shard) retryFirst(now lease.Instant, blocked *quotaQueue) bool {
 	i := *blocked.entries.At(0)
 	if !s.entries.Has(i) || !s.readExtra(s.entries.At(i)).inQuotaQueue {
@@ -66,7 +66,7 @@ func (s *Shard) retryFirst(now lease.Instant, blocked *quotaQueue) bool {
 		return true
 	}
 	e := s.entries.At(i)
-	resumed := e.lacksPermit()
+	resumed := e.lacksPermit() // the key's pause is over
 	waits := resumed || e.kind == sharedKey && s.readExtra(e).waiters != 0
 	if q := blocked.quota; waits && q != nil && q.Holds.Used() >= q.Holds.Limit() {
 		return false

@@ -13,29 +13,29 @@ import (
 // clock is never ahead of its predecessor's, and no lease expires early.
 type clock struct {
 	reading       time.Duration // cluster time at now
-	now           time.Duration // process time of the last Ready
-	pausedUntil   time.Duration // process time until which reading does not advance (early.go)
+	now           time.Duration // process time of the last call of Core.Ready
+	pausedUntil   time.Duration // process time until which reading stands still after an early election (early.go)
 	lastEntryTick uint64        // when this node last proposed an entry
 }
 
 // forever is a time that no clock reaches.
 const forever = time.Duration(math.MaxInt64)
 
-// advance moves the clock to the process time now. The clock pauses while an entry takes longer than
-// state.AgreeWithin to be committed and confirmed to the server, because a lease starts only then. A leader that
-// finds that it has stalled verifies its leadership.
+// advance moves the clock to the process time now. A lease starts only when its entry is committed and confirmed
+// to the server, so the clock runs at most state.AgreeWithin beyond the reading in an unconfirmed entry.
 func (c *Core) advance(now time.Duration) {
 	k := &c.clock
 	passed := now - k.now
 	k.reading += max(0, now-max(k.now, k.pausedUntil))
 	k.now = now
+	// A leader whose process has stalled verifies its leadership, unless a recent verification is in flight.
 	if c.role == Leading && passed > leadershipValidFor && (c.verifySeq == 0 || now-c.verifyStart > leadershipValidFor) {
 		c.verifyLeadership()
 	}
 	if b := c.turns.firstEntry(); b != nil {
 		k.reading = min(k.reading, b.clock+state.AgreeWithin)
 	}
-	k.reading = min(k.reading, c.turns.clockLimit)
+	k.reading = min(k.reading, c.turns.clockLimit) // likewise for entries about to be confirmed
 }
 
 // Clock returns the cluster time at the last Ready, minus the time for which the clock will still be paused.

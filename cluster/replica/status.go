@@ -10,9 +10,9 @@ import (
 type Status struct {
 	Cluster      string `json:"cluster"`
 	Node         string `json:"node"`
-	Role         string `json:"role"`          // leader, follower or learner
-	Serving      bool   `json:"serving"`       // the node leads and executes requests
-	Term         uint64 `json:"term"`          // current Raft term
+	Role         string `json:"role"`    // leader, follower or learner
+	Serving      bool   `json:"serving"` // the node leads and executes requests
+	Term         uint64 `json:"term"`
 	Leader       string `json:"leader"`        // the leader's name; empty if unknown
 	LeaderClient string `json:"leader_client"` // the leader's client address
 
@@ -25,9 +25,9 @@ type Status struct {
 	NotReady   string   `json:"not_ready,omitempty"`   // why the node cannot take part in a quorum
 	QuorumLost bool     `json:"quorum_lost,omitempty"` // too few voters answer to elect a leader
 	Mismatches []string `json:"mismatches,omitempty"`  // settings that differ between members, with their values
-	// PauseSeconds is the remaining time after a recovery in which no key is granted.
+	// PauseSeconds is how much longer no key is granted after a disaster recovery.
 	PauseSeconds float64 `json:"pause_seconds,omitempty"`
-	// ExtendedRecords is true if every member supports key sets, limits and holder names.
+	// ExtendedRecords is true if every member supports multi-key locks, shared locks and holder names.
 	ExtendedRecords bool `json:"extended_records"`
 	// CertificateExpires is when other nodes stop accepting this one's certificate; zero without TLS.
 	CertificateExpires time.Time `json:"certificate_expires,omitzero"`
@@ -55,7 +55,7 @@ type Member struct {
 	// Health is the member's last report to this node, or nil before the first.
 	Health *Health `json:"health,omitempty"`
 
-	Slot     *uint8    `json:"slot,omitempty"`     // see Slots; nil if none or unknown
+	Slot     *uint8    `json:"slot,omitempty"`     // index in a protocol 3 client's address list; nil if none or unknown
 	Settings *Settings `json:"settings,omitempty"` // nil if unknown
 	Unfit    string    `json:"unfit,omitempty"`    // why its settings keep it from serving clients
 
@@ -68,7 +68,7 @@ type Settings struct {
 	MaxHoldSeconds int64  `json:"max_hold_seconds"`
 	Access         string `json:"access,omitempty"` // a digest of the rules of ACCESS_FILE; empty: none
 
-	// The remaining fields are empty for releases up to 0.3.0, and are then not compared.
+	// The remaining fields are empty for versions up to 0.3.0, and are then not compared.
 	AdminRequireToken string `json:"admin_require_token,omitempty"` // true or false; also empty without an admin port
 	ClientTLS         string `json:"client_tls,omitempty"`          // off, on or mutual
 }
@@ -85,12 +85,12 @@ type Health struct {
 // Counts are counters since the start of the process.
 type Counts struct {
 	Proposals uint64 `json:"proposals"` // entries this node proposed as leader
-	Turns     uint64 `json:"turns"`     // event loop turns in those entries
+	Turns     uint64 `json:"turns"`     // turns (batches of an event loop's decisions) in those entries
 	Reads     uint64 `json:"reads"`     // read index requests
 	Dropped   uint64 `json:"dropped"`   // turns never proposed because leadership was lost
 	Elections uint64 `json:"elections"` // elections won by this node
 	Leaders   uint64 `json:"leaders"`   // leader changes seen
-	Misfits   uint64 `json:"misfits"`   // entries that did not fit the state, which indicates a defect
+	Misfits   uint64 `json:"misfits"`   // entries that contradicted the state, which indicates a defect
 	Snapshots uint64 `json:"snapshots"` // snapshots written
 }
 

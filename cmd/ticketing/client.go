@@ -51,7 +51,7 @@ type attemptFlags struct {
 	Name          string                  `env:"TICKETING_NAME" shown:"host, program (CMD with lock) and pid" range:"0..96 bytes without control characters" placeholder:"NAME" help:"Holder name that operators see."`
 
 	atomic         bool          // the keys are granted as one set, with one token
-	slots          bool          // the key stands for KEY/1..KEY/N
+	slots          bool          // --slots: the key stands for any one of KEY/1..KEY/N
 	observerConfig client.Config // for a second client, which finds out who holds the key
 }
 
@@ -156,7 +156,7 @@ func (f *attemptFlags) waitForKeys(ctx context.Context, p *process, cl *client.C
 	stop()
 	if signalErr := interrupted(waiting, "waiting for "+strconv.Quote(strings.Join(keys, " "))); signalErr != nil {
 		if t != nil {
-			t.Release(waiting) // sent despite the canceled context; Close waits for the reply
+			t.Release(waiting) // sent despite the canceled context; cl.Close later waits for the reply
 		}
 		return nil, signalErr
 	}
@@ -212,8 +212,9 @@ func (f *attemptFlags) acquireWithRetries(ctx context.Context, p *process, cl *c
 	defer f.reportWait(p, cl, keys, connectDeadline)()
 	for delay := minRetryDelay; ; delay = min(2*delay, maxRetryDelay) {
 		all := opts
+		// Keys are acquired one by one. Extend the first lease if the wait could use up half of it.
 		if len(keys) > 1 && !f.atomic && 2*f.Wait.Value > f.Lease.Value && serverExtends(ctx, cl, time.Until(deadline)/10) {
-			all = append(all, client.AutoExtend()) // waiting for the other keys could use up half of the first lease
+			all = append(all, client.AutoExtend())
 		}
 		all = append(all, client.LongWait(max(0, time.Until(deadline))))
 		t, err := f.acquire(ctx, cl, keys, all)
@@ -247,7 +248,8 @@ func serverExtends(ctx context.Context, cl *client.Client, timeout time.Duration
 	return err == nil && maxHold > 0
 }
 
-// isRetryable reports whether another attempt may succeed.
+// isRetryable reports whether the server was busy, or a grant arrived with too little lease left although a
+// faster one could have had enough.
 func isRetryable(err error) bool {
 	short, late := errors.AsType[*client.InsufficientLeaseError](err)
 	return late && short.Budget < short.Lease || errors.Is(err, client.ErrBusy)

@@ -13,7 +13,7 @@ import (
 	"ticketing.example/internal/credentials"
 )
 
-// AfterApply is a kong hook. It records whether SecretFile came from the flag or from its variable.
+// AfterApply is a kong hook. It records whether SecretFile came from the flag or from AUTH_SECRET_FILE.
 func (f *credentialFlags) AfterApply(ctx *kong.Context) error {
 	f.fileByFlag = slices.ContainsFunc(ctx.Path, func(step *kong.Path) bool {
 		return step.Flag != nil && step.Flag.Name == "secret-file" && !step.Resolved
@@ -21,6 +21,7 @@ func (f *credentialFlags) AfterApply(ctx *kong.Context) error {
 	return nil
 }
 
+// secrets returns the source of the secrets.
 func (f *credentialFlags) secrets(environ []string) *credentials.Secrets {
 	secrets := &credentials.Secrets{ValueName: secretVariable, File: f.SecretFile, FileName: "AUTH_SECRET_FILE (--secret-file)"}
 	if !f.fileByFlag {
@@ -29,8 +30,8 @@ func (f *credentialFlags) secrets(environ []string) *credentials.Secrets {
 	return secrets
 }
 
-// loadSecrets loads the secrets from AUTH_SECRET or the secret file. It refuses both variables together: an
-// inherited AUTH_SECRET_FILE may give access to far more keys than the AUTH_SECRET that was meant.
+// loadSecrets loads the secrets, and sets f.ownsSecretVariable. It refuses AUTH_SECRET together with
+// AUTH_SECRET_FILE: an inherited file may give access to far more keys than the secret that was meant.
 func (f *credentialFlags) loadSecrets(environ []string) (*auth.Secrets, error) {
 	source := f.secrets(environ)
 	all, err := source.Load()
@@ -42,7 +43,7 @@ func (f *credentialFlags) loadSecrets(environ []string) (*auth.Secrets, error) {
 	return all, err
 }
 
-// containsSecret reports whether a line of the text is one of the secrets.
+// containsSecret reports whether a line of text is a secret.
 func containsSecret(text string, secrets *auth.Secrets) bool {
 	return slices.ContainsFunc(strings.Split(string(auth.DecodeText([]byte(text))), "\n"), func(line string) bool {
 		return secrets.AcceptsBearer(strings.Trim(line, " \t\r"))
@@ -50,7 +51,7 @@ func containsSecret(text string, secrets *auth.Secrets) bool {
 }
 
 // firstSecret returns the secret for client.Config. It keeps a leading byte order mark, so that the client
-// tries both variants: older servers take the mark for a part of the secret.
+// tries the secret with and without it: older servers take the mark for a part of the secret.
 func firstSecret(secrets *auth.Secrets) []byte {
 	secret, marked := secrets.First()
 	if marked != nil {

@@ -37,7 +37,6 @@ func (c *statusCmd) Run(ctx context.Context, p *process) error {
 	return writeStatus(p.stdout, &status)
 }
 
-// writeStatus writes a node's status as tables.
 func writeStatus(out io.Writer, s *api.Status) error {
 	var text bytes.Buffer
 	uptime := time.Duration(s.UptimeSeconds * float64(time.Second)).Round(time.Second)

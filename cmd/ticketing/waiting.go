@@ -76,9 +76,9 @@ func (f *attemptFlags) findHolder(ctx context.Context, keys []string, found chan
 	defer cl.Close()
 	ctx, cancel := context.WithTimeout(ctx, holderLookupTimeout)
 	defer cancel()
-	// Keys are acquired in sorted order, so this process may itself hold those before the one that it waits for.
+	// Keys are acquired in sorted order, so this process may itself hold the earlier ones: search from the last.
 	for _, key := range slices.Backward(slices.Sorted(slices.Values(keys))) {
-		if f.slots {
+		if f.slots { // --slots locks one of KEY/1..KEY/N
 			key += "/1"
 		}
 		if info, err := cl.Inspect(ctx, key); err == nil && info.Waiters > 0 {

@@ -65,7 +65,7 @@ func programName(w http.ResponseWriter, _ *http.Request) {
 // at least one request is collecting the profile.
 type contentionProfile struct {
 	name string
-	on   func() (off func())
+	on   func() (off func()) // enables sampling
 
 	mu     sync.Mutex
 	active int    // requests that are collecting now

@@ -37,7 +37,7 @@ func Serve(agent Agent, in io.Reader, out io.Writer, onHeartbeat func()) error {
 			case beats <- struct{}{}:
 			default:
 			}
-			if len(line) > 1 {
+			if len(line) > 1 { // not a heartbeat
 				requests <- line
 			}
 		}

@@ -12,7 +12,8 @@ import (
 	"time"
 )
 
-// request is one JSON line to the driver; see docs/guide/write-a-client.md. Fields are grouped by the value of Do.
+// request is one JSON line to the driver, the program that wraps the client under test. Fields are grouped by the
+// value of Do; docs/guide/write-a-client.md defines them.
 type request struct {
 	ID int    `json:"id"`
 	Do string `json:"do"`
@@ -27,10 +28,10 @@ type request struct {
 	Key    *string  `json:"key,omitempty"`
 	Wait   *seconds `json:"wait,omitempty"`
 	Lease  *seconds `json:"lease,omitempty"`
-	Budget *seconds `json:"budget,omitempty"`
+	Budget *seconds `json:"budget,omitempty"` // minimum lease that a grant must have left
 	Extend bool     `json:"extend,omitempty"`
 
-	// Protocol extensions. An acquire with Keys asks for a set.
+	// Protocol extensions. An acquire with Keys locks them together.
 	Name     string  `json:"name,omitempty"` // open, hold, job
 	Limit    *int    `json:"limit,omitempty"`
 	Shared   bool    `json:"shared,omitempty"`
@@ -38,10 +39,10 @@ type request struct {
 
 	// run, which also takes the fields of acquire
 	Keys []string `json:"keys,omitempty"`
-	Keep seconds  `json:"keep,omitempty"`
+	Keep seconds  `json:"keep,omitempty"` // how long the keys stay locked after the work
 
-	Form string `json:"form,omitempty"` // job: hold, lock or lead
-	Step string `json:"step,omitempty"` // step; Call is the job's ID
+	Form string `json:"form,omitempty"` // job (work under a lock, directed step by step): the client call hold, lock or lead
+	Step string `json:"step,omitempty"` // step: the work's next action; Call is the job's ID
 
 	Ticket int    `json:"ticket,omitempty"` // release, held: the id of the acquire
 	Token  string `json:"token,omitempty"`  // release by key and token
@@ -54,21 +55,21 @@ type seconds float64
 type report struct {
 	ID      int    `json:"id"`
 	Result  string `json:"result"`
-	Reason  string `json:"reason"`  // not_granted: timeout, busy or not_held
-	Token   string `json:"token"`   // granted: a decimal number
-	Message string `json:"message"` // the error's text
+	Reason  string `json:"reason"` // not_granted: timeout, busy or not_held
+	Token   string `json:"token"`  // granted: a decimal number
+	Message string `json:"message"`
 
 	Confirmed  *bool `json:"confirmed"`  // released: the server confirmed the release
 	Extensions bool  `json:"extensions"` // open: the client supports the protocol extensions
-	Level      int   `json:"level"`      // open: 2 if the client also supports level 2, hold and inspect
+	Level      int   `json:"level"`      // open: 2 if it also supports the extensions' second level, hold and inspect
 	MinLevel   int   `json:"min_level"`  // open: 1 if the client extends leases only on servers with the extensions
 
 	// open
-	Jobs        bool     `json:"jobs"` // the driver has the requests job and step
-	Differences []string `json:"differences"`
-	HoldNames   bool     `json:"hold_names"` // hold and lead take a name
+	Jobs        bool     `json:"jobs"`        // the driver has the requests job and step
+	Differences []string `json:"differences"` // permitted deviations from the rules for jobs (client-rules.md §9.8)
+	HoldNames   bool     `json:"hold_names"`  // hold and lead take a name
 
-	// the step "look"
+	// the step "look", in which a job's work reports its state
 	Run  int  `json:"run"` // counts the runs of the work, from 1
 	Held bool `json:"held"`
 	Told int  `json:"told"` // how often this run was told to stop
@@ -92,12 +93,12 @@ const (
 	unsupported   = "unsupported"
 )
 
-// driver is a child process that wraps the client under test. A goroutine matches its reports to requests.
+// driver is the driver's child process. A goroutine matches its reports to requests.
 type driver struct {
 	cmd    *exec.Cmd
 	in     io.WriteCloser
 	stderr bytes.Buffer
-	exited chan struct{} // closed when the process has exited
+	exited chan struct{}
 
 	mu          sync.Mutex
 	lastID      int
@@ -191,7 +192,6 @@ func (d *driver) shutDown() {
 	<-d.exited
 }
 
-// failed returns the driver's first violation of the kit's protocol, or nil.
 func (d *driver) failed() error {
 	d.mu.Lock()
 	defer d.mu.Unlock()

@@ -13,8 +13,8 @@ import (
 )
 
 // relay simulates the network in front of a scripted server: it delays or drops connections. It also imitates
-// max_connections: when full, it admits only a connection that replaces an earlier one. The client's second hello
-// frame says so by naming the same channel, its connection slot (E12.4).
+// a user's max_connections: when full, it admits only a connection that replaces an earlier one. The client's second
+// hello frame says so by naming the same channel, a number that a reconnect keeps (protocol-extensions.md E12.4).
 type relay struct {
 	mu      sync.Mutex
 	conns   []*relayedConn
@@ -43,7 +43,7 @@ type relayedConn struct {
 	closeOnce      sync.Once
 }
 
-// serveRelayed starts a level 2 server behind a relay, and opens a client for it.
+// serveRelayed starts a server with level 2 of the protocol extensions behind a relay, and opens a client for it.
 func (r *run) serveRelayed() (*server, *relay) {
 	n := &relay{}
 	r.closers = append(r.closers, n.shutDown)
@@ -170,7 +170,7 @@ func (c *relayedConn) Read(p []byte) (int, error) {
 
 // readHellos returns how much of data the server may see. A refused connection shows only its first hello.
 func (c *relayedConn) readHellos(data []byte) int {
-	const digits = 8
+	const digits = 8 // the channel, in hex, follows Hello2Token
 	known := len(c.hellos)
 	c.hellos = append(c.hellos, data...)
 	before, text, _ := bytes.Cut(c.hellos, binary.BigEndian.AppendUint64(nil, codec.Hello2Token))
@@ -182,7 +182,7 @@ func (c *relayedConn) readHellos(data []byte) int {
 		return len(data)
 	}
 	c.refused.Store(true)
-	unread := max(0, len(before)-1-known) // the second hello's op precedes its token
+	unread := max(0, len(before)-1-known) // the bytes of data before the second hello, whose op byte precedes its token
 	if unread == 0 {
 		// The server has the first hello already, and may have answered it.
 		time.AfterFunc(200*time.Millisecond, func() { c.Close() })

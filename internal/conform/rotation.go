@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// rotationCases test a secret file that changes while the client runs.
+// rotationCases test a secret file that changes while the client runs. r.secret sets the server's secret.
 var rotationCases = []Case{
 	{
 		Name: "the secret file is read again for each connection",
@@ -17,8 +17,8 @@ var rotationCases = []Case{
 			for _, next := range []struct{ file, secret string }{
 				{"new\nold\n", "new"},
 				{"\ufeff# rotated\r\nключ\r\n", "ключ"},
-				{"\ufeffmarked\n", "\ufeffmarked"}, // older servers keep the byte order mark
-				{"\xff\xfew\x00i\x00d\x00e\x00\n\x00", "wide"},
+				{"\ufeffmarked\n", "\ufeffmarked"},             // older servers keep the byte order mark
+				{"\xff\xfew\x00i\x00d\x00e\x00\n\x00", "wide"}, // UTF-16
 				{"not \xff UTF-8", "not \xff UTF-8"},
 			} {
 				r.releaseAfterReconnect(s, func() {
@@ -62,7 +62,7 @@ var rotationCases = []Case{
 		Why:  "A second read of a shell's <(command) finds nothing, or blocks.",
 		run: func(r *run) {
 			s, path := r.server(), r.tempFile(nil)
-			r.openJobs(request{Addresses: []string{s.addr}}) // a skipped case must leave no writer behind
+			r.openJobs(request{Addresses: []string{s.addr}}) // a skip must precede the pipe's writer
 			r.secret(s, "piped")
 			r.check(os.Remove(path))
 			r.check(syscall.Mkfifo(path, 0o600))

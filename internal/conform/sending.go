@@ -9,10 +9,11 @@ import (
 	"ticketing.example/codec"
 )
 
-// on applies order to the requests with this op, except probes. The server handles all others normally.
+// on applies order, a scripted server's reaction, to the requests with this op. Other requests, and the
+// liveness probes and MAX_HOLD queries (both have token 0), are served normally.
 func on(op codec.Op, order scripted.Order) scripted.Order {
 	return scripted.Choose(func(f scripted.Frame) scripted.Order {
-		if f.Op != op || f.ID == 0 && op != codec.OpAcquire { // a probe, or the MAX_HOLD query
+		if f.Op != op || f.ID == 0 && op != codec.OpAcquire {
 			return scripted.Honest()
 		}
 		return order

@@ -129,7 +129,6 @@ func (l *Limiter) update(conn net.Conn, state http.ConnState) (evicted net.Conn)
 	return evicted
 }
 
-// victim returns the connection to evict, or nil.
 func (l *Limiter) victim() (oldest *entry) {
 	most := 0
 	for _, idle := range l.idleByHost {

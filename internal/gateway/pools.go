@@ -12,9 +12,9 @@ import (
 // times as many as are free, so a lone user can take three quarters. A user's first permit is never refused.
 type pools struct {
 	mu          sync.Mutex
-	waits       pool // connections of acquires that may wait
+	waits       pool // connections of acquires that may wait; an eighth is left for others
 	others      pool // connections of all other requests
-	unbounded   pool // waiting acquires that no quota limits; part of MAX_TOTAL_WAITERS must remain for non-HTTP clients
+	unbounded   pool // waiting acquires that no quota limits, so that they cannot use up MAX_TOTAL_WAITERS
 	largeBodies pool
 }
 

@@ -21,8 +21,8 @@ type minute struct {
 	rows  []api.TopKey
 }
 
-// topRow returns what a record adds to the sums. Waits below a second do not count unless they timed out,
-// because the shard reports their total separately, in ShortWaits notes.
+// topRow returns what a record (one event of the history) adds to the sums. Waits below a second do not count
+// unless they timed out, because the shard reports their total separately, in ShortWaits notes.
 func (r *record) topRow(key string) (row api.TopKey, counts bool) {
 	row = api.TopKey{Key: key, WaitedSeconds: r.waited.Seconds()}
 	if r.ending == shard.ByTimeout {
@@ -47,8 +47,8 @@ func (t *topKeys) add(key string, r *record, quotas *quota.Table) {
 	}
 }
 
-// mostContended sums rows by key, and keeps at most limit. To be fair between quotas, it takes the most
-// contended key of each quota, then the second of each, and so on.
+// mostContended sums rows by key, and keeps at most limit. To be fair between quotas (key prefixes with their own
+// limits), it takes the most contended key of each quota, then the second of each, and so on.
 func mostContended(rows []api.TopKey, limit int, quotas *quota.Table) []api.TopKey {
 	if quotas == nil {
 		return api.Rank(rows, limit)

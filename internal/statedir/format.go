@@ -23,8 +23,8 @@ import (
 const (
 	headerPrefix = "ticketing state "
 
-	// The versions of the format. extendedVersion is written only if a lock is a key set or has replica.Terms,
-	// so that older releases can read the state whenever they could understand its locks.
+	// The versions of the format. extendedVersion is written only if a lock has several keys or replica.Terms
+	// (such as a holder name), so that older servers can read the state whenever they could understand its locks.
 	version         = "1"
 	extendedVersion = "2"
 	databaseVersion = "3" // the locks are in the database; used while a server runs, and after a crash
@@ -34,7 +34,7 @@ const (
 	// maxStateOverhead is the maximum size of an unpadded state without its lock lines.
 	maxStateOverhead = int64(len(databaseHeader + "tokens 9223372036854775807\npause 4294967295\nend 01234567\n"))
 
-	// bufferSize is also the maximum line length that all releases can read.
+	// bufferSize is also the maximum line length that servers of all versions can read.
 	bufferSize = 64 << 10
 
 	// linePadding is the maximum number of leading zeros in a line. The rest of bufferSize is room for the
@@ -44,8 +44,8 @@ const (
 
 func newChecksum() hash.Hash32 { return crc32.New(crc32.MakeTable(crc32.Castagnoli)) }
 
-// encode writes a state. It adds up to padding bytes as leading zeros, so that the state can fill a reserve
-// (reserve.go). Keys contain neither spaces nor newlines, so they need no quoting.
+// encode writes a state. It adds up to padding bytes as leading zeros, so that the state can fill a file that
+// reserves disk space (reserve.go). Keys contain neither spaces nor newlines, so they need no quoting.
 func encode(out io.Writer, version string, p Plan, locks iter.Seq[Lock], padding int64) error {
 	sum := newChecksum()
 	size := bufferSize
@@ -132,7 +132,6 @@ func checksumLine(sum hash.Hash32) string {
 	return fmt.Sprintf("end %08x\n", sum.Sum32())
 }
 
-// reader reads the lines of a state.
 type reader struct {
 	in  *bufio.Reader
 	sum hash.Hash32 // covers the lines that next has returned
@@ -210,6 +209,7 @@ func decode(in io.Reader, restore func(Lock)) (p Plan, err error) {
 	}
 }
 
+// parseLock parses "lock TOKEN LEASE KEY" or "hold HEXTERMS TOKEN LEASE KEYS". CutKey splits at a space.
 func parseLock(parser *replica.Parser, line []byte) (l Lock, ok bool) {
 	kind, rest := codec.CutKey(line)
 	if ok = string(kind) == "lock"; string(kind) == "hold" {

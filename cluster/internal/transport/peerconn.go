@@ -32,7 +32,7 @@ type PeerConn struct {
 	in             []byte // received bytes that are not parsed yet
 	readBudget     int    // bytes that the current call of receive may still read
 
-	closed atomic.Bool // any goroutine may read it
+	closed atomic.Bool
 }
 
 const (
@@ -126,7 +126,7 @@ func (pc *PeerConn) receive(take func(*raftpb.Message)) error {
 			}
 		}
 		switch {
-		case err == errWouldBlock || err == nil && n < len(room) && pc.tls == nil:
+		case err == errWouldBlock || err == nil && n < len(room) && pc.tls == nil: // without TLS, a short read has drained the socket
 			return nil
 		case err != nil:
 			return err
@@ -216,7 +216,6 @@ type socket struct {
 	peerConn *PeerConn // nil during the handshake
 }
 
-// Read implements net.Conn.
 func (s *socket) Read(b []byte) (int, error) {
 	if s.peerConn != nil {
 		return s.peerConn.readSocket(b)
@@ -224,7 +223,6 @@ func (s *socket) Read(b []byte) (int, error) {
 	return s.Conn.Read(b)
 }
 
-// Write implements net.Conn.
 func (s *socket) Write(b []byte) (int, error) {
 	if s.peerConn != nil {
 		s.peerConn.out = append(s.peerConn.out, b...)
@@ -243,7 +241,6 @@ func TLSListener(ln net.Listener, cfg *tls.Config) net.Listener {
 
 type socketListener struct{ net.Listener }
 
-// Accept implements net.Listener.
 func (l socketListener) Accept() (net.Conn, error) {
 	c, err := l.Listener.Accept()
 	if err != nil {

@@ -21,7 +21,7 @@ import (
 // This file validates a bundle, the configuration files that "cluster prepare" generated for this node, before
 // anything is installed.
 
-// stagingDir holds a copy of the new files during the check. It is in memory, and the run's lock protects it.
+// stagingDir holds a copy of the new files during the check. It is in memory, and lockFile protects it.
 const stagingDir = "/run/ticketing-install"
 
 // loadBundle stores the node's new files in h, after verifying the systemd unit. It first waits for a start
@@ -59,7 +59,7 @@ func (h *Host) check() (warnings []string, err error) {
 	switch other := obs.process["CLUSTER_NODE_ID"]; {
 	case obs.process != nil && other == "" && !h.NoStart:
 		return nil, errors.New("a single server runs here: stop it first, and import its locks if it has any; see docs/operating/cluster.md")
-	case other != "" && !obs.Running:
+	case other != "" && !obs.Running: // the process has another node name than the bundle
 		return nil, fmt.Errorf("node %s runs here: only if it is to be given up, stop it, and move the contents of its data directory away", other)
 	case adminAddr(obs.target) == "" && !h.NoStart:
 		return nil, errors.New("ADMIN_ADDR must have a fixed port, on loopback if you like: reloads and readiness are checked there")
@@ -82,7 +82,7 @@ func (h *Host) check() (warnings []string, err error) {
 			settings[variable] = stagingDir + "/" + name
 		}
 	}
-	if !obs.HasData || obs.OtherCA {
+	if !obs.HasData || obs.OtherCA { // the node is new, or trusts no CA of the bundle
 		h.queryPeers(settings, obs.Disk)
 	}
 	settings["LOG_FORMAT"], settings["LOG_LEVEL"] = "json", "warn"

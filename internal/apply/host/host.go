@@ -28,18 +28,18 @@ const (
 	pollInterval = 100 * time.Millisecond
 )
 
-// Host is the agent of this machine, for one run.
+// Host is the agent of this machine, for one run of "cluster apply" or "cluster install".
 type Host struct {
 	apply.Options
 	variables []string // the names of the server's settings
 	lock      atomic.Pointer[os.File]
-	activity  atomic.Value // string
+	activity  atomic.Value // string: what Do is waiting for
 
 	bundle    *prepare.Bundle
 	wanted    prepare.Settings // the settings in bundle
 	checked   bool             // bundle has passed its check
 	account   account
-	record    record
+	record    record       // the agent's state between runs
 	answers   plan.Answers // replies of the other nodes during the check
 	enabled   bool         // this run has enabled the unit
 	lastStart time.Time    // when this run last started the node
@@ -65,7 +65,7 @@ func (h *Host) Do(request apply.Request) (response apply.Response, _ error) {
 		}
 		h.checked = err == nil
 	case request.Step != nil:
-		h.record.Bootstrapped = h.record.Bootstrapped || request.Bootstrapped
+		h.record.Bootstrapped = h.record.Bootstrapped || request.Bootstrapped // the cluster is known to exist
 		response.ReloadError, err = h.execute(*request.Step)
 	}
 	if h.bundle != nil {
@@ -102,7 +102,7 @@ func (h *Host) execute(step plan.Step) (reloadError string, err error) {
 	if err != nil {
 		return "", err
 	}
-	if step.KeepStopped && obs.unit["ActiveState"] == "activating" {
+	if step.KeepStopped && obs.unit["ActiveState"] == "activating" { // systemd must not start the node with the new files
 		if err := h.systemctl("stop"); err != nil {
 			return "", err
 		}
@@ -132,7 +132,7 @@ func (h *Host) Activity() string {
 	return text
 }
 
-// Close implements apply.Agent.
+// Close releases the lock file.
 func (h *Host) Close() {
 	if lock := h.lock.Swap(nil); lock != nil {
 		lock.Close()
@@ -159,7 +159,7 @@ func (h *Host) takeLock() error {
 	h.activity.Store("waiting for an earlier run to finish")
 	var touched time.Time
 	mtimeChanges := 0
-	err = pollUntil(4*h.Timeout+apply.MaxSilence, func() (bool, error) {
+	err = pollUntil(4*h.Timeout+apply.MaxSilence, func() (bool, error) { // a restart that is rolled back waits four times
 		if err := syscall.Flock(int(f.Fd()), syscall.LOCK_EX|syscall.LOCK_NB); !errors.Is(err, syscall.EWOULDBLOCK) {
 			return true, err
 		}
