@@ -41,8 +41,8 @@ from ticketing import (
 from ticketing._clock import clock
 from ticketing._core import Core
 from ticketing._inputs import SECOND
-from ticketing._link import Link
 from ticketing._net import set_socket_options
+from ticketing._session import Session
 from ticketing._settings import Settings
 from ticketing._sockets import Connection
 from ticketing._state import Call, Lease
@@ -76,15 +76,15 @@ def key_pairs(name: str) -> Iterator[list[str]]:
     return ([f"{name}-{i}-a", f"{name}-{i}-b"] for i in itertools.count())
 
 
-def connect(core: Core, now: int) -> Link:
+def connect(core: Core, now: int) -> Session:
     """Return the next connection of a core without I/O. It has sent what was queued."""
     core.advance(now)
-    link = core.changed.pop()
-    link.handle_connected(now)
-    link.handle_data(b"none 12345678\n", now)
-    link.handle_data(b"N" + link.take_output()[1:], now)  # the hello
+    session = core.changed.pop()
+    session.handle_connected(now)
+    session.handle_data(b"none 12345678\n", now)
+    session.handle_data(b"N" + session.take_output()[1:], now)  # the hello
     core.advance(now)
-    return link
+    return session
 
 
 class ThreadsTest(unittest.TestCase):
@@ -413,7 +413,7 @@ class DeadAddressTest(unittest.IsolatedAsyncioTestCase):
             async with AsyncClient("host:1", "host:2") as async_client:
                 await (await async_client.acquire("dead-addresses", budget=0, wait=20)).release()
 
-    async def test_a_dial_ends_with_its_link(self) -> None:
+    async def test_a_dial_ends_with_its_session(self) -> None:
         async with AsyncClient(f"127.0.0.1:{self.dead[1]}", "127.0.0.1:1") as client:
             acquiring = asyncio.create_task(client.acquire("dead", budget=0))
             await asyncio.sleep(0.1)
@@ -522,9 +522,9 @@ class SeveralTest(unittest.TestCase):
         self.assertEqual(lease.expiry, 9.5 * SECOND)
         core.start_renewing(lease, 3600)
         now = 4 * SECOND
-        link = connect(core, now)
-        self.assertEqual(link.take_output(), _codec.extend_frame(7, 10, b"k"))
-        link.handle_data(b"K" + (7).to_bytes(8, "big") + b"k\n", now + SECOND)
+        session = connect(core, now)
+        self.assertEqual(session.take_output(), _codec.extend_frame(7, 10, b"k"))
+        session.handle_data(b"K" + (7).to_bytes(8, "big") + b"k\n", now + SECOND)
         self.assertEqual(lease.expiry, now + 9.5 * SECOND)
 
     def test_a_closed_client_extends_nothing(self) -> None:
@@ -550,22 +550,22 @@ class SeveralTest(unittest.TestCase):
     def test_the_next_server_may_have_another_max_hold(self) -> None:
         core = Settings(("a:1",), None, None).core()
         core.release(b"k", 7, 30 * SECOND, False, 0)
-        link = connect(core, 0)
+        session = connect(core, 0)
         core.max_hold = 3600
-        link.handle_closed(ConnectionError(), SECOND)
-        self.assertTrue(core.max_hold_stale)
+        session.handle_closed(ConnectionError(), SECOND)
+        self.assertTrue(core.max_hold_outdated)
 
     def test_a_late_extension_is_no_release(self) -> None:
         core, lease = Settings(("a:1",), None, None).core(), Lease(b"k", 7, 30, 0)
         core.start_renewing(lease, 3600)
-        link = connect(core, 10 * SECOND)
-        link.take_output()
+        session = connect(core, 10 * SECOND)
+        session.take_output()
         core.forget(lease)
         release = core.release(b"k", 7, 30 * SECOND, False, 10 * SECOND + SECOND // 2)
         core.advance(10 * SECOND + SECOND // 2)
-        link.take_output()
+        session.take_output()
         core.advance(11 * SECOND)
-        link.handle_data(b"K" + (7).to_bytes(8, "big") + b"k\n", 11 * SECOND)
+        session.handle_data(b"K" + (7).to_bytes(8, "big") + b"k\n", 11 * SECOND)
         self.assertFalse(release.completed)
 
     def test_an_old_extension_does_not_undo_keep(self) -> None:

@@ -19,7 +19,7 @@ from ticketing._clock import clock
 from ticketing._codec import extend_frame
 from ticketing._core import Core
 from ticketing._inputs import SECOND
-from ticketing._link import Link
+from ticketing._session import Session
 from ticketing._settings import Settings
 from ticketing._state import Call, Kind, Lease
 from ticketing._steps import acquire
@@ -53,12 +53,12 @@ class KeepTest(unittest.TestCase):
     def test_as_long_as_max_hold(self) -> None:
         """The server refuses what comes a little too late. Then the client asks for less."""
         call = keep(self.core, Lease(b"k", 7, 30, 0), 100, 100, 10 * SECOND)
-        link = connect(self.core, 10 * SECOND)
-        self.assertEqual(link.take_output(), extend_frame(7, 90, b"k"))
-        link.handle_data(reply(b"N", 7), 11 * SECOND)
+        session = connect(self.core, 10 * SECOND)
+        self.assertEqual(session.take_output(), extend_frame(7, 90, b"k"))
+        session.handle_data(reply(b"N", 7), 11 * SECOND)
         self.core.advance(11 * SECOND)
-        self.assertEqual(link.take_output(), extend_frame(7, 88, b"k"))
-        link.handle_data(reply(b"K", 7), 12 * SECOND)
+        self.assertEqual(session.take_output(), extend_frame(7, 88, b"k"))
+        session.handle_data(reply(b"K", 7), 12 * SECOND)
         self.assertTrue(call.completed)
         self.assertIsNone(call.error)
 
@@ -100,12 +100,12 @@ class ReleaseTest(unittest.TestCase):
 
     def test_late_grants_are_released_for_ever(self) -> None:
         """The limit is for those that are on their way."""
-        link: Link | None = None
+        session: Session | None = None
         for token in range(1, 1100):
             self.core.compensate(b"k", token, 0)
-            link = link or connect(self.core, 0)
+            session = session or connect(self.core, 0)
             self.core.advance(0)
-            link.handle_data(reply(b"R", token), 0)
+            session.handle_data(reply(b"R", token), 0)
         self.assertEqual(self.core.dropped, 0)
 
 
@@ -117,16 +117,16 @@ class AcquireTest(unittest.TestCase):
         """The error says so, whatever the answers for the other slots were."""
         steps = acquire(self.core, [b"k"], make_terms(0, 60, 30, slots=2), 60 * SECOND, 0)
         call = next(steps)
-        link = connect(self.core, 0)
-        link.handle_data(reply(b"T", call.id, key=call.key), 0)
+        session = connect(self.core, 0)
+        session.handle_data(reply(b"T", call.id, key=call.key), 0)
         call = next(steps)
         self.core.advance(0)
-        link.handle_data(reply(b"T", call.id, key=call.key), 0)
+        session.handle_data(reply(b"T", call.id, key=call.key), 0)
         next(steps)
         self.core.advance(0)
-        call = next(iter(link.acquires.values()))
-        link.handle_data(reply(b"B", call.id, key=call.key), 0)
-        link.handle_closed(None, 0)
+        call = next(iter(session.acquires.values()))
+        session.handle_data(reply(b"B", call.id, key=call.key), 0)
+        session.handle_closed(None, 0)
         with self.assertRaises(IndeterminateError):
             next(steps)
 
@@ -135,12 +135,12 @@ class AcquireTest(unittest.TestCase):
         with mock.patch("ticketing._steps.clock", return_value=0) as time:
             steps = acquire(self.core, [b"a", b"b"], make_terms(5, 60, 10), 60 * SECOND, 0)
             call = next(steps)
-            link = connect(self.core, 0)
-            link.handle_data(reply(b"A", 7, call.id, key=b"a"), 0)
+            session = connect(self.core, 0)
+            session.handle_data(reply(b"A", 7, call.id, key=b"a"), 0)
             call = next(steps)
             time.return_value = 6 * SECOND
             self.core.advance(6 * SECOND)
-            link.handle_data(reply(b"A", 8, call.id, key=b"b"), 6 * SECOND)
+            session.handle_data(reply(b"A", 8, call.id, key=b"b"), 6 * SECOND)
             with self.assertRaises(InsufficientLeaseError):
                 next(steps)
 
@@ -151,34 +151,34 @@ class ResendTest(unittest.TestCase):
         for resumed, expected in [(29, reply(b"R", 7)), (30, b"")]:
             core = Settings(("a:1",), None, None).core()
             call = core.acquire(b"k", False, 30, 60 * SECOND)
-            call.is_job = True
-            link = connect(core, 0)
-            link.take_output()
-            link.handle_data(reply(b"A", 7, call.id), 0)
+            call.hold_or_lead = True
+            session = connect(core, 0)
+            session.take_output()
+            session.handle_data(reply(b"A", 7, call.id), 0)
             lease = core.accept_grant(call, 0, 0)
             lease.block_ended = True
             core.release_lease(lease, SECOND)
             core.advance(resumed * SECOND)
-            self.assertEqual(link.take_output(), expected)
+            self.assertEqual(session.take_output(), expected)
 
 
 class UnreachableServerTest(unittest.IsolatedAsyncioTestCase):
     def test_the_last_max_hold_counts(self) -> None:
         """Each acquire would wait for the answer otherwise."""
         core, query = Settings(("a:1",), None, None).core(), Call(Kind.MAX_HOLD, 0, b"max-hold", 0)
-        core.max_hold, core.max_hold_stale = 3600, True
+        core.max_hold, core.max_hold_outdated = 3600, True
         query.error = UnavailableError("away")
         self.assertTrue(learn_max_hold(core, query, 0))
-        self.assertFalse(core.max_hold_stale)
+        self.assertFalse(core.max_hold_outdated)
 
     async def test_a_name_that_no_host_can_have(self) -> None:
         """The connection fails at once, with a reason."""
         address = "a..b:1"
         with Client(address) as client:
-            link = Link(client._runner.core, address, clock() + SECOND)
-            client._runner._dial(link)
-            self.assertTrue(link.closed)
+            session = Session(client._runner.core, address, clock() + SECOND)
+            client._runner._dial(session)
+            self.assertTrue(session.closed)
         async with AsyncClient(address) as async_client:
-            link = Link(async_client._runner.core, address, clock() + SECOND)
-            await async_client._runner._dial(link, async_client._runner.bind_loop())
-            self.assertTrue(link.closed)
+            session = Session(async_client._runner.core, address, clock() + SECOND)
+            await async_client._runner._dial(session, async_client._runner.bind_loop())
+            self.assertTrue(session.closed)

@@ -276,7 +276,7 @@ class AsyncioTest(unittest.IsolatedAsyncioTestCase):
 
     async def test_a_cancellation_does_not_wait_for_the_extension_of_a_first_lease(self) -> None:
         unanswered = asyncio.Event()
-        with mock.patch("ticketing._link.Link._send_resendable", side_effect=lambda *_: unanswered.set()):
+        with mock.patch("ticketing._session.Session._send_resendable", side_effect=lambda *_: unanswered.set()):
             task = asyncio.create_task(self.client.lead("first-lease", mock.AsyncMock(), lease=250))
             await unanswered.wait()
         task.cancel()

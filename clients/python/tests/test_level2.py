@@ -11,7 +11,7 @@ from ticketing import IndeterminateError, InsufficientLeaseError
 from ticketing._codec import cancel_frame, inspect_frame, release_frame
 from ticketing._core import Core
 from ticketing._inputs import SECOND
-from ticketing._link import Link
+from ticketing._session import Session
 from ticketing._settings import Settings
 from ticketing._state import Call, Kind, Lease
 from ticketing._steps import Terms, acquire
@@ -26,16 +26,16 @@ def new_core() -> Core:
     return Settings(("a:1",), None, None).core()
 
 
-def connect(core: Core, now: int) -> Link:
+def connect(core: Core, now: int) -> Session:
     """Return the newest connection. Its hellos are answered, and it has taken what was queued."""
     core.advance(now)
-    link = next(link for link in reversed(core.changed) if not link.connected and not link.closed)
-    link.handle_connected(now)
-    link.handle_data(b"none 12345678\n", now)
-    link.take_output()
-    link.handle_data(reply(b"H", 3600, key=b"1") + reply(b"H", 3600, key=b"2"), now)
+    session = next(session for session in reversed(core.changed) if not session.connected and not session.closed)
+    session.handle_connected(now)
+    session.handle_data(b"none 12345678\n", now)
+    session.take_output()
+    session.handle_data(reply(b"H", 3600, key=b"1") + reply(b"H", 3600, key=b"2"), now)
     core.advance(now)
-    return link
+    return session
 
 
 def wait(core: Core, immediate: bool = False) -> Call:
@@ -88,9 +88,9 @@ class RedirectTest(unittest.TestCase):
     def test_a_redirected_attempt_stays_in_front_of_a_later_one(self) -> None:
         core = new_core()
         first = wait(core)
-        link = connect(core, 0)
+        session = connect(core, 0)
         second = wait(core)
-        link.handle_data(b"Mb:1\n", 0)
+        session.handle_data(b"Mb:1\n", 0)
         self.assertEqual(list(connect(core, SECOND).acquires.values()), [first, second])
 
 
@@ -109,7 +109,7 @@ class CloseTest(unittest.TestCase):
             self.assertRaises(IndeterminateError, next, steps)
         core.cancel(call, SECOND)
         core.advance(2 * SECOND)
-        self.assertEqual([link.address for link in core.changed if not link.closed], [])
+        self.assertEqual([session.address for session in core.changed if not session.closed], [])
         self.assertFalse(core.busy or core.has_background_work)
         self.assertEqual(core.dropped, 1)
 
@@ -118,7 +118,7 @@ class CloseTest(unittest.TestCase):
             core = new_core()
             call = wait(core)
             frozen = connect(core, 0)
-            frozen.give_up("the server is silent, and another one leads", 0)
+            frozen.abandon_all("the server is silent, and another one leads", 0)
             connect(core, SECOND).handle_data(reply(b"C", call.id), SECOND)
             core.advance(seconds * SECOND)
             self.assertFalse(frozen.closed)  # an open client reads on (§2.7)
@@ -142,19 +142,19 @@ class StallTest(unittest.TestCase):
         with mock.patch("ticketing._steps.clock", return_value=0) as time:
             steps = acquire(core, [b"k"], terms, 255 * SECOND, 3600)
             call = next(steps)
-            link, answer = connect(core, 0), reply(b"A", 7, call.id)
+            session, answer = connect(core, 0), reply(b"A", 7, call.id)
             if terms.lease > call.lease_seconds:
-                link.handle_data(answer, 0)
+                session.handle_data(answer, 0)
                 next(steps)
                 core.advance(0)
                 answer = reply(b"K", 7)
-            link.take_output()
+            session.take_output()
             time.return_value = now
-            link.handle_data(answer, now)
+            session.handle_data(answer, now)
             if next((call for call in steps if call.kind is Kind.ACQUIRE), None) is None:
                 return True
             core.advance(now)
-            self.assertIn(release_frame(7, b"k") + b"W", link.take_output())
+            self.assertIn(release_frame(7, b"k") + b"W", session.take_output())
             return False
 
     def test_a_late_answer(self) -> None:

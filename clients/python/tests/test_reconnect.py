@@ -13,9 +13,9 @@ from pathlib import Path
 from unittest import mock
 
 from ticketing import AsyncClient, Client
-from ticketing._link import Link
 from ticketing._net import Resolver, start_after
 from ticketing._secrets import Secrets
+from ticketing._session import Session
 
 from .server import Server
 
@@ -104,10 +104,10 @@ class Reconnect(unittest.TestCase):
         for verifies in True, False:
             tls = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
             tls.check_hostname = verifies
-            link = Link(mock.Mock(tls=tls), "h:1", 0)
-            self.assertFalse(link.may_use_stale_address)
-            link.had_live_lease = True
-            self.assertEqual(link.may_use_stale_address, verifies)
+            session = Session(mock.Mock(tls=tls), "h:1", 0)
+            self.assertFalse(session.may_use_previous_address)
+            session.had_live_lease = True
+            self.assertEqual(session.may_use_previous_address, verifies)
 
     def test_an_attempt_starts_after_the_failed_address_of_its_family(self) -> None:
         one, two, three, six = ((family, 0, 0, "", peer) for family, peer in ((4, 1), (4, 2), (4, 3), (6, 6)))

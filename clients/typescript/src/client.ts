@@ -119,7 +119,7 @@ export class Client implements AsyncDisposable {
     if (params.slots === 0 && !params.extend) {
       return new Ticket(
         this,
-        await this.attempt(checkKey(key), params.wait === 0, params, callDeadline(params), signal),
+        await this.waitFor(checkKey(key), params.wait === 0, params, callDeadline(params), signal),
       );
     }
     const [ticket] = await this.acquireAll(checkKeys([key], params.slots), params, signal);
@@ -204,7 +204,7 @@ export class Client implements AsyncDisposable {
         );
         if (final || signal?.aborted) throw error;
         if (!this.closing)
-          await this.#runner.waitCompleted(this.#core.pause(now() + 500 + Math.random() * 500), signal);
+          await this.#runner.waitCompleted(this.#core.sleep(now() + 500 + Math.random() * 500), signal);
         continue;
       }
       this.#runner.beginJob();
@@ -243,7 +243,7 @@ export class Client implements AsyncDisposable {
 
   private knownMaxHold(): number | undefined {
     const core = this.#core;
-    return core.closed || (core.maxHold > 0 && (!core.maxHoldStale || this.closing)) ? core.maxHold : undefined;
+    return core.closed || (core.maxHold > 0 && (!core.maxHoldOutdated || this.closing)) ? core.maxHold : undefined;
   }
 
   private async queryMaxHold(deadline: number, signal?: AbortSignal): Promise<number> {
@@ -263,7 +263,7 @@ export class Client implements AsyncDisposable {
       else if (this.closing) throw new ClientClosedError("the client was closed");
       else if (core.maxHold === 0 || signal?.aborted) throw error;
     }
-    core.maxHoldStale = false;
+    core.maxHoldOutdated = false;
     return core.maxHold;
   }
 
@@ -313,18 +313,18 @@ export class Client implements AsyncDisposable {
     if (params.keep > maxHold && (params.isHold || params.keep > MAX_LEASE)) {
       throw new NoExtensionsError(`${describeMaxHold(maxHold)}; keepMs is ${params.keep}`);
     }
-    const [isJob, full] = [params.isLead || params.isHold, params.lease];
-    const short = isJob && params.wait > 0 && full > FIRST_LEASE && (full + FIRST_LEASE) * 1000 <= maxHold;
+    const [holdOrLead, full] = [params.isLead || params.isHold, params.lease];
+    const short = holdOrLead && params.wait > 0 && full > FIRST_LEASE && (full + FIRST_LEASE) * 1000 <= maxHold;
     if (short) params = { ...params, lease: FIRST_LEASE };
     const leases: Lease[] = [];
     try {
       while (leases.length < keys.length) {
         const key = keys[leases.length]!;
         const one = params.slots > 0 ? this.acquireSlot(key, params, deadline, signal) : undefined;
-        const lease = await (one ?? this.attempt(key, params.wait === 0, params, deadline, signal));
+        const lease = await (one ?? this.waitFor(key, params.wait === 0, params, deadline, signal));
         leases.push(lease);
         if (params.extend && maxHold === 0) lease.lossNote = `; ${describeMaxHold(0)}`;
-        if (isJob) this.#core.applyExpiryMargin(lease);
+        if (holdOrLead) this.#core.applyExpiryMargin(lease);
         if (maxHold > 0 && params.extend) {
           this.#core.startRenewing(lease, maxHold / 1000); // renew even while waiting for the other keys
           this.#runner.scheduleTimer();
@@ -334,7 +334,7 @@ export class Client implements AsyncDisposable {
             throw new IndeterminateError(`the first lease was not extended${lease.lossNote}`);
           }
           this.#core.releaseInBackground(leases.pop()!, now());
-          await this.#runner.waitCompleted(this.#core.pause(now() + RETRY_DELAY), signal);
+          await this.#runner.waitCompleted(this.#core.sleep(now() + RETRY_DELAY), signal);
         }
       }
       signal?.throwIfAborted();
@@ -352,16 +352,16 @@ export class Client implements AsyncDisposable {
   private async extendFirstLease(lease: Lease, seconds: number, signal?: AbortSignal): Promise<boolean> {
     signal?.throwIfAborted();
     const [core, short] = [this.#core, lease.expiry];
-    let call = core.extendTo(lease, seconds, now());
+    let call = core.renewFirstLease(lease, seconds, now());
     while (call) {
       await this.#runner.waitCompleted(call, signal).catch(() => {}); // the core tries again
       signal?.throwIfAborted();
-      call = lease.expiry === short && core.isRenewing(lease) ? core.pause(now() + RETRY_DELAY) : undefined;
+      call = lease.expiry === short && core.isRenewing(lease) ? core.sleep(now() + RETRY_DELAY) : undefined;
     }
     return lease.expiry > Math.max(short, now() + jobBudget(seconds));
   }
 
-  private attempt(
+  private waitFor(
     key: string,
     immediate: boolean,
     params: AcquireParams,
@@ -382,7 +382,7 @@ export class Client implements AsyncDisposable {
     const first = Math.floor(Math.random() * slots.length);
     for (const [i, slot] of [...slots.slice(first), ...slots.slice(0, first)].entries()) {
       try {
-        return await this.attempt(slot, true, params, deadline, signal);
+        return await this.waitFor(slot, true, params, deadline, signal);
       } catch (error) {
         const last = params.wait === 0 && i === slots.length - 1;
         if (last || !(error instanceof NotGrantedError || error instanceof PausedError)) throw error;
@@ -393,7 +393,7 @@ export class Client implements AsyncDisposable {
     setMaxListeners(0, stop.signal); // one for each slot
     const abort = () => stop.abort(signal?.reason);
     signal?.addEventListener("abort", abort, { once: true });
-    const attempts = slots.map((slot) => this.attempt(slot, false, params, deadline, stop.signal));
+    const attempts = slots.map((slot) => this.waitFor(slot, false, params, deadline, stop.signal));
     try {
       const taken = await Promise.any(attempts);
       stop.abort();
@@ -413,7 +413,7 @@ export class Client implements AsyncDisposable {
     }
   }
 
-  // The methods of TicketOwner
+  // The methods of TicketHost
 
   /** @internal Return whether the server has confirmed the release. */
   async sendRelease(key: string, token: string, expiry: number, resent: boolean): Promise<boolean> {

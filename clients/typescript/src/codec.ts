@@ -102,13 +102,13 @@ export function waitFrame(
   waitMs: number,
   lease: number,
   holderLimit: number,
-  mix: boolean,
+  mixesLimits: boolean,
   waitedMs: number,
-  clockMs: number,
+  monotonicMs: number,
   keys: string,
 ): string {
   const head = encodeWord(waitMs) + String.fromCharCode(lease, holderLimit >> 8, holderLimit & 255) + owner;
-  return `W${head}${String.fromCharCode(Number(mix))}${encodeWord(waitedMs)}${encodeWord(clockMs)}${keys}\n`;
+  return `W${head}${String.fromCharCode(Number(mixesLimits))}${encodeWord(waitedMs)}${encodeWord(monotonicMs)}${keys}\n`;
 }
 
 export function inspectFrame(id: string, key: string): string {

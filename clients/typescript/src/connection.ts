@@ -1,5 +1,5 @@
 /**
- * The handshake and the byte streams of one connection, without I/O. The subclass `Link` adds the calls.
+ * The handshake and the byte streams of one connection, without I/O. The subclass `Session` adds the calls.
  *
  * The server sends a greeting. The client answers its challenge, if any, and sends two *hellos*, whose replies (H) give
  * the protocol level: 0 is the base protocol, and 1 and 2 extend it. The second hello names a *channel*, whose older
@@ -14,13 +14,13 @@ const GREETING_TIMEOUT = 3 * SECOND;
 const NUDGE_DELAY = 250;
 
 /** The part of `Core` that a connection uses. */
-export interface ConnectionOwner {
+export interface ConnectionHost {
   readonly changed: Connection[];
   readonly secrets: Secrets;
   readonly tls: boolean;
   readonly hello: string;
   maxHold: number;
-  maxHoldStale: boolean;
+  maxHoldOutdated: boolean;
   scheduleTick(time: number): void;
 }
 
@@ -43,7 +43,7 @@ export abstract class Connection {
   /** A leader poll, which has sent at most the first hello (search.ts). */
   isPoll = false;
   /** Whether level > 0. Undefined until the hellos are answered. */
-  hasExtensions: boolean | undefined;
+  hasLevel1: boolean | undefined;
   level = 0;
   channel = 0;
   generation = 0;
@@ -59,7 +59,7 @@ export abstract class Connection {
   private nudgeAt = Infinity;
 
   constructor(
-    protected readonly core: ConnectionOwner,
+    protected readonly core: ConnectionHost,
     readonly address: string,
     /** Applies to connecting, then to the greeting, and at last to lingering. */
     public deadline: number,
@@ -118,7 +118,7 @@ export abstract class Connection {
     const data = this.partialReply + more;
     let at = this.open ? 0 : this.handleGreeting(data);
     while (this.open && at < data.length && !this.closed) {
-      const reply = codec.parseReply(data, at, this.hasExtensions !== false);
+      const reply = codec.parseReply(data, at, this.hasLevel1 !== false);
       if (!reply) break;
       at = reply.end;
       this.match(reply, now);
@@ -150,14 +150,14 @@ export abstract class Connection {
 
   /** Handle the reply to a hello, and return whether it has decided the protocol level (§7.1). */
   protected learnLevel(reply: codec.Reply): boolean {
-    if (this.hasExtensions !== undefined) return false;
+    if (this.hasLevel1 !== undefined) return false;
     if (reply.op === "H") {
       this.maxHold = this.core.maxHold = Number(codec.decodeToken(reply.token)) * SECOND;
-      this.core.maxHoldStale = false;
+      this.core.maxHoldOutdated = false;
       if (++this.level < 2) return false;
       this.user = codec.decodeText(reply.text.slice("2=".length));
     }
-    this.hasExtensions = this.level > 0;
+    this.hasLevel1 = this.level > 0;
     this.core.secrets.handleAccepted(this.secret);
     return true;
   }

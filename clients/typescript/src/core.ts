@@ -4,7 +4,7 @@
  * Events come in as method calls. Afterwards, fields tell the runner what to do:
  *
  *     core.acquire(...), core.release(...)   start a call
- *     link.handleData(...), and the like     report network events
+ *     session.handleData(...), and the like     report network events
  *     core.advance(now)                      handles timeouts, and sends queued calls
  *
  *     core.completed    calls whose callers must be woken
@@ -12,7 +12,7 @@
  *     core.nextTickAt   when to call advance again
  *
  * A *call* is one request. It is *queued* until a link takes it, then *sent*, and *completed* when its outcome is
- * known. A *link* is one connection (link.ts). Only the *current* link takes calls; *retired* ones wait for their
+ * known. A *link* is one connection (session.ts). Only the *current* link takes calls; *retired* ones wait for their
  * replies. A *compensation* releases a grant that no caller wants. A *keep* is a ticket's final lease extension, which
  * can shorten the lease.
  *
@@ -36,11 +36,11 @@ import {
 } from "./errors.js";
 import { MAX_WAIT, parseAddress } from "./inputs.js";
 import { Leases } from "./leases.js";
-import { type CloseInfo, Link, type LinkOwner, TOMBSTONE_TTL } from "./link.js";
 import { Outage } from "./outage.js";
 import { Route } from "./route.js";
 import { LeaderSearch } from "./search.js";
 import type { Secrets } from "./secrets.js";
+import { type CloseInfo, Session, type SessionHost, TOMBSTONE_TTL } from "./session.js";
 import { Call, FREED_NOTE, Lease, RELEASE_TIMEOUT, SECOND } from "./state.js";
 
 /** How long a half-closed link is read for late grants, at least (§2.7). */
@@ -56,15 +56,15 @@ const MAX_ABANDONED = 1024;
 const isUnexecutedIfQueued = (call: Call): boolean => ["acquire", "maxHold", "inspect"].includes(call.kind);
 
 /** Queues calls, routes them to links, and retries them. The base class manages leases. */
-export class Core extends Leases implements LinkOwner {
+export class Core extends Leases implements SessionHost {
   completed: Call[] = [];
-  readonly changed: Link[] = [];
+  readonly changed: Session[] = [];
   readonly outage = new Outage();
 
   /** Compensations that were not sent; their leases expire. */
   dropped = 0;
   /** A link has closed since maxHold was learnt. */
-  maxHoldStale = false;
+  maxHoldOutdated = false;
   /** Set by abort. Nothing is sent afterwards. */
   closed = false;
 
@@ -72,9 +72,9 @@ export class Core extends Leases implements LinkOwner {
   private readonly search: LeaderSearch;
   private queue = new Set<Call>();
   /** The link that takes calls. It may still be connecting. */
-  private current: Link | undefined;
+  private current: Session | undefined;
   /** All links that are not closed. */
-  private readonly links = new Set<Link>();
+  private readonly sessions = new Set<Session>();
   private connectAt = 0;
   /** The last generation given to a link. */
   private generation = 0;
@@ -83,7 +83,7 @@ export class Core extends Leases implements LinkOwner {
   /** The channels that need a takeover. */
   private readonly staleChannels = new Set<number>();
   /** Closed links whose keep may still arrive, and until when (§5.5). */
-  private readonly broken = new Map<Link, number>();
+  private readonly broken = new Map<Session, number>();
   /** When retryTakeover may dial again. */
   private takeoverAt = 0;
   /** The server that last answered a hello, and when. */
@@ -106,7 +106,7 @@ export class Core extends Leases implements LinkOwner {
   ) {
     super();
     this.route = new Route(addresses);
-    this.search = new LeaderSearch(this.route, this.links, tls);
+    this.search = new LeaderSearch(this.route, this.sessions, tls);
   }
 
   /** The first frame of each link. It is made lazily; see newHello. */
@@ -122,7 +122,7 @@ export class Core extends Leases implements LinkOwner {
     const call = new Call("acquire", codec.encodeOwner(++this.lastOwner), key, deadline);
     call.leaseSeconds = lease;
     call.holderLimit = holderLimit;
-    call.needsExtensions ||= holderLimit > 1 || long || this.named;
+    call.needsLevel1 ||= holderLimit > 1 || long || this.named;
     call.immediate = immediate;
     this.submit(call);
     return call;
@@ -150,7 +150,7 @@ export class Core extends Leases implements LinkOwner {
   }
 
   /** Return a call that completes at `until`, or when the client closes. */
-  pause(until: number): Call {
+  sleep(until: number): Call {
     const call = new Call("group", "", "", until);
     this.park(call, until);
     return call;
@@ -159,7 +159,7 @@ export class Core extends Leases implements LinkOwner {
   /** Query the server's MAX_HOLD. The result is in the call's token. */
   queryMaxHold(deadline: number, dedicated = false): Call {
     const call = new Call("maxHold", codec.NO_TOKEN, "max-hold", deadline);
-    call.needsExtensions = !dedicated; // an older server may close the connection at the query (§5.1)
+    call.needsLevel1 = !dedicated; // an older server may close the connection at the query (§5.1)
     this.submit(call);
     return call;
   }
@@ -174,7 +174,9 @@ export class Core extends Leases implements LinkOwner {
   private checkCancelWaits(now: number): void {
     const unsent = [...this.queue].some((call) => call.kind === "compensation");
     const undecided = new Set(
-      [...this.links].flatMap((link) => (link.lingering || link.hasExtensions ? [...link.abandoned.values()] : [])),
+      [...this.sessions].flatMap((session) =>
+        session.lingering || session.hasLevel1 ? [...session.abandoned.values()] : [],
+      ),
     );
     for (const [group, keys] of this.cancelWaits) {
       if ((unsent || keys.some((key) => undecided.has(key))) && now < group.deadline) {
@@ -199,17 +201,17 @@ export class Core extends Leases implements LinkOwner {
   /** Return the lease of a completed acquire, or throw its error. A late grant is released (§2.8, §2.10). */
   acceptGrant(call: Call, budget: number, now: number): Lease {
     if (call.error) throw call.error;
-    const lease = new Lease(call.key, call.token, call.leaseSeconds, call.leaseStart);
+    const lease = new Lease(call.key, call.token, call.leaseSeconds, call.sentAt);
     lease.receivedAt = now;
     lease.holderLimit = call.holderLimit;
     lease.name = call.name;
-    lease.resendsRelease = call.isJob;
+    lease.resendsRelease = call.holdOrLead;
     this.heldUntil = Math.max(this.heldUntil, lease.expiry);
     try {
       if (now >= call.deadline && !call.survives) {
         throw new IndeterminateError("the grant came after the deadline and is being released");
       }
-      this.checkBudget(lease, budget, now, call.isJob);
+      this.checkBudget(lease, budget, now, call.holdOrLead);
     } catch (error) {
       this.releaseInBackground(lease, now);
       throw error;
@@ -218,10 +220,10 @@ export class Core extends Leases implements LinkOwner {
     return lease;
   }
 
-  checkBudget(lease: Lease, budget: number, now: number, isJob = false): void {
+  checkBudget(lease: Lease, budget: number, now: number, holdOrLead = false): void {
     const left = lease.expiry - now;
     if (left >= Math.max(budget, 1)) return;
-    const why = isJob
+    const why = holdOrLead
       ? "and a job needs a quarter to start: the grant is being released; lengthen the lease or the wait"
       : `which is less than the budget of ${budget} ms: the grant is being released; ` +
         "lengthen the lease, or use hold(), which needs no budget";
@@ -253,19 +255,19 @@ export class Core extends Leases implements LinkOwner {
 
   /** Note that the caller no longer waits. A release continues; a late grant is released (§2.7). */
   abandon(call: Call, now: number): void {
-    call.waiter = undefined;
+    call.waker = undefined;
     if (call.kind === "maxHold" || call.kind === "inspect") this.queue.delete(call);
     if (call.kind === "group") this.parked.delete(call);
     if (call.kind !== "acquire") return;
-    const link = [...this.links].find((one) => one.acquires.has(call.id));
+    const session = [...this.sessions].find((one) => one.acquires.has(call.id));
     if (call.completed) {
       if (!call.error) this.compensate(call.key, call.token, now);
-    } else if (!link) {
+    } else if (!session) {
       this.queue.delete(call);
     } else {
-      link.abandon(call, now);
-      if (link === this.current && link.abandoned.size >= MAX_ABANDONED) this.retireCurrent(now);
-      this.closeIfIdle(link, now);
+      session.abandon(call, now);
+      if (session === this.current && session.abandoned.size >= MAX_ABANDONED) this.retireCurrent(now);
+      this.closeIfIdle(session, now);
     }
   }
 
@@ -283,19 +285,20 @@ export class Core extends Leases implements LinkOwner {
       this.parked.delete(call);
       this.complete(call);
     }
-    for (const link of this.links) {
-      for (const call of link.acquires.values()) {
-        link.abandon(call, now);
+    for (const session of this.sessions) {
+      for (const call of session.acquires.values()) {
+        session.abandon(call, now);
         this.complete(call, new IndeterminateError("the client was closed"));
       }
-      this.closeIfIdle(link, now);
+      this.closeIfIdle(session, now);
     }
   }
 
   /** Close all links, and fail all calls. */
   abort(now: number): void {
     this.closing = this.closed = true;
-    for (const link of this.links) this.closeLink(link, new ClientClosedError("the client was closed"), now);
+    for (const session of this.sessions)
+      this.closeSession(session, new ClientClosedError("the client was closed"), now);
     for (const call of [...this.queue, ...this.parked]) this.failUnsent(call);
     this.parked.clear();
     this.queue.clear();
@@ -304,7 +307,7 @@ export class Core extends Leases implements LinkOwner {
   /** Whether a call, or a possible late grant, must keep the process alive and delay close. */
   get busy(): boolean {
     for (const call of this.queue) if (this.time < call.keepAliveUntil) return true;
-    for (const link of this.links) if (link.keepsAlive && this.time < link.keepAliveUntil) return true;
+    for (const session of this.sessions) if (session.keepsAlive && this.time < session.keepAliveUntil) return true;
     return this.parked.size > 0;
   }
 
@@ -354,7 +357,7 @@ export class Core extends Leases implements LinkOwner {
 
   private submitCancel(owner: string, key: string, deadline: number, keepAliveUntil: number): Call {
     const cancel = new Call("cancel", owner, key, deadline);
-    cancel.needsExtensions = true;
+    cancel.needsLevel1 = true;
     cancel.keepAliveUntil = keepAliveUntil;
     if (!this.closed && this.cancels < MAX_CANCELS) {
       this.cancels++;
@@ -364,8 +367,8 @@ export class Core extends Leases implements LinkOwner {
   }
 
   /** Tell whether a link other than `own` may still deliver a shorter extension, undoing `call` (§5.5). */
-  hasRacingExtension(call: Call, own?: Link): boolean {
-    return [...this.links, ...this.broken.keys()].some((link) => link !== own && link.mayShorten(call));
+  hasLateCopy(call: Call, own?: Session): boolean {
+    return [...this.sessions, ...this.broken.keys()].some((session) => session !== own && session.mayShorten(call));
   }
 
   /** Resend a call at `until`, or once no extension races with it. At its deadline, call.error is its outcome. */
@@ -382,7 +385,7 @@ export class Core extends Leases implements LinkOwner {
         this.complete(call, call.error);
       } else if (now < call.replyDeadline) {
         this.scheduleTick(call.replyDeadline);
-      } else if (this.hasRacingExtension(call)) {
+      } else if (this.hasLateCopy(call)) {
         this.retryTakeover(call, now);
         this.park(call, now + SECOND / 20);
       } else {
@@ -426,10 +429,10 @@ export class Core extends Leases implements LinkOwner {
         this.scheduleTick(call.deadline);
       }
     }
-    for (const [link, until] of this.broken) if (until <= now) this.broken.delete(link);
+    for (const [session, until] of this.broken) if (until <= now) this.broken.delete(session);
     this.checkParked(now);
     this.tickLeases(now);
-    for (const link of this.links) link.tick(now);
+    for (const session of this.sessions) session.tick(now);
   }
 
   /** Fail a call that cannot be sent in time, naming the last connection error. */
@@ -479,78 +482,78 @@ export class Core extends Leases implements LinkOwner {
     this.route.maybeResetBackoff(now - this.connectAt);
     const { target } = this.route;
     // While another server is silent, dial a leader poll (search.ts): it can take over that link's channel.
-    const isPoll = [...this.links].some((one) => one.retiredForSilence && one.address !== target);
-    const link = this.search.pollForCalls() ?? this.dial(target, now, isPoll);
-    link.presumedLeader ||= this.route.targetConfirmed;
-    this.route.redirect(link.address);
-    this.current = link;
+    const isPoll = [...this.sessions].some((one) => one.retiredForSilence && one.address !== target);
+    const session = this.search.pollForCalls() ?? this.dial(target, now, isPoll);
+    session.presumedLeader ||= this.route.targetIsPresumedLeader;
+    this.route.redirect(session.address);
+    this.current = session;
   }
 
   hasLiveLease(now: number): boolean {
     return this.holdings.any(now) || [...this.queue].some((call) => call.kind === "extend" || call.expiry > now);
   }
 
-  private dial(address: string, now: number, isPoll = false): Link {
-    const limit = this.route.addresses.length === 1 ? CONNECT_TIMEOUT : CLUSTER_CONNECT_TIMEOUT;
-    const link = new Link(this, address, now + limit);
-    link.generation = ++this.generation;
-    link.isPoll = isPoll;
-    link.lastReadAt = now;
-    link.failedPeer = this.route.failedPeers.get(address);
-    link.channel = isPoll ? link.generation : this.nextChannel();
-    this.links.add(link);
-    this.changed.push(link);
-    this.scheduleTick(link.deadline);
-    return link;
+  private dial(address: string, now: number, isPoll = false): Session {
+    const timeout = this.route.addresses.length === 1 ? CONNECT_TIMEOUT : CLUSTER_CONNECT_TIMEOUT;
+    const session = new Session(this, address, now + timeout);
+    session.generation = ++this.generation;
+    session.isPoll = isPoll;
+    session.lastReadAt = now;
+    session.failedPeer = this.route.failedPeers.get(address);
+    session.channel = isPoll ? session.generation : this.nextChannel();
+    this.sessions.add(session);
+    this.changed.push(session);
+    this.scheduleTick(session.deadline);
+    return session;
   }
 
   /** Return the last channel, or a new one if a takeover would fail callers that still wait there (§7.7). */
   private nextChannel(): number {
-    const taken = [...this.links].some((other) => other.channel === this.channel && other.acquires.size > 0);
+    const taken = [...this.sessions].some((other) => other.channel === this.channel && other.acquires.size > 0);
     if (taken) this.channel = this.generation;
     return this.channel;
   }
 
-  expectsDelay(link: Link, now: number): boolean {
-    return this.search.expectsDelay(link.address, now);
+  expectsDelay(session: Session, now: number): boolean {
+    return this.search.expectsDelay(session.address, now);
   }
 
   /** Close a link whose deadline has passed. If its server may just be busy, keep it as a leader poll (§4.3). */
-  handleLinkTimeout(link: Link, now: number): void {
-    const delaysExit = !link.tcpConnected && !this.busy;
-    if (delaysExit || !this.search.mayWait(link, now)) {
-      this.closeLink(link, link.timeoutError(), now);
+  handleSessionTimeout(session: Session, now: number): void {
+    const delaysExit = !session.tcpConnected && !this.busy;
+    if (delaysExit || !this.search.mayWait(session, now)) {
+      this.closeSession(session, session.timeoutError(), now);
       return;
     }
-    link.deadline = now + CLUSTER_CONNECT_TIMEOUT;
-    this.scheduleTick(link.deadline);
-    if (link === this.current && !link.presumedLeader && this.search.polls.every((one) => one === link)) {
-      link.isPoll = true;
-      this.route.handleFailure(link.timeoutError(), link.peer);
+    session.deadline = now + CLUSTER_CONNECT_TIMEOUT;
+    this.scheduleTick(session.deadline);
+    if (session === this.current && !session.presumedLeader && this.search.polls.every((one) => one === session)) {
+      session.isPoll = true;
+      this.route.handleFailure(session.timeoutError(), session.peer);
       this.retireCurrent(now);
     }
   }
 
-  otherAddresses(link: Link): string[] {
-    return this.route.addresses.filter((address) => address !== link.address);
+  otherAddresses(session: Session): string[] {
+    return this.route.addresses.filter((address) => address !== session.address);
   }
 
   /** Give up a silent link if another server has become leader; otherwise poll for one (§2.13). */
-  suspect(link: Link, now: number): void {
-    if (this.leader.address !== link.address && this.leader.when > link.lastReadAt) {
+  suspect(session: Session, now: number): void {
+    if (this.leader.address !== session.address && this.leader.when > session.lastReadAt) {
       if (this.route.redirect(this.leader.address)) this.retireCurrent(now);
-      link.giveUp("the server is silent, and another one leads", now);
+      session.abandonAll("the server is silent, and another one leads", now);
       return;
     }
-    this.search.noteSilence(link.address, now);
-    const other = this.search.nextAddress(link);
+    this.search.noteSilence(session.address, now);
+    const other = this.search.nextAddress(session);
     if (other) this.dial(other, now, true);
   }
 
   /** Make a poll whose hello was answered the current link, or discard it if no call needs it. */
-  handleLeaderFound(poll: Link, now: number): void {
+  handleLeaderFound(poll: Session, now: number): void {
     const current = this.current;
-    const suspects = [...this.links].filter((link) => link.suspected && link.address !== poll.address);
+    const suspects = [...this.sessions].filter((session) => session.suspected && session.address !== poll.address);
     const isWanted = current ? current.isPoll || !current.open : this.queue.size > 0;
     if (suspects.length === 0 && !isWanted) {
       this.discard(poll);
@@ -558,8 +561,9 @@ export class Core extends Leases implements LinkOwner {
     }
     this.route.redirect(poll.address);
     if (current !== poll) this.retireCurrent(now);
-    for (const link of suspects) link.giveUp("the server is silent, and another one leads", now);
-    for (const link of this.links) if (link !== poll && (link.isPoll || !link.open)) this.discard(link);
+    for (const session of suspects) session.abandonAll("the server is silent, and another one leads", now);
+    for (const session of this.sessions)
+      if (session !== poll && (session.isPoll || !session.open)) this.discard(session);
     this.current = poll;
     poll.reinstate();
     this.generation++;
@@ -567,58 +571,59 @@ export class Core extends Leases implements LinkOwner {
   }
 
   /** Note that the link's server is the leader, and that the link has taken over its channel. */
-  helloAnswered(link: Link, now: number): void {
-    this.level = link.level;
-    this.leader = { address: link.address, when: now };
+  helloAnswered(session: Session, now: number): void {
+    this.level = session.level;
+    this.leader = { address: session.address, when: now };
     this.outage.end();
-    for (const other of [...this.links, ...this.broken.keys()]) {
-      if (other.channel === link.channel && other.generation < link.generation) {
+    for (const other of [...this.sessions, ...this.broken.keys()]) {
+      if (other.channel === session.channel && other.generation < session.generation) {
         other.takeoverDone = true;
         this.broken.delete(other);
       }
     }
-    if (link === this.current) this.takeOverStaleChannels(now);
-    for (const other of this.links) if (other.suspected && other.address !== link.address) this.suspect(other, now);
+    if (session === this.current) this.takeOverStaleChannels(now);
+    for (const other of this.sessions)
+      if (other.suspected && other.address !== session.address) this.suspect(other, now);
   }
 
-  markResponsive(link: Link): void {
-    link.peer = undefined;
-    if (link === this.current) this.route.markResponsive();
+  markResponsive(session: Session): void {
+    session.peer = undefined;
+    if (session === this.current) this.route.markResponsive();
   }
 
   /** Send new calls to the leader that the server has named. */
-  handleRedirect(link: Link, leader: string, now: number): void {
-    link.retiredForSilence = false;
-    if (link === this.current && this.route.redirect(leader)) this.retireCurrent(now);
+  handleLeaderHint(session: Session, leader: string, now: number): void {
+    session.retiredForSilence = false;
+    if (session === this.current && this.route.redirect(leader)) this.retireCurrent(now);
   }
 
   /** Retire a link whose server has not replied in time. */
-  handleSilence(link: Link, now: number): void {
-    if (link === this.current) {
-      this.route.handleFailure(new Error(`${link.address}: the server has not answered in time`), link.peer);
-      link.retiredForSilence = link.level === 2;
-      if (link.hasExtensions !== undefined) this.search.noteSilence(link.address, now);
+  handleSilence(session: Session, now: number): void {
+    if (session === this.current) {
+      this.route.handleFailure(new Error(`${session.address}: the server has not answered in time`), session.peer);
+      session.retiredForSilence = session.level === 2;
+      if (session.hasLevel1 !== undefined) this.search.noteSilence(session.address, now);
       this.retireCurrent(now);
     }
-    this.closeIfIdle(link, now);
+    this.closeIfIdle(session, now);
   }
 
   /** After input on a link, reinstate it if it was silent, and close it if it is no longer needed. */
-  handleInput(link: Link, now: number): void {
-    if (link.retiredForSilence) {
-      link.retiredForSilence = false;
-      this.maybeReinstate(link, now);
+  handleInput(session: Session, now: number): void {
+    if (session.retiredForSilence) {
+      session.retiredForSilence = false;
+      this.maybeReinstate(session, now);
     }
-    if (link !== this.current || ((this.closing || link.abandoned.size > 0) && this.queue.size === 0)) {
-      this.closeIfIdle(link, now);
+    if (session !== this.current || ((this.closing || session.abandoned.size > 0) && this.queue.size === 0)) {
+      this.closeIfIdle(session, now);
     }
   }
 
   /** Fall back to a retired link, which may be why the full server has closed this new one (§3.4). */
-  handleServerFull(link: Link, now: number): void {
-    for (const other of this.links) {
+  handleServerFull(session: Session, now: number): void {
+    for (const other of this.sessions) {
       const works = other.level === 2 && !other.retiredForSilence;
-      if (!this.current && other.address === link.address && works) this.maybeReinstate(other, now);
+      if (!this.current && other.address === session.address && works) this.maybeReinstate(other, now);
     }
   }
 
@@ -626,13 +631,13 @@ export class Core extends Leases implements LinkOwner {
    * Make a retired link current again if callers still wait on it: the server may allow no other (§3.4). Because
    * callers wait there, no later link has taken its channel (see nextChannel).
    */
-  private maybeReinstate(link: Link, now: number): void {
-    if (link.acquires.size === 0 || link.closed || this.leader.address !== link.address) return;
+  private maybeReinstate(session: Session, now: number): void {
+    if (session.acquires.size === 0 || session.closed || this.leader.address !== session.address) return;
     const successor = this.current;
-    this.current = link;
-    this.channel = link.channel;
-    link.reinstate();
-    this.route.redirect(link.address);
+    this.current = session;
+    this.channel = session.channel;
+    session.reinstate();
+    this.route.redirect(session.address);
     this.route.markResponsive();
     this.outage.end();
     if (successor?.open) {
@@ -644,29 +649,31 @@ export class Core extends Leases implements LinkOwner {
   }
 
   /** Request a takeover if a silent link is given up: the server may never see it close. */
-  private markStale(link: Link, now: number): void {
-    if (!link.retiredForSilence) return;
-    link.retiredForSilence = false;
-    this.staleChannels.add(link.channel);
+  private markStale(session: Session, now: number): void {
+    if (!session.retiredForSilence) return;
+    session.retiredForSilence = false;
+    this.staleChannels.add(session.channel);
     this.takeOverStaleChannels(now);
   }
 
   /** Try once a second to take over the channels for which this keep waits (§7.7). */
   private retryTakeover(keep: Call, now: number): void {
-    const awaited = [...this.broken.keys()].filter((link) => link.mayShorten(keep));
-    if (awaited.length === 0 || now < this.takeoverAt || [...this.links].some((link) => link.takeoverOnly)) return;
+    const awaited = [...this.broken.keys()].filter((session) => session.mayShorten(keep));
+    if (awaited.length === 0 || now < this.takeoverAt || [...this.sessions].some((session) => session.takeoverOnly))
+      return;
     this.takeoverAt = now + SECOND;
     // A full server would evict a silent link, and end its waits (E12.4).
-    for (const link of this.links) if (link.acquires.size > 0 && link.level === 2 && !link.halfClose) link.ping();
-    for (const link of awaited) this.staleChannels.add(link.channel);
+    for (const session of this.sessions)
+      if (session.acquires.size > 0 && session.level === 2 && !session.halfClose) session.ping();
+    for (const session of awaited) this.staleChannels.add(session.channel);
     this.takeOverStaleChannels(now);
   }
 
   /** Dial one link for each stale channel, whose old connection counts against max_connections (§7.7). */
   private takeOverStaleChannels(now: number): void {
     const { current } = this;
-    if (current?.hasExtensions === undefined || this.closing) return;
-    for (const other of this.links)
+    if (current?.hasLevel1 === undefined || this.closing) return;
+    for (const other of this.sessions)
       if (other === current || other.acquires.size > 0) this.staleChannels.delete(other.channel);
     for (const channel of this.staleChannels) {
       Object.assign(this.dial(current.address, now, true), { channel, isPoll: false, takeoverOnly: true });
@@ -676,85 +683,85 @@ export class Core extends Leases implements LinkOwner {
 
   /** Retire the current link. The next one is dialled when calls are queued, after the backoff. */
   private retireCurrent(now: number): void {
-    if (this.current?.responsive && this.current.hasExtensions && now < this.heldUntil && !this.closing) {
+    if (this.current?.responsive && this.current.hasLevel1 && now < this.heldUntil && !this.closing) {
       // This no-op cancel forces a reconnect, so that operators see the holder as connected (§7.6).
       this.submitCancel(codec.encodeOwner(0), "hello\r", this.heldUntil, 0);
     }
-    if (this.current && this.current.hasExtensions === undefined) this.outage.handleFailure(this.route.error, now);
+    if (this.current && this.current.hasLevel1 === undefined) this.outage.handleFailure(this.route.error, now);
     this.current?.retire();
     this.current = undefined;
     this.connectAt = now + this.route.backoff();
   }
 
   /** Close a link on which no caller waits. If a late grant may arrive, half-close it and let it linger. */
-  private closeIfIdle(link: Link, now: number): void {
-    if (link.busy || link.isPoll || link.takeoverOnly || link.closed || !link.open) return;
+  private closeIfIdle(session: Session, now: number): void {
+    if (session.busy || session.isPoll || session.takeoverOnly || session.closed || !session.open) return;
     // This link will send the queued cancels.
-    if (link === this.current && link.hasExtensions && this.queue.size > 0) return;
-    if (link === this.current) this.retireCurrent(now);
-    this.markStale(link, now);
-    if (link.abandoned.size === 0) {
-      if (link.resendables.size === 0) this.discard(link); // otherwise it stays open for its tombstones
+    if (session === this.current && session.hasLevel1 && this.queue.size > 0) return;
+    if (session === this.current) this.retireCurrent(now);
+    this.markStale(session, now);
+    if (session.abandoned.size === 0) {
+      if (session.resendables.size === 0) this.discard(session); // otherwise it stays open for its tombstones
       return;
     }
-    link.lingering = link.halfClose = true; // the half-close makes the server drop the link's waiters
-    link.deadline = Math.max(now + MIN_LINGER_TIME, link.abandonedWaitEnd);
+    session.lingering = session.halfClose = true; // the half-close makes the server drop the link's waiters
+    session.deadline = Math.max(now + MIN_LINGER_TIME, session.abandonedWaitEnd);
     // The abandoned wait may have hours left. With protocol extensions, its cancel releases a late grant.
-    link.keepAliveUntil = now + (link.hasExtensions ? RELEASE_TIMEOUT : MAX_WAIT);
-    this.scheduleTick(link.deadline);
-    this.changed.push(link);
+    session.keepAliveUntil = now + (session.hasLevel1 ? RELEASE_TIMEOUT : MAX_WAIT);
+    this.scheduleTick(session.deadline);
+    this.changed.push(session);
   }
 
-  private discard(link: Link): void {
-    link.closed = true;
-    this.links.delete(link);
-    this.changed.push(link);
+  private discard(session: Session): void {
+    session.closed = true;
+    this.sessions.delete(session);
+    this.changed.push(session);
   }
 
   /** Close a link. Fail its acquires, or requeue them if they were certainly not executed (§2.5). */
-  closeLink(link: Link, error: Error, now: number, how: CloseInfo = {}): void {
-    if (link.closed) return;
-    if (!link.lingering) this.maxHoldStale = true; // the server may have been restarted with another MAX_HOLD
-    this.discard(link);
-    const mayDeliver = link.level === 2 && !how.unexecuted && !link.takeoverDone;
+  closeSession(session: Session, error: Error, now: number, how: CloseInfo = {}): void {
+    if (session.closed) return;
+    if (!session.lingering) this.maxHoldOutdated = true; // the server may have been restarted with another MAX_HOLD
+    this.discard(session);
+    const mayDeliver = session.level === 2 && !how.unexecuted && !session.takeoverDone;
     // Longer keeps wait for a takeover (§5.5).
-    if (mayDeliver && link.hasUnansweredKeep) this.broken.set(link, now + TOMBSTONE_TTL);
-    this.markStale(link, now);
-    if (link.dnsFailure && !link.responsive) {
+    if (mayDeliver && session.hasUnansweredKeep) this.broken.set(session, now + TOMBSTONE_TTL);
+    this.markStale(session, now);
+    if (session.dnsFailure && !session.responsive) {
       // The previous DNS answer may lead to another server, so a rejection there must not fail the calls (§4.2).
-      error = new Error(`${link.address}: ${link.dnsFailure}; at the previous address: ${error.message}`);
+      error = new Error(`${session.address}: ${session.dnsFailure}; at the previous address: ${error.message}`);
     }
-    if (link === this.current) {
-      if (link.responsive) this.search.noteLoss(link.address, now);
-      if (how.leader === link.address) {
-        link.peer = undefined;
+    if (session === this.current) {
+      if (session.responsive) this.search.noteServerLoss(session.address, now);
+      if (how.leader === session.address) {
+        session.peer = undefined;
         this.route.handleBalancer();
       }
-      if ((how.leader && this.route.redirect(how.leader)) || (link.responsive && !how.unexecuted)) {
+      if ((how.leader && this.route.redirect(how.leader)) || (session.responsive && !how.unexecuted)) {
         this.route.error = error; // another connection is tried at once
       } else {
-        this.route.handleFailure(error, link.peer, how.electing);
+        this.route.handleFailure(error, session.peer, how.electing);
       }
       this.retireCurrent(now);
-    } else if (link.isPoll && how.leader && !link.presumedLeader) {
+    } else if (session.isPoll && how.leader && !session.presumedLeader) {
       this.followPollRedirect(how.leader, now);
     }
     if (how.unexecuted && !this.closing) {
-      for (const call of link.acquires.values()) {
-        call.isRetry ||= link.level === 2 || call.survives;
+      for (const call of session.acquires.values()) {
+        call.isRetry ||= session.level === 2 || call.survives;
         this.scheduleTick(call.deadline);
       }
       // Requeue at the front. An acquire must not overtake the cancel or release of an earlier grant of its key.
       const later = this.queue;
       this.queue = new Set();
-      for (const calls of link.resendables.values()) this.requeue(calls, now, false);
-      for (const call of [...link.acquires.values(), ...later]) this.queue.add(call);
+      for (const calls of session.resendables.values()) this.requeue(calls, now, false);
+      for (const call of [...session.acquires.values(), ...later]) this.queue.add(call);
     } else {
-      for (const call of link.acquires.values()) {
-        if (link.hasExtensions !== false) this.cancel(call, now);
+      for (const call of session.acquires.values()) {
+        if (session.hasLevel1 !== false) this.cancel(call, now);
         this.complete(call, new IndeterminateError(`the connection closed without an answer: ${error.message}`), error);
       }
-      for (const calls of link.resendables.values()) this.requeue(calls, now, !how.unexecuted);
+      for (const calls of session.resendables.values()) this.requeue(calls, now, !how.unexecuted);
     }
     if (!this.current && this.route.allMismatched()) this.failQueued(error);
   }
@@ -762,7 +769,7 @@ export class Core extends Leases implements LinkOwner {
   /** Follow a poll's redirect: mark the link to `leader` as the presumed leader, and dial one if there is none. */
   private followPollRedirect(leader: string, now: number): void {
     if (!parseAddress(leader)) return;
-    const known = [...this.links].find((link) => link.address === leader);
+    const known = [...this.sessions].find((session) => session.address === leader);
     (known ?? this.dial(leader, now, true)).presumedLeader = true;
   }
 

@@ -5,12 +5,12 @@ import type { Lease } from "./state.js";
 export class Holdings {
   private readonly byKey = new Map<string, Set<Lease>>();
   /** Additions left until expired leases, which may never be released, are removed. */
-  private untilSweep = 0;
+  private untilPrune = 0;
 
   add(lease: Lease, now: number): void {
-    if (--this.untilSweep < 0) {
+    if (--this.untilPrune < 0) {
       for (const leases of this.byKey.values()) for (const old of leases) if (old.expiry <= now) this.delete(old);
-      this.untilSweep = 1024 + this.byKey.size;
+      this.untilPrune = 1024 + this.byKey.size;
     }
     for (const key of keysOf(lease.key)) this.byKey.set(key, (this.byKey.get(key) ?? new Set<Lease>()).add(lease));
   }

@@ -48,7 +48,7 @@ export async function runHold<T>(
   work: Work<T>,
 ): Promise<T> {
   const outer = enclosing.getStore()?.filter((one) => one.job) ?? [];
-  ticket.job = { workDone: false };
+  ticket.job = { mayHaveKept: false };
   let result: T;
   let stopForwarding: (() => void) | undefined;
   try {
@@ -76,9 +76,9 @@ export async function runLead<T>(
   ticket: Ticket,
   work: Work<T>,
 ): Promise<{ result: T } | undefined> {
-  const job = { workDone: false };
+  const job = { mayHaveKept: false };
   ticket.job = job;
-  const again = () => (ticket.lost || ticket.releaseStarted) && !job.workDone && !signal?.aborted;
+  const again = () => (ticket.lost || ticket.releaseStarted) && !job.mayHaveKept && !signal?.aborted;
   let stopForwarding: (() => void) | undefined;
   try {
     stopForwarding = forwardAbort(signal, ticket);
@@ -99,7 +99,7 @@ export async function runAndRelease<T>(
   keep: number,
   work: () => T | PromiseLike<T>,
 ): Promise<T> {
-  const job = { workDone: false };
+  const job = { mayHaveKept: false };
   for (const ticket of tickets) ticket.job = job;
   let result: T;
   try {

@@ -36,11 +36,11 @@ export abstract class Leases {
 
   /** Start a call that makes the lease expire `seconds` from now. */
   extend(lease: Lease, seconds: number, now: number): Call {
-    const limit = seconds * SECOND > MAX_LEASE || this.level === 2 ? 3 * STORE_TIMEOUT : RELEASE_TIMEOUT;
-    const call = new Call("extend", lease.token, lease.key, Math.min(lease.expiry, now + limit));
+    const timeout = seconds * SECOND > MAX_LEASE || this.level === 2 ? 3 * STORE_TIMEOUT : RELEASE_TIMEOUT;
+    const call = new Call("extend", lease.token, lease.key, Math.min(lease.expiry, now + timeout));
     call.holderLimit = lease.holderLimit;
     call.name = lease.name;
-    call.needsExtensions ||= lease.holderLimit > 1;
+    call.needsLevel1 ||= lease.holderLimit > 1;
     call.seconds = seconds;
     call.waitStart = now;
     this.submit(call);
@@ -55,7 +55,7 @@ export abstract class Leases {
   }
 
   /** Change the length of a short first lease to `seconds`, and renew it at once (§8.5). */
-  extendTo(lease: Lease, seconds: number, now: number): Call | undefined {
+  renewFirstLease(lease: Lease, seconds: number, now: number): Call | undefined {
     lease.seconds = seconds;
     return this.isRenewing(lease) ? this.handleDue(lease, now) : undefined;
   }
@@ -100,7 +100,7 @@ export abstract class Leases {
   }
 
   /** Stop all renewals, because the server was restarted without MAX_HOLD (§5.3). */
-  stopExtending(): void {
+  stopAllRenewals(): void {
     this.maxHold = 0;
     for (const lease of this.scheduledLeases) {
       lease.lossNote = "; the server's MAX_HOLD is 0 now";
@@ -136,9 +136,9 @@ export abstract class Leases {
       this.forget(lease); // the loss was already reported
     } else if (!call.error) {
       if (call.seconds === lease.seconds) lease.lossNote = "";
-      lease.expiry = call.leaseStart + call.seconds * SECOND - lease.expiryMargin;
+      lease.expiry = call.sentAt + call.seconds * SECOND - lease.expiryMargin;
       this.heldUntil = Math.max(this.heldUntil, lease.expiry);
-      lease.dueAt = call.leaseStart + Math.floor((lease.seconds * SECOND) / 3);
+      lease.dueAt = call.sentAt + Math.floor((lease.seconds * SECOND) / 3);
     } else if (call.error instanceof NotHeldError) {
       lease.expiry = 0;
       lease.lossNote = FREED_NOTE;
@@ -149,7 +149,7 @@ export abstract class Leases {
       this.scheduledLeases.delete(lease);
     } else {
       lease.lossNote ||= `; an extension failed: ${call.error.message}`;
-      lease.dueAt = Math.max(call.leaseStart, call.waitStart) + SECOND;
+      lease.dueAt = Math.max(call.sentAt, call.waitStart) + SECOND;
     }
     this.scheduleTick(lease.dueAt);
   }

@@ -7,8 +7,8 @@ export interface ClientOptions {
    */
   secret?: string | Uint8Array | (() => string | Uint8Array | PromiseLike<string | Uint8Array>) | undefined;
   /**
-   * A secret file, instead of `secret`. It is read now and for each connection, so the secret can be rotated while locks
-   * are held. If a later read fails or finds no secret, the client uses the last one and emits a warning.
+   * A secret file, instead of `secret`. It is read now and for each connection, so the secret can be rotated while
+   * locks are held. If a later read fails or finds no secret, the client uses the last one and emits a warning.
    */
   secretFile?: string | URL | undefined;
   /**
@@ -26,13 +26,15 @@ export interface LockOptions {
    * rollback. A grant with less left is released, and the call fails.
    */
   budgetMs: number;
-  /** How long to wait for the key: 0 to 255000, rounded up to whole seconds. 0 means now or not at all. Default: 30000. */
+  /**
+   * How long to wait for the key: 0 to 255000, rounded up to whole seconds. 0 means now or not at all. Default: 30000.
+   */
   waitMs?: number | undefined;
   /** When the server frees the key if it is not released: up to 250000, rounded up to whole seconds. Default: 30000. */
   leaseMs?: number | undefined;
   /**
-   * Extend the lease until the ticket is released: the work may take as long as the server's MAX_HOLD allows. If that is
-   * 0, the error is a `NoExtensionsError`, and nothing was locked.
+   * Extend the lease until the ticket is released: the work may take as long as the server's MAX_HOLD allows. If that
+   * is 0, the error is a `NoExtensionsError`, and nothing was locked.
    */
   extend?: boolean | undefined;
   /** Replaces `waitMs`, up to 24 h. */
@@ -76,6 +78,8 @@ export interface LeadOptions {
   leaseMs?: number | undefined;
   /** Shows operators who holds this lock, instead of the client's name: up to 96 bytes. */
   name?: string | undefined;
-  /** Ends the candidacy. A leader resigns: `ticket.signal` is aborted, and the key stays locked until the work returns. */
+  /**
+   * Ends the candidacy. A leader resigns: `ticket.signal` is aborted, and the key stays locked until the work returns.
+   */
   signal?: AbortSignal | undefined;
 }

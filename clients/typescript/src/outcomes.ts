@@ -46,7 +46,7 @@ export function completeAcquire(core: Completer, call: Call, reply: codec.Reply)
 /** Handle R (released), N (not held), K (extended) or C (cancelled). */
 export function completeResendable(
   core: Completer,
-  link: Connection,
+  session: Connection,
   call: Call,
   reply: codec.Reply,
   now: number,
@@ -55,16 +55,16 @@ export function completeResendable(
   call.confirmed = reply.op !== "N";
   if (call.kind === "cancel") {
     // The cancel is unconfirmed if it may have overtaken its acquire: same server, but another connection's channel.
-    call.confirmed = call.sentOn?.address !== link.address || call.sentOn.channel === link.channel;
+    call.confirmed = call.sentOn?.address !== session.address || call.sentOn.channel === session.channel;
     core.complete(call);
-  } else if (call.confirmed && call.mayBeUndone) {
+  } else if (call.confirmed && call.racesLateCopy) {
     call.resent = true;
     call.error = new IndeterminateError("an earlier extension is unanswered, and may still shorten the lease");
     core.park(call, now);
   } else if (call.confirmed || (call.resent && now < call.expiry)) {
     core.complete(call); // after N, an earlier copy has probably released it (§3.2)
-  } else if (call.kind === "extend" && link.level < 2 && now + call.seconds * SECOND > call.maxExpiry) {
-    handleAboveMaxHold(core, link, call, now); // N may only mean that MAX_HOLD is reached (§5.3)
+  } else if (call.kind === "extend" && session.level < 2 && now + call.seconds * SECOND > call.maxExpiry) {
+    handleAboveMaxHold(core, session, call, now); // N may only mean that MAX_HOLD is reached (§5.3)
   } else {
     const again = call.resent ? ", or an earlier release did it, whose answer was lost" : "";
     core.complete(call, new NotHeldError(`the token does not hold the key: its lease has expired${again}`));
@@ -72,9 +72,9 @@ export function completeResendable(
 }
 
 /** Handle F: the server has refused the request, and not executed it (§7.9). */
-export function completeRefused(core: Completer, link: Connection, call: Call, reason: number, now: number): void {
+export function completeRefused(core: Completer, session: Connection, call: Call, reason: number, now: number): void {
   if (call.kind === "extend" && reason === codec.ABOVE_MAX_HOLD) {
-    handleAboveMaxHold(core, link, call, now);
+    handleAboveMaxHold(core, session, call, now);
   } else if (call.kind === "extend" && reason === codec.CANNOT_STORE) {
     const kind = call.resent ? IndeterminateError : UnavailableError;
     call.error = new kind(
@@ -86,7 +86,7 @@ export function completeRefused(core: Completer, link: Connection, call: Call, r
     const key = JSON.stringify(codec.decodeText(call.key));
     const refusal =
       reason === codec.DENIED
-        ? new DeniedError(`access to ${key} is denied for user ${JSON.stringify(link.user)}`)
+        ? new DeniedError(`access to ${key} is denied for user ${JSON.stringify(session.user)}`)
         : new RefusedError(`the server refuses the request, with reason ${reason}`);
     const doubtful = call.resent && (call.kind === "release" || (call.kind === "extend" && !call.renewedLease));
     const text = `${refusal.message}; an earlier copy may have been executed`;
@@ -95,10 +95,10 @@ export function completeRefused(core: Completer, link: Connection, call: Call, r
 }
 
 /** Handle an extension that was refused, probably because it would exceed the server's MAX_HOLD. */
-function handleAboveMaxHold(core: Completer, link: Connection, call: Call, now: number): void {
-  const shorter = call.seconds - 1 - Math.floor((now - call.leaseStart) / SECOND);
+function handleAboveMaxHold(core: Completer, session: Connection, call: Call, now: number): void {
+  const shorter = call.seconds - 1 - Math.floor((now - call.sentAt) / SECOND);
   if (now + call.seconds * SECOND <= call.maxExpiry) {
-    core.complete(call, new NoExtensionsError(`the server's MAX_HOLD is ${link.maxHold / SECOND} s now`));
+    core.complete(call, new NoExtensionsError(`the server's MAX_HOLD is ${session.maxHold / SECOND} s now`));
   } else if (!call.renewedLease && shorter > 0) {
     call.seconds = shorter; // a keep takes what MAX_HOLD still allows
     core.requeue([call], now, false);

@@ -12,7 +12,7 @@ export function acquireRequest(call: Call, wait: number, level: number, now: num
     const waited = call.isRetry ? Math.min(now - call.waitStart, MAX_LONG_WAIT) : 0;
     return codec.waitFrame(call.id, wait, call.leaseSeconds, call.holderLimit, call.mixesLimits, waited, now, call.key);
   }
-  if (level > 0 && (call.needsExtensions || call.survives)) {
+  if (level > 0 && (call.needsLevel1 || call.survives)) {
     return codec.acquireWithFrame(call.id, wait / SECOND, call.leaseSeconds, call.holderLimit, call.key);
   }
   return codec.acquireFrame(call.id, wait / SECOND, call.leaseSeconds, call.key);

@@ -39,14 +39,14 @@ export class Resolver {
 
   /**
    * Resolve the host, or use the previous answer if the lookup is slow. If the previous answer was "no such host", a
-   * caller without `mayUseStale` waits for the lookup instead.
+   * caller without `mayUsePrevious` waits for the lookup instead.
    */
-  async lookUp(host: string, options: dns.LookupOptions, mayUseStale = false): Promise<LookupAddress[]> {
+  async lookUp(host: string, options: dns.LookupOptions, mayUsePrevious = false): Promise<LookupAddress[]> {
     const pending = this.pending.get(host) ?? this.query(host, options).finally(() => this.pending.delete(host));
     this.pending.set(host, pending);
     const answers = [pending];
     const previous = this.previous.get(host);
-    if (previous && (mayUseStale || Array.isArray(previous))) {
+    if (previous && (mayUsePrevious || Array.isArray(previous))) {
       answers.push(new Promise((use) => setTimeout(() => use(previous), LOOKUP_TIMEOUT).unref()));
     }
     const answer = await Promise.race(answers);

@@ -20,7 +20,7 @@ export class Route {
   /** A redirect can name a target that is not in addresses. */
   target: string;
   /** Since the last failure, the target has answered or a redirect has named it. */
-  targetConfirmed = false;
+  targetIsPresumedLeader = false;
   /** Why the last connection failed. */
   error: Error | undefined;
   /** The latest mismatch. */
@@ -46,7 +46,7 @@ export class Route {
   /** Reset the history, because the target has answered a request. */
   markResponsive(): void {
     this.error = this.mismatch = this.electionRound = undefined;
-    this.targetConfirmed = true;
+    this.targetIsPresumedLeader = true;
     this.failedPeers.delete(this.target); // restore the DNS order: the host's other IPs may be unreachable
     this.behindBalancer = false;
     this.failures = this.mismatches = this.totalMismatches = this.redirects = 0;
@@ -63,7 +63,7 @@ export class Route {
   /** Count a failed connection, and move on to the next address. */
   handleFailure(error: Error, peer: string | undefined, noLeader = false): void {
     this.failures++;
-    this.targetConfirmed = false;
+    this.targetIsPresumedLeader = false;
     if (peer) this.failedPeers.set(this.target, peer);
     if (this.redirects > 0 || noLeader) this.electionRound ??= this.round();
     this.mismatches = error instanceof HandshakeError ? this.mismatches + 1 : 0;
@@ -83,7 +83,7 @@ export class Route {
   redirect(address: string): boolean {
     if (address === this.target || !parseAddress(address)) return false;
     this.redirects++;
-    this.targetConfirmed = true;
+    this.targetIsPresumedLeader = true;
     const index = this.addresses.indexOf(address);
     if (index >= 0) this.index = index;
     this.target = address;

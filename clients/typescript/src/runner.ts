@@ -12,13 +12,13 @@ import { now } from "./clock.js";
 import type { Core } from "./core.js";
 import { HandshakeError } from "./errors.js";
 import { parseAddress } from "./inputs.js";
-import type { Link } from "./link.js";
 import { Resolver, startAfter, UnknownHostError } from "./resolver.js";
+import type { Session } from "./session.js";
 import type { Call } from "./state.js";
 import { clearTimeout, setImmediate, setTimeout, soon } from "./timers.js";
 
 export class Runner {
-  private readonly sockets = new Map<Link, Socket>();
+  private readonly sockets = new Map<Session, Socket>();
   private turnScheduled = false;
   private timer: NodeJS.Timeout | undefined;
   private timerAt = Infinity;
@@ -32,7 +32,7 @@ export class Runner {
    * The links that wait to be dialled. A pending connect keeps the process alive even if its socket is unreferenced. So
    * while no caller waits, connects do not overlap, and the process can exit in the gap between two.
    */
-  private readonly undialled = new Set<Link>();
+  private readonly undialled = new Set<Session>();
   private readonly dialGapTimer = setTimeout(() => this.maybeDialNext(), 50).unref();
   /** Set by close. Called when no call or job is left. */
   private drained: (() => void) | undefined;
@@ -53,7 +53,7 @@ export class Runner {
         if (call.error) reject(call.error);
         else resolve();
       };
-      call.waiter = complete;
+      call.waker = complete;
       if (!signal) return;
       const abort = () => {
         this.core.abandon(call, now());
@@ -61,7 +61,7 @@ export class Runner {
         reject(signal.reason as Error);
       };
       signal.addEventListener("abort", abort, { once: true });
-      call.waiter = () => {
+      call.waker = () => {
         signal.removeEventListener("abort", abort);
         complete();
       };
@@ -82,9 +82,9 @@ export class Runner {
     this.turn();
     await new Promise(setImmediate); // let interrupted acquires of several keys release the keys that they have
     await new Promise<void>((resolve) => {
-      const limit = setTimeout(resolve, 1000);
+      const timer = setTimeout(resolve, 1000);
       this.drained = () => {
-        clearTimeout(limit);
+        clearTimeout(timer);
         resolve();
       };
       this.turn();
@@ -121,11 +121,11 @@ export class Runner {
     const { core } = this;
     const time = now();
     core.advance(time);
-    for (let link = core.changed.pop(); link; link = core.changed.pop()) this.apply(link);
+    for (let session = core.changed.pop(); session; session = core.changed.pop()) this.apply(session);
     if (core.completed.length > 0) {
       const { completed } = core;
       core.completed = [];
-      for (const call of completed) call.waiter?.();
+      for (const call of completed) call.waker?.();
     }
     if (core.nextTickAt < this.timerAt) {
       clearTimeout(this.timer);
@@ -136,7 +136,7 @@ export class Runner {
     }
     if (core.busy) {
       if (!this.busy) this.keepAlive(true);
-      if (this.undialled.size > 0) for (const link of this.undialled) this.dial(link);
+      if (this.undialled.size > 0) for (const session of this.undialled) this.dial(session);
     } else {
       if (this.busy) this.idleTimer.refresh();
       if (this.jobs === 0) this.drained?.();
@@ -157,34 +157,34 @@ export class Runner {
   }
 
   /** Dial, write to or close the link's connection, as its state requires. */
-  private apply(link: Link): void {
-    const socket = this.sockets.get(link);
-    if (link.closed) {
+  private apply(session: Session): void {
+    const socket = this.sockets.get(session);
+    if (session.closed) {
       socket?.destroy();
-      this.sockets.delete(link);
-      this.undialled.delete(link);
+      this.sockets.delete(session);
+      this.undialled.delete(session);
       this.dialGapTimer.refresh();
     } else if (!socket) {
-      this.undialled.add(link);
+      this.undialled.add(session);
       this.dialGapTimer.refresh();
     } else {
-      const data = link.takeOutput();
+      const data = session.takeOutput();
       if (data) socket.write(data, "latin1");
-      if (link.halfClose) {
-        link.halfClose = false;
+      if (session.halfClose) {
+        session.halfClose = false;
         socket.end();
       }
     }
   }
 
   /** Resolve the host. After "no such host", reuse the old answer only with a live lease and verified TLS (§4.2). */
-  private async lookUp(link: Link, host: string, options: LookupOptions): Promise<LookupAddress[]> {
-    const mayUseStale = verifiesHost(this.tls) && this.core.hasLiveLease(now());
+  private async lookUp(session: Session, host: string, options: LookupOptions): Promise<LookupAddress[]> {
+    const mayUsePrevious = verifiesHost(this.tls) && this.core.hasLiveLease(now());
     try {
-      return await this.resolver.lookUp(host, options, mayUseStale);
+      return await this.resolver.lookUp(host, options, mayUsePrevious);
     } catch (error) {
-      if (!(mayUseStale && error instanceof UnknownHostError)) throw error;
-      link.dnsFailure = error.message;
+      if (!(mayUsePrevious && error instanceof UnknownHostError)) throw error;
+      session.dnsFailure = error.message;
       return error.previous;
     }
   }
@@ -194,17 +194,17 @@ export class Runner {
     if (next && ![...this.sockets.values()].some((socket) => socket.connecting)) this.dial(next);
   }
 
-  private dial(link: Link): void {
-    this.undialled.delete(link);
+  private dial(session: Session): void {
+    this.undialled.delete(session);
     const { tls } = this;
-    const { host, port } = parseAddress(link.address)!;
+    const { host, port } = parseAddress(session.address)!;
     const lookup: LookupFunction = (name, options, done) => {
-      link.resolving = true;
-      this.lookUp(link, name, options).then(
+      session.resolving = true;
+      this.lookUp(session, name, options).then(
         (answer) => {
-          const found = startAfter(answer, link.failedPeer);
-          link.resolving = false;
-          link.peer = found[0]?.address; // Node may fail without trying another address
+          const found = startAfter(answer, session.failedPeer);
+          session.resolving = false;
+          session.peer = found[0]?.address; // Node may fail without trying another address
           if (options.all) done(null, found);
           else done(null, found[0]!.address, found[0]!.family);
         },
@@ -212,15 +212,15 @@ export class Runner {
       );
     };
     const connected = () => {
-      link.handleConnected(now());
+      session.handleConnected(now());
       this.turn();
     };
     const end = (error?: Error) => {
-      if (link.closed) return; // a test runner may have torn down the clock since
-      link.handleClosed(error, now());
+      if (session.closed) return; // a test runner may have torn down the clock since
+      session.handleClosed(error, now());
       this.turn();
     };
-    const lost = (error?: NodeJS.ErrnoException) => end(tls && error ? tlsError(link.address, error) : error);
+    const lost = (error?: NodeJS.ErrnoException) => end(tls && error ? tlsError(session.address, error) : error);
     const servername = tls?.servername ?? (isIP(host) ? undefined : host);
     const socket = tls
       ? connectTls({ lookup, ...tls, servername, host, port }, connected)
@@ -228,15 +228,15 @@ export class Runner {
     // tls.connect would ignore these as options. TCP keepalive detects a dead peer.
     socket.once("connect", () => {
       socket.setNoDelay(true).setKeepAlive(true, 15_000);
-      link.peer = socket.remoteAddress;
-      link.tcpConnected = true;
+      session.peer = socket.remoteAddress;
+      session.tcpConnected = true;
       this.dialGapTimer.refresh();
     });
-    this.sockets.set(link, socket);
+    this.sockets.set(session, socket);
     if (!this.busy) socket.unref();
     const read = () =>
       socket.on("data", (data: Buffer) => {
-        link.handleData(data.toString("latin1"), now());
+        session.handleData(data.toString("latin1"), now());
         this.turn();
       });
     // The greeting stays unread until the secret for its answer is known.

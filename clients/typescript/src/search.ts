@@ -8,8 +8,9 @@
  * busy node looks like a frozen one. Redialling a busy node adds to its load; waiting for a frozen one loses time. So
  * the client leaves a slow link open as a poll, and tries one more address.
  */
-import type { Link } from "./link.js";
+
 import type { Route } from "./route.js";
+import type { Session } from "./session.js";
 import { HANDSHAKE_TIMEOUT, SECOND } from "./state.js";
 
 /** Counted from the loss of a server. */
@@ -26,19 +27,19 @@ export class LeaderSearch {
 
   constructor(
     private readonly route: Route,
-    private readonly links: ReadonlySet<Link>,
+    private readonly sessions: ReadonlySet<Session>,
     private readonly tls: boolean,
   ) {}
 
   /** Note that a server was lost, which starts a reconnect storm. */
-  noteLoss(address: string, now: number): void {
+  noteServerLoss(address: string, now: number): void {
     this.lostAddress = address;
     this.stormUntil = now + STORM_DURATION;
   }
 
   /** Count silence as a loss, unless the server is probably busy with the storm. */
   noteSilence(address: string, now: number): void {
-    if (!this.expectsDelay(address, now)) this.noteLoss(address, now);
+    if (!this.expectsDelay(address, now)) this.noteServerLoss(address, now);
   }
 
   /** Whether a slow server is more likely busy with handshakes than gone. */
@@ -47,43 +48,43 @@ export class LeaderSearch {
   }
 
   /** Whether a link stays open although its handshake is overdue. */
-  mayWait(link: Link, now: number): boolean {
-    if (link.lingering || now >= link.lastReadAt + HANDSHAKE_TIMEOUT) return false;
-    return this.isOneNode(link) && this.expectsDelay(link.address, now);
+  mayWait(session: Session, now: number): boolean {
+    if (session.lingering || now >= session.lastReadAt + HANDSHAKE_TIMEOUT) return false;
+    return this.isOneNode(session) && this.expectsDelay(session.address, now);
   }
 
   /** Whether the address names one node. A sole configured address may be a load balancer. */
-  private isOneNode(link: Link): boolean {
-    return link.presumedLeader || this.route.addresses.length > 1;
+  private isOneNode(session: Session): boolean {
+    return session.presumedLeader || this.route.addresses.length > 1;
   }
 
-  get polls(): Link[] {
-    return [...this.links].filter((link) => link.isPoll);
+  get polls(): Session[] {
+    return [...this.sessions].filter((session) => session.isPoll);
   }
 
   /** Return the poll to wait for, or undefined if another one may be dialled. */
-  private awaitedPoll(): Link | undefined {
+  private awaitedPoll(): Session | undefined {
     const { polls } = this;
     return polls.find((one) => one.presumedLeader) ?? (polls.length >= MAX_POLLS ? polls[0] : undefined);
   }
 
   /** Return the address to poll while callers wait on a silent link, or undefined to wait for the open polls. */
-  nextAddress(silent: Link): string | undefined {
+  nextAddress(silent: Session): string | undefined {
     if (this.awaitedPoll()) return undefined;
     const { addresses } = this.route;
-    const asked = [...this.links].filter((link) => link.hasExtensions === undefined && this.isOneNode(link));
+    const asked = [...this.sessions].filter((session) => session.hasLevel1 === undefined && this.isOneNode(session));
     for (let tried = 0; tried < addresses.length; tried++) {
       const address = addresses[this.cursor++ % addresses.length];
-      if (address !== silent.address && !asked.some((link) => link.address === address)) return address;
+      if (address !== silent.address && !asked.some((session) => session.address === address)) return address;
     }
     return undefined;
   }
 
   /** Return the poll that queued calls should wait for, unless they need a new link. */
-  pollForCalls(): Link | undefined {
-    const { target, targetConfirmed } = this.route;
+  pollForCalls(): Session | undefined {
+    const { target, targetIsPresumedLeader } = this.route;
     let poll = this.polls.find((one) => one.address === target);
-    if (!targetConfirmed && target !== this.lostAddress) poll ??= this.awaitedPoll();
+    if (!targetIsPresumedLeader && target !== this.lostAddress) poll ??= this.awaitedPoll();
     return poll && this.isOneNode(poll) ? poll : undefined;
   }
 }

@@ -2,7 +2,7 @@
  * The records of the core (core.ts): calls and leases. Times are now() milliseconds; § cites client-rules.md.
  *
  * A *keep* is a ticket's last lease extension, which leaves the key locked for a set time. A *job* is work that the
- * client runs under a lock. A *link* is one connection; core.ts explains its *channel*, and link.ts its *probes* and
+ * client runs under a lock. A *link* is one connection; core.ts explains its *channel*, and session.ts its *probes* and
  * *pings*.
  */
 import type { TicketingError } from "./errors.js";
@@ -41,7 +41,7 @@ export type Kind =
 /** One request and its outcome. It may be sent on several links in succession. */
 export class Call {
   /** Wakes the caller. Undefined if no caller waits. */
-  waiter: (() => void) | undefined;
+  waker: (() => void) | undefined;
   /** When to stop waiting for the reply, or to resend. */
   replyDeadline = 0;
   completed = false;
@@ -51,7 +51,7 @@ export class Call {
   /** The holder's name. Empty means the client's name. */
   name = "";
   /** The call requires the protocol extensions, as a key set does. */
-  needsExtensions: boolean;
+  needsLevel1: boolean;
   /** While queued, the call keeps the process alive until this time. With 0, it never does, even when sent. */
   keepAliveUntil = Infinity;
   /** When the caller began to wait. */
@@ -65,9 +65,9 @@ export class Call {
   /** The wait is 0. */
   immediate = false;
   /** The call was given extra time once, after the process stalled. */
-  graceUsed = false;
+  stallGraceUsed = false;
   /** The send time, also of other calls. Answered probes advance it. A lease starts no earlier (§2.11). */
-  leaseStart = 0;
+  sentAt = 0;
   /** When to send the next probe. */
   probeAt = Infinity;
   /** The grant's fencing token. */
@@ -77,13 +77,13 @@ export class Call {
   /** The attempt may share a semaphore with holders of other limits. */
   mixesLimits = false;
   /** The attempt was made by hold() or lead(). */
-  isJob = false;
+  holdOrLead = false;
   /** The call repeats an earlier request. Protocol level 2 credits the time already waited. */
   isRetry = false;
   /** When to check by ping that the attempt has reached the server (§8.4). */
   pingCheckAt = Infinity;
   /** The ping of that check was not answered, so the attempt was given up. */
-  arrivalUnconfirmed = false;
+  pingCheckFailed = false;
   /** The wait was cut to the 255 s that an older server allows. */
   waitTruncated = false;
   cancellation: Call | undefined;
@@ -107,7 +107,7 @@ export class Call {
   /** When the link was last pinged for this call (§7.8). */
   pingedAt = 0;
   /** When this keep was sent, a shorter extension was in flight on another link (§5.5). */
-  mayBeUndone = false;
+  racesLateCopy = false;
 
   constructor(
     readonly kind: Kind,
@@ -116,7 +116,7 @@ export class Call {
     readonly key: string,
     readonly deadline: number,
   ) {
-    this.needsExtensions = key.includes(" ");
+    this.needsLevel1 = key.includes(" ");
   }
 
   /** The fields that match a reply to this call. */

@@ -12,7 +12,7 @@ import { FREED_NOTE, type Lease } from "./state.js";
 import { setTimeout, soon } from "./timers.js";
 
 /** The part of `Client` that a ticket uses. */
-export interface TicketOwner {
+export interface TicketHost {
   maxHoldMs(): Promise<number>;
   sendRelease(key: string, token: string, expiry: number, resent: boolean): Promise<boolean>;
   resendRelease(lease: Lease): void;
@@ -27,7 +27,7 @@ type State = "held" | "keeping" | "kept" | "doubtfulKeep" | "releasing" | "doubt
 /** @internal One run of work under its tickets. */
 export interface Job {
   /** A keep may have succeeded, so a leader's work is not repeated. */
-  workDone: boolean;
+  mayHaveKept: boolean;
 }
 
 export function describeMaxHold(maxHoldMs: number): string {
@@ -65,11 +65,11 @@ export class Ticket implements AsyncDisposable {
   private controller: AbortController | undefined;
 
   // These are # fields so that printing a ticket does not reveal the client's secret.
-  readonly #client: TicketOwner;
+  readonly #client: TicketHost;
   readonly #lease: Lease;
 
   /** @internal */
-  constructor(client: TicketOwner, lease: Lease) {
+  constructor(client: TicketHost, lease: Lease) {
     this.#client = client;
     this.#lease = lease;
     this.key = decodeText(lease.key);
@@ -235,10 +235,10 @@ export class Ticket implements AsyncDisposable {
     try {
       await (this.#lease.receivedAt + ms <= now() ? this.release() : this.keepOnce(ms));
     } catch (error) {
-      if (completes && error instanceof IndeterminateError) job.workDone = true;
+      if (completes && error instanceof IndeterminateError) job.mayHaveKept = true;
       throw error;
     }
-    if (completes) job.workDone = true;
+    if (completes) job.mayHaveKept = true;
   }
 
   private keepOnce(ms: number): Promise<void> {

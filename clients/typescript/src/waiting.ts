@@ -33,31 +33,31 @@ export class Wait {
 
   async acquire(key: string, immediate: boolean): Promise<Lease> {
     const { core, runner, params, signal } = this;
-    let inDoubt: Call[] = []; // attempts that may have been granted
+    let abandoned: Call[] = []; // attempts that may have been granted
     let { deadline } = this;
-    let wasUnconfirmed = false;
+    let pingCheckFailed = false;
     for (let isRetry = false; ; isRetry = true) {
       signal?.throwIfAborted();
       const call = this.attempt(key, immediate, isRetry, deadline);
       try {
         await runner.waitCompleted(call, signal);
         if (!signal?.aborted)
-          return core.acceptGrant(call, call.isJob ? jobBudget(params.lease) : params.budget, now());
+          return core.acceptGrant(call, call.holdOrLead ? jobBudget(params.lease) : params.budget, now());
         core.abandon(call, now());
         throw signal.reason;
       } catch (error) {
         runner.scheduleTurn(); // a grant may have to be released
         signal?.throwIfAborted();
-        inDoubt = inDoubt.filter((one) => !one.cancellation?.confirmed);
-        if (call.error instanceof IndeterminateError) inDoubt.push(call);
-        wasUnconfirmed ||= call.arrivalUnconfirmed;
-        if (call.survives && this.isRetryable(call, error) && (await this.pause(call, isRetry))) continue;
-        const limit = call.waitStart + IMMEDIATE_TIMEOUT;
-        if (wasUnconfirmed && deadline <= now() && now() < limit && isUnanswered(call) && !core.closing) {
-          [immediate, deadline] = [true, limit]; // a short wait gets as long as a wait of 0
+        abandoned = abandoned.filter((one) => !one.cancellation?.confirmed);
+        if (call.error instanceof IndeterminateError) abandoned.push(call);
+        pingCheckFailed ||= call.pingCheckFailed;
+        if (call.survives && this.isRetryable(call, error) && (await this.sleep(call, isRetry))) continue;
+        const finalDeadline = call.waitStart + IMMEDIATE_TIMEOUT;
+        if (pingCheckFailed && deadline <= now() && now() < finalDeadline && isUnanswered(call) && !core.closing) {
+          [immediate, deadline] = [true, finalDeadline]; // a short wait gets as long as a wait of 0
           continue;
         }
-        if (inDoubt.length > 0 && !(error instanceof IndeterminateError)) {
+        if (abandoned.length > 0 && !(error instanceof IndeterminateError)) {
           const { message } = error as Error;
           throw new IndeterminateError(`an earlier attempt may have been granted; then: ${message}`, { cause: error });
         }
@@ -74,8 +74,8 @@ export class Wait {
     call.survives = params.survives && params.slots === 0;
     call.mixesLimits = params.isHold;
     call.name = params.name;
-    call.needsExtensions ||= params.name !== "";
-    call.isJob = params.isHold || params.isLead;
+    call.needsLevel1 ||= params.name !== "";
+    call.holdOrLead = params.isHold || params.isLead;
     call.isRetry = isRetry;
     return call;
   }
@@ -87,10 +87,10 @@ export class Wait {
   }
 
   /** Pause between attempts that fail quickly. Return whether there is time for another. */
-  private async pause(last: Call, isRetry: boolean): Promise<boolean> {
-    if (isRetry && now() < last.leaseStart + SECOND && !this.core.closing) {
+  private async sleep(last: Call, isRetry: boolean): Promise<boolean> {
+    if (isRetry && now() < last.sentAt + SECOND && !this.core.closing) {
       const until = Math.min(last.deadline, now() + 50 + Math.random() * 150);
-      await this.runner.waitCompleted(this.core.pause(until), this.signal);
+      await this.runner.waitCompleted(this.core.sleep(until), this.signal);
     }
     return !this.core.closing && now() < last.deadline;
   }

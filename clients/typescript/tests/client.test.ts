@@ -28,8 +28,8 @@ import {
   WaitTimeoutError,
 } from "../src/index.js";
 import { checkKeys, checkParams } from "../src/inputs.js";
-import type { Link } from "../src/link.js";
 import { Secrets } from "../src/secrets.js";
+import type { Session } from "../src/session.js";
 import { newHello } from "../src/settings.js";
 import { Lease } from "../src/state.js";
 import { conclusive, program, root, startServer } from "./server.js";
@@ -321,14 +321,14 @@ test("one leader", async () => {
 });
 
 /** Return the next connection of a core without I/O. It has sent what was queued. */
-function connect(core: Core, now: number): Link {
+function connect(core: Core, now: number): Session {
   core.advance(now);
-  const link = core.changed.pop()!;
-  link.handleConnected(now);
-  link.handleData("none 12345678\n", now);
-  link.handleData(`N${link.takeOutput().slice(1)}`, now); // the hello
+  const session = core.changed.pop()!;
+  session.handleConnected(now);
+  session.handleData("none 12345678\n", now);
+  session.handleData(`N${session.takeOutput().slice(1)}`, now); // the hello
   core.advance(now);
-  return link;
+  return session;
 }
 
 test("a lead that is extended ends before the lease", () => {
@@ -337,9 +337,9 @@ test("a lead that is extended ends before the lease", () => {
   core.applyExpiryMargin(lease);
   assert.equal(lease.expiry, 9500);
   core.startRenewing(lease, 3600);
-  const link = connect(core, 4000);
-  assert.equal(link.takeOutput()?.[0], "K");
-  link.handleData(`K${encodeToken(7n)}k\n`, 5000);
+  const session = connect(core, 4000);
+  assert.equal(session.takeOutput()?.[0], "K");
+  session.handleData(`K${encodeToken(7n)}k\n`, 5000);
   assert.equal(lease.expiry, 13_500);
 });
 
@@ -360,14 +360,14 @@ test("the late answer to an extension is not taken for that to the release", () 
   const token = encodeToken(7n);
   const lease = new Lease("k", token, 30, 0);
   core.startRenewing(lease, 3600);
-  const link = connect(core, 10_000);
+  const session = connect(core, 10_000);
   core.forget(lease);
   const release = core.release("k", token, 30_000, false, 10_500);
   core.advance(10_500);
   core.advance(11_000); // the extension is overdue
-  link.handleData(`K${token}k\n`, 11_200);
+  session.handleData(`K${token}k\n`, 11_200);
   assert.ok(!release.completed);
-  link.handleData(`R${token}k\n`, 11_300);
+  session.handleData(`R${token}k\n`, 11_300);
   assert.ok(release.completed && !release.error);
 });
 
@@ -422,7 +422,7 @@ test("the question for MAX_HOLD begins at the server that the client uses", asyn
 test("a slot may be granted: the error says so, whatever the answers for the other slots were", async () => {
   const errors = [new WaitTimeoutError(), new WaitTimeoutError(), new BusyError(), new IndeterminateError()];
   await using other = new Client(server.address);
-  Object.defineProperty(other, "attempt", { value: () => Promise.reject(errors.shift()!) });
+  Object.defineProperty(other, "waitFor", { value: () => Promise.reject(errors.shift()!) });
   await assert.rejects(other.acquire("unclear", { budgetMs: 0, slots: 2 }), IndeterminateError);
 });
 
@@ -437,12 +437,12 @@ test("an earlier copy may have released the key, also if a later one was not exe
 
 test("late grants are released for ever: the limit is for those that are on their way", () => {
   const core = new Core(["a:1"], new Secrets(), false, newHello());
-  let link: Link | undefined;
+  let session: Session | undefined;
   for (let i = 1n; i < 1100n; i++) {
     core.compensate("k", encodeToken(i), 0);
-    link ??= connect(core, 0);
+    session ??= connect(core, 0);
     core.advance(0);
-    link.handleData(`R${encodeToken(i)}k\n`, 0);
+    session.handleData(`R${encodeToken(i)}k\n`, 0);
   }
   assert.equal(core.dropped, 0);
 });
@@ -458,10 +458,10 @@ test("an attempt with wait 0 has 5 s for its answer", () => {
 test("a lease counts from before the grant, also when the answer to a later probe is read with it", () => {
   const core = new Core(["a:1"], new Secrets(), false, newHello());
   const call = core.acquire("k", false, 10, 60_000);
-  const link = connect(core, 0);
+  const session = connect(core, 0);
   core.advance(1000);
-  assert.ok(link.takeOutput().endsWith(releaseFrame(NO_TOKEN, "k"))); // the probe
-  link.handleData(`A${encodeToken(7n)}${call.id}k\nN${NO_TOKEN}k\n`, 1500);
+  assert.ok(session.takeOutput().endsWith(releaseFrame(NO_TOKEN, "k"))); // the probe
+  session.handleData(`A${encodeToken(7n)}${call.id}k\nN${NO_TOKEN}k\n`, 1500);
   assert.equal(core.acceptGrant(call, 0, 1500).expiry, 10_000);
 });
 
@@ -469,11 +469,11 @@ test("an abandoned attempt is taken back when the last caller on its connection 
   const core = new Core(["a:1"], new Secrets(), false, newHello());
   const abandoned = core.acquire("a", false, 10, 60_000);
   const other = core.acquire("b", false, 10, 60_000);
-  const link = connect(core, 0);
+  const session = connect(core, 0);
   core.abandon(abandoned, 1000);
-  assert.ok(!link.halfClose);
-  link.handleData(`A${encodeToken(7n)}${other.id}b\n`, 2000);
-  assert.ok(link.halfClose); // the half-close makes the server drop the link's waiters
+  assert.ok(!session.halfClose);
+  session.handleData(`A${encodeToken(7n)}${other.id}b\n`, 2000);
+  assert.ok(session.halfClose); // the half-close makes the server drop the link's waiters
 });
 
 test("a client that is being closed extends no lease", () => {

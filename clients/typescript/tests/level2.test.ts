@@ -4,8 +4,8 @@ import { test } from "node:test";
 
 import * as codec from "../src/codec.js";
 import { Core } from "../src/core.js";
-import type { Link } from "../src/link.js";
 import { Secrets } from "../src/secrets.js";
+import type { Session } from "../src/session.js";
 import { newHello } from "../src/settings.js";
 import { type Call, Lease } from "../src/state.js";
 
@@ -15,15 +15,15 @@ const WELCOME = `H${codec.encodeToken(3600n)}1\nH${codec.encodeToken(3600n)}2\n`
 const newCore = (...addresses: string[]) => new Core(addresses, new Secrets(), false, newHello());
 
 /** Return the newest connection, which has been answered up to its hellos and has taken what was queued. */
-function connect(core: Core, now: number): Link {
+function connect(core: Core, now: number): Session {
   core.advance(now);
-  const link = core.changed.findLast((one) => !one.connected && !one.closed)!;
-  link.handleConnected(now);
-  link.handleData("none 12345678\n", now);
-  link.takeOutput();
-  link.handleData(WELCOME, now);
+  const session = core.changed.findLast((one) => !one.connected && !one.closed)!;
+  session.handleConnected(now);
+  session.handleData("none 12345678\n", now);
+  session.takeOutput();
+  session.handleData(WELCOME, now);
   core.advance(now);
-  return link;
+  return session;
 }
 
 /** Begin an attempt of a wait that survives. */
@@ -83,11 +83,11 @@ test("a grant just after the deadline is taken only by a wait that survives", ()
 test("a release is resent once a ping is unanswered, and not before", () => {
   const core = newCore("a:1");
   const release = core.release("k", TOKEN, 30_000, false, 0);
-  const link = connect(core, 0);
-  link.takeOutput();
+  const session = connect(core, 0);
+  session.takeOutput();
   core.advance(500);
-  assert.equal(link.takeOutput(), core.hello);
-  link.handleData(`H${codec.encodeToken(3600n)}1\n`, 600);
+  assert.equal(session.takeOutput(), core.hello);
+  session.handleData(`H${codec.encodeToken(3600n)}1\n`, 600);
   core.advance(1000);
   assert.ok(!release.resent);
   core.advance(1500);
@@ -116,9 +116,9 @@ test("a connection that was left keeps the process alive for 5 s", () => {
 
 test("a pause that its caller has left does not keep the process alive", () => {
   const core = newCore("a:1");
-  const pause = core.pause(1000);
+  const sleep = core.sleep(1000);
   assert.ok(core.busy);
-  core.abandon(pause, 0);
+  core.abandon(sleep, 0);
   assert.ok(!core.busy);
 });
 

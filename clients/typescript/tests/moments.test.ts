@@ -102,7 +102,7 @@ for (const call of ["hold", "lead"] as const) {
 test("a hold whose last grant is too late names neither a budget nor hold()", async (t) => {
   const { acceptGrant } = Core.prototype;
   t.mock.method(Core.prototype, "acceptGrant", function (this: Core, ...args: Parameters<Core["acceptGrant"]>) {
-    args[0].leaseStart -= 23_000; // simulate a stall that outlasts the wait
+    args[0].sentAt -= 23_000; // simulate a stall that outlasts the wait
     args[0].survives = false;
     return acceptGrant.apply(this, args);
   });

@@ -218,7 +218,7 @@ class AsyncClient(BaseClient[AsyncRunner]):
                         result = await work(ticket)
                         done = True
                 except LeaseExpiredError as lost:
-                    if not lock.expired or ticket._lease.work_done:
+                    if not lock.expired or ticket._lease.may_have_kept:
                         raise
                     log.info("no longer leading: %s", lost)
                 except ReleaseError:
@@ -252,7 +252,7 @@ class AsyncClient(BaseClient[AsyncRunner]):
 
     async def _query_max_hold(self, deadline: int) -> int:
         runner = self._runner
-        known = runner.core.max_hold > 0 and not runner.core.max_hold_stale
+        known = runner.core.max_hold > 0 and not runner.core.max_hold_outdated
         while not known:
             loop = runner.bind_loop()
             call = runner.core.query_max_hold(deadline, clock())

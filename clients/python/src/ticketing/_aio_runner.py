@@ -12,10 +12,10 @@ from ._aio_timers import Timer, call_later
 from ._clock import clock
 from ._core import Core
 from ._inputs import SECOND
-from ._link import Link
 from ._net import LOOKUP_TIMEOUT, AddrInfos, Resolver, UnknownHostError, set_socket_options, start_after
 from ._process import BaseRunner
 from ._secrets import Secrets
+from ._session import Session
 from ._state import CLOSE_TIMEOUT, NEVER, Call
 from ._steps import Steps
 
@@ -59,16 +59,16 @@ class AsyncRunner(BaseRunner):
         loop = self.bind_loop()
         self.core.close(clock())
         self._turn()
-        limit = None
+        timer = None
         try:
             await asyncio.sleep(0)  # let interrupted acquires of several keys release the keys that they have
             self._closer, self._drained = asyncio.current_task(), self._drained or loop.create_future()
-            limit = call_later(loop, CLOSE_TIMEOUT / SECOND, self._end_drain)
+            timer = call_later(loop, CLOSE_TIMEOUT / SECOND, self._end_drain)
             self._turn()
             await asyncio.wait([self._drained])
         finally:
-            if limit is not None:
-                limit.cancel()
+            if timer is not None:
+                timer.cancel()
             self.core.abort(clock())
             self._turn()
 
@@ -87,10 +87,10 @@ class AsyncRunner(BaseRunner):
         if call.completed:
             return
         future = loop.create_future()  # one per task, so that a cancellation affects no other task
-        if isinstance(call.waiter, list):
-            call.waiter.append(future)
+        if isinstance(call.waker, list):
+            call.waker.append(future)
         else:
-            call.waiter = [future]
+            call.waker = [future]
             if at_once and self._last_turn_completed_one and self.core.has_single_call:
                 self._turn()
             else:
@@ -125,7 +125,7 @@ class AsyncRunner(BaseRunner):
         if core.completed:
             self._last_turn_completed_one = len(core.completed) == 1
             for call in core.completed:
-                for future in call.waiter if isinstance(call.waiter, list) else ():
+                for future in call.waker if isinstance(call.waker, list) else ():
                     if not future.done():
                         future.set_result(None)
             core.completed.clear()
@@ -146,34 +146,34 @@ class AsyncRunner(BaseRunner):
         self._timer, self._timer_at = None, NEVER
         self._turn()
 
-    def _apply(self, link: Link, loop: asyncio.AbstractEventLoop) -> None:
+    def _apply(self, session: Session, loop: asyncio.AbstractEventLoop) -> None:
         """Dial, write to or close the link's connection, as its state requires."""
-        connection = link.transport
+        connection = session.transport
         if isinstance(connection, _Connection):
             transport = connection.transport
-            if link.closed:
+            if session.closed:
                 transport.abort()
             elif not transport.is_closing():
-                if data := link.take_output():
+                if data := session.take_output():
                     transport.write(data)
-                if link.half_close:
-                    link.half_close = False
+                if session.half_close:
+                    session.half_close = False
                     with contextlib.suppress(OSError):  # the server has reset the connection
                         transport.write_eof()
-        elif connection is None and not link.closed:
-            link.transport = dial = loop.create_task(self._dial(link, loop))
+        elif connection is None and not session.closed:
+            session.transport = dial = loop.create_task(self._dial(session, loop))
             self._dials.add(dial)
             dial.add_done_callback(self._dials.discard)
-        elif isinstance(connection, asyncio.Task) and link.closed:
+        elif isinstance(connection, asyncio.Task) and session.closed:
             connection.cancel()
 
-    async def _dial(self, link: Link, loop: asyncio.AbstractEventLoop) -> None:
+    async def _dial(self, session: Session, loop: asyncio.AbstractEventLoop) -> None:
         try:
             await _refresh_secret(self.core.secrets)
-            sock = self.track_socket(await _connect(link, self.resolver, loop))
-            await loop.create_connection(lambda: _Connection(self, link), sock=sock)
+            sock = self.track_socket(await _connect(session, self.resolver, loop))
+            await loop.create_connection(lambda: _Connection(self, session), sock=sock)
         except OSError as error:
-            link.handle_closed(error, clock())
+            session.handle_closed(error, clock())
             self._turn()
 
 
@@ -185,34 +185,34 @@ async def _refresh_secret(secrets: Secrets) -> None:
             secrets.handle_slow_read()
 
 
-async def _connect(link: Link, resolver: Resolver, loop: asyncio.AbstractEventLoop) -> socket.socket:
+async def _connect(session: Session, resolver: Resolver, loop: asyncio.AbstractEventLoop) -> socket.socket:
     """Try the host's IP addresses in order, dividing the connect timeout among them."""
-    link.resolving = True
+    session.resolving = True
     try:
-        found = await _look_up(link, resolver)
+        found = await _look_up(session, resolver)
     except UnknownHostError as unknown:
-        if not link.may_use_stale_address:
+        if not session.may_use_previous_address:
             raise
-        found, link.dns_failure = unknown.previous, str(unknown)
-    link.resolving = False
-    for i, (*kind, _, address) in enumerate(start_after(found, link.failed_peer)):
-        link.peer = address
+        found, session.dns_failure = unknown.previous, str(unknown)
+    session.resolving = False
+    for i, (*kind, _, address) in enumerate(start_after(found, session.failed_peer)):
+        session.peer = address
         last = i == len(found) - 1  # the last address is tried until the link is closed
-        limit = None if last else link.dial_timeout(len(found) - i, clock())
+        timeout = None if last else session.dial_timeout(len(found) - i, clock())
         try:
-            return await asyncio.wait_for(_connect_to(kind, address, loop), limit)
+            return await asyncio.wait_for(_connect_to(kind, address, loop), timeout)
         except (OSError, asyncio.TimeoutError):
             if last:
                 raise
     raise OSError("the host has no address")
 
 
-async def _look_up(link: Link, resolver: Resolver) -> AddrInfos:
+async def _look_up(session: Session, resolver: Resolver) -> AddrInfos:
     """Resolve the host without loop.getaddrinfo, which would queue behind the program's executor jobs."""
-    look_up, has_previous = resolver.look_up(link.address, link.may_use_stale_address)
+    look_up, has_previous = resolver.look_up(session.address, session.may_use_previous_address)
     with contextlib.suppress(asyncio.TimeoutError):
         return await asyncio.wait_for(asyncio.wrap_future(look_up), LOOKUP_TIMEOUT if has_previous else None)
-    return resolver.previous(link.address)
+    return resolver.previous(session.address)
 
 
 async def _connect_to(kind: list[Any], address: Any, loop: asyncio.AbstractEventLoop) -> socket.socket:
@@ -229,26 +229,26 @@ async def _connect_to(kind: list[Any], address: Any, loop: asyncio.AbstractEvent
 class _Connection(asyncio.Protocol):
     """Passes the events of a connection to its link."""
 
-    def __init__(self, runner: AsyncRunner, link: Link) -> None:
+    def __init__(self, runner: AsyncRunner, session: Session) -> None:
         self._runner = runner
-        self._link = link
+        self._session = session
         self.transport: asyncio.Transport
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self.transport = cast(asyncio.Transport, transport)
-        self._link.transport = self
-        if self._link.closed:
+        self._session.transport = self
+        if self._session.closed:
             self.transport.abort()
             return
         if sock := transport.get_extra_info("socket"):
             set_socket_options(sock)
-        self._link.handle_connected(clock())
+        self._session.handle_connected(clock())
         self._runner._turn()
 
     def data_received(self, data: bytes) -> None:
-        self._link.handle_data(bytes(data), clock())  # the loop of Windows may pass a bytearray
+        self._session.handle_data(bytes(data), clock())  # the loop of Windows may pass a bytearray
         self._runner._turn()
 
     def connection_lost(self, error: Exception | None) -> None:
-        self._link.handle_closed(error, clock())
+        self._session.handle_closed(error, clock())
         self._runner._turn()

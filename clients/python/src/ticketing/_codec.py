@@ -84,10 +84,19 @@ def channel_frame(channel: int, generation: int) -> bytes:
 
 
 def wait_frame(
-    owner: int, wait_ms: int, lease: int, holder_limit: int, mix: bool, waited_ms: int, clock_ms: int, keys: bytes
+    owner: int,
+    wait_ms: int,
+    lease: int,
+    holder_limit: int,
+    mixes_limits: bool,
+    waited_ms: int,
+    monotonic_ms: int,
+    keys: bytes,
 ) -> bytes:
     """Encode an acquire of level 2. With `waited_ms`, a retry keeps its place in the server's queue."""
-    return _wait(b"W", wait_ms, lease, holder_limit, owner, mix, waited_ms, clock_ms % 2**32) + keys + b"\n"
+    return (
+        _wait(b"W", wait_ms, lease, holder_limit, owner, mixes_limits, waited_ms, monotonic_ms % 2**32) + keys + b"\n"
+    )
 
 
 def inspect_frame(id: int, key: bytes) -> bytes:

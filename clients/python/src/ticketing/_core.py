@@ -3,7 +3,7 @@
 Events come in as method calls. Afterwards, attributes tell the runner what to do::
 
     core.acquire(...), core.release(...)   start a call
-    link.handle_data(...), and the like    report network events
+    session.handle_data(...), and the like    report network events
     core.advance(now)                      handles timeouts, and sends queued calls
 
     core.completed      calls whose callers must be woken
@@ -11,7 +11,7 @@ Events come in as method calls. Afterwards, attributes tell the runner what to d
     core.next_tick_at   when to call advance again
 
 A *call* is one request. It is *queued* until a link takes it, then *sent*, and *completed* when its outcome is known. A
-*link* is one connection (_link.py). Only the *current* link takes calls; *retired* ones wait for their replies. A
+*link* is one connection (_session.py). Only the *current* link takes calls; *retired* ones wait for their replies. A
 *compensation* releases a grant that no caller wants. A *keep* is a ticket's final lease extension, which can shorten
 the lease.
 
@@ -40,11 +40,11 @@ from ._errors import (
     UnavailableError,
 )
 from ._inputs import SECOND, check_address
-from ._link import TOMBSTONE_TTL, Link
 from ._outage import Outage
 from ._route import Route
 from ._search import LeaderSearch
 from ._secrets import Secrets
+from ._session import TOMBSTONE_TTL, Session
 from ._state import FREED_NOTE, NEVER, RELEASE_STATES, RELEASE_TIMEOUT, Call, Kind, Lease
 from ._transitions import TicketTransitions
 
@@ -65,11 +65,11 @@ class Core(TicketTransitions):
     ) -> None:
         super().__init__()
         self.completed: list[Call] = []
-        self.changed: list[Link] = []
+        self.changed: list[Session] = []
 
         self.dropped = 0  # compensations that were not sent; their leases expire
         self.closed = False  # set by abort; nothing is sent afterwards
-        self.max_hold_stale = False  # a link has closed since max_hold was learnt
+        self.max_hold_outdated = False  # a link has closed since max_hold was learnt
 
         self.secrets = secrets
         self.tls = tls
@@ -78,14 +78,14 @@ class Core(TicketTransitions):
         self._route = Route(addresses)
         self.outage = Outage()
         self._queue: dict[Call, None] = {}  # an ordered set
-        self._current: Link | None = None  # may still be connecting
-        self._links: set[Link] = set()  # all links that are not closed
-        self._search = LeaderSearch(self._route, self._links, tls is not None)
+        self._current: Session | None = None  # may still be connecting
+        self._sessions: set[Session] = set()  # all links that are not closed
+        self._search = LeaderSearch(self._route, self._sessions, tls is not None)
         self._connect_at = 0
         self._generation = 0  # the last generation given to a link
         self._channel = 0  # the channel of the latest current link
         self._stale_channels: set[int] = set()  # channels that need a takeover
-        self._broken: dict[Link, int] = {}  # closed links whose keep may still arrive, and until when (§5.5)
+        self._broken: dict[Session, int] = {}  # closed links whose keep may still arrive, and until when (§5.5)
         self._takeover_at = 0  # when _retry_takeover may dial again
         self._leader = ("", 0)  # the address that last answered a hello, and when
         self._pending: dict[Call, None] = {}  # all calls that are not completed; see recover
@@ -105,7 +105,7 @@ class Core(TicketTransitions):
         self._last_owner += 1
         call = Call(Kind.ACQUIRE, self._last_owner, key, deadline)
         call.lease_seconds, call.immediate, call.holder_limit = lease, immediate, holder_limit
-        call.needs_extensions |= holder_limit > 1 or extended or self._named
+        call.needs_level1 |= holder_limit > 1 or extended or self._named
         self._submit(call)
         return call
 
@@ -129,9 +129,9 @@ class Core(TicketTransitions):
         unsent = any(call.kind is Kind.COMPENSATION for call in self._queue)
         for group, calls in list(self._cancel_waits.items()):
             undecided = any(
-                call.id in link.abandoned
-                for link in self._links
-                if link.lingering or link.has_extensions
+                call.id in session.abandoned
+                for session in self._sessions
+                if session.lingering or session.has_level1
                 for call in calls
             )
             if (unsent or undecided) and now < group.deadline:
@@ -158,7 +158,7 @@ class Core(TicketTransitions):
         self._submit(call)
         return call
 
-    def pause(self, until: int) -> Call:
+    def sleep(self, until: int) -> Call:
         """Return a call that completes at `until`, or when the client closes."""
         self.check_open()
         call = Call(Kind.GROUP, 0, b"", until)
@@ -169,7 +169,7 @@ class Core(TicketTransitions):
     def query_max_hold(self, deadline: int, now: int, dedicated: bool = False) -> Call:
         """Query the server's MAX_HOLD, for at most 5 s. The result is in the call's token."""
         call = Call(Kind.MAX_HOLD, 0, b"max-hold", min(deadline, now + RELEASE_TIMEOUT))
-        call.needs_extensions = not dedicated  # an older server may close the connection at the query (§5.1)
+        call.needs_level1 = not dedicated  # an older server may close the connection at the query (§5.1)
         self._submit(call)
         return call
 
@@ -188,31 +188,31 @@ class Core(TicketTransitions):
         """Return the lease of a completed acquire, or raise its error. A late grant is released (§2.8, §2.10)."""
         if call.error is not None:
             raise call.error
-        lease = Lease(call.key, call.token, call.lease_seconds, call.lease_start)
+        lease = Lease(call.key, call.token, call.lease_seconds, call.sent_at)
         lease.received_at, lease.holder_limit, lease.name, lease.resends_release = (
             now,
             call.holder_limit,
             call.name,
-            call.is_job,
+            call.hold_or_lead,
         )
         self._held_until = max(self._held_until, lease.expiry)
         try:
             if now >= call.deadline and not call.survives:
                 raise IndeterminateError("the grant came after the deadline and is being released")
-            self.check_budget(lease, budget, now, call.is_job)
+            self.check_budget(lease, budget, now, call.hold_or_lead)
         except IndeterminateError:
             self.release_in_background(lease, now)
             raise
         self.holdings.add(lease, now)
         return lease
 
-    def check_budget(self, lease: Lease, budget: int, now: int, is_job: bool = False) -> None:
+    def check_budget(self, lease: Lease, budget: int, now: int, hold_or_lead: bool = False) -> None:
         """Raise an error if less than `budget` nanoseconds of the lease are left."""
         left = lease.expiry - now
         if left >= max(budget, 1):
             return
         text = f"{max(left, 0) / SECOND:.3f} s are left of a lease of {lease.seconds} s, "
-        if is_job:
+        if hold_or_lead:
             text += "and a job needs a quarter to start: the grant is being released; lengthen the lease or the wait"
         else:
             text += (
@@ -246,7 +246,7 @@ class Core(TicketTransitions):
 
     def abandon(self, call: Call, now: int) -> None:
         """Note that the caller no longer waits. A release continues; a late grant is released (§2.7)."""
-        call.waiter = None
+        call.waker = None
         if call.kind is not Kind.ACQUIRE or call.abandoned:
             return
         if call.completed:
@@ -254,12 +254,12 @@ class Core(TicketTransitions):
                 self.compensate(call.key, call.token, now)
         elif call in self._queue:
             del self._queue[call]
-        elif link := next((link for link in self._links if call.id in link.acquires), None):
-            link.abandon(call, now)
-            if link is self._current and len(link.abandoned) >= _MAX_ABANDONED:
+        elif session := next((session for session in self._sessions if call.id in session.acquires), None):
+            session.abandon(call, now)
+            if session is self._current and len(session.abandoned) >= _MAX_ABANDONED:
                 self._retire_current(now)
-            self._close_if_idle(link, now)
-        elif call.lease_start:  # an exception has interrupted the link while it had the call
+            self._close_if_idle(session, now)
+        elif call.sent_at:  # an exception has interrupted the link while it had the call
             self.cancel(call, now)
         call.abandoned = True
         self._pending.pop(call, None)
@@ -269,8 +269,8 @@ class Core(TicketTransitions):
 
         Only the pending calls and the leases are trusted. The calls are treated as if every connection had broken.
         """
-        for link in list(self._links):
-            self._discard(link)
+        for session in list(self._sessions):
+            self._discard(session)
         calls = [call for call in self._pending if not call.completed]
         self._pending = dict.fromkeys(calls)
         self._current, self._queue, self._cancel_waits, self._parked, self.next_tick_at = None, {}, {}, set(), now
@@ -283,7 +283,7 @@ class Core(TicketTransitions):
                 self.cancel(call, now)
                 self.complete(call, IndeterminateError("an exception in another thread has reset the connection"))
             else:
-                self.requeue([call], now, resent=call.lease_start > 0)
+                self.requeue([call], now, resent=call.sent_at > 0)
         for lease in self._scheduled_leases - {call.renewed_lease for call in calls}:
             if lease.due_at == NEVER:
                 lease.due_at = now
@@ -294,8 +294,8 @@ class Core(TicketTransitions):
         self._scheduled_leases.clear()
         for call in [call for call in self._pending if call.background]:
             self._queue.pop(call, None)
-            for link in self._links:
-                link.forget(call)
+            for session in self._sessions:
+                session.forget(call)
             self.complete(call, ClientClosedError("the client was closed"))
         for call in [call for call in self._queue if call.kind is Kind.ACQUIRE or call.renewed_lease or not call.id]:
             del self._queue[call]
@@ -303,19 +303,19 @@ class Core(TicketTransitions):
         for call in [call for call in self._parked if call.kind is Kind.GROUP]:
             self._parked.remove(call)
             self.complete(call)
-        for link in list(self._links):
-            for call in list(link.acquires.values()):
-                link.abandon(call, now)
+        for session in list(self._sessions):
+            for call in list(session.acquires.values()):
+                session.abandon(call, now)
                 self.complete(call, IndeterminateError("the client was closed"))
-            self._close_if_idle(link, now)
-            if link.has_extensions and not link.resendables and now >= link.lingering_since + RELEASE_TIMEOUT:
-                self._discard(link)  # the cancels release a late grant
+            self._close_if_idle(session, now)
+            if session.has_level1 and not session.resendables and now >= session.lingering_since + RELEASE_TIMEOUT:
+                self._discard(session)  # the cancels release a late grant
 
     def abort(self, now: int) -> None:
         """Close all links, and fail all calls."""
         self.closing = self.closed = True
-        for link in list(self._links):
-            self.close_link(link, ClientClosedError("the client was closed"), now)
+        for session in list(self._sessions):
+            self.close_session(session, ClientClosedError("the client was closed"), now)
         for call in [*self._queue, *self._parked]:
             self.fail_unsent(call)
         self._queue.clear()
@@ -328,8 +328,8 @@ class Core(TicketTransitions):
         """Whether calls are queued or in flight, or a late grant may still need a release."""
         if self._queue or self._parked:
             return True
-        for link in self._links:  # noqa: SIM110 a generator costs three times as much
-            if (link.acquires or link.resendables or link.lingering) and link.busy:
+        for session in self._sessions:  # a generator costs three times as much
+            if (session.acquires or session.resendables or session.lingering) and session.busy:
                 return True
         return False
 
@@ -357,8 +357,8 @@ class Core(TicketTransitions):
         """Whether work remains for which no caller waits."""
         if self._scheduled_leases or self._loss_callbacks or self._compensations or self._cancels:
             return True
-        for link in self._links:  # noqa: SIM110 as in busy
-            if link.lingering or link.is_poll or link.takeover_only:
+        for session in self._sessions:  # noqa: SIM110 a generator is slower
+            if session.lingering or session.is_poll or session.takeover_only:
                 return True
         return False
 
@@ -411,15 +411,15 @@ class Core(TicketTransitions):
 
     def _cancel(self, owner: int, key: bytes, deadline: int) -> Call:
         cancel = Call(Kind.CANCEL, owner, key, deadline)
-        cancel.needs_extensions = True
+        cancel.needs_level1 = True
         if not self.closed and self._cancels < _MAX_CANCELS:
             self._cancels += 1
             self._submit(cancel)
         return cancel
 
-    def has_racing_extension(self, call: Call, own: Link | None = None) -> bool:
+    def has_late_copy(self, call: Call, own: Session | None = None) -> bool:
         """Tell whether a link other than `own` may still deliver a shorter extension, undoing `call` (§5.5)."""
-        return any(link.may_shorten(call) for link in [*self._links, *self._broken] if link is not own)
+        return any(session.may_shorten(call) for session in [*self._sessions, *self._broken] if session is not own)
 
     def park(self, call: Call, until: int) -> None:
         """Resend a call at `until`, or once no extension races with it. At its deadline, call.error is its outcome."""
@@ -434,7 +434,7 @@ class Core(TicketTransitions):
                 self.complete(call, call.error)
             elif now < call.reply_deadline:
                 self.schedule_tick(call.reply_deadline)
-            elif self.has_racing_extension(call):
+            elif self.has_late_copy(call):
                 self._retry_takeover(call, now)
                 self.park(call, now + SECOND // 20)
             else:
@@ -448,11 +448,11 @@ class Core(TicketTransitions):
         if now >= self.next_tick_at:
             self._tick(now)
         if self._queue:
-            link = self._current
-            if link is None:
+            session = self._current
+            if session is None:
                 self._connect(now)
-            elif link.open and link.can_send(self._queue, now):
-                link.send(self._take_queued(), now)
+            elif session.open and session.can_send(self._queue, now):
+                session.send(self._take_queued(), now)
         if self._cancel_waits:
             self._check_cancel_waits(now)
 
@@ -475,11 +475,11 @@ class Core(TicketTransitions):
             del self._queue[call]
             self.fail_unsent(call)
         self.next_tick_at = min((call.deadline for call in self._queue), default=NEVER)
-        self._broken = {link: until for link, until in self._broken.items() if until > now}
+        self._broken = {session: until for session, until in self._broken.items() if until > now}
         self._check_parked(now)
         self._tick_leases(now)
-        for link in list(self._links):
-            link.tick(now)
+        for session in list(self._sessions):
+            session.tick(now)
 
     def fail_unsent(self, call: Call) -> None:
         """Fail a call that cannot be sent in time, naming the last connection error."""
@@ -524,72 +524,80 @@ class Core(TicketTransitions):
             self.schedule_tick(self._connect_at)
             return
         self._route.maybe_reset_backoff(now - self._connect_at)
-        link = self._search.poll_for_calls()
-        if link is None:
+        session = self._search.poll_for_calls()
+        if session is None:
             target = self._route.target
             # While another server is silent, dial a leader poll (_search.py): it can take over that link's channel.
-            link = self._dial(
-                target, now, is_poll=any(one.retired_for_silence and one.address != target for one in self._links)
+            session = self._dial(
+                target, now, is_poll=any(one.retired_for_silence and one.address != target for one in self._sessions)
             )
-        link.presumed_leader |= self._route.target_confirmed
-        self._route.redirect(link.address)
-        self._current = link
+        session.presumed_leader |= self._route.target_is_presumed_leader
+        self._route.redirect(session.address)
+        self._current = session
 
     def _has_live_lease(self, now: int) -> bool:
         return self.holdings.any(now) or any(call.kind is Kind.EXTEND or call.expiry > now for call in self._queue)
 
-    def _dial(self, address: str, now: int, is_poll: bool = False) -> Link:
-        limit = _CONNECT_TIMEOUT if len(self._route.addresses) == 1 else _CLUSTER_CONNECT_TIMEOUT
-        link = Link(self, address, now + limit)
+    def _dial(self, address: str, now: int, is_poll: bool = False) -> Session:
+        timeout = _CONNECT_TIMEOUT if len(self._route.addresses) == 1 else _CLUSTER_CONNECT_TIMEOUT
+        session = Session(self, address, now + timeout)
         self._generation += 1
-        link.generation, link.is_poll, link.had_live_lease = self._generation, is_poll, self._has_live_lease(now)
-        link.last_read_at, link.failed_peer = now, self._route.failed_peers.get(address)
-        link.channel = self._generation if is_poll else self._next_channel()
-        self._links.add(link)
-        self.changed.append(link)
-        self.schedule_tick(link.deadline)
-        return link
+        session.generation, session.is_poll, session.had_live_lease = (
+            self._generation,
+            is_poll,
+            self._has_live_lease(now),
+        )
+        session.last_read_at, session.failed_peer = now, self._route.failed_peers.get(address)
+        session.channel = self._generation if is_poll else self._next_channel()
+        self._sessions.add(session)
+        self.changed.append(session)
+        self.schedule_tick(session.deadline)
+        return session
 
     def _next_channel(self) -> int:
         """Return the last channel, or a new one if a takeover would fail callers that still wait there (§7.7)."""
-        if any(other.acquires for other in self._links if other.channel == self._channel):
+        if any(other.acquires for other in self._sessions if other.channel == self._channel):
             self._channel = self._generation
         return self._channel
 
-    def expects_delay(self, link: Link, now: int) -> bool:
-        return self._search.expects_delay(link.address, now)
+    def expects_delay(self, session: Session, now: int) -> bool:
+        return self._search.expects_delay(session.address, now)
 
-    def handle_link_timeout(self, link: Link, now: int) -> None:
+    def handle_session_timeout(self, session: Session, now: int) -> None:
         """Close a link whose deadline has passed. If its server may just be busy, keep it as a leader poll (§4.3)."""
-        if not self._search.may_wait(link, now):
-            self.close_link(link, link.timeout_error(), now)
+        if not self._search.may_wait(session, now):
+            self.close_session(session, session.timeout_error(), now)
             return
-        link.deadline = now + _CLUSTER_CONNECT_TIMEOUT
-        self.schedule_tick(link.deadline)
-        if link is self._current and not link.presumed_leader and all(one is link for one in self._search.polls):
-            link.is_poll = True
-            self._route.handle_failure(link.timeout_error(), link.peer)
+        session.deadline = now + _CLUSTER_CONNECT_TIMEOUT
+        self.schedule_tick(session.deadline)
+        if (
+            session is self._current
+            and not session.presumed_leader
+            and all(one is session for one in self._search.polls)
+        ):
+            session.is_poll = True
+            self._route.handle_failure(session.timeout_error(), session.peer)
             self._retire_current(now)
 
-    def other_addresses(self, link: Link) -> list[str]:
-        return [address for address in self._route.addresses if address != link.address]
+    def other_addresses(self, session: Session) -> list[str]:
+        return [address for address in self._route.addresses if address != session.address]
 
-    def suspect(self, link: Link, now: int) -> None:
+    def suspect(self, session: Session, now: int) -> None:
         """Give up a silent link if another server has become leader; otherwise poll for one (§2.13)."""
         address, when = self._leader
-        if address != link.address and when > link.last_read_at:
+        if address != session.address and when > session.last_read_at:
             if self._route.redirect(address):
                 self._retire_current(now)
-            link.give_up("the server is silent, and another one leads", now)
+            session.abandon_all("the server is silent, and another one leads", now)
             return
-        self._search.note_silence(link.address, now)
-        if other := self._search.next_address(link):
+        self._search.note_silence(session.address, now)
+        if other := self._search.next_address(session):
             self._dial(other, now, is_poll=True)
 
-    def handle_leader_found(self, poll: Link, now: int) -> None:
+    def handle_leader_found(self, poll: Session, now: int) -> None:
         """Make a poll whose hello was answered the current link, or discard it if no call needs it."""
         current = self._current
-        suspects = [link for link in self._links if link.suspected and link.address != poll.address]
+        suspects = [session for session in self._sessions if session.suspected and session.address != poll.address]
         is_wanted = bool(self._queue) if current is None else current.is_poll or not current.open
         if not suspects and not is_wanted:
             self._discard(poll)
@@ -597,74 +605,78 @@ class Core(TicketTransitions):
         self._route.redirect(poll.address)
         if current is not poll:
             self._retire_current(now)
-        for link in suspects:
-            link.give_up("the server is silent, and another one leads", now)
-        for link in [link for link in self._links if link is not poll and (link.is_poll or not link.open)]:
-            self._discard(link)
+        for session in suspects:
+            session.abandon_all("the server is silent, and another one leads", now)
+        for session in [
+            session for session in self._sessions if session is not poll and (session.is_poll or not session.open)
+        ]:
+            self._discard(session)
         self._current = poll
         poll.reinstate()
         self._generation += 1
         poll.take_channel(self._next_channel(), self._generation)
 
-    def hello_answered(self, link: Link, now: int) -> None:
+    def hello_answered(self, session: Session, now: int) -> None:
         """Note that the link's server is the leader, and that the link has taken over its channel."""
-        self._leader, self.level = (link.address, now), link.level
+        self._leader, self.level = (session.address, now), session.level
         self.outage.end()
-        for other in [*self._links, *self._broken]:
-            if other.channel == link.channel and other.generation < link.generation:
+        for other in [*self._sessions, *self._broken]:
+            if other.channel == session.channel and other.generation < session.generation:
                 other.takeover_done = True
                 self._broken.pop(other, None)
-        if link is self._current:
+        if session is self._current:
             self._take_over_stale_channels(now)
-        for other in [other for other in self._links if other.suspected and other.address != link.address]:
+        for other in [other for other in self._sessions if other.suspected and other.address != session.address]:
             self.suspect(other, now)
 
-    def mark_responsive(self, link: Link) -> None:
-        link.peer = None
-        if link is self._current:
+    def mark_responsive(self, session: Session) -> None:
+        session.peer = None
+        if session is self._current:
             self._route.mark_responsive()
 
-    def handle_redirect(self, link: Link, leader: str, now: int) -> None:
+    def handle_leader_hint(self, session: Session, leader: str, now: int) -> None:
         """Send new calls to the leader that the server has named."""
-        link.retired_for_silence = False
-        if link is self._current and self._route.redirect(leader):
+        session.retired_for_silence = False
+        if session is self._current and self._route.redirect(leader):
             self._retire_current(now)
 
-    def handle_silence(self, link: Link, now: int) -> None:
+    def handle_silence(self, session: Session, now: int) -> None:
         """Retire a link whose server has not replied in time."""
-        if link is self._current:
-            self._route.handle_failure(TimeoutError(f"{link.address}: the server has not answered in time"), link.peer)
-            link.retired_for_silence = link.level == 2
-            if link.has_extensions is not None:
-                self._search.note_silence(link.address, now)
+        if session is self._current:
+            self._route.handle_failure(
+                TimeoutError(f"{session.address}: the server has not answered in time"), session.peer
+            )
+            session.retired_for_silence = session.level == 2
+            if session.has_level1 is not None:
+                self._search.note_silence(session.address, now)
             self._retire_current(now)
-        self._close_if_idle(link, now)
+        self._close_if_idle(session, now)
 
-    def handle_input(self, link: Link, now: int) -> None:
+    def handle_input(self, session: Session, now: int) -> None:
         """After input on a link, reinstate it if it was silent, and close it if it is no longer needed."""
-        if link.retired_for_silence:
-            link.retired_for_silence = False
-            self._maybe_reinstate(link, now)
-        if link is not self._current or ((self.closing or link.abandoned) and not self._queue):
-            self._close_if_idle(link, now)
+        if session.retired_for_silence:
+            session.retired_for_silence = False
+            self._maybe_reinstate(session, now)
+        if session is not self._current or ((self.closing or session.abandoned) and not self._queue):
+            self._close_if_idle(session, now)
 
-    def handle_server_full(self, link: Link, now: int) -> None:
+    def handle_server_full(self, session: Session, now: int) -> None:
         """Fall back to a retired link, which may be why the full server has closed this new one (§3.4)."""
-        for other in list(self._links):
+        for other in list(self._sessions):
             works = other.level == 2 and not other.retired_for_silence
-            if self._current is None and other.address == link.address and works:
+            if self._current is None and other.address == session.address and works:
                 self._maybe_reinstate(other, now)
 
-    def _maybe_reinstate(self, link: Link, now: int) -> None:
+    def _maybe_reinstate(self, session: Session, now: int) -> None:
         """Make a retired link current again if callers still wait on it: the server may allow no other (§3.4).
 
         Because callers wait there, no later link has taken its channel (see _next_channel).
         """
-        if not link.acquires or link.closed or link.half_close or self._leader[0] != link.address:
+        if not session.acquires or session.closed or session.half_close or self._leader[0] != session.address:
             return
-        successor, self._current, self._channel = self._current, link, link.channel
-        link.reinstate()
-        self._route.redirect(link.address)
+        successor, self._current, self._channel = self._current, session, session.channel
+        session.reinstate()
+        self._route.redirect(session.address)
         self._route.mark_responsive()
         self.outage.end()
         if successor and successor.open:
@@ -673,88 +685,88 @@ class Core(TicketTransitions):
         elif successor:
             self._discard(successor)
 
-    def _mark_stale(self, link: Link, now: int) -> None:
+    def _mark_stale(self, session: Session, now: int) -> None:
         """Request a takeover if a silent link is given up: the server may never see it close."""
-        if link.retired_for_silence:
-            link.retired_for_silence = False
-            self._stale_channels.add(link.channel)
+        if session.retired_for_silence:
+            session.retired_for_silence = False
+            self._stale_channels.add(session.channel)
             self._take_over_stale_channels(now)
 
     def _retry_takeover(self, keep: Call, now: int) -> None:
         """Try once a second to take over the channels for which this keep waits (§7.7)."""
-        channels = {link.channel for link in self._broken if link.may_shorten(keep)}
-        if channels and now >= self._takeover_at and not any(link.takeover_only for link in self._links):
+        channels = {session.channel for session in self._broken if session.may_shorten(keep)}
+        if channels and now >= self._takeover_at and not any(session.takeover_only for session in self._sessions):
             self._takeover_at = now + SECOND
-            for link in self._links:
-                if link.acquires and link.level == 2 and not link.half_close:
-                    link.ping()  # a full server would evict a silent link, and end its waits (E12.4)
+            for session in self._sessions:
+                if session.acquires and session.level == 2 and not session.half_close:
+                    session.ping()  # a full server would evict a silent link, and end its waits (E12.4)
             self._stale_channels |= channels
             self._take_over_stale_channels(now)
 
     def _take_over_stale_channels(self, now: int) -> None:
         """Dial one link for each stale channel, whose old connection counts against max_connections (§7.7)."""
-        link = self._current
-        if link is None or link.has_extensions is None or self.closing:
+        session = self._current
+        if session is None or session.has_level1 is None or self.closing:
             return
         for channel in self._stale_channels - {
-            other.channel for other in self._links if other is link or other.acquires
+            other.channel for other in self._sessions if other is session or other.acquires
         }:
-            takeover = self._dial(link.address, now, is_poll=True)
+            takeover = self._dial(session.address, now, is_poll=True)
             takeover.is_poll, takeover.takeover_only, takeover.channel = False, True, channel
         self._stale_channels.clear()
 
-    def handle_interrupted_send(self, link: Link, now: int) -> None:
+    def handle_interrupted_send(self, session: Session, now: int) -> None:
         """Retire a link whose output may end in a partial frame."""
-        link.half_close = True
-        if link is self._current:
+        session.half_close = True
+        if session is self._current:
             self._retire_current(now)
 
     def _retire_current(self, now: int) -> None:
         """Retire the current link. The next one is dialled when calls are queued, after the backoff."""
-        link, self._current = self._current, None
-        if link:
-            link.retire()
-        if link and link.has_extensions is None:
+        session, self._current = self._current, None
+        if session:
+            session.retire()
+        if session and session.has_level1 is None:
             self.outage.handle_failure(self._route.error, now)
-        if link and link.responsive and link.has_extensions and now < self._held_until and not self.closing:
+        if session and session.responsive and session.has_level1 and now < self._held_until and not self.closing:
             # This no-op cancel forces a reconnect, so that operators see the holder as connected (§7.6).
             self._cancel(0, b"hello\r", self._held_until)
         self._connect_at = now + self._route.backoff()
 
-    def _close_if_idle(self, link: Link, now: int) -> None:
+    def _close_if_idle(self, session: Session, now: int) -> None:
         """Close a link on which no caller waits. If a late grant may arrive, half-close it and let it linger."""
         if (
-            link.acquires
-            or link.lingering
-            or link.closed
-            or not link.open
-            or link.is_poll
-            or link.takeover_only
-            or link.busy
+            session.acquires
+            or session.lingering
+            or session.closed
+            or not session.open
+            or session.is_poll
+            or session.takeover_only
+            or session.busy
         ):
             return
-        if link is self._current:
-            if link.has_extensions and self._queue:  # this link will send the queued cancels
+        if session is self._current:
+            if session.has_level1 and self._queue:  # this link will send the queued cancels
                 return
             self._retire_current(now)
-        self._mark_stale(link, now)
-        if not link.abandoned:
-            if not link.resendables:  # otherwise it stays open for its tombstones
-                self._discard(link)
+        self._mark_stale(session, now)
+        if not session.abandoned:
+            if not session.resendables:  # otherwise it stays open for its tombstones
+                self._discard(session)
             return
-        link.lingering = link.half_close = True  # the half-close makes the server drop the link's waiters
-        link.lingering_since, link.deadline = now, max(now + _MIN_LINGER_TIME, link.abandoned_wait_end)
-        self.schedule_tick(link.deadline)
-        self.changed.append(link)
+        session.lingering = session.half_close = True  # the half-close makes the server drop the link's waiters
+        session.lingering_since, session.deadline = now, max(now + _MIN_LINGER_TIME, session.abandoned_wait_end)
+        self.schedule_tick(session.deadline)
+        self.changed.append(session)
 
-    def _discard(self, link: Link) -> None:
-        link.closed = True
-        self._links.discard(link)
-        self.changed.append(link)
+    def _discard(self, session: Session) -> None:
+        session.closed = True
+        self._sessions.discard(session)
+        self.changed.append(session)
 
-    def close_link(
+    def close_session(
         self,
-        link: Link,
+        session: Session,
         error: Exception,
         now: int,
         *,
@@ -766,35 +778,35 @@ class Core(TicketTransitions):
 
         `leader` is the target of a redirect. `electing` means that the server knows no leader.
         """
-        if link.closed:
+        if session.closed:
             return
-        self.max_hold_stale |= not link.lingering  # the server may have been restarted with another MAX_HOLD
-        self._discard(link)
-        may_deliver = link.level == 2 and not unexecuted and not link.takeover_done
-        if may_deliver and link.has_unanswered_keep:  # longer keeps wait for a takeover (§5.5)
-            self._broken[link] = now + TOMBSTONE_TTL
-        self._mark_stale(link, now)
+        self.max_hold_outdated |= not session.lingering  # the server may have been restarted with another MAX_HOLD
+        self._discard(session)
+        may_deliver = session.level == 2 and not unexecuted and not session.takeover_done
+        if may_deliver and session.has_unanswered_keep:  # longer keeps wait for a takeover (§5.5)
+            self._broken[session] = now + TOMBSTONE_TTL
+        self._mark_stale(session, now)
         # The previous DNS answer may lead to another server, so a rejection there must not fail the calls (§4.2).
-        if link.dns_failure and not link.responsive:
-            error = ConnectionError(f"{link.address}: {link.dns_failure}; at the previous address: {error}")
-        if link is self._current:
-            if link.responsive:
-                self._search.note_loss(link.address, now)
-            if leader == link.address:
-                link.peer = None
+        if session.dns_failure and not session.responsive:
+            error = ConnectionError(f"{session.address}: {session.dns_failure}; at the previous address: {error}")
+        if session is self._current:
+            if session.responsive:
+                self._search.note_server_loss(session.address, now)
+            if leader == session.address:
+                session.peer = None
                 self._route.handle_balancer()
-            if (leader and self._route.redirect(leader)) or (link.responsive and not unexecuted):
+            if (leader and self._route.redirect(leader)) or (session.responsive and not unexecuted):
                 self._route.error = error  # another connection is tried at once
             else:
-                self._route.handle_failure(error, link.peer, electing)
+                self._route.handle_failure(error, session.peer, electing)
             self._retire_current(now)
-        elif link.is_poll and leader and not link.presumed_leader:
+        elif session.is_poll and leader and not session.presumed_leader:
             self._follow_poll_redirect(leader, now)
-        acquires = list(link.acquires.values())
-        resendables = [call for calls in link.resendables.values() for call in calls]
+        acquires = list(session.acquires.values())
+        resendables = [call for calls in session.resendables.values() for call in calls]
         if unexecuted and not self.closing:
             for call in acquires:
-                call.is_retry |= link.level == 2 or call.survives
+                call.is_retry |= session.level == 2 or call.survives
                 self.schedule_tick(call.deadline)
             # Requeue at the front. An acquire must not overtake the cancel or release of an earlier grant of its key.
             later, self._queue = self._queue, {}
@@ -802,7 +814,7 @@ class Core(TicketTransitions):
             self._queue |= dict.fromkeys(acquires) | later
         else:
             for call in acquires:
-                if link.has_extensions is not False:
+                if session.has_level1 is not False:
                     self.cancel(call, now)
                 self.complete(call, IndeterminateError(f"the connection closed without an answer: {error}"), error)
             self.requeue(resendables, now, resent=not unexecuted)
@@ -813,7 +825,7 @@ class Core(TicketTransitions):
         """Follow a poll's redirect: mark the link to `leader` as the presumed leader, and dial one if there is none."""
         with contextlib.suppress(ValueError):
             check_address(leader)
-            known = next((link for link in self._links if link.address == leader), None)
+            known = next((session for session in self._sessions if session.address == leader), None)
             (known or self._dial(leader, now, is_poll=True)).presumed_leader = True
 
     def _fail_queued(self, error: Exception) -> None:

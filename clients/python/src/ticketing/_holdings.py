@@ -10,15 +10,15 @@ class Holdings:
 
     def __init__(self) -> None:
         self._by_key: dict[bytes, set[Lease]] = {}
-        self._until_sweep = 0  # additions left until expired leases, which may never be released, are removed
+        self._until_prune = 0  # additions left until expired leases, which may never be released, are removed
 
     def add(self, lease: Lease, now: int) -> None:
-        self._until_sweep -= 1
-        if self._until_sweep < 0:
+        self._until_prune -= 1
+        if self._until_prune < 0:
             for old in self._all():
                 if old.expiry <= now:
                     self.discard(old)
-            self._until_sweep = 1024 + len(self._by_key)
+            self._until_prune = 1024 + len(self._by_key)
         for key in lease.key.split(b" "):
             self._by_key.setdefault(key, set()).add(lease)
 

@@ -39,10 +39,10 @@ class Leases(ABC):
 
     def _new_extension(self, lease: Lease, seconds: int, now: int) -> Call:
         """Return a call that makes the lease expire `seconds` from now."""
-        limit = 3 * STORE_TIMEOUT if seconds > MAX_LEASE or self.level == 2 else RELEASE_TIMEOUT
-        call = Call(Kind.EXTEND, lease.token, lease.key, min(lease.expiry, now + limit))
+        timeout = 3 * STORE_TIMEOUT if seconds > MAX_LEASE or self.level == 2 else RELEASE_TIMEOUT
+        call = Call(Kind.EXTEND, lease.token, lease.key, min(lease.expiry, now + timeout))
         call.seconds, call.holder_limit, call.name, call.wait_start = seconds, lease.holder_limit, lease.name, now
-        call.needs_extensions |= lease.holder_limit > 1
+        call.needs_level1 |= lease.holder_limit > 1
         return call
 
     def start_renewing(self, lease: Lease, max_hold: int) -> None:
@@ -51,7 +51,7 @@ class Leases(ABC):
         lease.due_at = lease.expiry - lease.seconds * SECOND * 2 // 3
         self._schedule_lease(lease)
 
-    def extend_to(self, lease: Lease, seconds: int, now: int) -> Call | None:
+    def renew_first_lease(self, lease: Lease, seconds: int, now: int) -> Call | None:
         """Change the length of a short first lease to `seconds`, and renew it at once (§8.5)."""
         lease.seconds = seconds
         return self._handle_due(lease, now) if self.is_renewing(lease) else None
@@ -109,7 +109,7 @@ class Leases(ABC):
                 report()
                 self._loss_callbacks.pop(lease, None)
 
-    def stop_extending(self) -> None:
+    def stop_all_renewals(self) -> None:
         """Stop all renewals, because the server's MAX_HOLD is 0, perhaps since a restart (§5.3)."""
         self.max_hold = 0
         for lease in self._scheduled_leases:
@@ -140,9 +140,9 @@ class Leases(ABC):
         elif call.error is None:
             if call.seconds == lease.seconds:
                 lease.loss_note = ""
-            lease.expiry = call.lease_start + call.seconds * SECOND - lease.expiry_margin
+            lease.expiry = call.sent_at + call.seconds * SECOND - lease.expiry_margin
             self._held_until = max(self._held_until, lease.expiry)
-            lease.due_at = call.lease_start + lease.seconds * SECOND // 3
+            lease.due_at = call.sent_at + lease.seconds * SECOND // 3
         elif isinstance(call.error, NotHeldError):
             lease.expiry, lease.loss_note = 0, FREED_NOTE
             self._scheduled_leases.discard(lease)
@@ -152,5 +152,5 @@ class Leases(ABC):
             self._scheduled_leases.discard(lease)
         else:
             lease.loss_note = lease.loss_note or f"; an extension failed: {call.error}"
-            lease.due_at = max(call.lease_start, call.wait_start) + SECOND
+            lease.due_at = max(call.sent_at, call.wait_start) + SECOND
         self.schedule_tick(lease.due_at)

@@ -35,7 +35,7 @@ class Resolver:
         self._previous: dict[str, AddrInfos] = {}
         self._unknown: dict[str, str] = {}  # the addresses whose lookup said "no such host", and its message
 
-    def look_up(self, address: str, may_use_stale: bool = False) -> tuple[Future[AddrInfos], bool]:
+    def look_up(self, address: str, may_use_previous: bool = False) -> tuple[Future[AddrInfos], bool]:
         """Start or join a lookup. Also return whether the caller may fall back to `previous` if it is slow."""
         host, port = check_address(address)
         new: Future[AddrInfos] = Future()
@@ -47,7 +47,7 @@ class Resolver:
         future = self._pending.setdefault(address, new)
         if future is new:
             threading.Thread(target=self._query, args=(address,), name="ticketing-dns", daemon=True).start()
-        return future, address in self._previous and (may_use_stale or address not in self._unknown)
+        return future, address in self._previous and (may_use_previous or address not in self._unknown)
 
     def previous(self, address: str) -> AddrInfos:
         if unknown := self._unknown.get(address):

@@ -18,7 +18,7 @@ def acquire_request(call: Call, wait: int, level: int, now: int) -> bytes:
         return codec.wait_frame(
             call.id, wait // MILLISECOND, call.lease_seconds, call.holder_limit, call.mixes_limits, *times, call.key
         )
-    if level and (call.needs_extensions or call.survives):
+    if level and (call.needs_level1 or call.survives):
         return codec.acquire_with_frame(call.id, wait // SECOND, call.lease_seconds, call.holder_limit, call.key)
     return codec.acquire_frame(call.id, wait // SECOND, call.lease_seconds, call.key)
 

@@ -28,7 +28,9 @@ class Route:
     def __init__(self, addresses: list[str]) -> None:
         self.addresses = addresses
         self.target = addresses[0]  # a redirect can name a target that is not in addresses
-        self.target_confirmed = False  # since the last failure, the target has answered or a redirect has named it
+        self.target_is_presumed_leader = (
+            False  # since the last failure, the target has answered or a redirect has named it
+        )
         self.error: Exception | None = None  # why the last connection failed
         self.mismatch: HandshakeError | None = None  # the latest mismatch
         self._total_mismatches = 0
@@ -41,7 +43,7 @@ class Route:
     def mark_responsive(self) -> None:
         """Reset the history, because the target has answered a request."""
         self.error = self.mismatch = None
-        self.target_confirmed = True
+        self.target_is_presumed_leader = True
         self.failed_peers.pop(self.target, None)  # restore the DNS order: the host's other IPs may be unreachable
         self._election_round, self._behind_balancer = None, False
         self._failures = self._mismatches = self._total_mismatches = self._redirects = 0
@@ -55,7 +57,7 @@ class Route:
     def handle_failure(self, error: Exception, peer: object, no_leader: bool = False) -> None:
         """Count a failed connection, and move on to the next address."""
         self._failures += 1
-        self.target_confirmed = False
+        self.target_is_presumed_leader = False
         if peer:
             self.failed_peers[self.target] = peer
         if self._election_round is None and (self._redirects or no_leader):
@@ -79,7 +81,7 @@ class Route:
         if address == self.target:
             return False
         self._redirects += 1
-        self.target_confirmed = True
+        self.target_is_presumed_leader = True
         if address in self.addresses:
             self._index = self.addresses.index(address)
         self.target = address

@@ -39,13 +39,13 @@ from ._clock import clock
 from ._core import Core
 from ._errors import TicketingError
 from ._inputs import SECOND
-from ._link import Link
 from ._net import Resolver, set_socket_options
 from ._process import BaseRunner
+from ._session import Session
 from ._sockets import Connection, connect, poll, refresh_secret
 from ._state import CLOSE_TIMEOUT, NEVER, Call, Lease
 from ._steps import Steps
-from ._sync import Dependents, Mutex, Runtime, Waiter
+from ._sync import Dependents, Mutex, Runtime, Waker
 
 _Begun = TypeVar("_Begun", Call, "Call | None")
 
@@ -65,15 +65,15 @@ class Runner(BaseRunner):
         self._callers: set[int] = set()  # threads that are inside an acquire or release
         self._deferred: deque[Callable[[], object]] = deque()
         self._mutex = Mutex(runtime, self._send, self._run_deferred, self._recover)  # guards the core and all below
-        self._unsent: dict[Link, Connection] = {}  # connections with output to send
+        self._unsent: dict[Session, Connection] = {}  # connections with output to send
         self._reader = 0  # a thread id, or 0
-        self._waiting: dict[Waiter, Call] = {}  # waiting callers other than the reader
-        self._helper: Waiter | None = None  # wakes the helper; None if there is no helper
+        self._waiting: dict[Waker, Call] = {}  # waiting callers other than the reader
+        self._helper: Waker | None = None  # wakes the helper; None if there is no helper
         self._helper_exit_at = 0
         self._wake_at = NEVER  # when the reader's poll must return
         self._read_at = 0  # when the reader's poll last returned
-        self._connections: dict[Link, Connection] = {}
-        self._wakers: list[socket.socket] = []  # a socket pair that interrupts poll; made for the first link
+        self._connections: dict[Session, Connection] = {}
+        self._wake_sockets: list[socket.socket] = []  # a socket pair that interrupts poll; made for the first link
         self._to_close: list[socket.socket] = []  # closed once the reader no longer polls them
 
     def drive(self, steps: Steps[object]) -> None:
@@ -191,11 +191,11 @@ class Runner(BaseRunner):
         """Rebuild the core's state, and drop all connections, after an exception inside the mutex."""
         self.core.recover(clock())
         self._helper = None  # the helper's start may have been interrupted
-        for link in self._connections:
-            link.closed = True
-            self.core.changed.append(link)
-        for waiter in self._waiting:
-            waiter.signal()
+        for session in self._connections:
+            session.closed = True
+            self.core.changed.append(session)
+        for waker in self._waiting:
+            waker.signal()
         self._wake()
 
     def _clean_up_after_interrupt(self) -> None:
@@ -210,7 +210,7 @@ class Runner(BaseRunner):
                 self._recover()
             if self._reader == me:
                 self._reader = 0
-            self._waiting = {waiter: call for waiter, call in self._waiting.items() if waiter.thread != me}
+            self._waiting = {waker: call for waker, call in self._waiting.items() if waker.thread != me}
             self._turn_and_ensure_reader()
 
     def close(self) -> None:
@@ -222,28 +222,28 @@ class Runner(BaseRunner):
 
     def _close(self) -> None:
         """Fail the acquires, wait up to CLOSE_TIMEOUT for releases and running blocks, and then abort."""
-        limit, me = clock() + CLOSE_TIMEOUT, self.ident()
+        deadline, me = clock() + CLOSE_TIMEOUT, self.ident()
         if me == self._main:
             self._update_main_exclusion()  # decides whether it may read
         elif not self._wait_for_mutex_to_close():
             return
         interrupted_reader = self._reader == me  # true in a signal handler that has interrupted the reader
         with self._mutex:
-            if self.core.closed and not self._wakers:  # already closed
+            if self.core.closed and not self._wake_sockets:  # already closed
                 return
             self.core.close(clock())
             self._turn()
             self._wake()  # the reader's own call may have completed
             if self._reader == self._main != me:
                 self._maybe_preempt_main()
-        while clock() < limit:
+        while clock() < deadline:
             with self._mutex:
                 callers, busy = self._callers - {me} or self.core.holdings.has_other_block(me), self.core.busy
                 reads = busy and self._reader in (0, me) and (interrupted_reader or self._may_read(me))
                 if reads:
                     self._reader = me
             if reads:
-                self._read(lambda: not self.core.busy or clock() >= limit, limit)
+                self._read(lambda: not self.core.busy or clock() >= deadline, deadline)
             elif busy or callers:  # other threads have yet to release
                 time.sleep(0.005)
             else:
@@ -259,7 +259,7 @@ class Runner(BaseRunner):
         while self._reader:  # all calls are completed, so the reader is about to leave
             time.sleep(0.001)
         with self._mutex:
-            _close_all(self._wakers)
+            _close_all(self._wake_sockets)
 
     def _wait_for_mutex_to_close(self) -> bool:
         """Wait until the mutex is free, or defer the close and return False.
@@ -301,18 +301,18 @@ class Runner(BaseRunner):
                 if call is None or call.completed:
                     self._ensure_reader()
                     return call
-                waiter = self._become_reader_or_waiter(call)
-            while waiter is not None:
-                waiter.wait()
-                if waiter.thread == self._main and self._dependents.main_excluded:
-                    self._post(partial(self._remove_waiter, waiter))
+                waker = self._become_reader_or_add_waker(call)
+            while waker is not None:
+                waker.wait()
+                if waker.thread == self._main and self._dependents.main_excluded:
+                    self._post(partial(self._remove_waker, waker))
                     break
                 with self._mutex:
-                    self._remove_waiter(waiter)
+                    self._remove_waker(waker)
                     if call.completed:
                         self._ensure_reader()
                         return call
-                    waiter = self._become_reader_or_waiter(call)
+                    waker = self._become_reader_or_add_waker(call)
             else:
                 self._read(lambda: call.completed)
         except (StopIteration, TicketingError):
@@ -322,8 +322,8 @@ class Runner(BaseRunner):
             raise
         return call if call.completed else self._delegate(lambda: call)
 
-    def _remove_waiter(self, waiter: Waiter) -> None:
-        self._waiting.pop(waiter, None)
+    def _remove_waker(self, waker: Waker) -> None:
+        self._waiting.pop(waker, None)
 
     def _read_idle_sockets(self) -> None:
         """Read without blocking, to notice a connection that was closed while there was no reader."""
@@ -332,13 +332,13 @@ class Runner(BaseRunner):
 
     def _delegate(self, begin: Callable[[], _Begun]) -> _Begun:
         """Like `run`, for the excluded main thread: another thread starts the call and reads its reply."""
-        waiter = Waiter(self._runtime)
+        waker = Waker(self._runtime)
         calls: list[_Begun] = []
         errors: list[Exception] = []
 
         def begin_there() -> None:
             if self.ident() == self._main:  # no thread could be started, so none could read the reply either
-                waiter.signal()
+                waker.signal()
                 return
             self._read_idle_sockets()
             try:
@@ -347,12 +347,12 @@ class Runner(BaseRunner):
                 errors.append(error)
                 call = None
             if call is None or call.completed:
-                waiter.signal()
+                waker.signal()
             else:
-                _add_waiter(call, waiter)
+                _add_waker(call, waker)
 
         self._post(begin_there)
-        waiter.wait()
+        waker.wait()
         if errors:
             raise errors.pop()
         if calls:
@@ -363,7 +363,7 @@ class Runner(BaseRunner):
         finally:
             self._cannot_start_threads = False
 
-    def _become_reader_or_waiter(self, call: Call) -> Waiter | None:
+    def _become_reader_or_add_waker(self, call: Call) -> Waker | None:
         """Make this thread the reader and return None, or return the waiter on which it must block."""
         me = self.ident()
         if self._reader == self._main:
@@ -371,11 +371,11 @@ class Runner(BaseRunner):
         if not self._reader and self._may_read(me):
             self._reader = me
             return None
-        waiter = Waiter(self._runtime)
-        self._waiting[waiter] = call
-        _add_waiter(call, waiter)
+        waker = Waker(self._runtime)
+        self._waiting[waker] = call
+        _add_waker(call, waker)
         self._ensure_reader()
-        return waiter
+        return waker
 
     def _may_read(self, thread: int) -> bool:
         return thread != self._main or self._exiting or not (self._dependents.main_excluded or self.core.tracks_leases)
@@ -385,14 +385,14 @@ class Runner(BaseRunner):
         if self._dependents.main_excluded:
             self._reader = 0
             with contextlib.suppress(OSError, IndexError):  # the client was closed
-                self._wakers[0].send(b"!")  # only the main thread polls the other end
+                self._wake_sockets[0].send(b"!")  # only the main thread polls the other end
 
-    def _read(self, done: Callable[[], bool], limit: int = NEVER) -> None:
-        """Act as the reader until `done()` is true, which is checked no later than the time `limit`."""
+    def _read(self, done: Callable[[], bool], deadline: int = NEVER) -> None:
+        """Act as the reader until `done()` is true, which is checked no later than the time `deadline`."""
         me = self.ident()
         while True:
             # Poll for at most 1 s, because poll's clock may stop while the machine is suspended.
-            ready = self._poll(min(max(0, min(self._wake_at, limit) - clock()) / SECOND, 1))
+            ready = self._poll(min(max(0, min(self._wake_at, deadline) - clock()) / SECOND, 1))
             if self._reader != me:  # preempted
                 return
             self._read_at = clock()
@@ -416,8 +416,8 @@ class Runner(BaseRunner):
     def _poll(self, seconds: float) -> list[int]:
         with self._mutex.lock:
             reads, writes = [], []
-            for waker in self._wakers if self.ident() == self._main else self._wakers[:1]:
-                reads.append(waker.fileno())
+            for wake_socket in self._wake_sockets if self.ident() == self._main else self._wake_sockets[:1]:
+                reads.append(wake_socket.fileno())
             for connection in self._connections.values():
                 reads.append(connection.socket.fileno())
                 if connection.blocked:
@@ -431,35 +431,35 @@ class Runner(BaseRunner):
         if self._reader or self._exiting or not ((busy := self.core.busy) or self.core.has_background_work):
             return
         woken = False
-        for waiter in self._waiting:
-            if not self._may_read(waiter.thread):
+        for waker in self._waiting:
+            if not self._may_read(waker.thread):
                 continue
-            if not waiter.signalled:
-                waiter.signal()
+            if not waker.signalled:
+                waker.signal()
                 return
             woken = True
         if woken:
             return
         if self._helper is None:
-            self._helper = Waiter(self._runtime)
+            self._helper = Waker(self._runtime)
             threading.Thread(target=self._run_helper, args=(self._helper,), name="ticketing", daemon=True).start()
         self._helper_exit_at = clock() + SECOND
         if busy or self._waiting:  # renewals can wait for the helper's next check
             self._helper.signal()
 
-    def _run_helper(self, waiter: Waiter) -> None:
+    def _run_helper(self, waker: Waker) -> None:
         """Read when signalled, or when a periodic check finds work. Signalling each short job would double its cost."""
         while True:
-            waiter.wait_for(_HELPER_INTERVAL)
+            waker.wait_for(_HELPER_INTERVAL)
             with self._mutex:
-                if self._helper is not waiter:
+                if self._helper is not waker:
                     return
                 needed = self.core.busy or self.core.has_background_work
                 if self.core.closed or (not needed and clock() > self._helper_exit_at):
                     self._helper = None
                     return
-                if waiter.signalled:
-                    waiter = self._helper = Waiter(self._runtime)
+                if waker.signalled:
+                    waker = self._helper = Waker(self._runtime)
             if needed:
                 self._read_in_background()
 
@@ -477,7 +477,7 @@ class Runner(BaseRunner):
             raise
 
     def _has_successor(self) -> bool:
-        return any(self._may_read(waiter.thread) for waiter in self._waiting)
+        return any(self._may_read(waker.thread) for waker in self._waiting)
 
     # Events of the core. The mutex is held.
 
@@ -489,9 +489,9 @@ class Runner(BaseRunner):
             self._apply(core.changed.pop())
         if core.completed:
             for call in core.completed:
-                if isinstance(call.waiter, list):
-                    for waiter in call.waiter:
-                        waiter.signal()
+                if isinstance(call.waker, list):
+                    for waker in call.waker:
+                        waker.signal()
             core.completed.clear()
         if core.next_tick_at < self._wake_at and self._reader and self._reader != self.ident():
             self._wake()
@@ -505,34 +505,34 @@ class Runner(BaseRunner):
     def _wake(self) -> None:
         """Interrupt the reader's poll."""
         with contextlib.suppress(OSError, IndexError):  # the client was closed, or never used
-            self._wakers[1].send(b"!")
+            self._wake_sockets[1].send(b"!")
 
-    def _apply(self, link: Link) -> None:
+    def _apply(self, session: Session) -> None:
         """Dial, queue output for, or close the link's connection, as its state requires."""
-        connection = self._connections.get(link)
+        connection = self._connections.get(session)
         if connection is None:
-            if self._exiting and not link.closed:  # connecting needs a thread, so the leases must expire
+            if self._exiting and not session.closed:  # connecting needs a thread, so the leases must expire
                 self.core.abort(clock())
-            elif link.transport is None and not link.closed:
-                if not self._wakers:
-                    wakers = [self.track_socket(sock) for sock in socket.socketpair()]
-                    for sock in wakers:
+            elif session.transport is None and not session.closed:
+                if not self._wake_sockets:
+                    wake_sockets = [self.track_socket(sock) for sock in socket.socketpair()]
+                    for sock in wake_sockets:
                         sock.setblocking(False)
-                    self._wakers = wakers
-                link.transport = threading.Thread(
-                    target=self._dial, args=(link,), name="ticketing-connect", daemon=True
+                    self._wake_sockets = wake_sockets
+                session.transport = threading.Thread(
+                    target=self._dial, args=(session,), name="ticketing-connect", daemon=True
                 )
-                link.transport.start()
-        elif link.closed:
-            del self._connections[link]
-            self._unsent.pop(link, None)
+                session.transport.start()
+        elif session.closed:
+            del self._connections[session]
+            self._unsent.pop(session, None)
             connection.closed = True
             if not connection.sending:
                 self._discard(connection.socket)
         else:
-            connection.unsent += link.take_output()
+            connection.unsent += session.take_output()
             if not connection.blocked:
-                self._unsent[link] = connection
+                self._unsent[session] = connection
 
     def _discard(self, sock: socket.socket) -> None:
         if self._reader:
@@ -543,16 +543,16 @@ class Runner(BaseRunner):
 
     def _read_sockets(self, ready: list[int]) -> None:
         """Read the ready sockets, and pass their data to the links."""
-        for waker in self._wakers:
-            if waker.fileno() in ready:
+        for wake_socket in self._wake_sockets:
+            if wake_socket.fileno() in ready:
                 with contextlib.suppress(BlockingIOError):
-                    waker.recv(4096)
-        for link, connection in self._connections.items():
+                    wake_socket.recv(4096)
+        for session, connection in self._connections.items():
             if connection.socket.fileno() not in ready:
                 continue
             if connection.blocked:
                 connection.blocked = False
-                self._unsent[link] = connection
+                self._unsent[session] = connection
             try:
                 data = connection.socket.recv(65536)
             except BlockingIOError:
@@ -560,12 +560,12 @@ class Runner(BaseRunner):
             except OSError as error:
                 if error.errno is None:  # a signal handler has raised TimeoutError
                     raise
-                link.handle_closed(error, clock())
+                session.handle_closed(error, clock())
                 continue
             if data:
-                link.handle_data(data, clock())
+                session.handle_data(data, clock())
             else:
-                link.handle_closed(None, clock())
+                session.handle_closed(None, clock())
 
     def _send(self) -> None:
         """Send the output, outside the mutex. What other threads add meanwhile is batched."""
@@ -574,66 +574,66 @@ class Runner(BaseRunner):
                 if self._sender or not self._unsent:
                     return
                 self._sender = self.ident()
-                link, connection = self._unsent.popitem()
+                session, connection = self._unsent.popitem()
                 connection.sending = True
             try:
                 sent, full = connection.send()
             except BaseException:  # KeyboardInterrupt: drop the output, because a part of it may have been sent
                 with self._mutex.lock:
                     connection.sending, connection.unsent = False, b""
-                    self.core.handle_interrupted_send(link, clock())
-                    self._after_send(link, connection, False)
+                    self.core.handle_interrupted_send(session, clock())
+                    self._after_send(session, connection, False)
                     self._sender = 0
                 raise
             with self._mutex.lock:
                 connection.sending = False
                 connection.unsent = connection.unsent[sent:]
-                self._after_send(link, connection, full)
+                self._after_send(session, connection, full)
                 self._sender = 0
 
-    def _after_send(self, link: Link, connection: Connection, full: bool) -> None:
+    def _after_send(self, session: Session, connection: Connection, full: bool) -> None:
         """Close, block or half-close the connection after a send, as needed."""
         if connection.closed:
             self._discard(connection.socket)
         elif full:
             connection.blocked = True
             self._wake()
-        elif link.half_close and not connection.unsent:
-            link.half_close = False
+        elif session.half_close and not connection.unsent:
+            session.half_close = False
             with contextlib.suppress(OSError):
                 connection.socket.shutdown(socket.SHUT_WR)
 
-    def _dial(self, link: Link) -> None:
+    def _dial(self, session: Session) -> None:
         """Connect. This runs on its own thread, because a DNS lookup can be slow."""
         core, error, sock = self.core, None, None
         try:
             refresh_secret(core.secrets)
-            sock = connect(link, self.resolver)
+            sock = connect(session, self.resolver)
             sock.setblocking(False)
             set_socket_options(sock)
         except OSError as failed:
             error = failed
         with self._mutex:
-            if core.closed or link.closed or self.pid != os.getpid():
+            if core.closed or session.closed or self.pid != os.getpid():
                 if sock is not None:
                     sock.close()
                 return
             if error is not None or sock is None:
-                link.handle_closed(error, clock())
+                session.handle_closed(error, clock())
             else:
-                self._connections[link] = Connection(self.track_socket(sock))
-                link.handle_connected(clock())
+                self._connections[session] = Connection(self.track_socket(sock))
+                session.handle_connected(clock())
             self._turn_and_ensure_reader()
             if self._reader:
                 self._wake()
 
 
-def _add_waiter(call: Call, waiter: Waiter) -> None:
+def _add_waker(call: Call, waker: Waker) -> None:
     """Have the waiter signalled when the call completes."""
-    if isinstance(call.waiter, list):
-        call.waiter.append(waiter)
+    if isinstance(call.waker, list):
+        call.waker.append(waker)
     else:
-        call.waiter = [waiter]
+        call.waker = [waker]
 
 
 def _close_all(sockets: list[socket.socket]) -> None:

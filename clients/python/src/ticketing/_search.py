@@ -13,8 +13,8 @@ from __future__ import annotations
 import itertools
 
 from ._inputs import SECOND
-from ._link import Link
 from ._route import Route
+from ._session import Session
 from ._state import HANDSHAKE_TIMEOUT
 
 _STORM_DURATION = 30 * SECOND  # counted from the loss of a server
@@ -24,61 +24,63 @@ _MAX_POLLS = 2  # two, so that one frozen address does not delay the search
 class LeaderSearch:
     """Advises the core (_core.py) from its route and links, and changes neither."""
 
-    def __init__(self, route: Route, links: set[Link], tls: bool) -> None:
+    def __init__(self, route: Route, sessions: set[Session], tls: bool) -> None:
         self._route = route
-        self._links = links
+        self._sessions = sessions
         self._tls = tls
         self._lost_address = ""
         self._storm_until = 0
         self._round = itertools.cycle(route.addresses)  # round robin, so that slow addresses starve no other
 
-    def note_loss(self, address: str, now: int) -> None:
+    def note_server_loss(self, address: str, now: int) -> None:
         """Note that a server was lost, which starts a reconnect storm."""
         self._lost_address, self._storm_until = address, now + _STORM_DURATION
 
     def note_silence(self, address: str, now: int) -> None:
         """Count silence as a loss, unless the server is probably busy with the storm."""
         if not self.expects_delay(address, now):
-            self.note_loss(address, now)
+            self.note_server_loss(address, now)
 
     def expects_delay(self, address: str, now: int) -> bool:
         """Tell whether a slow server is more likely busy with handshakes than gone."""
         return self._tls and now < self._storm_until and address != self._lost_address
 
-    def may_wait(self, link: Link, now: int) -> bool:
+    def may_wait(self, session: Session, now: int) -> bool:
         """Tell whether a link stays open although its handshake is overdue."""
-        if link.lingering or now >= link.last_read_at + HANDSHAKE_TIMEOUT:
+        if session.lingering or now >= session.last_read_at + HANDSHAKE_TIMEOUT:
             return False
-        return self._is_one_node(link) and self.expects_delay(link.address, now)
+        return self._is_one_node(session) and self.expects_delay(session.address, now)
 
-    def _is_one_node(self, link: Link) -> bool:
+    def _is_one_node(self, session: Session) -> bool:
         """Tell whether the address names one node. A sole configured address may be a load balancer."""
-        return link.presumed_leader or len(self._route.addresses) > 1
+        return session.presumed_leader or len(self._route.addresses) > 1
 
     @property
-    def polls(self) -> list[Link]:
-        return [link for link in self._links if link.is_poll]
+    def polls(self) -> list[Session]:
+        return [session for session in self._sessions if session.is_poll]
 
-    def _awaited_poll(self) -> Link | None:
+    def _awaited_poll(self) -> Session | None:
         """Return the poll to wait for, or None if another one may be dialled."""
         polls = self.polls
         return next((one for one in polls if one.presumed_leader), polls[0] if len(polls) >= _MAX_POLLS else None)
 
-    def next_address(self, silent: Link) -> str | None:
+    def next_address(self, silent: Session) -> str | None:
         """Return the address to poll while callers wait on a silent link, or None to wait for the open polls."""
         if self._awaited_poll() is not None:
             return None
-        asked = {link.address for link in self._links if link.has_extensions is None and self._is_one_node(link)}
+        asked = {
+            session.address for session in self._sessions if session.has_level1 is None and self._is_one_node(session)
+        }
         for _ in self._route.addresses:
             address = next(self._round)
             if address != silent.address and address not in asked:
                 return address
         return None
 
-    def poll_for_calls(self) -> Link | None:
+    def poll_for_calls(self) -> Session | None:
         """Return the poll that queued calls should wait for, or None if they need a new link."""
         route = self._route
         poll = next((one for one in self.polls if one.address == route.target), None)
-        if poll is None and not route.target_confirmed and route.target != self._lost_address:
+        if poll is None and not route.target_is_presumed_leader and route.target != self._lost_address:
             poll = self._awaited_poll()
         return poll if poll is not None and self._is_one_node(poll) else None

@@ -1,4 +1,4 @@
-"""Socket operations of the threaded runner (_runner.py). A `Link` is the protocol state of one connection."""
+"""Socket operations of the threaded runner (_runner.py). A `Session` is the protocol state of one connection."""
 
 from __future__ import annotations
 
@@ -8,9 +8,9 @@ from types import ModuleType
 from typing import Any
 
 from ._clock import clock
-from ._link import Link
 from ._net import LOOKUP_TIMEOUT, AddrInfos, Resolver, UnknownHostError, start_after
 from ._secrets import Secrets
+from ._session import Session
 
 
 class Connection:
@@ -58,34 +58,34 @@ def refresh_secret(secrets: Secrets) -> None:
             secrets.handle_slow_read()
 
 
-def connect(link: Link, resolver: Resolver) -> socket.socket:
+def connect(session: Session, resolver: Resolver) -> socket.socket:
     """Try the host's IP addresses in order, dividing the connect timeout among them."""
-    link.resolving = True
+    session.resolving = True
     try:
-        found = _look_up(link, resolver)
+        found = _look_up(session, resolver)
     except UnknownHostError as unknown:
-        if not link.may_use_stale_address:
+        if not session.may_use_previous_address:
             raise
-        found, link.dns_failure = unknown.previous, str(unknown)
-    link.resolving = False
-    for i, (*kind, _, address) in enumerate(start_after(found, link.failed_peer)):
-        link.peer = address
+        found, session.dns_failure = unknown.previous, str(unknown)
+    session.resolving = False
+    for i, (*kind, _, address) in enumerate(start_after(found, session.failed_peer)):
+        session.peer = address
         try:
-            return _connect_to(kind, address, link.dial_timeout(len(found) - i, clock()))
+            return _connect_to(kind, address, session.dial_timeout(len(found) - i, clock()))
         except OSError:
             if i == len(found) - 1:
                 raise
     raise OSError("the host has no address")
 
 
-def _look_up(link: Link, resolver: Resolver) -> AddrInfos:
-    look_up, has_previous = resolver.look_up(link.address, link.may_use_stale_address)
+def _look_up(session: Session, resolver: Resolver) -> AddrInfos:
+    look_up, has_previous = resolver.look_up(session.address, session.may_use_previous_address)
     try:
-        return look_up.result(LOOKUP_TIMEOUT if has_previous else link.dial_timeout(1, clock()))
+        return look_up.result(LOOKUP_TIMEOUT if has_previous else session.dial_timeout(1, clock()))
     except futures.TimeoutError:
         if not has_previous:
             raise OSError("the DNS look-up has not finished in time") from None
-    return resolver.previous(link.address)
+    return resolver.previous(session.address)
 
 
 def _connect_to(kind: list[Any], address: Any, timeout: float) -> socket.socket:

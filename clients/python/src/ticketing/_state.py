@@ -1,7 +1,8 @@
 """The records of the core (_core.py): calls and leases. Times are clock() nanoseconds; § cites client-rules.md.
 
 A *keep* is a ticket's last lease extension, which leaves the key locked for a set time. A *job* is work that the client
-runs under a lock. A *link* is one connection; _core.py explains its *channel*, and _link.py its *probes* and *pings*.
+runs under a lock. A *link* is one connection; _core.py explains its *channel*, and _session.py its *probes* and
+*pings*.
 """
 
 from __future__ import annotations
@@ -53,7 +54,7 @@ STALLED_NOTE = "; no renewal could be attempted, because the event loop was bloc
 class Call:
     """One request and its outcome. It may be sent on several links in succession."""
 
-    waiter: object = None  # set by the runner, to wake the caller; None if no caller waits
+    waker: object = None  # set by the runner, to wake the caller; None if no caller waits
     reply_deadline = 0  # when to stop waiting for the reply, or to resend
     completed = False
     error: TicketingError | None = None
@@ -66,18 +67,18 @@ class Call:
     # Acquires:
     lease_seconds = 0
     immediate = False  # the wait is 0
-    grace_used = False  # the call was given extra time once, after the process stalled
+    stall_grace_used = False  # the call was given extra time once, after the process stalled
     group: Call | None = None  # see Core.first_of
     open_calls = 0  # the result of Core.first_of, if the call is a member
-    lease_start = 0  # the send time, also of other calls; probes advance it. A lease starts no earlier (§2.11)
+    sent_at = 0  # the send time, also of other calls; probes advance it. A lease starts no earlier (§2.11)
     probe_at = NEVER  # when to send the next probe
     token = 0  # the grant's fencing token
     survives = False  # if this attempt's outcome is lost, another attempt follows (§8.4)
     mixes_limits = False  # may share a semaphore with holders of other limits
-    is_job = False  # made by hold() or lead()
+    hold_or_lead = False  # made by hold() or lead()
     is_retry = False  # the call repeats an earlier request; level 2 credits the time already waited
     ping_check_at = NEVER  # when to check by ping that the attempt has reached the server (§8.4)
-    arrival_unconfirmed = False  # the ping of that check was not answered, so the attempt was given up
+    ping_check_failed = False  # the ping of that check was not answered, so the attempt was given up
     wait_truncated = False  # the wait was cut to the 255 s that an older server allows
     abandoned = False  # Core.abandon has handled the call
     cancellation: Call | None = None
@@ -91,7 +92,7 @@ class Call:
     seconds = 0  # the lease that an extension asks for
     max_expiry = 0  # MAX_HOLD forbids extending beyond this time
     renewed_lease: Lease | None = None  # set in an automatic renewal, and None in a keep
-    may_be_undone = False  # when this keep was sent, a shorter extension was in flight on another link (§5.5)
+    races_late_copy = False  # when this keep was sent, a shorter extension was in flight on another link (§5.5)
     loss_note = ""  # appended to a NotHeldError
     ticket_lease: Lease | None = None  # the lease whose state follows the outcome of this keep or release
     kept_until = 0  # when a keep should free the key
@@ -104,7 +105,7 @@ class Call:
         self.id = id  # the owner ID of an acquire or cancel; the token of a release or extension
         self.key = key
         self.deadline = deadline
-        self.needs_extensions = b" " in key  # requires the protocol extensions, as a key set does
+        self.needs_level1 = b" " in key  # requires the protocol extensions, as a key set does
 
     @property
     def reply_key(self) -> tuple[int, bytes]:
@@ -117,7 +118,7 @@ class Lease:
 
     state = State.HELD
     last_release: Call | None = None
-    work_done = False  # a keep may have succeeded, so a leader's work is not repeated
+    may_have_kept = False  # a keep may have succeeded, so a leader's work is not repeated
     max_expiry = 0  # MAX_HOLD forbids renewing beyond this time
     holder_limit = 1
     name = ""  # the holder's name, as in Call

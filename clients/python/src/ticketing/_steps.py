@@ -76,8 +76,8 @@ def acquire(
     A caller that can be interrupted before it has the result passes `leases`, which is filled in place.
     """
     leases = [] if leases is None else leases
-    is_job, full = terms.leads or terms.holds, terms.lease
-    if is_job and terms.wait and _FIRST_LEASE < full <= max_hold - _FIRST_LEASE:
+    hold_or_lead, full = terms.leads or terms.holds, terms.lease
+    if hold_or_lead and terms.wait and _FIRST_LEASE < full <= max_hold - _FIRST_LEASE:
         terms = replace(terms, lease=_FIRST_LEASE)
     try:
         while len(leases) < len(keys):
@@ -90,7 +90,7 @@ def acquire(
             lease = yield from one
             leases.append(lease)
             lease.caller = caller
-            if is_job:
+            if hold_or_lead:
                 core.apply_expiry_margin(lease)
             if terms.extend and max_hold:  # renew even while waiting for the other keys
                 core.start_renewing(lease, max_hold)
@@ -100,7 +100,7 @@ def acquire(
                 if core.closing or clock() >= deadline or core.max_hold != max_hold:
                     raise IndeterminateError(f"the first lease was not extended{lease.loss_note}")
                 release_all(core, leases)
-                yield core.pause(clock() + _RETRY_DELAY)
+                yield core.sleep(clock() + _RETRY_DELAY)
         if len(leases) > 1 or terms.slots:
             for lease in leases:
                 core.check_budget(lease, terms.budget, clock())
@@ -116,10 +116,10 @@ def acquire(
 def _extend_first_lease(core: Core, lease: Lease, seconds: int) -> Steps[bool]:
     """Extend the short first lease before the work can block the client. Return whether that has succeeded."""
     short = lease.expiry
-    if renewal := core.extend_to(lease, seconds, clock()):
+    if renewal := core.renew_first_lease(lease, seconds, clock()):
         yield renewal
     while lease.expiry == short and core.is_renewing(lease):  # the core tries again
-        yield core.pause(clock() + _RETRY_DELAY)
+        yield core.sleep(clock() + _RETRY_DELAY)
     return lease.expiry > max(short, clock() + _job_budget(seconds))
 
 
@@ -130,7 +130,7 @@ def _job_budget(lease: int) -> int:
 
 def back_off(core: Core) -> Steps[None]:
     """Pause before the next attempt to lead."""
-    yield core.pause(clock() + round(random.uniform(0.5, 1) * SECOND))
+    yield core.sleep(clock() + round(random.uniform(0.5, 1) * SECOND))
     core.check_open()
 
 
@@ -142,8 +142,8 @@ def release_all(core: Core, leases: list[Lease]) -> None:
 
 def _wait_for(core: Core, key: bytes, terms: Terms, deadline: int, caller: object) -> Steps[Lease]:
     """Acquire a key or a set, in as many attempts as the terms allow (§8.4)."""
-    in_doubt: list[Call] = []  # attempts that may have been granted
-    attempts, wait, limit = 0, terms.wait, deadline
+    abandoned: list[Call] = []  # attempts that may have been granted
+    attempts, wait, final_deadline = 0, terms.wait, deadline
     wait_start = deadline - terms.deadline(0)
     while True:
         call = _attempt(core, key, terms, wait, deadline)
@@ -154,20 +154,20 @@ def _wait_for(core: Core, key: bytes, terms: Terms, deadline: int, caller: objec
             return (yield from _await_grant(core, call, terms))
         except TicketingError as failed:
             error = failed
-        in_doubt = [one for one in in_doubt if not (one.cancellation and one.cancellation.confirmed)]
-        if call.arrival_unconfirmed:  # the link was silent: a short wait gets as long as a wait of 0 (§8.4)
-            limit = max(limit, wait_start + IMMEDIATE_TIMEOUT)
-        if deadline <= clock() < limit and _is_unanswered(call) and not core.closing:
-            wait, deadline = 0, limit
+        abandoned = [one for one in abandoned if not (one.cancellation and one.cancellation.confirmed)]
+        if call.ping_check_failed:  # the link was silent: a short wait gets as long as a wait of 0 (§8.4)
+            final_deadline = max(final_deadline, wait_start + IMMEDIATE_TIMEOUT)
+        if deadline <= clock() < final_deadline and _is_unanswered(call) and not core.closing:
+            wait, deadline = 0, final_deadline
         elif not terms.survives or core.closing or clock() >= deadline or not _is_retryable(call, error, terms):
             break
         if isinstance(call.error, IndeterminateError):
-            in_doubt.append(call)
-        if attempts > 1 and clock() < call.lease_start + SECOND:
-            yield core.pause(min(deadline, clock() + random.randrange(SECOND // 20, SECOND // 5)))
-        if core.closing or clock() >= limit:
+            abandoned.append(call)
+        if attempts > 1 and clock() < call.sent_at + SECOND:
+            yield core.sleep(min(deadline, clock() + random.randrange(SECOND // 20, SECOND // 5)))
+        if core.closing or clock() >= final_deadline:
             break
-    if in_doubt and not isinstance(error, IndeterminateError):
+    if abandoned and not isinstance(error, IndeterminateError):
         raise IndeterminateError(f"an earlier attempt may have been granted; then: {error}") from error
     if isinstance(error, WaitTimeoutError):
         error = yield from _name_holder(core, key, terms, caller, error)
@@ -213,14 +213,14 @@ def _name_holder(
 def _attempt(core: Core, key: bytes, terms: Terms, wait: int, deadline: int) -> Call:
     wait_start, long = deadline - terms.deadline(0), terms.wait > MAX_WAIT and not terms.holds
     call = core.acquire(key, wait == 0, terms.lease, deadline, terms.holders, long or bool(terms.name))
-    call.wait_start, call.is_job, call.name = wait_start, terms.leads or terms.holds, terms.name
+    call.wait_start, call.hold_or_lead, call.name = wait_start, terms.leads or terms.holds, terms.name
     return call
 
 
 def _await_grant(core: Core, call: Call, terms: Terms) -> Steps[Lease]:
     try:
         yield call
-        return core.accept_grant(call, _job_budget(terms.lease) if call.is_job else terms.budget, clock())
+        return core.accept_grant(call, _job_budget(terms.lease) if call.hold_or_lead else terms.budget, clock())
     except TicketingError:
         raise
     except BaseException:

@@ -79,7 +79,7 @@ class _ThreadMarker:
     pass
 
 
-class Waiter:
+class Waker:
     """A one-shot event that wakes a thread: its call is completed, or it must become the reader."""
 
     __slots__ = ("_lock", "signalled", "thread")

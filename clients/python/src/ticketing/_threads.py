@@ -221,7 +221,7 @@ class Client(BaseClient[Runner]):
                         try:
                             result = work(ticket)
                         finally:
-                            lost = not ticket.held and not ticket._lease.work_done
+                            lost = not ticket.held and not ticket._lease.may_have_kept
                 except Exception as error:
                     if ticket is None and isinstance(error, TicketingError) and is_retryable(error):
                         log.info("not leading %r yet: %s", key, error)
@@ -266,7 +266,7 @@ class Client(BaseClient[Runner]):
 
     def _query_max_hold(self, deadline: int) -> int:
         runner = self._runner
-        known = runner.core.max_hold > 0 and not runner.core.max_hold_stale
+        known = runner.core.max_hold > 0 and not runner.core.max_hold_outdated
         while not known:
             call = runner.run(lambda: runner.core.query_max_hold(deadline, clock()))
             if isinstance(call.error, UnsupportedError):
@@ -348,7 +348,7 @@ def _check_on_lost(on_lost: Callable[[], object] | None) -> Callable[[], object]
     return on_lost
 
 
-class _Hold(GuardedExit):
+class _Job(GuardedExit):
     """Holds keys while a ``with`` block runs."""
 
     def __init__(
@@ -425,14 +425,14 @@ class _Hold(GuardedExit):
             raise ReleaseError(f"the block has run, and the release of {self._names} failed: {failure}") from failure
 
 
-class Lock(_Hold):
+class Lock(_Job):
     """The context manager that `Client.hold`, `lock` and `lock_set` return."""
 
     def __enter__(self) -> Ticket:
         return self._enter()[0]
 
 
-class Locks(_Hold):
+class Locks(_Job):
     """The context manager that `Client.lock_all` returns."""
 
     def __enter__(self) -> Tickets[Ticket]:

@@ -92,7 +92,7 @@ class TicketTransitions(Leases):
         return call
 
     def _mark_kept(self, lease: Lease, until: int, state: State) -> None:
-        lease.work_done, lease.state, lease.expiry = True, state, min(lease.expiry, until)
+        lease.may_have_kept, lease.state, lease.expiry = True, state, min(lease.expiry, until)
         if state is State.KEPT:
             self.forget(lease)
         else:  # the work is still told of the expiry
@@ -124,7 +124,7 @@ class TicketTransitions(Leases):
             lease.state, lease.expiry, lease.loss_note = State.LOST, 0, call.loss_note
         else:
             lease.state = State.RELEASED if call.error is None else State.DOUBTFUL_RELEASE
-            lease.work_done |= call.kept_until > 0
+            lease.may_have_kept |= call.kept_until > 0
             if isinstance(call.error, IndeterminateError) and lease.resends_release and lease.block_ended:
                 lease.resends_release = False
                 self.resend_release(lease)

@@ -15,7 +15,7 @@
  * still wait on it. An overdue extension leaves a *tombstone*, which absorbs its late reply.
  */
 import * as codec from "./codec.js";
-import { Connection, type ConnectionOwner } from "./connection.js";
+import { Connection, type ConnectionHost } from "./connection.js";
 import { HandshakeError, IndeterminateError, NoExtensionsError, TicketingError, UnsupportedError } from "./errors.js";
 import { MAX_LEASE, MAX_WAIT } from "./inputs.js";
 import { type Completer, completeAcquire, completeRefused, completeResendable } from "./outcomes.js";
@@ -56,7 +56,7 @@ const REPLIES_BY_KIND: Partial<Record<Kind, string>> = {
 const isLeaseExtension = (call: Call): boolean => call.kind === "extend" || call.kind === "maxHold";
 
 const dependsOnLevel = (call: Call): boolean =>
-  call.needsExtensions || call.survives || call.isRetry || call.kind === "inspect" || isLeaseExtension(call);
+  call.needsLevel1 || call.survives || call.isRetry || call.kind === "inspect" || isLeaseExtension(call);
 
 /** Return a placeholder for an overdue extension, so that its late reply is not matched to a newer one. */
 function tombstone(call: Call, now: number): Call {
@@ -78,27 +78,27 @@ export interface CloseInfo {
 }
 
 /** The part of `Core` that a link uses. */
-export interface LinkOwner extends ConnectionOwner, Completer {
+export interface SessionHost extends ConnectionHost, Completer {
   compensate(key: string, token: string, now: number): void;
   cancel(call: Call, now: number): void;
-  stopExtending(): void;
-  hasRacingExtension(call: Call, own: Link): boolean;
-  otherAddresses(link: Link): string[];
-  suspect(link: Link, now: number): void;
-  handleLeaderFound(poll: Link, now: number): void;
-  handleLinkTimeout(link: Link, now: number): void;
-  expectsDelay(link: Link, now: number): boolean;
-  helloAnswered(link: Link, now: number): void;
-  markResponsive(link: Link): void;
-  handleRedirect(link: Link, leader: string, now: number): void;
-  handleSilence(link: Link, now: number): void;
-  handleInput(link: Link, now: number): void;
-  handleServerFull(link: Link, now: number): void;
-  closeLink(link: Link, error: Error, now: number, how?: CloseInfo): void;
+  stopAllRenewals(): void;
+  hasLateCopy(call: Call, own: Session): boolean;
+  otherAddresses(session: Session): string[];
+  suspect(session: Session, now: number): void;
+  handleLeaderFound(poll: Session, now: number): void;
+  handleSessionTimeout(session: Session, now: number): void;
+  expectsDelay(session: Session, now: number): boolean;
+  helloAnswered(session: Session, now: number): void;
+  markResponsive(session: Session): void;
+  handleLeaderHint(session: Session, leader: string, now: number): void;
+  handleSilence(session: Session, now: number): void;
+  handleInput(session: Session, now: number): void;
+  handleServerFull(session: Session, now: number): void;
+  closeSession(session: Session, error: Error, now: number, how?: CloseInfo): void;
 }
 
 /** The runner calls handleConnected, handleData and handleClosed, and sends what takeOutput returns. */
-export class Link extends Connection {
+export class Session extends Connection {
   /** The link is half-closed, and read only for late grants. */
   lingering = false;
   /** The server has answered a request. */
@@ -144,7 +144,7 @@ export class Link extends Connection {
   private readonly probes = new Map<string, { sent: number; calls: Call[] }>();
 
   constructor(
-    protected override readonly core: LinkOwner,
+    protected override readonly core: SessionHost,
     address: string,
     deadline: number,
   ) {
@@ -154,13 +154,13 @@ export class Link extends Connection {
   /** Handle a connection that has closed, or could not be established. */
   handleClosed(error: NodeJS.ErrnoException | undefined, now: number): void {
     const closed = !error || error.code === "ECONNRESET" || error.code === "EPIPE";
-    const hint = closed && this.hasExtensions === undefined ? LIMIT_HINT : "";
+    const hint = closed && this.hasLevel1 === undefined ? LIMIT_HINT : "";
     if (!(error instanceof TicketingError)) {
       // With several addresses for a name, Node's error has no message.
       const why = error?.message || error?.code || "the server closed the connection";
       error = new Error(`${this.address}: ${why}${hint}`, { cause: error });
     }
-    this.core.closeLink(this, error, now);
+    this.core.closeSession(this, error, now);
     if (hint && this.level === 1) this.core.handleServerFull(this, now);
   }
 
@@ -199,7 +199,7 @@ export class Link extends Connection {
 
   /** Tell whether these calls can be sent now. Some must wait until the protocol level is known (§7.1). */
   canSend(calls: Iterable<Call>, now: number): boolean {
-    if (this.hasExtensions !== undefined) return true;
+    if (this.hasLevel1 !== undefined) return true;
     if (this.isPoll) return false;
     if (![...calls].some(dependsOnLevel)) return true;
     this.helloDeadline = Math.min(
@@ -213,13 +213,13 @@ export class Link extends Connection {
   /** Write these calls to the output. From now on, they may have been executed (§2.5). */
   send(calls: Iterable<Call>, now: number): void {
     for (const call of calls) {
-      if ((call.needsExtensions && !this.hasExtensions) || (call.kind === "inspect" && this.level < 2)) {
+      if ((call.needsLevel1 && !this.hasLevel1) || (call.kind === "inspect" && this.level < 2)) {
         const kind = call.resent && call.kind !== "inspect" ? IndeterminateError : UnsupportedError;
         this.core.complete(call, new kind("the server does not support this"));
-      } else if (this.hasExtensions && this.maxHold === 0 && isLeaseExtension(call)) {
+      } else if (this.hasLevel1 && this.maxHold === 0 && isLeaseExtension(call)) {
         // With MAX_HOLD 0, the server would answer "not held", which looks like a lost lock.
         this.core.complete(call, new NoExtensionsError("the server's MAX_HOLD is 0: it extends no lease"));
-      } else if (this.hasExtensions && call.kind === "maxHold") {
+      } else if (this.hasLevel1 && call.kind === "maxHold") {
         call.token = codec.encodeOwner(this.maxHold / SECOND);
         this.core.complete(call);
       } else {
@@ -243,10 +243,10 @@ export class Link extends Connection {
     // The wait is rounded up at the last moment (§2.3).
     const unit = call.survives && this.level === 2 ? 1 : SECOND;
     const wait = call.immediate ? 0 : Math.ceil((call.deadline - now) / unit) * unit;
-    call.leaseStart = now;
+    call.sentAt = now;
     call.sentOn = this;
     call.replyDeadline = Math.max(call.deadline, now + wait + REPLY_GRACE);
-    call.waitTruncated = wait > MAX_WAIT && !this.hasExtensions;
+    call.waitTruncated = wait > MAX_WAIT && !this.hasLevel1;
     // If the attempt is immediate, call.deadline may be that of a longer wait for one of several keys.
     if (this.checksByPing(call)) call.replyDeadline = Math.min(call.deadline, now + RESEND_AFTER / 2);
     else if (call.immediate) call.replyDeadline = Math.min(call.replyDeadline, now + IMMEDIATE_TIMEOUT);
@@ -280,10 +280,10 @@ export class Link extends Connection {
   private trackResendable(call: Call, now: number): string {
     let resendTimeout = call.seconds * SECOND > MAX_LEASE ? STORE_TIMEOUT : RESEND_AFTER;
     if (this.level === 2) resendTimeout = RESEND_AFTER / 2;
-    call.leaseStart = now;
+    call.sentAt = now;
     call.pingedAt = 0;
     call.replyDeadline = Math.min(call.deadline, now + resendTimeout * 2 ** call.resendCount);
-    call.mayBeUndone = call.kind === "extend" && !call.renewedLease && this.core.hasRacingExtension(call, this);
+    call.racesLateCopy = call.kind === "extend" && !call.renewedLease && this.core.hasLateCopy(call, this);
     const { replyKey } = call;
     const calls = this.resendables.get(replyKey);
     if (calls) calls.push(call);
@@ -296,7 +296,7 @@ export class Link extends Connection {
     this.acquires.delete(call.id);
     this.abandoned.set(call.id, call.key);
     this.abandonedWaitEnd = Math.max(this.abandonedWaitEnd, call.replyDeadline);
-    if (this.hasExtensions !== false) this.core.cancel(call, now);
+    if (this.hasLevel1 !== false) this.core.cancel(call, now);
     if (this.retired) this.cancelHere(call.id, call.key);
   }
 
@@ -311,11 +311,11 @@ export class Link extends Connection {
 
   /** Send a copy of a cancel on this link, because on another link it could overtake its acquire (§7.3). */
   private cancelHere(owner: string, key: string): void {
-    if (this.hasExtensions && !this.closed) this.write(codec.cancelFrame(owner, key));
+    if (this.hasLevel1 && !this.closed) this.write(codec.cancelFrame(owner, key));
   }
 
   /** Fail all acquires as indeterminate, and have the link retired. */
-  giveUp(why: string, now: number): void {
+  abandonAll(why: string, now: number): void {
     this.suspected = false;
     for (const call of this.acquires.values()) {
       this.abandon(call, now);
@@ -327,23 +327,23 @@ export class Link extends Connection {
   /** Handle timeouts, and send probes. */
   tick(now: number): void {
     if (this.open && !(this.lingering || this.isPoll || this.takeoverOnly)) this.checkCalls(now);
-    else if (this.deadline <= now) this.core.handleLinkTimeout(this, now);
+    else if (this.deadline <= now) this.core.handleSessionTimeout(this, now);
     else this.maybeNudge(now);
   }
 
   /** Abandon overdue acquires, requeue other overdue calls, and report either as silence. */
   private checkCalls(now: number): void {
     this.checkSilence(now);
-    let silent = this.hasExtensions === undefined && this.helloDeadline <= now;
+    let silent = this.hasLevel1 === undefined && this.helloDeadline <= now;
     this.core.scheduleTick(this.silenceCheckAt);
     for (const call of this.acquires.values()) {
       if (this.checksByPing(call)) this.maybeWaitLonger(call, now);
-      if (call.replyDeadline <= now && !call.graceUsed && now - call.replyDeadline >= STALL_THRESHOLD) {
-        call.graceUsed = true; // the reply may be unread in the socket
+      if (call.replyDeadline <= now && !call.stallGraceUsed && now - call.replyDeadline >= STALL_THRESHOLD) {
+        call.stallGraceUsed = true; // the reply may be unread in the socket
         call.replyDeadline = now + REPLY_GRACE;
       }
       if (call.pingCheckAt <= now) this.checkPing(call, now);
-      if (call.replyDeadline <= now || call.arrivalUnconfirmed) {
+      if (call.replyDeadline <= now || call.pingCheckFailed) {
         silent = true;
         this.abandon(call, now);
         this.core.complete(call, new IndeterminateError("the server has not answered in time"));
@@ -385,11 +385,11 @@ export class Link extends Connection {
       this.ping();
     } else if (this.lastReadAt >= call.pingedAt) {
       call.pingCheckAt = Infinity;
-    } else if (now - call.pingCheckAt >= STALL_THRESHOLD && !call.graceUsed) {
-      call.graceUsed = true; // the reply may be unread in the socket
+    } else if (now - call.pingCheckAt >= STALL_THRESHOLD && !call.stallGraceUsed) {
+      call.stallGraceUsed = true; // the reply may be unread in the socket
       call.pingCheckAt = now + REPLY_GRACE;
     } else {
-      call.arrivalUnconfirmed = true;
+      call.pingCheckFailed = true;
     }
   }
 
@@ -416,7 +416,7 @@ export class Link extends Connection {
       if (waiting) [this.silentChecks, waiting.probeAt] = [threshold, now];
     }
     if (this.silentChecks >= 2 * HANG_CHECKS) {
-      this.giveUp("the server hangs: it has sent nothing for 10 s", now);
+      this.abandonAll("the server hangs: it has sent nothing for 10 s", now);
     } else if (inCluster && this.silentChecks >= 2 * threshold) {
       this.suspected = true;
       this.core.suspect(this, now);
@@ -426,7 +426,7 @@ export class Link extends Connection {
   // Probes also date a grant. The server answers a probe in order with the grants of its key, so a grant that arrives
   // after that reply was made after the probe was sent, and its lease counts from then (§2.11).
 
-  /** Return how often a waiting call's leaseStart is advanced by a probe. */
+  /** Return how often a waiting call's sentAt is advanced by a probe. */
   private probeInterval(lease: number): number {
     const waiting = this.acquires.size + this.resendables.size;
     return Math.floor(Math.min(Math.max((lease * SECOND) / 10, waiting * PROBE_SPACING), (lease * SECOND) / 3));
@@ -453,7 +453,7 @@ export class Link extends Connection {
     this.probes.delete(key);
     for (const call of probe.calls) {
       if (!this.acquires.has(call.id)) continue; // the grant came before this reply
-      call.leaseStart = probe.sent;
+      call.sentAt = probe.sent;
       call.probeAt = probe.sent + this.probeInterval(call.leaseSeconds);
       this.core.scheduleTick(call.probeAt);
     }
@@ -471,7 +471,7 @@ export class Link extends Connection {
     } catch (error) {
       if (!(error instanceof codec.MalformedError)) throw error;
       const kind = this.open ? Error : HandshakeError;
-      this.core.closeLink(this, new kind(`${this.address}: ${error.message}`), now);
+      this.core.closeSession(this, new kind(`${this.address}: ${error.message}`), now);
     }
     this.core.handleInput(this, now);
   }
@@ -504,12 +504,12 @@ export class Link extends Connection {
         this.matchRefusal(reply, now);
         break;
       case "L": // a hint, which says nothing about calls in flight (protocol.md §9)
-        this.core.handleRedirect(this, codec.decodeText(reply.text), now);
+        this.core.handleLeaderHint(this, codec.decodeText(reply.text), now);
         break;
       case "M": {
         const leader = codec.decodeText(reply.text);
         const error = new Error(`${this.address}: the leader is at ${JSON.stringify(leader)}`);
-        this.core.closeLink(this, error, now, { unexecuted: true, leader });
+        this.core.closeSession(this, error, now, { unexecuted: true, leader });
         break;
       }
       case "E":
@@ -522,7 +522,7 @@ export class Link extends Connection {
     const text = `${this.address}: the server says ${JSON.stringify(reason)}`;
     if (reason === "auth_failed") {
       this.core.secrets.handleRejected(this.secret);
-      this.core.closeLink(this, new HandshakeError(`${text}: the secret is wrong`), now, { unexecuted: true });
+      this.core.closeSession(this, new HandshakeError(`${text}: the secret is wrong`), now, { unexecuted: true });
       return;
     }
     if (reason === "bad_op") {
@@ -530,14 +530,14 @@ export class Link extends Connection {
         const extensions = calls.filter((call) => isLeaseExtension(call));
         const others = calls.filter((call) => !isLeaseExtension(call));
         this.resendables.set(id, others);
-        if (extensions.length > 0) this.core.stopExtending();
+        if (extensions.length > 0) this.core.stopAllRenewals();
         for (const call of extensions) {
           this.core.complete(call, new NoExtensionsError("the server's MAX_HOLD is 0: it extends no lease"));
         }
       }
     }
     const electing = reason === "no_leader";
-    this.core.closeLink(this, new Error(text), now, { unexecuted: electing || reason === "not_active", electing });
+    this.core.closeSession(this, new Error(text), now, { unexecuted: electing || reason === "not_active", electing });
   }
 
   private matchHello(reply: codec.Reply, now: number): void {

@@ -72,14 +72,14 @@ _KINDS_BY_REPLY = {
 }
 
 
-class LinkOwner(Protocol):
+class SessionHost(Protocol):
     """The part of `Core` that a link uses."""
 
-    changed: list[Link]
+    changed: list[Session]
     secrets: Secrets
     hello: bytes
     max_hold: int
-    max_hold_stale: bool
+    max_hold_outdated: bool
     tls: ssl.SSLContext | None
 
     def schedule_tick(self, time: int) -> None: ...
@@ -87,26 +87,33 @@ class LinkOwner(Protocol):
     def requeue(self, calls: list[Call], now: int, resent: bool) -> None: ...
     def compensate(self, key: bytes, token: int, now: int) -> None: ...
     def cancel(self, call: Call, now: int) -> None: ...
-    def stop_extending(self) -> None: ...
-    def has_racing_extension(self, call: Call, own: Link) -> bool: ...
+    def stop_all_renewals(self) -> None: ...
+    def has_late_copy(self, call: Call, own: Session) -> bool: ...
     def park(self, call: Call, until: int) -> None: ...
-    def other_addresses(self, link: Link) -> list[str]: ...
-    def suspect(self, link: Link, now: int) -> None: ...
-    def handle_leader_found(self, poll: Link, now: int) -> None: ...
-    def handle_link_timeout(self, link: Link, now: int) -> None: ...
-    def expects_delay(self, link: Link, now: int) -> bool: ...
-    def hello_answered(self, link: Link, now: int) -> None: ...
-    def mark_responsive(self, link: Link) -> None: ...
-    def handle_redirect(self, link: Link, leader: str, now: int) -> None: ...
-    def handle_silence(self, link: Link, now: int) -> None: ...
-    def handle_input(self, link: Link, now: int) -> None: ...
-    def handle_server_full(self, link: Link, now: int) -> None: ...
-    def close_link(
-        self, link: Link, error: Exception, now: int, *, unexecuted: bool = ..., leader: str = ..., electing: bool = ...
+    def other_addresses(self, session: Session) -> list[str]: ...
+    def suspect(self, session: Session, now: int) -> None: ...
+    def handle_leader_found(self, poll: Session, now: int) -> None: ...
+    def handle_session_timeout(self, session: Session, now: int) -> None: ...
+    def expects_delay(self, session: Session, now: int) -> bool: ...
+    def hello_answered(self, session: Session, now: int) -> None: ...
+    def mark_responsive(self, session: Session) -> None: ...
+    def handle_leader_hint(self, session: Session, leader: str, now: int) -> None: ...
+    def handle_silence(self, session: Session, now: int) -> None: ...
+    def handle_input(self, session: Session, now: int) -> None: ...
+    def handle_server_full(self, session: Session, now: int) -> None: ...
+    def close_session(
+        self,
+        session: Session,
+        error: Exception,
+        now: int,
+        *,
+        unexecuted: bool = ...,
+        leader: str = ...,
+        electing: bool = ...,
     ) -> None: ...
 
 
-class Link:
+class Session:
     """The runner calls handle_connected, handle_data and handle_closed, and sends what take_output returns."""
 
     _secret = b""  # the secret used in the handshake
@@ -118,7 +125,7 @@ class Link:
     closed = False
     half_close = False  # tells the runner to shut down the sending side after the output
     responsive = False  # the server has answered a request
-    has_extensions: bool | None = None  # whether the protocol level is above 0; None until the hellos are answered
+    has_level1: bool | None = None  # whether the protocol level is above 0; None until the hellos are answered
     level = 0
     channel = generation = 0
     is_poll = False  # a leader poll, which has sent at most the first hello (_search.py)
@@ -146,7 +153,7 @@ class Link:
     _tls: Tls | None = None
     _partial_reply = b""
 
-    def __init__(self, core: LinkOwner, address: str, deadline: int) -> None:
+    def __init__(self, core: SessionHost, address: str, deadline: int) -> None:
         self.address = address
         self.deadline = deadline  # for connecting, then for the greeting, and at last for lingering
         self.acquires: dict[int, Call] = {}  # acquires in flight, by owner ID
@@ -165,7 +172,7 @@ class Link:
         return max(0.1, (self.deadline - now) / SECOND / addresses)
 
     @property
-    def may_use_stale_address(self) -> bool:
+    def may_use_previous_address(self) -> bool:
         """Whether the previous DNS answer may be used after "no such host": only a holder with TLS may (§4.2)."""
         return self.had_live_lease and getattr(self._core.tls, "check_hostname", False)
 
@@ -184,13 +191,13 @@ class Link:
     def handle_closed(self, error: Exception | None, now: int) -> None:
         """Handle a connection that has closed, or could not be established."""
         closed = error is None or isinstance(error, (ConnectionResetError, BrokenPipeError))
-        hint = _LIMIT_HINT if closed and self.has_extensions is None else ""
+        hint = _LIMIT_HINT if closed and self.has_level1 is None else ""
         if error is None:
             error = ConnectionError(f"{self.address}: the server closed the connection{hint}")
         elif not isinstance(error, TicketingError):
             cause, error = error, ConnectionError(f"{self.address}: {error}{hint}")
             error.__cause__ = cause
-        self._core.close_link(self, error, now)
+        self._core.close_session(self, error, now)
         if hint and self.level == 1:
             self._core.handle_server_full(self, now)
 
@@ -243,11 +250,11 @@ class Link:
         """Tell whether these calls can be sent now. Some must wait until the protocol level is known (§7.1)."""
         if self.is_poll:
             return False
-        if self.has_extensions is None and any(
-            call.needs_extensions or call.survives or call.is_retry or call.kind in _DEPEND_ON_LEVEL for call in calls
+        if self.has_level1 is None and any(
+            call.needs_level1 or call.survives or call.is_retry or call.kind in _DEPEND_ON_LEVEL for call in calls
         ):
-            limit = HANDSHAKE_TIMEOUT if self._core.expects_delay(self, now) else _HELLO_TIMEOUT
-            self._hello_deadline = min(self._hello_deadline, now + limit)
+            timeout = HANDSHAKE_TIMEOUT if self._core.expects_delay(self, now) else _HELLO_TIMEOUT
+            self._hello_deadline = min(self._hello_deadline, now + timeout)
             self._core.schedule_tick(self._hello_deadline)
             return False
         return True
@@ -255,7 +262,7 @@ class Link:
     def send(self, calls: list[Call], now: int) -> None:
         """Write these calls to the output. From now on, they may have been executed (§2.5)."""
         for call in calls:
-            if (call.needs_extensions and not self.has_extensions) or (call.kind is Kind.INSPECT and self.level < 2):
+            if (call.needs_level1 and not self.has_level1) or (call.kind is Kind.INSPECT and self.level < 2):
                 kind = IndeterminateError if call.resent and call.kind is not Kind.INSPECT else UnsupportedError
                 self._core.complete(call, kind("the server does not support this"))
             elif call.kind is Kind.ACQUIRE:
@@ -263,10 +270,10 @@ class Link:
             elif call.background and now >= call.deadline:
                 self._core.complete(call, IndeterminateError("the lease has expired"))
             # With MAX_HOLD 0, the server would answer NOT_HELD, which looks like a lost lock.
-            elif self.has_extensions and not self._max_hold and call.kind in _LEASE_EXTENSIONS:
-                self._core.stop_extending()
+            elif self.has_level1 and not self._max_hold and call.kind in _LEASE_EXTENSIONS:
+                self._core.stop_all_renewals()
                 self._core.complete(call, NoExtensionsError("the server's MAX_HOLD is 0: it extends no lease"))
-            elif self.has_extensions and call.kind is Kind.MAX_HOLD:
+            elif self.has_level1 and call.kind is Kind.MAX_HOLD:
                 call.token = self._max_hold
                 self._core.complete(call)
             else:
@@ -278,9 +285,9 @@ class Link:
         # The wait is rounded up at the last moment (§2.3).
         unit = MILLISECOND if call.survives and self.level == 2 else SECOND
         wait = 0 if call.immediate else -((now - call.deadline) // unit) * unit
-        call.lease_start, call.sent_on = now, (self.address, self.channel)
+        call.sent_at, call.sent_on = now, (self.address, self.channel)
         call.reply_deadline = max(call.deadline, now + wait + _REPLY_GRACE)
-        call.wait_truncated = wait > MAX_WAIT * SECOND and not self.has_extensions
+        call.wait_truncated = wait > MAX_WAIT * SECOND and not self.has_level1
         if call.wait_truncated:
             wait = MAX_WAIT * SECOND
         if self._checks_by_ping(call):
@@ -315,9 +322,9 @@ class Link:
         resend_timeout = STORE_TIMEOUT if call.seconds > MAX_LEASE else _RESEND_AFTER
         if self.level == 2:
             call.pinged_at, resend_timeout = 0, _RESEND_AFTER // 2
-        call.lease_start, call.reply_deadline = now, min(call.deadline, now + (resend_timeout << call.resend_count))
-        call.may_be_undone = (
-            call.kind is Kind.EXTEND and call.renewed_lease is None and self._core.has_racing_extension(call, self)
+        call.sent_at, call.reply_deadline = now, min(call.deadline, now + (resend_timeout << call.resend_count))
+        call.races_late_copy = (
+            call.kind is Kind.EXTEND and call.renewed_lease is None and self._core.has_late_copy(call, self)
         )
         self._core.schedule_tick(call.reply_deadline)
         self.resendables.setdefault(call.reply_key, []).append(call)
@@ -339,7 +346,7 @@ class Link:
         del self.acquires[call.id]
         self.abandoned[call.id] = call.key
         self.abandoned_wait_end = max(self.abandoned_wait_end, call.reply_deadline)
-        if self.has_extensions is not False:
+        if self.has_level1 is not False:
             self._core.cancel(call, now)
         if self._retired:
             self._cancel_here(call.id)
@@ -363,10 +370,10 @@ class Link:
 
     def _cancel_here(self, owner: int) -> None:
         """Send a copy of a cancel on this link, because on another link it could overtake its acquire (§7.3)."""
-        if self.has_extensions and not self.closed and not self.half_close:
+        if self.has_level1 and not self.closed and not self.half_close:
             self._write(codec.cancel_frame(owner, self.abandoned[owner]))
 
-    def give_up(self, why: str, now: int) -> None:
+    def abandon_all(self, why: str, now: int) -> None:
         """Fail all acquires as indeterminate, and have the link retired."""
         self.suspected = False
         for call in list(self.acquires.values()):
@@ -380,7 +387,7 @@ class Link:
             self._check_calls(now)
             return
         if self.deadline <= now:
-            self._core.handle_link_timeout(self, now)
+            self._core.handle_session_timeout(self, now)
             return
         if self._nudge_at <= now:
             # A TLS server waits for the client to begin. Empty frames provoke its refusal, which reveals the mismatch.
@@ -391,16 +398,23 @@ class Link:
     def _check_calls(self, now: int) -> None:
         """Abandon overdue acquires, requeue other overdue calls, and report either as silence."""
         self._check_silence(now)
-        silent = self.has_extensions is None and self._hello_deadline <= now
+        silent = self.has_level1 is None and self._hello_deadline <= now
         self._core.schedule_tick(self._silence_check_at)
         for call in list(self.acquires.values()):
             if self._checks_by_ping(call):
                 self._maybe_wait_longer(call, now)
-            if call.reply_deadline <= now and not call.grace_used and now - call.reply_deadline >= _STALL_THRESHOLD:
-                call.grace_used, call.reply_deadline = True, now + _REPLY_GRACE  # the reply may be unread in the socket
+            if (
+                call.reply_deadline <= now
+                and not call.stall_grace_used
+                and now - call.reply_deadline >= _STALL_THRESHOLD
+            ):
+                call.stall_grace_used, call.reply_deadline = (
+                    True,
+                    now + _REPLY_GRACE,
+                )  # the reply may be unread in the socket
             if call.ping_check_at <= now:
                 self._check_ping(call, now)
-            if call.reply_deadline <= now or call.arrival_unconfirmed:
+            if call.reply_deadline <= now or call.ping_check_failed:
                 silent = True
                 self.abandon(call, now)
                 self._core.complete(call, IndeterminateError("the server has not answered in time"))
@@ -445,10 +459,10 @@ class Link:
         elif self.last_read_at >= call.pinged_at:
             call.ping_check_at = NEVER
         # The reply may be unread in the socket.
-        elif now - call.ping_check_at >= _STALL_THRESHOLD and not call.grace_used:
-            call.grace_used, call.ping_check_at = True, now + _REPLY_GRACE
+        elif now - call.ping_check_at >= _STALL_THRESHOLD and not call.stall_grace_used:
+            call.stall_grace_used, call.ping_check_at = True, now + _REPLY_GRACE
         else:
-            call.arrival_unconfirmed = True
+            call.ping_check_failed = True
 
     def ping(self) -> None:
         if not self._pinged:
@@ -472,7 +486,7 @@ class Link:
             if waiting is not None:
                 self.silent_checks, waiting.probe_at = threshold, now
         if self.silent_checks >= 2 * _HANG_CHECKS:
-            self.give_up("the server hangs: it has sent nothing for 10 s", now)
+            self.abandon_all("the server hangs: it has sent nothing for 10 s", now)
         elif in_cluster and self.silent_checks >= 2 * threshold:
             self.suspected = True
             self._core.suspect(self, now)
@@ -481,7 +495,7 @@ class Link:
     # after that reply was made after the probe was sent, and its lease counts from then (§2.11).
 
     def _probe_interval(self, lease: int) -> int:
-        """Return how often a waiting call's lease_start is advanced by a probe."""
+        """Return how often a waiting call's sent_at is advanced by a probe."""
         waiting = len(self.acquires) + len(self.resendables)
         return min(max(lease * SECOND // 10, waiting * _PROBE_SPACING), lease * SECOND // 3)
 
@@ -501,7 +515,7 @@ class Link:
         for call in calls:
             if call.id not in self.acquires:  # the grant came before this reply
                 continue
-            call.lease_start = sent
+            call.sent_at = sent
             call.probe_at = sent + self._probe_interval(call.lease_seconds)
             self._core.schedule_tick(call.probe_at)
 
@@ -521,16 +535,16 @@ class Link:
                 self.handle_closed(None, now)
         except ssl.SSLError as error:
             why = "the server does not speak TLS" if error.reason == "WRONG_VERSION_NUMBER" else f"TLS: {error}"
-            self._core.close_link(self, HandshakeError(f"{self.address}: {why}"), now)
+            self._core.close_session(self, HandshakeError(f"{self.address}: {why}"), now)
         except codec.MalformedError as error:
             kind = ConnectionError if self.open else HandshakeError
-            self._core.close_link(self, kind(f"{self.address}: {error}"), now)
+            self._core.close_session(self, kind(f"{self.address}: {error}"), now)
         self._core.handle_input(self, now)
 
     def _read(self, data: bytes, now: int) -> None:
         at = 0 if self.open else self._handle_greeting(data)
         while self.open and at < len(data) and not self.closed:
-            reply = codec.parse_reply(data, at, self.has_extensions is not False)
+            reply = codec.parse_reply(data, at, self.has_level1 is not False)
             if reply is None:
                 break
             op, token, owner, text, at = reply
@@ -547,11 +561,11 @@ class Link:
             elif op in _KINDS_BY_REPLY:
                 self._match_resendable(op, token or owner, text, now)
             elif op == codec.LEADER:  # a hint, which says nothing about calls in flight (protocol.md §9)
-                self._core.handle_redirect(self, text.decode(errors="replace"), now)
+                self._core.handle_leader_hint(self, text.decode(errors="replace"), now)
             elif op == codec.MOVED:
                 leader = text.decode(errors="replace")
                 error = ConnectionError(f"{self.address}: the leader is at {leader!r}")
-                self._core.close_link(self, error, now, unexecuted=True, leader=leader)
+                self._core.close_session(self, error, now, unexecuted=True, leader=leader)
             elif op == codec.ERROR:
                 self._handle_error_frame(text.decode(errors="replace"), now)
         self._partial_reply = data[at:]
@@ -583,20 +597,22 @@ class Link:
         text = f"{self.address}: the server says {reason!r}"
         if reason == "auth_failed":
             self._core.secrets.handle_rejected(self._secret)
-            self._core.close_link(self, HandshakeError(text + ": the secret is wrong"), now, unexecuted=True)
+            self._core.close_session(self, HandshakeError(text + ": the secret is wrong"), now, unexecuted=True)
             return
         if reason == "bad_op":  # the server has no lease extensions
-            self._core.stop_extending()
+            self._core.stop_all_renewals()
             for calls in self.resendables.values():
                 for call in [call for call in calls if call.kind in _LEASE_EXTENSIONS]:
                     calls.remove(call)
                     self._core.complete(call, NoExtensionsError("the server's MAX_HOLD is 0: it extends no lease"))
         unexecuted = reason in ("no_leader", "not_active")
-        self._core.close_link(self, ConnectionError(text), now, unexecuted=unexecuted, electing=reason == "no_leader")
+        self._core.close_session(
+            self, ConnectionError(text), now, unexecuted=unexecuted, electing=reason == "no_leader"
+        )
 
     def _match_hello(self, op: int, max_hold: int, text: bytes, now: int) -> None:
         """Handle a hello's reply. Each H raises the level by one; N means that the server has no further level."""
-        if self.has_extensions is not None:
+        if self.has_level1 is not None:
             return
         if self.is_poll:
             self._core.handle_leader_found(self, now)
@@ -605,9 +621,9 @@ class Link:
         if op == codec.HELLO_REPLY:
             self.level, self._max_hold = self.level + 1, max_hold
             self._user = text.partition(b"=")[2].decode(errors="replace")
-            self._core.max_hold, self._core.max_hold_stale = max_hold, False
+            self._core.max_hold, self._core.max_hold_outdated = max_hold, False
         if op == codec.NOT_HELD or self.level == 2:
-            self.has_extensions, self.takeover_only = self.level > 0, False
+            self.has_level1, self.takeover_only = self.level > 0, False
             self._core.secrets.handle_accepted(self._secret)
             self._core.hello_answered(self, now)
 
@@ -662,7 +678,7 @@ class Link:
         if call.kind is Kind.CANCEL:  # unconfirmed if it may have overtaken its acquire: same server, other channel
             call.confirmed = call.sent_on[0] != self.address or call.sent_on[1] == self.channel
             self._core.complete(call)
-        elif call.confirmed and call.may_be_undone:
+        elif call.confirmed and call.races_late_copy:
             call.resent = True
             call.error = IndeterminateError("an earlier extension is unanswered, and may still shorten the lease")
             self._core.park(call, now)
@@ -677,7 +693,7 @@ class Link:
 
     def _handle_above_max_hold(self, call: Call, now: int) -> None:
         """Handle an extension that was refused, probably because it would exceed the server's MAX_HOLD."""
-        shorter = call.seconds - 1 - (now - call.lease_start) // SECOND
+        shorter = call.seconds - 1 - (now - call.sent_at) // SECOND
         if now + call.seconds * SECOND <= call.max_expiry:
             self._core.complete(call, NoExtensionsError(f"the server's MAX_HOLD is {self._max_hold} s now"))
         elif call.renewed_lease is None and shorter > 0:  # a keep takes what MAX_HOLD still allows
