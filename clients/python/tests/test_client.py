@@ -310,7 +310,7 @@ class ThreadsTest(unittest.TestCase):
                 connection.recv(1000)
                 start = time.monotonic()
                 client.close()
-                self.assertLess(time.monotonic() - start, 25)  # a lingering link is read for 30 s
+                self.assertLess(time.monotonic() - start, 25)  # a lingering session is read for 30 s
             waiting.join()
 
     @unittest.skipUnless(hasattr(os, "fork"), "no fork")

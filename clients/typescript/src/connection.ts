@@ -29,7 +29,7 @@ export abstract class Connection {
   resolving = false;
   /** The IP address last dialled. Undefined once a request is answered. */
   peer: string | undefined;
-  /** The peer of the last failed link to this address. */
+  /** The peer of the last failed session to this address. */
   failedPeer: string | undefined;
   /** The TCP connection is established. Until then, Node cannot exit. */
   tcpConnected = false;
@@ -100,7 +100,7 @@ export abstract class Connection {
     return data;
   }
 
-  /** Turn a leader poll into an ordinary link, by sending the second hello. */
+  /** Turn a leader poll into an ordinary session, by sending the second hello. */
   takeChannel(channel: number, generation: number): void {
     this.isPoll = false;
     this.channel = channel;

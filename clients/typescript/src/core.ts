@@ -8,19 +8,20 @@
  *     core.advance(now)                      handles timeouts, and sends queued calls
  *
  *     core.completed    calls whose callers must be woken
- *     core.changed      links to dial, write to or close
+ *     core.changed      sessions to dial, write to or close
  *     core.nextTickAt   when to call advance again
  *
- * A *call* is one request. It is *queued* until a link takes it, then *sent*, and *completed* when its outcome is
- * known. A *link* is one connection (session.ts). Only the *current* link takes calls; *retired* ones wait for their
- * replies. A *compensation* releases a grant that no caller wants. A *keep* is a ticket's final lease extension, which
- * can shorten the lease.
+ * A *call* is one request. It is *queued* until a session takes it, then *sent*, and *completed* when its outcome is
+ * known. A *session* is one connection (session.ts). Only the *current* session takes calls; *retired* ones wait for
+ * their replies. A *compensation* releases a grant that no caller wants. A *keep* is a ticket's final lease extension,
+ * which can shorten the lease.
  *
- * Channels (E8). A request on a silent or broken link may still execute later, after a cancel or keep that was sent on
- * the next link. So at protocol level 2, a link announces a channel number and a growing generation, and the server
- * closes the channel's older connection before it serves the new one. After this *takeover*, nothing from the old link
- * executes. A new link normally reuses the channel. If callers still wait on the old link, the new link gets a new
- * channel instead; once the old link is given up, its channel is *stale*, and a short-lived extra link takes it over.
+ * Channels (E8). A request on a silent or broken session may still execute later, after a cancel or keep that was sent
+ * on the next session. So at protocol level 2, a session announces a channel number and a growing generation, and the
+ * server closes the channel's older connection before it serves the new one. After this *takeover*, nothing from the
+ * old session executes. A new session normally reuses the channel. If callers still wait on the old session, the new
+ * session gets a new channel instead; once the old session is given up, its channel is *stale*, and a short-lived extra
+ * session takes it over.
  *
  * § cites docs/reference/client-rules.md, and E cites protocol-extensions.md.
  */
@@ -43,19 +44,19 @@ import type { Secrets } from "./secrets.js";
 import { type CloseInfo, Session, type SessionHost, TOMBSTONE_TTL } from "./session.js";
 import { Call, FREED_NOTE, Lease, RELEASE_TIMEOUT, SECOND } from "./state.js";
 
-/** How long a half-closed link is read for late grants, at least (§2.7). */
+/** How long a half-closed session is read for late grants, at least (§2.7). */
 const MIN_LINGER_TIME = 30 * SECOND;
 const CONNECT_TIMEOUT = 5 * SECOND;
 /** Shorter, because there are other addresses to try. */
 const CLUSTER_CONNECT_TIMEOUT = 2 * SECOND;
 const MAX_COMPENSATIONS = 1024; // further ones are dropped (§3.3)
 const MAX_CANCELS = 1 << 16;
-/** A link with this many abandoned acquires is retired: they may delay other waiters. */
+/** A session with this many abandoned acquires is retired: they may delay other waiters. */
 const MAX_ABANDONED = 1024;
 
 const isUnexecutedIfQueued = (call: Call): boolean => ["acquire", "maxHold", "inspect"].includes(call.kind);
 
-/** Queues calls, routes them to links, and retries them. The base class manages leases. */
+/** Queues calls, routes them to sessions, and retries them. The base class manages leases. */
 export class Core extends Leases implements SessionHost {
   completed: Call[] = [];
   readonly changed: Session[] = [];
@@ -63,7 +64,7 @@ export class Core extends Leases implements SessionHost {
 
   /** Compensations that were not sent; their leases expire. */
   dropped = 0;
-  /** A link has closed since maxHold was learnt. */
+  /** A session has closed since maxHold was learnt. */
   maxHoldOutdated = false;
   /** Set by abort. Nothing is sent afterwards. */
   closed = false;
@@ -71,24 +72,24 @@ export class Core extends Leases implements SessionHost {
   private readonly route: Route;
   private readonly search: LeaderSearch;
   private queue = new Set<Call>();
-  /** The link that takes calls. It may still be connecting. */
+  /** The session that takes calls. It may still be connecting. */
   private current: Session | undefined;
-  /** All links that are not closed. */
+  /** All sessions that are not closed. */
   private readonly sessions = new Set<Session>();
   private connectAt = 0;
-  /** The last generation given to a link. */
+  /** The last generation given to a session. */
   private generation = 0;
-  /** The channel of the latest current link. */
+  /** The channel of the latest current session. */
   private channel = 0;
   /** The channels that need a takeover. */
   private readonly staleChannels = new Set<number>();
-  /** Closed links whose keep may still arrive, and until when (§5.5). */
+  /** Closed sessions whose keep may still arrive, and until when (§5.5). */
   private readonly broken = new Map<Session, number>();
   /** When retryTakeover may dial again. */
   private takeoverAt = 0;
   /** The server that last answered a hello, and when. */
   private leader = { address: "", when: 0 };
-  /** Calls that are held back: a pause, or a keep to resend; see park. */
+  /** Calls that are held back: a sleep, or a keep to resend; see park. */
   private readonly parked = new Set<Call>();
   private readonly cancelWaits = new Map<Call, readonly string[]>();
   private lastOwner = 0;
@@ -109,7 +110,7 @@ export class Core extends Leases implements SessionHost {
     this.search = new LeaderSearch(this.route, this.sessions, tls);
   }
 
-  /** The first frame of each link. It is made lazily; see newHello. */
+  /** The first frame of each session. It is made lazily; see newHello. */
   get hello(): string {
     return this.makeHello();
   }
@@ -294,7 +295,7 @@ export class Core extends Leases implements SessionHost {
     }
   }
 
-  /** Close all links, and fail all calls. */
+  /** Close all sessions, and fail all calls. */
   abort(now: number): void {
     this.closing = this.closed = true;
     for (const session of this.sessions)
@@ -366,12 +367,12 @@ export class Core extends Leases implements SessionHost {
     return cancel;
   }
 
-  /** Tell whether a link other than `own` may still deliver a shorter extension, undoing `call` (§5.5). */
+  /** Tell whether a session other than `own` may deliver a late copy: a shorter extension that undoes `call` (§5.5). */
   hasLateCopy(call: Call, own?: Session): boolean {
     return [...this.sessions, ...this.broken.keys()].some((session) => session !== own && session.mayShorten(call));
   }
 
-  /** Resend a call at `until`, or once no extension races with it. At its deadline, call.error is its outcome. */
+  /** Resend a call at `until`, or once no late copy can undo it. At its deadline, call.error is its outcome. */
   park(call: Call, until: number): void {
     call.replyDeadline = Math.min(until, call.deadline);
     this.parked.add(call);
@@ -445,7 +446,7 @@ export class Core extends Leases implements SessionHost {
       const kind = reason instanceof HandshakeError ? HandshakeError : UnavailableError;
       this.complete(call, new kind(`no server could be reached in time${why}`), reason);
     } else {
-      // An earlier link may have sent the call, so its outcome is unknown (§3.2).
+      // An earlier session may have sent the call, so its outcome is unknown (§3.2).
       const why = this.closed ? "before the client was closed" : "in time";
       this.complete(call, new IndeterminateError(`no answer ${why}`), reason);
     }
@@ -467,7 +468,7 @@ export class Core extends Leases implements SessionHost {
     }
   }
 
-  // Links
+  // Sessions
 
   /** All addresses, beginning with the one that the client uses now. */
   get addresses(): string[] {
@@ -481,7 +482,7 @@ export class Core extends Leases implements SessionHost {
     }
     this.route.maybeResetBackoff(now - this.connectAt);
     const { target } = this.route;
-    // While another server is silent, dial a leader poll (search.ts): it can take over that link's channel.
+    // While another server is silent, dial a leader poll (search.ts): it can take over that session's channel.
     const isPoll = [...this.sessions].some((one) => one.retiredForSilence && one.address !== target);
     const session = this.search.pollForCalls() ?? this.dial(target, now, isPoll);
     session.presumedLeader ||= this.route.targetIsPresumedLeader;
@@ -518,7 +519,7 @@ export class Core extends Leases implements SessionHost {
     return this.search.expectsDelay(session.address, now);
   }
 
-  /** Close a link whose deadline has passed. If its server may just be busy, keep it as a leader poll (§4.3). */
+  /** Close a session whose deadline has passed. If its server may just be busy, keep it as a leader poll (§4.3). */
   handleSessionTimeout(session: Session, now: number): void {
     const delaysExit = !session.tcpConnected && !this.busy;
     if (delaysExit || !this.search.mayWait(session, now)) {
@@ -538,7 +539,7 @@ export class Core extends Leases implements SessionHost {
     return this.route.addresses.filter((address) => address !== session.address);
   }
 
-  /** Give up a silent link if another server has become leader; otherwise poll for one (§2.13). */
+  /** Abandon a silent session's acquires if another server has become leader; otherwise poll for one (§2.13). */
   suspect(session: Session, now: number): void {
     if (this.leader.address !== session.address && this.leader.when > session.lastReadAt) {
       if (this.route.redirect(this.leader.address)) this.retireCurrent(now);
@@ -550,7 +551,7 @@ export class Core extends Leases implements SessionHost {
     if (other) this.dial(other, now, true);
   }
 
-  /** Make a poll whose hello was answered the current link, or discard it if no call needs it. */
+  /** Make a poll whose hello was answered the current session, or discard it if no call needs it. */
   handleLeaderFound(poll: Session, now: number): void {
     const current = this.current;
     const suspects = [...this.sessions].filter((session) => session.suspected && session.address !== poll.address);
@@ -570,7 +571,7 @@ export class Core extends Leases implements SessionHost {
     poll.takeChannel(this.nextChannel(), this.generation);
   }
 
-  /** Note that the link's server is the leader, and that the link has taken over its channel. */
+  /** Note that the session's server is the leader, and that the session has taken over its channel. */
   helloAnswered(session: Session, now: number): void {
     this.level = session.level;
     this.leader = { address: session.address, when: now };
@@ -597,7 +598,7 @@ export class Core extends Leases implements SessionHost {
     if (session === this.current && this.route.redirect(leader)) this.retireCurrent(now);
   }
 
-  /** Retire a link whose server has not replied in time. */
+  /** Retire a session whose server has not replied in time. */
   handleSilence(session: Session, now: number): void {
     if (session === this.current) {
       this.route.handleFailure(new Error(`${session.address}: the server has not answered in time`), session.peer);
@@ -608,7 +609,7 @@ export class Core extends Leases implements SessionHost {
     this.closeIfIdle(session, now);
   }
 
-  /** After input on a link, reinstate it if it was silent, and close it if it is no longer needed. */
+  /** After input on a session, reinstate it if it was silent, and close it if it is no longer needed. */
   handleInput(session: Session, now: number): void {
     if (session.retiredForSilence) {
       session.retiredForSilence = false;
@@ -619,7 +620,7 @@ export class Core extends Leases implements SessionHost {
     }
   }
 
-  /** Fall back to a retired link, which may be why the full server has closed this new one (§3.4). */
+  /** Fall back to a retired session, which may be why the full server has closed this new one (§3.4). */
   handleServerFull(session: Session, now: number): void {
     for (const other of this.sessions) {
       const works = other.level === 2 && !other.retiredForSilence;
@@ -628,8 +629,8 @@ export class Core extends Leases implements SessionHost {
   }
 
   /**
-   * Make a retired link current again if callers still wait on it: the server may allow no other (§3.4). Because
-   * callers wait there, no later link has taken its channel (see nextChannel).
+   * Make a retired session current again if callers still wait on it: the server may allow no other (§3.4). Because
+   * callers wait there, no later session has taken its channel (see nextChannel).
    */
   private maybeReinstate(session: Session, now: number): void {
     if (session.acquires.size === 0 || session.closed || this.leader.address !== session.address) return;
@@ -648,7 +649,7 @@ export class Core extends Leases implements SessionHost {
     }
   }
 
-  /** Request a takeover if a silent link is given up: the server may never see it close. */
+  /** Request a takeover if a silent session is given up: the server may never see it close. */
   private markStale(session: Session, now: number): void {
     if (!session.retiredForSilence) return;
     session.retiredForSilence = false;
@@ -662,14 +663,14 @@ export class Core extends Leases implements SessionHost {
     if (awaited.length === 0 || now < this.takeoverAt || [...this.sessions].some((session) => session.takeoverOnly))
       return;
     this.takeoverAt = now + SECOND;
-    // A full server would evict a silent link, and end its waits (E12.4).
+    // A full server would evict a silent session, and end its waits (E12.4).
     for (const session of this.sessions)
       if (session.acquires.size > 0 && session.level === 2 && !session.halfClose) session.ping();
     for (const session of awaited) this.staleChannels.add(session.channel);
     this.takeOverStaleChannels(now);
   }
 
-  /** Dial one link for each stale channel, whose old connection counts against max_connections (§7.7). */
+  /** Dial one session for each stale channel, whose old connection counts against max_connections (§7.7). */
   private takeOverStaleChannels(now: number): void {
     const { current } = this;
     if (current?.hasLevel1 === undefined || this.closing) return;
@@ -681,7 +682,7 @@ export class Core extends Leases implements SessionHost {
     this.staleChannels.clear();
   }
 
-  /** Retire the current link. The next one is dialled when calls are queued, after the backoff. */
+  /** Retire the current session. The next one is dialled when calls are queued, after the backoff. */
   private retireCurrent(now: number): void {
     if (this.current?.responsive && this.current.hasLevel1 && now < this.heldUntil && !this.closing) {
       // This no-op cancel forces a reconnect, so that operators see the holder as connected (§7.6).
@@ -693,10 +694,10 @@ export class Core extends Leases implements SessionHost {
     this.connectAt = now + this.route.backoff();
   }
 
-  /** Close a link on which no caller waits. If a late grant may arrive, half-close it and let it linger. */
+  /** Close a session on which no caller waits. If a late grant may arrive, half-close it and let it linger. */
   private closeIfIdle(session: Session, now: number): void {
     if (session.busy || session.isPoll || session.takeoverOnly || session.closed || !session.open) return;
-    // This link will send the queued cancels.
+    // This session will send the queued cancels.
     if (session === this.current && session.hasLevel1 && this.queue.size > 0) return;
     if (session === this.current) this.retireCurrent(now);
     this.markStale(session, now);
@@ -704,7 +705,7 @@ export class Core extends Leases implements SessionHost {
       if (session.resendables.size === 0) this.discard(session); // otherwise it stays open for its tombstones
       return;
     }
-    session.lingering = session.halfClose = true; // the half-close makes the server drop the link's waiters
+    session.lingering = session.halfClose = true; // the half-close makes the server drop the session's waiters
     session.deadline = Math.max(now + MIN_LINGER_TIME, session.abandonedWaitEnd);
     // The abandoned wait may have hours left. With protocol extensions, its cancel releases a late grant.
     session.keepAliveUntil = now + (session.hasLevel1 ? RELEASE_TIMEOUT : MAX_WAIT);
@@ -718,7 +719,7 @@ export class Core extends Leases implements SessionHost {
     this.changed.push(session);
   }
 
-  /** Close a link. Fail its acquires, or requeue them if they were certainly not executed (§2.5). */
+  /** Close a session. Fail its acquires, or requeue them if they were certainly not executed (§2.5). */
   closeSession(session: Session, error: Error, now: number, how: CloseInfo = {}): void {
     if (session.closed) return;
     if (!session.lingering) this.maxHoldOutdated = true; // the server may have been restarted with another MAX_HOLD
@@ -766,7 +767,7 @@ export class Core extends Leases implements SessionHost {
     if (!this.current && this.route.allMismatched()) this.failQueued(error);
   }
 
-  /** Follow a poll's redirect: mark the link to `leader` as the presumed leader, and dial one if there is none. */
+  /** Follow a poll's redirect: mark the session to `leader` as the presumed leader, and dial one if there is none. */
   private followPollRedirect(leader: string, now: number): void {
     if (!parseAddress(leader)) return;
     const known = [...this.sessions].find((session) => session.address === leader);

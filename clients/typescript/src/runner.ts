@@ -1,5 +1,6 @@
 /**
- * Does the I/O of the core (the state machine in core.ts) with sockets, timers and promises. A *link* is a connection.
+ * Does the I/O of the core (the state machine in core.ts) with sockets, timers and promises. A *session* is a
+ * connection.
  *
  * Each event leads to a `turn`, which advances the core and performs the I/O that it asks for. Sockets and timers are
  * referenced only while the core is busy, so that an idle client lets the process exit.
@@ -29,8 +30,8 @@ export class Runner {
     if (!this.core.busy) this.keepAlive(false);
   }, 10).unref();
   /**
-   * The links that wait to be dialled. A pending connect keeps the process alive even if its socket is unreferenced. So
-   * while no caller waits, connects do not overlap, and the process can exit in the gap between two.
+   * The sessions that wait to be dialled. A pending connect keeps the process alive even if its socket is unreferenced.
+   * So while no caller waits, connects do not overlap, and the process can exit in the gap between two.
    */
   private readonly undialled = new Set<Session>();
   private readonly dialGapTimer = setTimeout(() => this.maybeDialNext(), 50).unref();
@@ -92,7 +93,7 @@ export class Runner {
     this.abort();
   }
 
-  /** Close all links, and fail all calls. */
+  /** Close all sessions, and fail all calls. */
   abort(): void {
     this.core.abort(now());
     this.turn();
@@ -156,7 +157,7 @@ export class Runner {
     }
   }
 
-  /** Dial, write to or close the link's connection, as its state requires. */
+  /** Dial, write to or close the session's connection, as its state requires. */
   private apply(session: Session): void {
     const socket = this.sockets.get(session);
     if (session.closed) {

@@ -1,12 +1,13 @@
 /**
  * Decides which servers to poll for a lost leader's successor, and for how long (client-rules.md §2.13, §4.3).
  *
- * A *poll* is a link (a connection) that sends only the first of the handshake's two hellos. Only a leader answers that
- * hello, and it displaces no older connection. The poll that finds the leader sends the second hello, and takes calls.
+ * A *poll* is a session (a connection) that sends only the first of the handshake's two hellos. Only a leader answers
+ * that hello, and it displaces no older connection. The poll that finds the leader sends the second hello, and takes
+ * calls.
  *
  * All clients of a lost leader reconnect at once, and each costs a node a TLS handshake. In this reconnect storm, a
  * busy node looks like a frozen one. Redialling a busy node adds to its load; waiting for a frozen one loses time. So
- * the client leaves a slow link open as a poll, and tries one more address.
+ * the client leaves a slow session open as a poll, and tries one more address.
  */
 
 import type { Route } from "./route.js";
@@ -18,7 +19,7 @@ const STORM_DURATION = 30 * SECOND;
 /** Two, so that one frozen address does not delay the search. */
 const MAX_POLLS = 2;
 
-/** Advises the core (core.ts) from its route and links, and changes neither. */
+/** Advises the core (core.ts) from its route and sessions, and changes neither. */
 export class LeaderSearch {
   private lostAddress = "";
   private stormUntil = -Infinity;
@@ -47,7 +48,7 @@ export class LeaderSearch {
     return this.tls && now < this.stormUntil && address !== this.lostAddress;
   }
 
-  /** Whether a link stays open although its handshake is overdue. */
+  /** Whether a session stays open although its handshake is overdue. */
   mayWait(session: Session, now: number): boolean {
     if (session.lingering || now >= session.lastReadAt + HANDSHAKE_TIMEOUT) return false;
     return this.isOneNode(session) && this.expectsDelay(session.address, now);
@@ -68,7 +69,7 @@ export class LeaderSearch {
     return polls.find((one) => one.presumedLeader) ?? (polls.length >= MAX_POLLS ? polls[0] : undefined);
   }
 
-  /** Return the address to poll while callers wait on a silent link, or undefined to wait for the open polls. */
+  /** Return the address to poll while callers wait on a silent session, or undefined to wait for the open polls. */
   nextAddress(silent: Session): string | undefined {
     if (this.awaitedPoll()) return undefined;
     const { addresses } = this.route;
@@ -80,7 +81,7 @@ export class LeaderSearch {
     return undefined;
   }
 
-  /** Return the poll that queued calls should wait for, unless they need a new link. */
+  /** Return the poll that queued calls should wait for, unless they need a new session. */
   pollForCalls(): Session | undefined {
     const { target, targetIsPresumedLeader } = this.route;
     let poll = this.polls.find((one) => one.address === target);

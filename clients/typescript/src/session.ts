@@ -2,17 +2,18 @@
  * The calls on one connection, without I/O: which are in flight, which are overdue, and which one a reply answers.
  * core.ts explains the terms, and `Reply` in codec.ts the one-letter ops.
  *
- * A server that is silent while callers wait may just have nothing to grant, or it may be gone. The link finds out by
- * sending something that is always answered: a *probe* (a release of token 0) or a *ping* (a repeated hello).
+ * A server that is silent while callers wait may just have nothing to grant, or it may be gone. The session finds out
+ * by sending something that is always answered: a *probe* (a release of token 0) or a *ping* (a repeated hello).
  *
  * - While acquires wait, it checks for input twice a second, and probes after 5 s of silence. After 10 s the server
  *   counts as hung, and the acquires are abandoned (§2.12).
- * - In a cluster it probes after 1 s. After 2 s the link is *suspected*, and the core polls for a new leader (§2.13).
- * - Other requests are resendable. An overdue one is resent on another link; at protocol level 2, only if a ping is
+ * - In a cluster it probes after 1 s. After 2 s the session is *suspected*, and the core polls for a new leader
+ *   (§2.13).
+ * - Other requests are resendable. An overdue one is resent on another session; at protocol level 2, only if a ping is
  *   unanswered too, because the server may be waiting for its disk (§3.4, §7.8).
  *
- * Once a call is given up or resent, the core retires the link. At level 2 it is reinstated if it answers while callers
- * still wait on it. An overdue extension leaves a *tombstone*, which absorbs its late reply.
+ * Once a call is abandoned or resent, the core retires the session. At level 2 it is reinstated if it answers while
+ * callers still wait on it. An overdue extension leaves a *tombstone*, which absorbs its late reply.
  */
 import * as codec from "./codec.js";
 import { Connection, type ConnectionHost } from "./connection.js";
@@ -33,7 +34,7 @@ const PROBE_SPACING = 1;
 const SILENCE_CHECK_INTERVAL = SECOND / 2;
 /** Silent checks until a probe; twice as many mean a hung server. */
 const HANG_CHECKS = 10;
-/** The same if there are other addresses; twice as many make the link suspected. */
+/** The same if there are other addresses; twice as many make the session suspected. */
 const SUSPECT_CHECKS = 2;
 /** A wait this long has time to retry after a hung server (§8.4). */
 const WAIT_OUTLASTING_HANG = 15 * SECOND;
@@ -77,7 +78,7 @@ export interface CloseInfo {
   electing?: boolean;
 }
 
-/** The part of `Core` that a link uses. */
+/** The part of `Core` that a session uses. */
 export interface SessionHost extends ConnectionHost, Completer {
   compensate(key: string, token: string, now: number): void;
   cancel(call: Call, now: number): void;
@@ -99,15 +100,15 @@ export interface SessionHost extends ConnectionHost, Completer {
 
 /** The runner calls handleConnected, handleData and handleClosed, and sends what takeOutput returns. */
 export class Session extends Connection {
-  /** The link is half-closed, and read only for late grants. */
+  /** The session is half-closed, and read only for late grants. */
   lingering = false;
   /** The server has answered a request. */
   responsive = false;
-  /** The link was dialled only to take over a stale channel. */
+  /** The session was dialled only to take over a stale channel. */
   takeoverOnly = false;
-  /** A later link has taken over the channel, so no more of this link's requests execute. */
+  /** A later session has taken over the channel, so no more of this session's requests execute. */
   takeoverDone = false;
-  /** The "no such host" error, if the link uses the previous DNS answer (§4.2). */
+  /** The "no such host" error, if the session uses the previous DNS answer (§4.2). */
   dnsFailure = "";
   /** A redirect or an earlier reply says that the server is the leader. */
   presumedLeader = false;
@@ -126,14 +127,14 @@ export class Session extends Connection {
   readonly abandoned = new Map<string, string>();
   /** When the last abandoned acquire times out at the server. */
   abandonedWaitEnd = 0;
-  /** A lingering link keeps the process alive until this time. */
+  /** A lingering session keeps the process alive until this time. */
   keepAliveUntil = Infinity;
   /** All other calls in flight, by Call.replyKey. */
   readonly resendables = new Map<string, Call[]>();
 
   /** Infinity while no acquire waits. */
   private silenceCheckAt = Infinity;
-  /** The link takes no more calls. */
+  /** The session takes no more calls. */
   private retired = false;
   /** Cleared by the next input. */
   private pinged = false;
@@ -166,7 +167,7 @@ export class Session extends Connection {
 
   // Calls
 
-  /** Whether the link lingers, or a call other than a tombstone awaits its reply. */
+  /** Whether the session lingers, or a call other than a tombstone awaits its reply. */
   get busy(): boolean {
     if (this.acquires.size > 0 || this.lingering) return true;
     for (const calls of this.resendables.values()) if (calls.some((call) => call.kind !== "tombstone")) return true;
@@ -272,7 +273,7 @@ export class Session extends Connection {
     return acquireRequest(call, call.waitTruncated ? MAX_WAIT : wait, this.level, now);
   }
 
-  /** Whether the acquire is given up once a ping is unanswered, which leaves time for a retry (§8.4). */
+  /** Whether the acquire is abandoned once a ping is unanswered, which leaves time for a retry (§8.4). */
   private checksByPing(call: Call): boolean {
     return call.immediate && call.survives && !call.isRetry && this.level === 2;
   }
@@ -309,12 +310,12 @@ export class Session extends Connection {
     this.retired = false;
   }
 
-  /** Send a copy of a cancel on this link, because on another link it could overtake its acquire (§7.3). */
+  /** Send a copy of a cancel on this session, because on another session it could overtake its acquire (§7.3). */
   private cancelHere(owner: string, key: string): void {
     if (this.hasLevel1 && !this.closed) this.write(codec.cancelFrame(owner, key));
   }
 
-  /** Fail all acquires as indeterminate, and have the link retired. */
+  /** Fail all acquires as indeterminate, and have the session retired. */
   abandonAll(why: string, now: number): void {
     this.suspected = false;
     for (const call of this.acquires.values()) {
@@ -377,7 +378,7 @@ export class Session extends Connection {
     this.ping();
   }
 
-  /** Ping after a first attempt, and give it up if no input follows: a NAT may have dropped the link (§8.4). */
+  /** Ping after a first attempt, and abandon it if no input follows: a NAT may have dropped the session (§8.4). */
   private checkPing(call: Call, now: number): void {
     if (call.pingedAt === 0) {
       call.pingedAt = now;
@@ -398,7 +399,7 @@ export class Session extends Connection {
     this.pinged = true;
   }
 
-  /** Count a silent check, and then probe, suspect or give up, as the top of the file describes. */
+  /** Count a silent check, and then probe, suspect or abandon the acquires, as the top of the file describes. */
   private checkSilence(now: number): void {
     if (now < this.silenceCheckAt) return;
     if (this.acquires.size === 0) {
@@ -517,7 +518,7 @@ export class Session extends Connection {
     }
   }
 
-  /** Close the link. The server's reason tells whether calls in flight were executed (protocol.md §6). */
+  /** Close the session. The server's reason tells whether calls in flight were executed (protocol.md §6). */
   private handleErrorFrame(reason: string, now: number): void {
     const text = `${this.address}: the server says ${JSON.stringify(reason)}`;
     if (reason === "auth_failed") {

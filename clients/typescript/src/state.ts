@@ -2,8 +2,8 @@
  * The records of the core (core.ts): calls and leases. Times are now() milliseconds; § cites client-rules.md.
  *
  * A *keep* is a ticket's last lease extension, which leaves the key locked for a set time. A *job* is work that the
- * client runs under a lock. A *link* is one connection; core.ts explains its *channel*, and session.ts its *probes* and
- * *pings*.
+ * client runs under a lock. A *session* is one connection; core.ts explains its *channel*, and session.ts its *probes*
+ * and *pings*.
  */
 import type { TicketingError } from "./errors.js";
 
@@ -35,10 +35,10 @@ export type Kind =
   | "cancel" // cancels an acquire whose outcome reaches no caller
   | "maxHold" // queries the server's limit on how long extensions can hold a key
   | "inspect"
-  | "tombstone" // the record of an extension that was given up, but may still execute (§5.5)
+  | "tombstone" // the record of an extension that was abandoned, but may still execute (§5.5)
   | "group"; // never sent: waits for other calls, or for its deadline
 
-/** One request and its outcome. It may be sent on several links in succession. */
+/** One request and its outcome. It may be sent on several sessions in succession. */
 export class Call {
   /** Wakes the caller. Undefined if no caller waits. */
   waker: (() => void) | undefined;
@@ -50,7 +50,7 @@ export class Call {
   holderLimit = 1;
   /** The holder's name. Empty means the client's name. */
   name = "";
-  /** The call requires the protocol extensions, as a key set does. */
+  /** The call requires protocol level 1, as a key set does. */
   needsLevel1: boolean;
   /** While queued, the call keeps the process alive until this time. With 0, it never does, even when sent. */
   keepAliveUntil = Infinity;
@@ -82,7 +82,7 @@ export class Call {
   isRetry = false;
   /** When to check by ping that the attempt has reached the server (§8.4). */
   pingCheckAt = Infinity;
-  /** The ping of that check was not answered, so the attempt was given up. */
+  /** The ping of that check was not answered, so the attempt was abandoned. */
   pingCheckFailed = false;
   /** The wait was cut to the 255 s that an older server allows. */
   waitTruncated = false;
@@ -104,9 +104,9 @@ export class Call {
   retryUntil = Infinity;
   /** Set in an automatic renewal, and undefined in a keep. */
   renewedLease: Lease | undefined;
-  /** When the link was last pinged for this call (§7.8). */
+  /** When the session was last pinged for this call (§7.8). */
   pingedAt = 0;
-  /** When this keep was sent, a shorter extension was in flight on another link (§5.5). */
+  /** When this keep was sent, a late copy (a shorter extension) was in flight elsewhere (§5.5). */
   racesLateCopy = false;
 
   constructor(

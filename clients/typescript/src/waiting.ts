@@ -86,7 +86,7 @@ export class Wait {
     return error instanceof IndeterminateError || (call.waitTruncated && error instanceof WaitTimeoutError);
   }
 
-  /** Pause between attempts that fail quickly. Return whether there is time for another. */
+  /** Sleep between attempts that fail quickly. Return whether there is time for another. */
   private async sleep(last: Call, isRetry: boolean): Promise<boolean> {
     if (isRetry && now() < last.sentAt + SECOND && !this.core.closing) {
       const until = Math.min(last.deadline, now() + 50 + Math.random() * 150);

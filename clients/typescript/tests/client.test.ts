@@ -473,7 +473,7 @@ test("an abandoned attempt is taken back when the last caller on its connection 
   core.abandon(abandoned, 1000);
   assert.ok(!session.halfClose);
   session.handleData(`A${encodeToken(7n)}${other.id}b\n`, 2000);
-  assert.ok(session.halfClose); // the half-close makes the server drop the link's waiters
+  assert.ok(session.halfClose); // the half-close makes the server drop the session's waiters
 });
 
 test("a client that is being closed extends no lease", () => {

@@ -1,4 +1,4 @@
-"""Does the I/O of the core (the state machine in _core.py) on an asyncio event loop. A *link* is one connection."""
+"""Does the I/O of the core (the state machine in _core.py) on an asyncio event loop. A *session* is one connection."""
 
 from __future__ import annotations
 
@@ -147,7 +147,7 @@ class AsyncRunner(BaseRunner):
         self._turn()
 
     def _apply(self, session: Session, loop: asyncio.AbstractEventLoop) -> None:
-        """Dial, write to or close the link's connection, as its state requires."""
+        """Dial, write to or close the session's connection, as its state requires."""
         connection = session.transport
         if isinstance(connection, _Connection):
             transport = connection.transport
@@ -197,7 +197,7 @@ async def _connect(session: Session, resolver: Resolver, loop: asyncio.AbstractE
     session.resolving = False
     for i, (*kind, _, address) in enumerate(start_after(found, session.failed_peer)):
         session.peer = address
-        last = i == len(found) - 1  # the last address is tried until the link is closed
+        last = i == len(found) - 1  # the last address is tried until the session is closed
         timeout = None if last else session.dial_timeout(len(found) - i, clock())
         try:
             return await asyncio.wait_for(_connect_to(kind, address, loop), timeout)
@@ -227,7 +227,7 @@ async def _connect_to(kind: list[Any], address: Any, loop: asyncio.AbstractEvent
 
 
 class _Connection(asyncio.Protocol):
-    """Passes the events of a connection to its link."""
+    """Passes the events of a connection to its session."""
 
     def __init__(self, runner: AsyncRunner, session: Session) -> None:
         self._runner = runner

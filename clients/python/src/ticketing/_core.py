@@ -7,19 +7,20 @@ Events come in as method calls. Afterwards, attributes tell the runner what to d
     core.advance(now)                      handles timeouts, and sends queued calls
 
     core.completed      calls whose callers must be woken
-    core.changed        links to dial, write to or close
+    core.changed        sessions to dial, write to or close
     core.next_tick_at   when to call advance again
 
-A *call* is one request. It is *queued* until a link takes it, then *sent*, and *completed* when its outcome is known. A
-*link* is one connection (_session.py). Only the *current* link takes calls; *retired* ones wait for their replies. A
-*compensation* releases a grant that no caller wants. A *keep* is a ticket's final lease extension, which can shorten
-the lease.
+A *call* is one request. It is *queued* until a session takes it, then *sent*, and *completed* when its outcome is
+known. A *session* is one connection (_session.py). Only the *current* session takes calls; *retired* ones wait for
+their replies. A *compensation* releases a grant that no caller wants. A *keep* is a ticket's final lease extension,
+which can shorten the lease.
 
-Channels (E8). A request on a silent or broken link may still execute later, after a cancel or keep that was sent on the
-next link. So at protocol level 2, a link announces a channel number and a growing generation, and the server closes the
-channel's older connection before it serves the new one. After this *takeover*, nothing from the old link executes. A
-new link normally reuses the channel. If callers still wait on the old link, the new link gets a new channel instead;
-once the old link is given up, its channel is *stale*, and a short-lived extra link takes it over.
+Channels (E8). A request on a silent or broken session may still execute later, after a cancel or keep that was sent on
+the next session. So at protocol level 2, a session announces a channel number and a growing generation, and the server
+closes the channel's older connection before it serves the new one. After this *takeover*, nothing from the old session
+executes. A new session normally reuses the channel. If callers still wait on the old session, the new session gets a
+new channel instead; once the old session is given up, its channel is *stale*, and a short-lived extra session takes it
+over.
 
 § cites docs/reference/client-rules.md, and E cites protocol-extensions.md.
 """
@@ -48,17 +49,17 @@ from ._session import TOMBSTONE_TTL, Session
 from ._state import FREED_NOTE, NEVER, RELEASE_STATES, RELEASE_TIMEOUT, Call, Kind, Lease
 from ._transitions import TicketTransitions
 
-_MIN_LINGER_TIME = 30 * SECOND  # how long a half-closed link is read for late grants, at least (§2.7)
+_MIN_LINGER_TIME = 30 * SECOND  # how long a half-closed session is read for late grants, at least (§2.7)
 _CONNECT_TIMEOUT = 5 * SECOND
 _CLUSTER_CONNECT_TIMEOUT = 2 * SECOND  # shorter, because there are other addresses to try
 _MAX_COMPENSATIONS = 1024  # further ones are dropped (§3.3)
 _MAX_CANCELS = 1 << 16
-_MAX_ABANDONED = 1024  # a link with this many abandoned acquires is retired: they may delay other waiters
+_MAX_ABANDONED = 1024  # a session with this many abandoned acquires is retired: they may delay other waiters
 _UNEXECUTED_IF_QUEUED = (Kind.ACQUIRE, Kind.MAX_HOLD, Kind.INSPECT)
 
 
 class Core(TicketTransitions):
-    """Queues calls, routes them to links, and retries them. The base classes manage leases and tickets."""
+    """Queues calls, routes them to sessions, and retries them. The base classes manage leases and tickets."""
 
     def __init__(
         self, addresses: list[str], secrets: Secrets, tls: ssl.SSLContext | None, hello: bytes, named: bool
@@ -69,27 +70,27 @@ class Core(TicketTransitions):
 
         self.dropped = 0  # compensations that were not sent; their leases expire
         self.closed = False  # set by abort; nothing is sent afterwards
-        self.max_hold_outdated = False  # a link has closed since max_hold was learnt
+        self.max_hold_outdated = False  # a session has closed since max_hold was learnt
 
         self.secrets = secrets
         self.tls = tls
-        self.hello = hello  # the first frame of each link: client id and name
+        self.hello = hello  # the first frame of each session: client id and name
         self._named = named  # the user has set a name, so the server must support names
         self._route = Route(addresses)
         self.outage = Outage()
         self._queue: dict[Call, None] = {}  # an ordered set
         self._current: Session | None = None  # may still be connecting
-        self._sessions: set[Session] = set()  # all links that are not closed
+        self._sessions: set[Session] = set()  # all sessions that are not closed
         self._search = LeaderSearch(self._route, self._sessions, tls is not None)
         self._connect_at = 0
-        self._generation = 0  # the last generation given to a link
-        self._channel = 0  # the channel of the latest current link
+        self._generation = 0  # the last generation given to a session
+        self._channel = 0  # the channel of the latest current session
         self._stale_channels: set[int] = set()  # channels that need a takeover
-        self._broken: dict[Session, int] = {}  # closed links whose keep may still arrive, and until when (§5.5)
+        self._broken: dict[Session, int] = {}  # closed sessions whose keep may still arrive, and until when (§5.5)
         self._takeover_at = 0  # when _retry_takeover may dial again
         self._leader = ("", 0)  # the address that last answered a hello, and when
         self._pending: dict[Call, None] = {}  # all calls that are not completed; see recover
-        self._parked: set[Call] = set()  # calls that are held back: a pause, or a keep to resend; see park
+        self._parked: set[Call] = set()  # calls that are held back: a sleep, or a keep to resend; see park
         self._cancel_waits: dict[Call, list[Call]] = {}  # see wait_for_cancels
         self._last_owner = 0
         self._compensations = 0  # how many are pending
@@ -259,7 +260,7 @@ class Core(TicketTransitions):
             if session is self._current and len(session.abandoned) >= _MAX_ABANDONED:
                 self._retire_current(now)
             self._close_if_idle(session, now)
-        elif call.sent_at:  # an exception has interrupted the link while it had the call
+        elif call.sent_at:  # an exception has interrupted the session while it had the call
             self.cancel(call, now)
         call.abandoned = True
         self._pending.pop(call, None)
@@ -312,7 +313,7 @@ class Core(TicketTransitions):
                 self._discard(session)  # the cancels release a late grant
 
     def abort(self, now: int) -> None:
-        """Close all links, and fail all calls."""
+        """Close all sessions, and fail all calls."""
         self.closing = self.closed = True
         for session in list(self._sessions):
             self.close_session(session, ClientClosedError("the client was closed"), now)
@@ -418,11 +419,11 @@ class Core(TicketTransitions):
         return cancel
 
     def has_late_copy(self, call: Call, own: Session | None = None) -> bool:
-        """Tell whether a link other than `own` may still deliver a shorter extension, undoing `call` (§5.5)."""
+        """Tell whether a session other than `own` may deliver a shorter extension late, undoing `call` (§5.5)."""
         return any(session.may_shorten(call) for session in [*self._sessions, *self._broken] if session is not own)
 
     def park(self, call: Call, until: int) -> None:
-        """Resend a call at `until`, or once no extension races with it. At its deadline, call.error is its outcome."""
+        """Resend a call at `until`, or once no late copy can undo it. At its deadline, call.error is its outcome."""
         call.reply_deadline = min(until, call.deadline)
         self._parked.add(call)
         self.schedule_tick(call.reply_deadline)
@@ -492,7 +493,7 @@ class Core(TicketTransitions):
                 why += f"; before that: {self._route.mismatch}"
             kind = HandshakeError if isinstance(reason, HandshakeError) else UnavailableError
             self.complete(call, kind("no server could be reached in time" + why), reason)
-        else:  # an earlier link may have sent the call, so its outcome is unknown (§3.2)
+        else:  # an earlier session may have sent the call, so its outcome is unknown (§3.2)
             why = "before the client was closed" if self.closed else "in time"
             self.complete(call, IndeterminateError(f"no answer {why}"), reason)
 
@@ -512,7 +513,7 @@ class Core(TicketTransitions):
             else:
                 self.fail_unsent(call)
 
-    # Links
+    # Sessions
 
     @property
     def addresses(self) -> list[str]:
@@ -527,7 +528,7 @@ class Core(TicketTransitions):
         session = self._search.poll_for_calls()
         if session is None:
             target = self._route.target
-            # While another server is silent, dial a leader poll (_search.py): it can take over that link's channel.
+            # While another server is silent, dial a leader poll (_search.py): it can take over that session's channel.
             session = self._dial(
                 target, now, is_poll=any(one.retired_for_silence and one.address != target for one in self._sessions)
             )
@@ -564,7 +565,7 @@ class Core(TicketTransitions):
         return self._search.expects_delay(session.address, now)
 
     def handle_session_timeout(self, session: Session, now: int) -> None:
-        """Close a link whose deadline has passed. If its server may just be busy, keep it as a leader poll (§4.3)."""
+        """Close a session that has timed out. If its server may just be busy, keep it as a leader poll (§4.3)."""
         if not self._search.may_wait(session, now):
             self.close_session(session, session.timeout_error(), now)
             return
@@ -583,7 +584,7 @@ class Core(TicketTransitions):
         return [address for address in self._route.addresses if address != session.address]
 
     def suspect(self, session: Session, now: int) -> None:
-        """Give up a silent link if another server has become leader; otherwise poll for one (§2.13)."""
+        """Abandon a silent session's acquires if another server has become leader; otherwise poll for one (§2.13)."""
         address, when = self._leader
         if address != session.address and when > session.last_read_at:
             if self._route.redirect(address):
@@ -595,7 +596,7 @@ class Core(TicketTransitions):
             self._dial(other, now, is_poll=True)
 
     def handle_leader_found(self, poll: Session, now: int) -> None:
-        """Make a poll whose hello was answered the current link, or discard it if no call needs it."""
+        """Make a poll whose hello was answered the current session, or discard it if no call needs it."""
         current = self._current
         suspects = [session for session in self._sessions if session.suspected and session.address != poll.address]
         is_wanted = bool(self._queue) if current is None else current.is_poll or not current.open
@@ -617,7 +618,7 @@ class Core(TicketTransitions):
         poll.take_channel(self._next_channel(), self._generation)
 
     def hello_answered(self, session: Session, now: int) -> None:
-        """Note that the link's server is the leader, and that the link has taken over its channel."""
+        """Note that the session's server is the leader, and that the session has taken over its channel."""
         self._leader, self.level = (session.address, now), session.level
         self.outage.end()
         for other in [*self._sessions, *self._broken]:
@@ -641,7 +642,7 @@ class Core(TicketTransitions):
             self._retire_current(now)
 
     def handle_silence(self, session: Session, now: int) -> None:
-        """Retire a link whose server has not replied in time."""
+        """Retire a session whose server has not replied in time."""
         if session is self._current:
             self._route.handle_failure(
                 TimeoutError(f"{session.address}: the server has not answered in time"), session.peer
@@ -653,7 +654,7 @@ class Core(TicketTransitions):
         self._close_if_idle(session, now)
 
     def handle_input(self, session: Session, now: int) -> None:
-        """After input on a link, reinstate it if it was silent, and close it if it is no longer needed."""
+        """After input on a session, reinstate it if it was silent, and close it if it is no longer needed."""
         if session.retired_for_silence:
             session.retired_for_silence = False
             self._maybe_reinstate(session, now)
@@ -661,16 +662,16 @@ class Core(TicketTransitions):
             self._close_if_idle(session, now)
 
     def handle_server_full(self, session: Session, now: int) -> None:
-        """Fall back to a retired link, which may be why the full server has closed this new one (§3.4)."""
+        """Fall back to a retired session, which may be why the full server has closed this new one (§3.4)."""
         for other in list(self._sessions):
             works = other.level == 2 and not other.retired_for_silence
             if self._current is None and other.address == session.address and works:
                 self._maybe_reinstate(other, now)
 
     def _maybe_reinstate(self, session: Session, now: int) -> None:
-        """Make a retired link current again if callers still wait on it: the server may allow no other (§3.4).
+        """Make a retired session current again if callers still wait on it: the server may allow no other (§3.4).
 
-        Because callers wait there, no later link has taken its channel (see _next_channel).
+        Because callers wait there, no later session has taken its channel (see _next_channel).
         """
         if not session.acquires or session.closed or session.half_close or self._leader[0] != session.address:
             return
@@ -686,7 +687,7 @@ class Core(TicketTransitions):
             self._discard(successor)
 
     def _mark_stale(self, session: Session, now: int) -> None:
-        """Request a takeover if a silent link is given up: the server may never see it close."""
+        """Request a takeover if a silent session is given up: the server may never see it close."""
         if session.retired_for_silence:
             session.retired_for_silence = False
             self._stale_channels.add(session.channel)
@@ -699,12 +700,12 @@ class Core(TicketTransitions):
             self._takeover_at = now + SECOND
             for session in self._sessions:
                 if session.acquires and session.level == 2 and not session.half_close:
-                    session.ping()  # a full server would evict a silent link, and end its waits (E12.4)
+                    session.ping()  # a full server would evict a silent session, and end its waits (E12.4)
             self._stale_channels |= channels
             self._take_over_stale_channels(now)
 
     def _take_over_stale_channels(self, now: int) -> None:
-        """Dial one link for each stale channel, whose old connection counts against max_connections (§7.7)."""
+        """Dial one session for each stale channel, whose old connection counts against max_connections (§7.7)."""
         session = self._current
         if session is None or session.has_level1 is None or self.closing:
             return
@@ -716,13 +717,13 @@ class Core(TicketTransitions):
         self._stale_channels.clear()
 
     def handle_interrupted_send(self, session: Session, now: int) -> None:
-        """Retire a link whose output may end in a partial frame."""
+        """Retire a session whose output may end in a partial frame."""
         session.half_close = True
         if session is self._current:
             self._retire_current(now)
 
     def _retire_current(self, now: int) -> None:
-        """Retire the current link. The next one is dialled when calls are queued, after the backoff."""
+        """Retire the current session. The next one is dialled when calls are queued, after the backoff."""
         session, self._current = self._current, None
         if session:
             session.retire()
@@ -734,7 +735,7 @@ class Core(TicketTransitions):
         self._connect_at = now + self._route.backoff()
 
     def _close_if_idle(self, session: Session, now: int) -> None:
-        """Close a link on which no caller waits. If a late grant may arrive, half-close it and let it linger."""
+        """Close a session on which no caller waits. If a late grant may arrive, half-close it and let it linger."""
         if (
             session.acquires
             or session.lingering
@@ -746,7 +747,7 @@ class Core(TicketTransitions):
         ):
             return
         if session is self._current:
-            if session.has_level1 and self._queue:  # this link will send the queued cancels
+            if session.has_level1 and self._queue:  # this session will send the queued cancels
                 return
             self._retire_current(now)
         self._mark_stale(session, now)
@@ -754,7 +755,7 @@ class Core(TicketTransitions):
             if not session.resendables:  # otherwise it stays open for its tombstones
                 self._discard(session)
             return
-        session.lingering = session.half_close = True  # the half-close makes the server drop the link's waiters
+        session.lingering = session.half_close = True  # the half-close makes the server drop the session's waiters
         session.lingering_since, session.deadline = now, max(now + _MIN_LINGER_TIME, session.abandoned_wait_end)
         self.schedule_tick(session.deadline)
         self.changed.append(session)
@@ -774,7 +775,7 @@ class Core(TicketTransitions):
         leader: str = "",
         electing: bool = False,
     ) -> None:
-        """Close a link. Fail its acquires, or requeue them if they were certainly `unexecuted` (§2.5).
+        """Close a session. Fail its acquires, or requeue them if they were certainly `unexecuted` (§2.5).
 
         `leader` is the target of a redirect. `electing` means that the server knows no leader.
         """
@@ -822,7 +823,7 @@ class Core(TicketTransitions):
             self._fail_queued(error)
 
     def _follow_poll_redirect(self, leader: str, now: int) -> None:
-        """Follow a poll's redirect: mark the link to `leader` as the presumed leader, and dial one if there is none."""
+        """Follow a poll's redirect: mark the session to `leader` as the presumed leader; dial one if there is none."""
         with contextlib.suppress(ValueError):
             check_address(leader)
             known = next((session for session in self._sessions if session.address == leader), None)

@@ -39,7 +39,7 @@ class Resolver:
         """Start or join a lookup. Also return whether the caller may fall back to `previous` if it is slow."""
         host, port = check_address(address)
         new: Future[AddrInfos] = Future()
-        new.set_running_or_notify_cancel()  # no waiter can cancel it
+        new.set_running_or_notify_cancel()  # no caller can cancel it
         with contextlib.suppress(ValueError):
             ipaddress.IPv4Address(host)
             new.set_result([(socket.AF_INET, socket.SOCK_STREAM, 0, "", (host, port))])

@@ -3,7 +3,7 @@
 The reader. There is no permanent I/O thread, so that a lone caller pays for no thread switch. One waiting caller is the
 *reader*: it polls all sockets, runs the core's timers, and wakes the other callers. When its own call completes, it
 wakes a successor (`_ensure_reader`). Output is sent by a thread that has just left the mutex, one *sender* at a time.
-Reader and sender are the *roles*. Each link (connection) is dialled on a short-lived thread.
+Reader and sender are the *roles*. Each session (connection) is dialled on a short-lived thread.
 
 The helper. Renewals, cancels and releases of late grants have no waiting caller. If work remains and no caller can
 read, a daemon thread, the *helper*, becomes the reader. It exits when it is idle and was not requested for a second.
@@ -73,7 +73,7 @@ class Runner(BaseRunner):
         self._wake_at = NEVER  # when the reader's poll must return
         self._read_at = 0  # when the reader's poll last returned
         self._connections: dict[Session, Connection] = {}
-        self._wake_sockets: list[socket.socket] = []  # a socket pair that interrupts poll; made for the first link
+        self._wake_sockets: list[socket.socket] = []  # a socket pair that interrupts poll; made for the first session
         self._to_close: list[socket.socket] = []  # closed once the reader no longer polls them
 
     def drive(self, steps: Steps[object]) -> None:
@@ -364,7 +364,7 @@ class Runner(BaseRunner):
             self._cannot_start_threads = False
 
     def _become_reader_or_add_waker(self, call: Call) -> Waker | None:
-        """Make this thread the reader and return None, or return the waiter on which it must block."""
+        """Make this thread the reader and return None, or return the waker on which it must block."""
         me = self.ident()
         if self._reader == self._main:
             self._maybe_preempt_main()
@@ -508,7 +508,7 @@ class Runner(BaseRunner):
             self._wake_sockets[1].send(b"!")
 
     def _apply(self, session: Session) -> None:
-        """Dial, queue output for, or close the link's connection, as its state requires."""
+        """Dial, queue output for, or close the session's connection, as its state requires."""
         connection = self._connections.get(session)
         if connection is None:
             if self._exiting and not session.closed:  # connecting needs a thread, so the leases must expire
@@ -542,7 +542,7 @@ class Runner(BaseRunner):
             sock.close()
 
     def _read_sockets(self, ready: list[int]) -> None:
-        """Read the ready sockets, and pass their data to the links."""
+        """Read the ready sockets, and pass their data to the sessions."""
         for wake_socket in self._wake_sockets:
             if wake_socket.fileno() in ready:
                 with contextlib.suppress(BlockingIOError):
@@ -629,7 +629,7 @@ class Runner(BaseRunner):
 
 
 def _add_waker(call: Call, waker: Waker) -> None:
-    """Have the waiter signalled when the call completes."""
+    """Have the waker signalled when the call completes."""
     if isinstance(call.waker, list):
         call.waker.append(waker)
     else:

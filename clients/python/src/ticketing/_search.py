@@ -1,11 +1,11 @@
 """Decides which servers to poll for a lost leader's successor, and for how long (client-rules.md §2.13, §4.3).
 
-A *poll* is a link (a connection) that sends only the first of the handshake's two hellos. Only a leader answers that
+A *poll* is a session (a connection) that sends only the first of the handshake's two hellos. Only a leader answers that
 hello, and it displaces no older connection. The poll that finds the leader sends the second hello, and takes calls.
 
 All clients of a lost leader reconnect at once, and each costs a node a TLS handshake. In this reconnect storm, a busy
 node looks like a frozen one. Redialling a busy node adds to its load; waiting for a frozen one loses time. So the
-client leaves a slow link open as a poll, and tries one more address.
+client leaves a slow session open as a poll, and tries one more address.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ _MAX_POLLS = 2  # two, so that one frozen address does not delay the search
 
 
 class LeaderSearch:
-    """Advises the core (_core.py) from its route and links, and changes neither."""
+    """Advises the core (_core.py) from its route and sessions, and changes neither."""
 
     def __init__(self, route: Route, sessions: set[Session], tls: bool) -> None:
         self._route = route
@@ -46,7 +46,7 @@ class LeaderSearch:
         return self._tls and now < self._storm_until and address != self._lost_address
 
     def may_wait(self, session: Session, now: int) -> bool:
-        """Tell whether a link stays open although its handshake is overdue."""
+        """Tell whether a session stays open although its handshake is overdue."""
         if session.lingering or now >= session.last_read_at + HANDSHAKE_TIMEOUT:
             return False
         return self._is_one_node(session) and self.expects_delay(session.address, now)
@@ -65,7 +65,7 @@ class LeaderSearch:
         return next((one for one in polls if one.presumed_leader), polls[0] if len(polls) >= _MAX_POLLS else None)
 
     def next_address(self, silent: Session) -> str | None:
-        """Return the address to poll while callers wait on a silent link, or None to wait for the open polls."""
+        """Return the address to poll while callers wait on a silent session, or None to wait for the open polls."""
         if self._awaited_poll() is not None:
             return None
         asked = {
@@ -78,7 +78,7 @@ class LeaderSearch:
         return None
 
     def poll_for_calls(self) -> Session | None:
-        """Return the poll that queued calls should wait for, or None if they need a new link."""
+        """Return the poll that queued calls should wait for, or None if they need a new session."""
         route = self._route
         poll = next((one for one in self.polls if one.address == route.target), None)
         if poll is None and not route.target_is_presumed_leader and route.target != self._lost_address:

@@ -56,7 +56,7 @@ class Secrets:
         if self._source is None:
             return None
         new: Future[None] = Future()
-        new.set_running_or_notify_cancel()  # no waiter can cancel it
+        new.set_running_or_notify_cancel()  # no caller can cancel it
         reading = self._reading.setdefault(os.getpid(), new)
         if reading is new:
             try:

@@ -1,19 +1,20 @@
 """One connection to a server, without I/O: its handshake, its requests in flight, and their replies.
 
 The server sends a greeting. The client sends two *hellos*, whose replies give the protocol level: 0 is the base
-protocol, and 1 and 2 extend it. The second hello names the link's channel; _core.py explains that and the other terms.
+protocol, and 1 and 2 extend it. The second hello names the session's channel; _core.py explains that and the other
+terms.
 
-A server that is silent while callers wait may just have nothing to grant, or it may be gone. The link finds out by
+A server that is silent while callers wait may just have nothing to grant, or it may be gone. The session finds out by
 sending something that is always answered: a *probe* (a release of token 0) or a *ping* (a repeated hello).
 
 - While acquires wait, it checks for input twice a second, and probes after 5 s of silence. After 10 s the server counts
   as hung, and the acquires are abandoned (§2.12).
-- In a cluster it probes after 1 s. After 2 s the link is *suspected*, and the core polls for a new leader (§2.13).
-- Other requests are resendable. An overdue one is resent on another link; at level 2, only if a ping is unanswered too,
-  because the server may be waiting for its disk (§3.4, §7.8).
+- In a cluster it probes after 1 s. After 2 s the session is *suspected*, and the core polls for a new leader (§2.13).
+- Other requests are resendable. An overdue one is resent on another session; at level 2, only if a ping is unanswered
+  too, because the server may be waiting for its disk (§3.4, §7.8).
 
-Once a call is given up or resent, the core retires the link. At level 2 it is reinstated if it answers while callers
-still wait on it. An overdue extension leaves a *tombstone*, which absorbs its late reply.
+Once a call is abandoned or resent, the core retires the session. At level 2 it is reinstated if it answers while
+callers still wait on it. An overdue extension leaves a *tombstone*, which absorbs its late reply.
 """
 
 from __future__ import annotations
@@ -53,7 +54,7 @@ _NUDGE_DELAY = 250 * MILLISECOND  # without a greeting by then, tick tests wheth
 _PROBE_SPACING = MILLISECOND  # per waiting call, which bounds the rate of probes (§2.11)
 _SILENCE_CHECK_INTERVAL = SECOND // 2
 _HANG_CHECKS = 10  # silent checks until a probe; twice as many mean a hung server
-_SUSPECT_CHECKS = 2  # the same if there are other addresses; twice as many make the link suspected
+_SUSPECT_CHECKS = 2  # the same if there are other addresses; twice as many make the session suspected
 _WAIT_OUTLASTING_HANG = 15 * SECOND  # a wait this long has time to retry after a hung server (§8.4)
 TOMBSTONE_TTL = 60 * SECOND  # the server closes a connection that delivers nothing for this long (protocol.md §1.9)
 _CANNOT_STORE = (
@@ -73,7 +74,7 @@ _KINDS_BY_REPLY = {
 
 
 class SessionHost(Protocol):
-    """The part of `Core` that a link uses."""
+    """The part of `Core` that a session uses."""
 
     changed: list[Session]
     secrets: Secrets
@@ -130,21 +131,21 @@ class Session:
     channel = generation = 0
     is_poll = False  # a leader poll, which has sent at most the first hello (_search.py)
     takeover_only = False  # dialled only to take over a stale channel
-    takeover_done = False  # a later link has taken over the channel, so no more of this link's requests execute
+    takeover_done = False  # a later session has taken over the channel, so no more of this session's requests execute
     presumed_leader = False  # a redirect or an earlier reply says that the server is the leader
-    had_live_lease = False  # the client held a lease when the link was dialled
-    dns_failure = ""  # the "no such host" error, if the link uses the previous DNS answer
+    had_live_lease = False  # the client held a lease when the session was dialled
+    dns_failure = ""  # the "no such host" error, if the session uses the previous DNS answer
     last_read_at = 0  # the time of the last input, or else of the dial
     silent_checks = 0  # checks since the last input
     suspected = False  # the server is silent, and another one may be the leader by now
     retired_for_silence = False  # cleared by the next input (§3.4)
     transport: object = None  # belongs to the runner
     peer: object = None  # the socket address last dialled; None once a request is answered
-    failed_peer: object = None  # the peer of the last failed link to this address
+    failed_peer: object = None  # the peer of the last failed session to this address
 
     _silence_check_at = NEVER  # NEVER while no acquire waits
     _pinged = False  # cleared by the next input
-    _retired = False  # the link takes no more calls
+    _retired = False  # the session takes no more calls
     _max_hold = 0  # the server's MAX_HOLD, from the hello's reply
     _user = ""  # the user that the secret identifies, from the hello's reply
     _name = ""  # the holder name in the last hello; empty means the client's name
@@ -216,7 +217,7 @@ class Session:
         return self._tls.send(data) if self._tls else data
 
     def take_channel(self, channel: int, generation: int) -> None:
-        """Turn a leader poll into an ordinary link, by sending the second hello."""
+        """Turn a leader poll into an ordinary session, by sending the second hello."""
         self.is_poll, self.channel, self.generation = False, channel, generation
         self._write(codec.channel_frame(channel, generation))
 
@@ -228,7 +229,7 @@ class Session:
 
     @property
     def busy(self) -> bool:
-        """Whether the link lingers, or a call other than a tombstone awaits its reply."""
+        """Whether the session lingers, or a call other than a tombstone awaits its reply."""
         return bool(self.acquires or self.lingering) or any(
             call.kind is not Kind.TOMBSTONE for calls in self.resendables.values() for call in calls
         )
@@ -315,7 +316,7 @@ class Session:
         self._out.append(acquire_request(call, wait, self.level, now))
 
     def _checks_by_ping(self, call: Call) -> bool:
-        """Tell whether the acquire is given up once a ping is unanswered, which leaves time for a retry (§8.4)."""
+        """Tell whether the acquire is abandoned once a ping is unanswered, which leaves time for a retry (§8.4)."""
         return call.immediate and call.survives and not call.is_retry and self.level == 2
 
     def _send_resendable(self, call: Call, now: int) -> None:
@@ -352,7 +353,7 @@ class Session:
             self._cancel_here(call.id)
 
     def forget(self, release: Call) -> None:
-        """Stop waiting for the reply to a release, if it was sent on this link."""
+        """Stop waiting for the reply to a release, if it was sent on this session."""
         calls = self.resendables.get(release.reply_key, [])
         if release in calls:
             calls.remove(release)
@@ -360,7 +361,7 @@ class Session:
                 del self.resendables[release.reply_key]
 
     def retire(self) -> None:
-        """Mark the link as taking no more calls."""
+        """Mark the session as taking no more calls."""
         self._retired = True
         for owner in self.abandoned:
             self._cancel_here(owner)
@@ -369,12 +370,12 @@ class Session:
         self._retired = False
 
     def _cancel_here(self, owner: int) -> None:
-        """Send a copy of a cancel on this link, because on another link it could overtake its acquire (§7.3)."""
+        """Send a copy of a cancel on this session, because on another session it could overtake its acquire (§7.3)."""
         if self.has_level1 and not self.closed and not self.half_close:
             self._write(codec.cancel_frame(owner, self.abandoned[owner]))
 
     def abandon_all(self, why: str, now: int) -> None:
-        """Fail all acquires as indeterminate, and have the link retired."""
+        """Fail all acquires as indeterminate, and have the session retired."""
         self.suspected = False
         for call in list(self.acquires.values()):
             self.abandon(call, now)
@@ -452,7 +453,7 @@ class Session:
             self.ping()
 
     def _check_ping(self, call: Call, now: int) -> None:
-        """Ping after a first attempt, and give it up if no input follows: a NAT may have dropped the link (§8.4)."""
+        """Ping after a first attempt, and abandon it if no input follows: a NAT may have dropped the session (§8.4)."""
         if not call.pinged_at:
             call.pinged_at, call.ping_check_at = now, now + SECOND
             self.ping()
@@ -470,7 +471,7 @@ class Session:
             self._write(self._hello)
 
     def _check_silence(self, now: int) -> None:
-        """Count a silent check, and then probe, suspect or give up, as the module's comment describes."""
+        """Count a silent check, and then probe, suspect or abandon the acquires, as the module's comment describes."""
         if now < self._silence_check_at:
             return
         if not self.acquires:
@@ -593,7 +594,7 @@ class Session:
         return end + 1
 
     def _handle_error_frame(self, reason: str, now: int) -> None:
-        """Close the link. The server's reason tells whether calls in flight were executed (protocol.md §6)."""
+        """Close the session. The server's reason tells whether calls in flight were executed (protocol.md §6)."""
         text = f"{self.address}: the server says {reason!r}"
         if reason == "auth_failed":
             self._core.secrets.handle_rejected(self._secret)

@@ -14,7 +14,7 @@ from ._session import Session
 
 
 class Connection:
-    """The socket of a link, and its unsent output."""
+    """The socket of a session, and its unsent output."""
 
     __slots__ = ("blocked", "closed", "sending", "socket", "unsent")
 

@@ -1,7 +1,7 @@
 """The records of the core (_core.py): calls and leases. Times are clock() nanoseconds; § cites client-rules.md.
 
 A *keep* is a ticket's last lease extension, which leaves the key locked for a set time. A *job* is work that the client
-runs under a lock. A *link* is one connection; _core.py explains its *channel*, and _session.py its *probes* and
+runs under a lock. A *session* is one connection; _core.py explains its *channel*, and _session.py its *probes* and
 *pings*.
 """
 
@@ -28,7 +28,7 @@ class Kind(Enum):
     CANCEL = auto()  # cancels an acquire whose outcome reaches no caller
     MAX_HOLD = auto()  # queries the server's limit on how long extensions can hold a key
     INSPECT = auto()
-    TOMBSTONE = auto()  # the record of an extension that was given up, but may still execute (§5.5)
+    TOMBSTONE = auto()  # the record of an extension that was abandoned, but may still execute (§5.5)
     GROUP = auto()  # never sent: waits for other calls, or for its deadline
 
 
@@ -52,7 +52,7 @@ STALLED_NOTE = "; no renewal could be attempted, because the event loop was bloc
 
 
 class Call:
-    """One request and its outcome. It may be sent on several links in succession."""
+    """One request and its outcome. It may be sent on several sessions in succession."""
 
     waker: object = None  # set by the runner, to wake the caller; None if no caller waits
     reply_deadline = 0  # when to stop waiting for the reply, or to resend
@@ -78,7 +78,7 @@ class Call:
     hold_or_lead = False  # made by hold() or lead()
     is_retry = False  # the call repeats an earlier request; level 2 credits the time already waited
     ping_check_at = NEVER  # when to check by ping that the attempt has reached the server (§8.4)
-    ping_check_failed = False  # the ping of that check was not answered, so the attempt was given up
+    ping_check_failed = False  # the ping of that check was not answered, so the attempt was abandoned
     wait_truncated = False  # the wait was cut to the 255 s that an older server allows
     abandoned = False  # Core.abandon has handled the call
     cancellation: Call | None = None
@@ -87,12 +87,12 @@ class Call:
     expiry = 0  # the lease's earliest expiry; 0 if unknown
     resent = False  # an earlier copy may have been executed
     resend_count = 0
-    pinged_at = 0  # when the link was last pinged for this call (§7.8)
+    pinged_at = 0  # when the session was last pinged for this call (§7.8)
     confirmed = False  # the server has said that this request succeeded
     seconds = 0  # the lease that an extension asks for
     max_expiry = 0  # MAX_HOLD forbids extending beyond this time
     renewed_lease: Lease | None = None  # set in an automatic renewal, and None in a keep
-    races_late_copy = False  # when this keep was sent, a shorter extension was in flight on another link (§5.5)
+    races_late_copy = False  # when this keep was sent, a late copy (a shorter extension) was in flight elsewhere (§5.5)
     loss_note = ""  # appended to a NotHeldError
     ticket_lease: Lease | None = None  # the lease whose state follows the outcome of this keep or release
     kept_until = 0  # when a keep should free the key
@@ -105,7 +105,7 @@ class Call:
         self.id = id  # the owner ID of an acquire or cancel; the token of a release or extension
         self.key = key
         self.deadline = deadline
-        self.needs_level1 = b" " in key  # requires the protocol extensions, as a key set does
+        self.needs_level1 = b" " in key  # requires protocol level 1, as a key set does
 
     @property
     def reply_key(self) -> tuple[int, bytes]:

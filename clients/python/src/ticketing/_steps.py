@@ -129,7 +129,7 @@ def _job_budget(lease: int) -> int:
 
 
 def back_off(core: Core) -> Steps[None]:
-    """Pause before the next attempt to lead."""
+    """Sleep before the next attempt to lead."""
     yield core.sleep(clock() + round(random.uniform(0.5, 1) * SECOND))
     core.check_open()
 
@@ -155,7 +155,7 @@ def _wait_for(core: Core, key: bytes, terms: Terms, deadline: int, caller: objec
         except TicketingError as failed:
             error = failed
         abandoned = [one for one in abandoned if not (one.cancellation and one.cancellation.confirmed)]
-        if call.ping_check_failed:  # the link was silent: a short wait gets as long as a wait of 0 (§8.4)
+        if call.ping_check_failed:  # the session was silent: a short wait gets as long as a wait of 0 (§8.4)
             final_deadline = max(final_deadline, wait_start + IMMEDIATE_TIMEOUT)
         if deadline <= clock() < final_deadline and _is_unanswered(call) and not core.closing:
             wait, deadline = 0, final_deadline
