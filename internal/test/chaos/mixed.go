@@ -91,7 +91,7 @@ func (w *worker) pipelined(ctx context.Context) {
 	for i := range ops {
 		op := &ops[i]
 		*op = w.drawMixed(first, mixedKeys)
-		op.Position, op.Call, op.Return, op.Outcome = i+1, sent, sent, history.Indeterminate
+		op.Place, op.Call, op.Return, op.Outcome = i+1, sent, sent, history.Indeterminate
 		requests = codec.AppendAcquireWith(requests, uint64(i), uint32(op.Wait), op.Lease, op.Limit, op.Key)
 	}
 	conn.Write(requests)

@@ -22,11 +22,11 @@ func lostHolds(ops []*Op, b Bounds) (all []Violation) {
 func Order(ops []Op) (all []Violation) {
 	last := map[[2]int64]*Op{} // keyed by worker and call time
 	for _, o := range grantsByToken(ops) {
-		if o.Position == 0 {
+		if o.Place == 0 {
 			continue
 		}
 		write := [2]int64{int64(o.Worker), int64(o.Call)}
-		if other := last[write]; other != nil && other.Position > o.Position {
+		if other := last[write]; other != nil && other.Place > o.Place {
 			all = append(all, newViolation("order", []*Op{o, other}, "token %d overtook token %d", other.Token, o.Token))
 		}
 		last[write] = o

@@ -7,7 +7,7 @@ import (
 
 func TestMixedHistories(t *testing.T) {
 	share := func(limit uint16, token uint64) Op { o := granted(token, 0, 10); o.Limit = limit; return o }
-	placed := func(place int, token uint64) Op { o := share(2, token); o.Position = place; return o }
+	placed := func(place int, token uint64) Op { o := share(2, token); o.Place = place; return o }
 	extend := func(o Outcome) Op {
 		return Op{Kind: Extend, Key: "k", Token: 1, Lease: 3, Outcome: o, Call: at(20), Return: at(30)}
 	}
