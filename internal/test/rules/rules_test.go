@@ -44,7 +44,7 @@ type pkg struct {
 type rule func(*tree) []violation
 
 type violation struct {
-	where token.Place
+	where token.Position
 	what  string
 }
 
@@ -80,7 +80,7 @@ func (tr *tree) add(name string, src any) error {
 }
 
 func (tr *tree) found(node ast.Node, format string, args ...any) violation {
-	return violation{tr.files.Place(node.Pos()), fmt.Sprintf(format, args...)}
+	return violation{tr.files.Position(node.Pos()), fmt.Sprintf(format, args...)}
 }
 
 // project is the source of the project, every file whatever its build tags.
