@@ -30,7 +30,7 @@ func (r *run) dialFirst(ctx context.Context) (socketFD, error) {
 		}
 		failed = append(failed, fmt.Errorf("%s: %w", addr, err))
 		var moved *movedError
-		if errors.As(err, &moved) && len(failed) <= 2*len(r.cfg.Addrs) {
+		if errors.As(err, &moved) && len(failed) <= 2*len(r.cfg.Addrs) { // the limit ends a cycle of redirects
 			left = slices.DeleteFunc(left, func(other string) bool { return other == moved.addr })
 			left = slices.Insert(left, 0, moved.addr)
 		}

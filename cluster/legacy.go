@@ -15,8 +15,8 @@ import (
 	"ticketing.example/cluster/internal/storage"
 )
 
-// A legacy peer runs release 0.1.0, whose peer connections carry no snapshots and exist only between nodes
-// that have data. For the remaining messages it uses etcd's rafthttp, which falls back to one POST per
+// A legacy peer runs version 0.1.0. Its Raft connections (peerconn.go) carry no snapshots, and exist only between
+// nodes that have data. It sends all other messages with etcd's rafthttp, which falls back to one POST per
 // message. This file implements that fallback, for rolling upgrades.
 
 const (

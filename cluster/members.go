@@ -111,6 +111,7 @@ func (n *Node) RemoveMember(ctx context.Context, name string) error {
 	if err := n.checkQuorumWithout(ctx, v, m.ID); err != nil {
 		return err
 	}
+	// A member's ID is 0 until it joins. Another ID means that the name was reused.
 	return n.proposeUntil(ctx, func(v *view) bool { is, ok := v.named(name); return !ok || m.ID != 0 && is.ID != m.ID },
 		func(c *core.Core) error {
 			if is, _ := c.Machine().Named(name); m.ID == 0 && is.ID != 0 {
@@ -120,7 +121,7 @@ func (n *Node) RemoveMember(ctx context.Context, name string) error {
 		})
 }
 
-// checkQuorumWithout checks that a quorum of the remaining voters answers a hello (hello.go) now. Raft's own
+// checkQuorumWithout checks that a quorum of the remaining voters answers a probe (hello.go) now. Raft's own
 // record of active followers is not used, because it can be up to a second old.
 func (n *Node) checkQuorumWithout(ctx context.Context, v *view, removed uint64) error {
 	left := slices.DeleteFunc(slices.Clone(v.Voters), func(id uint64) bool { return id == removed })
@@ -148,7 +149,7 @@ func (n *Node) checkQuorumWithout(ctx context.Context, v *view, removed uint64) 
 }
 
 // Transfer transfers leadership to the named node, or to the best one if name is empty, and returns when that
-// node leads. Lock decisions that were submitted but not yet proposed are dropped. If the transfer is refused,
+// node leads. Grants and releases that are not yet proposed to Raft are dropped. If the transfer is refused,
 // this node remains the leader.
 func (n *Node) Transfer(ctx context.Context, name string) error {
 	v := n.view.Load()
@@ -182,8 +183,8 @@ func (n *Node) Transfer(ctx context.Context, name string) error {
 	return n.awaitLeader(ctx, to)
 }
 
-// transferToBest prefers a member whose peer port answers. A member behind a firewall can lead, because it
-// has dialed the others, but clients may not reach it.
+// transferToBest prefers a member whose peer port answers. A member behind a firewall could lead over the
+// connections that it has dialed, but clients may not reach it.
 func (n *Node) transferToBest(c *core.Core) error {
 	for _, id := range preferredSuccessors(slices.Collect(c.Others()), n.peers.Load(), time.Now()) {
 		err := c.Transfer(id) // refuses a member that cannot lead
@@ -191,7 +192,7 @@ func (n *Node) transferToBest(c *core.Core) error {
 			return nil
 		}
 	}
-	return c.Transfer(0)
+	return c.Transfer(0) // 0 picks the longest log
 }
 
 // maxSuccessorLag is how many entries a preferred successor may lack. Grants stop while it catches up.

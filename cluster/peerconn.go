@@ -65,7 +65,6 @@ func (n *Node) acceptUpgrade(w http.ResponseWriter, r *http.Request) (uint64, ne
 	return from, conn
 }
 
-// adoptNetConn wraps conn as a peer connection and hands it to the Raft goroutine.
 func (n *Node) adoptNetConn(to uint64, conn net.Conn) error {
 	w, err := transport.NewPeerConn(to, conn)
 	if err != nil {
@@ -75,6 +74,7 @@ func (n *Node) adoptNetConn(to uint64, conn net.Conn) error {
 	return nil
 }
 
+// adopt records a new peer connection, and hands it to the Raft goroutine.
 func (n *Node) adopt(w *transport.PeerConn) {
 	n.latestConns.Store(w.To, w)
 	n.inbox.addConn(w)
@@ -86,8 +86,8 @@ func (n *Node) isConnected(id uint64) bool {
 	return ok && !w.(*transport.PeerConn).Closed()
 }
 
-// mayConnect reports whether id is another member, according to this node's log or to a peer's newer member
-// list. A node that is behind may not know its leader yet.
+// mayConnect reports whether id is another member. A node that is behind may not know its leader yet, so a peer's
+// member list counts too if it is newer than this node's. That peer must be a member, unless this node knows none.
 func (n *Node) mayConnect(id uint64) bool {
 	v := n.view.Load()
 	_, member := v.member(id)
@@ -171,7 +171,7 @@ func readUpgradeResponse(conn io.Reader) error {
 	return nil
 }
 
-// The hooks below run on the Raft goroutine, or on the heartbeater during a slow write.
+// The hooks below run on the Raft goroutine or, during a slow disk write, on that of heartbeater.go.
 
 // receive queues a message from a peer connection. It drops messages for another node ID, and those that
 // exceed the queue's limits.
@@ -188,7 +188,7 @@ func (n *Node) receive(m *raftpb.Message) {
 	}
 }
 
-// hooks connect the mesh to the core.
+// hooks connect the mesh of peer connections to the Raft core. Divert serves older peers (legacy.go).
 func (n *Node) hooks() transport.Hooks {
 	return transport.Hooks{
 		Receive: n.receive, Closed: n.peerConnClosed, Lost: n.reportLost, SnapshotSent: n.reportSnapshotSent, MayDelay: n.mayDelay,

@@ -17,9 +17,9 @@ import (
 	"ticketing.example/cluster/state"
 )
 
-// tokenEpoch precedes the first release. The age of a surviving disk is unknown, so a recovery skips all
-// fencing tokens that could have been issued since tokenEpoch, at several times the fastest rate. The gap
-// grows with time, so a second recovery from the same copy also skips the tokens of the first.
+// tokenEpoch is a date before any Ticketing server ran. The age of a surviving disk is unknown, so a recovery skips
+// all fencing tokens that could have been issued since then, at several times the fastest rate. The gap grows
+// with time, so a second recovery from the same copy also skips the tokens of the first.
 var tokenEpoch = time.Date(2025, 1, 1, 0, 0, 0, 0, time.UTC)
 
 const maxTokensPerMicrosecond = 4
@@ -27,17 +27,17 @@ const maxTokensPerMicrosecond = 4
 // Recovery is the result of Recover.
 type Recovery struct {
 	Node    string
-	Others  []string // members that have to join again
-	Holds   int
-	Counter uint64 // new tokens are greater than this
-	Pause   time.Duration
-	Backup  string // directory with the old data
+	Others  []string      // members that have to join again
+	Holds   int           // locks carried over
+	Counter uint64        // new tokens are greater than this
+	Pause   time.Duration // how long the new cluster grants nothing
+	Backup  string        // directory with the old data
 }
 
 // Recover turns the data of a stopped member into the start of a new cluster, after the old one has
-// permanently lost its quorum. It uses only Dir, MaxHold and FirstToken of cfg. The new cluster grants
-// nothing until any lease that this data lacks must have expired, or for pause if that is not nil. Recover
-// refuses data of a cluster that an earlier recovery has replaced.
+// permanently lost its quorum. It uses only Dir, MaxHold and FirstToken of cfg. The new cluster grants nothing
+// until every lease that this data may lack has expired; a non-nil pause overrides that time. Recover refuses
+// data of a cluster that an earlier recovery has replaced.
 func Recover(ctx context.Context, cfg Config, pause *time.Duration) (*Recovery, error) {
 	return recoverData(ctx, cfg, pause, false)
 }
@@ -69,7 +69,7 @@ func recoverData(ctx context.Context, cfg Config, pause *time.Duration, successo
 		return nil, fmt.Errorf("by the data in %s, node %s never joined or was removed: use the data of a member", cfg.Dir, old.Node)
 	}
 	notes, err := storage.ReadNotes(cfg.Dir, old.ID)
-	if err != nil { // damaged notes must not prevent a recovery
+	if err != nil { // damaged notes (facts learned from peers) must not prevent a recovery
 		notes = &storage.Notes{}
 	}
 	if notes.SupersededBy != "" && !successorLost {
@@ -84,7 +84,7 @@ func recoverData(ctx context.Context, cfg Config, pause *time.Duration, successo
 	if seed.Counter, err = skipTokens(seed.Counter, time.Now()); err != nil {
 		return nil, err
 	}
-	seed.Counter = max(seed.Counter, max(cfg.FirstToken, 1)-1)
+	seed.Counter = max(seed.Counter, max(cfg.FirstToken, 1)-1) // the next token is at least FirstToken
 	seed.Pause = max(seed.Pause, state.MaxPlainLease, cfg.MaxHold, storage.RecordedMaxHold(cfg.Dir))
 	for _, h := range seed.Holds {
 		seed.Pause = max(seed.Pause, h.Ends.Truncate(time.Second))
@@ -99,6 +99,7 @@ func recoverData(ctx context.Context, cfg Config, pause *time.Duration, successo
 		}
 	}
 	id := newIdentity(&Config{Cluster: old.Cluster, Node: old.Node})
+	// Slot is for protocol 3. Supersedes makes the old cluster's nodes stop.
 	id.Slot, id.Supersedes = cmp.Or(notes.Slot, old.Slot), union(old.Supersedes, notes.Supersedes)
 	for _, m := range machine.Members() {
 		if m.ID != 0 {

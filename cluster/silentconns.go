@@ -13,8 +13,8 @@ import (
 // descriptors that such connections can take from clients and from the WAL.
 const MaxSilentConns = 64
 
-// limitRequests counts a connection as silent until its whole request has arrived. It limits the body to
-// timeout and maxBody.
+// limitRequests counts a connection against MaxSilentConns until its whole request has arrived. The body must
+// arrive within timeout, and have at most maxBody bytes.
 func limitRequests(conns *connlimit.Limiter, timeout time.Duration, next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.Body == http.NoBody {
@@ -35,7 +35,6 @@ type notifyingBody struct {
 	onEOF func()
 }
 
-// Read implements io.Reader.
 func (b *notifyingBody) Read(p []byte) (int, error) {
 	n, err := b.ReadCloser.Read(p)
 	if err == io.EOF {

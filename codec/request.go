@@ -62,6 +62,7 @@ func parseRequest(b []byte, r *Request, wide bool) (n int, reason Reason) {
 		return 0, ReasonBadOp
 	}
 	text := b[head:min(len(b), MaxFrame+1)]
+	// Plain ASCII is the fast path. scanRest validates other keys, and returns -1 without a '\n'.
 	length, clean := plainPrefix(text), true
 	if length == len(text) || text[length] != '\n' {
 		length, clean = scanRest(text, length)

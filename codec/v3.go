@@ -16,14 +16,13 @@ const (
 	OpIndeterminate Op = 'I'
 )
 
-// Constants of protocol 3.
 const (
 	NoSlot     = 255 // the slot of a single node, and of a leader that is not known
 	MaxSlot    = 4
 	MaxV3Frame = v3Head + v3MaxBody
 
-	v3Head    = 1 + 2 // op length
-	v3MaxBody = 8 + 8 + 1 + MaxSetKeys*(1+MaxKey)
+	v3Head    = 1 + 2                             // op(1) length(2)
+	v3MaxBody = 8 + 8 + 1 + MaxSetKeys*(1+MaxKey) // the release of the largest key set
 
 	// v3WaitMarginMillis is how much earlier than requested a wait times out. The Rust client drops the whole
 	// connection unless the reply has arrived by the end of the wait.
@@ -41,13 +40,13 @@ func parseV3(b []byte, c *Command, scratch *[]byte) (n int, reason Reason) {
 	var fixed int // bytes of the body before the key or the key list
 	switch op {
 	case OpAcquire:
-		fixed = 10
+		fixed = 10 // id(8) wait(1) lease(1)
 	case OpAcquireSet:
-		fixed = 11
+		fixed = 11 // and count(1)
 	case OpRelease:
-		fixed = 16
+		fixed = 16 // id(8) token(8)
 	case OpReleaseSet:
-		fixed = 17
+		fixed = 17 // and count(1)
 	default:
 		return 0, ReasonBadOp
 	}
@@ -94,8 +93,8 @@ func parseV3(b []byte, c *Command, scratch *[]byte) (n int, reason Reason) {
 
 func (c *Command) invalidate(fault Status) { c.Verb, c.Fault = VerbInvalid, fault }
 
-// parseKeyList converts a list of length-prefixed keys to a key set in scratch, and sets c.Keys. Errors take
-// precedence in this order: malformed list, invalid key, keys not ascending.
+// parseKeyList copies count length-prefixed keys to scratch as a key set (joined by spaces), and sets c.Keys.
+// Errors take precedence in this order: malformed list, invalid key, keys not ascending.
 func (c *Command) parseKeyList(count int, list []byte, scratch *[]byte) {
 	start, found, legal, ascending := len(*scratch), 0, true, true
 	var last []byte
@@ -152,7 +151,7 @@ func appendV3Result(dst []byte, r *Result) []byte {
 	return append(appendV3Head(dst, OpError, 1, r.ID), uint8(code))
 }
 
-// appendV3Head appends the op, length and id of a frame whose body has more bytes after the id.
+// appendV3Head appends the op, length and id of a frame. more is how many bytes follow the id.
 func appendV3Head(dst []byte, op Op, more int, id uint64) []byte {
 	length := 8 + more
 	return binary.BigEndian.AppendUint64(append(dst, byte(op), byte(length>>8), byte(length)), id)

@@ -21,7 +21,7 @@ type Connection struct {
 	Number  uint32 // identifies the connection within this process; never 0
 	Addr    netip.AddrPort
 	Name    string         // the common name of the client's certificate; empty without one
-	Client  replica.Client // the id and name from the client's first hello; empty without one
+	Client  replica.Client // the id and name from the client's first hello frame; empty without one
 	User    string         // the user in ACCESS_FILE; empty without one
 	Started time.Time
 	Ended   time.Time // zero while the connection is open
@@ -50,17 +50,16 @@ type connections struct {
 	byNumber  map[uint32]Connection
 	byClient  map[string][]uint32 // each client id's open connections, oldest first, or else the one that closed last
 	ended     []uint32            // closed connections that were granted a key, oldest first
-	recent    []uint32            // closed connections of users that were granted none, oldest first
-	aliases   map[uint32]alias    // numbers that stand for users of the HTTP API (callers.go)
+	recent    []uint32            // closed connections that have a user and were granted no key, oldest first
+	aliases   map[uint32]alias    // extra numbers, each for one user on a connection of the HTTP API (callers.go)
 	aliasesOf map[uint32][]uint32 // each connection's alias numbers
 }
 
-// maxEnded is how many closed connections are remembered. For an older holder, operators see only the owner
-// id.
+// maxEnded limits connections.ended. For an older holder, operators see only the ID of its acquire request.
 const maxEnded = 16384
 
-// maxRecent is how many closed connections of users are remembered although they hold nothing. The history
-// looks up the user of a timeout a moment later, when the client may already have exited.
+// maxRecent limits connections.recent. These hold nothing, but the lock history looks up the user of a wait that
+// timed out a moment later, when the client may already have exited.
 const maxRecent = 1024
 
 // add registers s and assigns its number.
@@ -178,7 +177,6 @@ func (c *connections) resolveHolder(granted uint32, client replica.Client) (numb
 	return number, cmp.Or(one.User, c.byNumber[number].User)
 }
 
-// find returns the connection with a number, if it is still known.
 func (c *connections) find(number uint32) (Connection, bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -217,13 +215,13 @@ type LiveConnection struct {
 	Connection
 	Awaits  int      // the number of its queued attempts
 	Awaited []string // the keys of the first few
-	Unread  int      // bytes of replies that the client has not acknowledged
+	Unread  int      // bytes of replies that are unsent, or that the client's TCP has not acknowledged
 
 	OldSecret bool // the connection's secret is not the first in the secret file, or no longer in it
 }
 
 const (
-	connectionsPerTurn = 256 // each connection costs a system call
+	connectionsPerTurn = 256 // per query of a loop; each costs a system call
 	awaitedShown       = 5   // keys in LiveConnection.Awaited
 )
 

@@ -23,7 +23,7 @@ const (
 	waitResult                         // the outcome of an attempt that was queued
 	diskResult                         // the outcome of a request that waited for the disk (diskqueue.go)
 	removeWaiters                      // tells a shard to remove the waiters of a closed session (§3.7)
-	dismissWaiters                     // like removeWaiters, but answer each with Undone
+	dismissWaiters                     // like removeWaiters, but each is answered Undone (not executed)
 	grantUnsent                        // tells a shard to release a grant that its client never got (§3.10)
 	loopSteppedDown                    // the sender has emptied its shard, because leadership was lost
 )
@@ -65,11 +65,11 @@ func (m *message) set() []byte {
 // batch is the messages that one loop sends to another at a time.
 type batch struct {
 	next      *batch // links the batches in a mailbox, or those of a pendingTurn
-	to        *loop  // the destination of withheld answers (member.go)
+	to        *loop  // the destination, if the answers wait for a Raft commit (member.go)
 	msgs      []message
-	arena     []byte
-	shardMail []shard.Mail
-	task      func() // set only in loop.tasks, where the batch has nothing else
+	arena     []byte       // backs the keys of msgs
+	shardMail []shard.Mail // between shards, about key sets
+	task      func()       // set only in loop.tasks, where the batch has nothing else
 }
 
 // batches is a pool, so that messages allocate nothing in steady state.
@@ -100,7 +100,7 @@ func (b *batch) add(m *message) {
 //
 // A request arrives on its session's loop, but must be executed by the loop that owns its key. Waking another
 // thread costs far more than a request, so a loop gathers its messages in one outbox per destination, and
-// pushes each outbox as one batch; for other threads, once per pass of the poller.
+// pushes each outbox as one batch. For other threads it does so once per pass of the poller.
 //
 // Messages from one loop to another stay in order. The order of a connection's requests (§4.4), the removal of
 // a closed session's waiters and stepping down all rely on that. So a loop calls another loop of its thread
@@ -131,7 +131,7 @@ func (m *mailbox) takeAll() *batch {
 	return list
 }
 
-// send pushes b to another loop's mailbox. A loop on the same thread handles it in this turn.
+// send pushes b to another loop's mailbox. A loop on the same thread handles it before the next event.
 func (l *loop) send(to *loop, b *batch) {
 	first := to.mail.push(b)
 	if t := l.thread.Load(); t.runs[to.idx] {
@@ -150,6 +150,7 @@ func (l *loop) localLoop(dst int) *loop {
 	return l.otherLocalLoop(dst)
 }
 
+// otherLocalLoop is localLoop for another loop, which it also schedules for this turn.
 func (l *loop) otherLocalLoop(dst int) *loop {
 	t, to := l.thread.Load(), l.srv.loops[dst]
 	if !t.runs[dst] || l.outboxes[dst] != nil || to.receiving || !to.mail.empty() {

@@ -12,11 +12,12 @@ import (
 // dispatch and answer (requests.go), and runs on the loop that owns the request's first key.
 func (l *loop) serve(m *message) {
 	switch {
-	case !l.member.decides():
-		if m.kind <= operatorRelease {
+	case !l.member.decides(): // a follower
+		if m.kind <= operatorRelease { // the kinds that get an answer
 			m.outcome = shard.Undone
 		}
 	case m.kind == fromClient:
+		// Requests wait while their key set is adopted: reclaimed after a crash by a lease extension.
 		if len(l.adoptions) == 0 || !l.adoptions.postpone(m) {
 			l.execute(m)
 		}
@@ -72,12 +73,12 @@ func (l *loop) execute(m *message) {
 	case m.Verb == codec.VerbExtend:
 		m.outcome = l.extend(&shard.Extension{Attempt: a, Token: m.Token, Seconds: m.Seconds, Keep: m.Keep, Renew: m.Renew, Level2: m.Level2})
 		if m.outcome == shard.Pending {
-			l.adoptions[holdID{m.Token, string(m.Keys)}] = nil
+			l.adoptions[holdID{m.Token, string(m.Keys)}] = nil // starts an adoption
 		}
 	case m.Verb == codec.VerbInspect:
 		view := codec.Inspection(l.shard.Inspect(l.now, &a))
 		m.outcome, m.Keys = shard.Inspected, codec.AppendInspection(nil, &view)
-	case (a.Set != nil || a.Limit > 1) && !l.member.hasExtendedRecords():
+	case (a.Set != nil || a.Limit > 1) && !l.member.hasExtendedRecords(): // older members could not apply it
 		m.outcome = shard.Unsupported
 	default:
 		a.Wait, a.LeaseSeconds = time.Duration(m.WaitMillis)*time.Millisecond, uint8(m.Seconds)
@@ -106,8 +107,8 @@ func (l *loop) release(m *message, how shard.Ending) bool {
 }
 
 // findToken determines why a release failed: its token holds none of the keys (NotHeld), or holds one but was
-// granted for a different set (OtherKeys). The message visits the shard of each key, and each shard removes
-// its own key from it.
+// granted for a different set (OtherKeys). The message visits the shard of each key, which removes that key
+// from m.Keys.
 func (l *loop) findToken(m *message) {
 	for !l.shard.Holds(l.now, m.key(), m.hash, m.Token) {
 		if m.set() == nil {

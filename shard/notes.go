@@ -6,7 +6,7 @@ import (
 	"ticketing.example/lease"
 )
 
-// Ending says how a hold or a wait ended.
+// Ending says how a hold (a granted lock) or a wait ended.
 type Ending uint8
 
 // The first four values apply to holds.
@@ -32,7 +32,7 @@ type Note struct {
 	Waited     time.Duration
 	Held       time.Duration // until At
 	Limit      uint16        // above 1 for a shared hold
-	Kept       bool
+	Kept       bool          // left locked by a holder that had finished
 	Ending     Ending
 }
 

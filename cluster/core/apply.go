@@ -12,8 +12,8 @@ import (
 	"ticketing.example/internal/invariants"
 )
 
-// ErrDefect is wrapped by the error of a node whose own entry does not fit the replicated state. Its shards
-// have diverged from what the cluster committed, so the node must stop.
+// ErrDefect is wrapped by the error of a node whose own entry conflicts with the replicated state (a misfit). Its
+// lock tables have diverged from what the cluster committed, so the node must stop.
 var ErrDefect = errors.New("this node decided what the state of the cluster does not allow, which is a defect of the program")
 
 // apply applies a committed entry. Its errors are fatal: the entry is unreadable, is out of order, or shows a
@@ -32,10 +32,10 @@ func (c *Core) apply(e *raftpb.Entry) error {
 		return nil // a new leader's first entry is empty
 	}
 	if c.role != Leading {
-		c.clock.reading = c.machine.Clock()
+		c.clock.reading = c.machine.Clock() // only the leader runs the cluster clock
 	}
 	if h.Kind == state.KindMember {
-		c.notice(Notice{Kind: NoticeMembers}) // an outdated change did not fit, and changed nothing
+		c.notice(Notice{Kind: NoticeMembers}) // even after a misfit, which is an outdated change
 		return nil
 	}
 	own := h.Proposer == c.id && h.Boot == c.boot
@@ -51,8 +51,9 @@ func (c *Core) apply(e *raftpb.Entry) error {
 	return nil
 }
 
-// ownEntryApplied completes the turns (turns.go) in an applied entry that this process proposed. If another
-// entry was due first, a proposal was lost, and the server is deposed.
+// ownEntryApplied completes the turns in an applied entry that this process proposed. A turn (turns.go) holds an
+// event loop's decisions, whose replies wait until it is confirmed. If another entry was due first, a proposal
+// was lost, and the server stops serving as leader.
 func (c *Core) ownEntryApplied(seq uint64) {
 	if c.role != Leading {
 		c.turns.appliedSeq = max(c.turns.appliedSeq, seq)
@@ -136,5 +137,5 @@ func (c *Core) confirm() {
 			c.turns.toConfirm[loop] = 0
 		}
 	}
-	c.turns.clockLimit = forever
+	c.turns.clockLimit = forever // the cluster clock may advance again
 }

@@ -16,11 +16,11 @@ const (
 	RecordRelease byte = 'r'
 	RecordExpire  byte = 'x'
 
-	// Extended records are written only if Gate.ExtendedRecords is true.
+	// These kinds are written only once every member can apply them (Gate.ExtendedRecords).
 	RecordGrantWith byte = 'G'
 	RecordKeep      byte = 'K'
 
-	// RecordGrantMixed is written only if MixingGate.MixedLimits is true.
+	// RecordGrantMixed likewise needs MixingGate.MixedLimits.
 	RecordGrantMixed byte = 'M'
 )
 
@@ -30,6 +30,7 @@ func KnownRecord(kind byte) bool {
 }
 
 // ExtendedRecord reports whether a kind was added after cluster format 3, so that older members cannot apply it.
+// This is unrelated to RecordExtend.
 func ExtendedRecord(kind byte) bool {
 	return kind == RecordGrantWith || kind == RecordKeep || kind == RecordGrantMixed
 }
@@ -41,8 +42,8 @@ func ExtendedRecord(kind byte) bool {
 //	Release = 'r' token(8)          keyLen(1) key
 //	Expire  = 'x' token(8)          keyLen(1) key
 //
-//	GrantWith = 'G' token(8) lease(1) terms keysLen(2) keys
-//	Keep      = 'K' token(8) lease(4) keyLen(1) key  an Extend that also sets Terms.Kept
+//	GrantWith  = 'G' token(8) lease(1) terms keysLen(2) keys   see terms.go
+//	Keep       = 'K' token(8) lease(4) keyLen(1) key           an Extend by a holder that has finished its work
 //	GrantMixed = 'M', as GrantWith: it joins semaphore holders that have another limit
 //
 // Only a grant names all keys of a set; the other records name the first. Numbers are big-endian. Tokens are at
@@ -64,7 +65,7 @@ func (p *Parser) Record(b []byte) (r Record, n int, ok bool) {
 	if len(b) == 0 {
 		return Record{}, 0, false
 	}
-	head := 1 + 8 + 1
+	head := 1 + 8 + 1 // kind, token, keyLen
 	switch b[0] {
 	case RecordGrantWith, RecordGrantMixed:
 		return p.grantWith(b)
@@ -100,7 +101,7 @@ func (p *Parser) Record(b []byte) (r Record, n int, ok bool) {
 }
 
 func (p *Parser) grantWith(b []byte) (r Record, n int, ok bool) {
-	const head = 1 + 8 + 1
+	const head = 1 + 8 + 1 // kind, token, lease
 	terms, rest, ok := p.Terms(b[min(head, len(b)):])
 	if !ok || len(rest) < 2 {
 		return Record{}, 0, false

@@ -52,7 +52,6 @@ type namedHosts struct {
 	hosts []string
 }
 
-// Decode implements kong.MapperValue.
 func (n *namedHosts) Decode(ctx *kong.DecodeContext) error {
 	return setting.Decode(ctx, func(given, _ string) bool {
 		name, hosts, ok := strings.Cut(given, "=")

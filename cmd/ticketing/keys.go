@@ -44,7 +44,7 @@ type freeKeyCmd struct {
 	Yes    bool         `help:"Do not ask for a confirmation."`
 }
 
-// Run shows the held key that is exactly Text in detail, or else lists the matching keys.
+// Run shows the held key that equals Text in detail, or else lists the matching keys.
 func (c *listKeysCmd) Run(ctx context.Context, p *process) error {
 	query := c.addTo(url.Values{"sort": {string(c.Sort)}, "limit": {strconv.Itoa(int(c.Limit))}})
 	var body []byte
@@ -204,6 +204,7 @@ func writeKey(out io.Writer, k *api.Key, sharedHolds []api.Key, others int) erro
 		tableWithUsers(&text, func(row func(cells ...any)) {
 			row("TOKEN", "OWNER", "HELD", "LEFT", userCell("USER"), "HOLDER")
 			for _, s := range sharedHolds {
+				// Clear what formatHolders should not repeat.
 				if s.Holders = 0; s.Mode == k.Mode {
 					s.Mode = api.Mode{}
 				}
@@ -239,7 +240,7 @@ func writeKey(out io.Writer, k *api.Key, sharedHolds []api.Key, others int) erro
 // label returns a key's name for printing.
 func label(k *api.Key) string { return unquoteBackslashes(k.Label) }
 
-// userOf falls back on the user of the connection, which is all that release 0.3.0 reports.
+// userOf returns user, or else the connection's user, which is all that version 0.3.0 reports.
 func userOf(user string, c *api.Client) string {
 	if user == "" && c != nil {
 		return c.User
@@ -272,7 +273,8 @@ func formatHolders(k *api.Key) string {
 	return text + formatTags(k)
 }
 
-// formatTags returns annotations such as " [shared]", or "" for a plain lock.
+// formatTags returns annotations such as " [shared]", or "" for a plain lock. Reserved: by a set that waits for
+// another key. Kept: left locked by a holder that has finished.
 func formatTags(k *api.Key) (text string) {
 	if k.Mode != (api.Mode{}) || k.Set != nil {
 		text = " [" + modeName(k.Mode, len(k.Set)) + "]"
@@ -298,13 +300,13 @@ func modeName(m api.Mode, setSize int) string {
 	return "exclusive"
 }
 
-// holderName describes a client by its holder name and its connection c, which may be nil. A named client is
-// never called disconnected: it may hold its lock over another connection.
+// holderName describes a client by its own name and its connection c (or nil), whose Name is the certificate's. A
+// named client is never called disconnected: it may hold its lock over another connection.
 func holderName(name string, c *api.Client) string {
 	switch {
 	case c == nil:
 		return oneLine(cmp.Or(name, "an unknown client"))
-	case strings.HasSuffix(c.Address, ":0"):
+	case strings.HasSuffix(c.Address, ":0"): // port 0 marks the HTTP API
 		return oneLine(name) + " via HTTP"
 	case name != "" && c.Name != "":
 		name += " as " + c.Name

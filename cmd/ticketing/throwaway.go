@@ -15,8 +15,8 @@ import (
 	"ticketing.example/internal/setting"
 )
 
-// throwawayConflicts lists the flags that serve --throwaway, a disposable server for test suites, refuses
-// besides the cluster's. They would make it reachable from other hosts, store data, or change its output.
+// throwawayConflicts lists the flags that contradict "serve --throwaway", a disposable server for test suites. They
+// would make it reachable from other hosts, store data, or change its output. Cluster flags are refused too.
 var throwawayConflicts = []string{"listen-addr", "admin-addr", "http-addr", "v3-addr", "allow-insecure", "state-dir", "history-log", "check"}
 
 // makeThrowaway sets the defaults of --throwaway, and refuses the flags that contradict it. It halves the
@@ -58,7 +58,7 @@ func runThrowaway(ctx context.Context, p *process, cfg *node.Config) error {
 	defer stop()
 	cfg.Stdout = io.Discard
 	cfg.Serving = func(addrs node.Addresses) {
-		_ = json.NewEncoder(p.stdout).Encode(addrs) // a caller that does not read has closed stdin too
+		_ = json.NewEncoder(p.stdout).Encode(addrs) // a caller that has gone has closed stdin too
 		go func() {
 			defer stop()
 			awaitEOF(p.stdin, cfg.Logger)

@@ -26,7 +26,8 @@ const (
 	// maxSecrets bounds the time of a handshake, which tries every secret on an event loop.
 	maxSecrets = 256
 
-	// maxTOMLKeys is how many TOML keys a valid file can have, if each field is written as users.NAME.FIELD.
+	// maxTOMLKeys is how many TOML keys a valid file can have: 3 per field (users.NAME.FIELD), with 3 fields per user
+	// and 2 per quota.
 	maxTOMLKeys = 3 * (3*maxSecrets + 2*quota.MaxPrefixes)
 )
 
@@ -132,6 +133,7 @@ func (f *File) readSecrets(path string) (*auth.Secrets, error) {
 	return f.secrets[path].Load()
 }
 
+// addLogins adds a Login for each secret. u is nil for AUTH_SECRET.
 func (p *Policy) addLogins(u *User, secrets *auth.Secrets) error {
 	for _, one := range secrets.Split() {
 		secret, _ := one.First()

@@ -25,8 +25,8 @@ var privateSuffixes = []string{".localhost", ".local", ".internal", ".svc", ".cl
 // anyHostPaths are served under any name, because probes and scrapers use whichever they have.
 var anyHostPaths = []string{"/healthz", "/readyz", "/metrics"}
 
-// isCrossSite reports whether r is a read that a page of another origin has caused. Such a page may only link
-// to this endpoint, and not to a profile, which costs CPU time. refuseChange checks writes.
+// isCrossSite reports whether r is a forbidden read that a page of another origin has caused. Such a page may only
+// link here, and not to a profile, which costs CPU time. refuseChange checks writes.
 func isCrossSite(r *http.Request) bool {
 	if r.Method == http.MethodPost {
 		return false
@@ -44,6 +44,7 @@ func isCrossSite(r *http.Request) bool {
 		accept := r.Header.Get("Accept")
 		from, err := url.Parse(cmp.Or(r.Header.Get("Origin"), r.Referer()))
 		foreign := err != nil || from.String() != "" && from.Host != r.Host
+		// Refuse images, and a foreign page's requests other than links.
 		return strings.HasPrefix(accept, "image/") || foreign && !strings.HasPrefix(accept, "text/html")
 	}
 	return profile || r.Header.Get("Sec-Fetch-Dest") != "document"
@@ -99,7 +100,7 @@ var publicPaths = []string{"/healthz", "/readyz", "/"}
 func (s *Server) refuseAnonymous(r *http.Request) (why string) {
 	switch {
 	case !s.tokenForReads || isFromNode(r) || slices.Contains(publicPaths, r.URL.Path):
-	case hasBearerToken(r, s.readToken): // Server.guard has already refused changes with this token
+	case hasBearerToken(r, s.readToken): // the read-only token; Server.guard has already refused changes with it
 	case strings.HasPrefix(r.Header.Get("Authorization"), "Bearer "):
 		_, why = s.refuseChange(r)
 	default:
@@ -113,7 +114,7 @@ func (s *Server) refuseAnonymous(r *http.Request) (why string) {
 func (s *Server) refuseChange(r *http.Request) (code int, why string) {
 	given := strings.HasPrefix(r.Header.Get("Authorization"), "Bearer ")
 	switch {
-	case isFromNode(r):
+	case isFromNode(r): // forwarded and authorized by another node
 		return 0, ""
 	case !given:
 		return refuseTokenlessChange(r)
@@ -147,6 +148,7 @@ func refuseTokenlessChange(r *http.Request) (code int, why string) {
 		return http.StatusForbidden, "changes from other machines need the admin token"
 	}
 	origin, site := r.Header.Get("Origin"), r.Header.Get("Sec-Fetch-Site")
+	// Either header marks a browser, whose page must be same-origin and on loopback.
 	if (origin != "" || site != "") && (origin != "http://"+r.Host || site != "" && site != "same-origin" || !isLocal(hostOf(r.Host))) {
 		return http.StatusForbidden, "changes from a browser need the admin token, or the dashboard at http://127.0.0.1"
 	}

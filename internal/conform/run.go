@@ -11,13 +11,13 @@ import (
 	"time"
 )
 
-// Case tests one rule that a client must follow.
+// Case tests one rule that a client must follow, through a driver: a process that wraps the client.
 type Case struct {
 	Number int
 	Name   string // states the rule
 	Rule   string // cites a section in docs/reference
 	Why    string // the consequence of a violation
-	Core   bool   // mandatory: a violation allows two holders of a key, or a false error
+	Core   bool   // mandatory: a violation allows two holders of a key, or an untrue error
 	run    func(*run)
 }
 
@@ -43,12 +43,12 @@ type Outcome struct {
 // Options configures Run.
 type Options struct {
 	Parallelism int // the number of drivers that run in parallel
-	// Retry reruns a case that missed a deadline, as any can on a busy machine. The case then runs alone,
+	// Retry reruns a case that missed a deadline, which a busy machine can cause. The case then runs alone,
 	// at most twice. Every other failure is final.
 	Retry bool
 }
 
-// Run runs cases against the driver argv, and calls onOutcome in their order. It stops early when ctx is done.
+// Run runs cases against the driver that argv starts, and calls onOutcome in their order, until ctx is done.
 func Run(ctx context.Context, argv []string, cases []Case, o Options, onOutcome func(Outcome)) error {
 	outcomes := make([]chan Outcome, len(cases))
 	for i := range outcomes {

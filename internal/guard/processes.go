@@ -15,8 +15,8 @@ import (
 	"syscall"
 )
 
-// processState holds fields of /proc/PID/stat; see proc_pid_stat(5). The guard reads /proc to find and signal
-// the descendants of the command under the lock (doc.go).
+// processState holds fields of /proc/PID/stat; see proc_pid_stat(5). The guard, this process, runs a command under
+// a lock, and reads /proc to find and signal the command's descendants (doc.go).
 type processState struct {
 	state                  byte // 'Z' or 'X' means that the process has exited
 	parent, group, session int
@@ -130,7 +130,8 @@ func signalDescendants(s syscall.Signal, excluded []int, choose func(processStat
 		if !choose(state) {
 			continue
 		}
-		if s == syscall.SIGKILL && state.group > 1 && !slices.Contains(spared, state.group) { // group 0 is led from another PID namespace
+		// Group 0 is led from another PID namespace, and kill(-1) would signal every process.
+		if s == syscall.SIGKILL && state.group > 1 && !slices.Contains(spared, state.group) {
 			syscall.Kill(-state.group, s) // errors are reported by the signal to the process, below
 		}
 		if state.isZombie() {

@@ -6,13 +6,13 @@ import (
 	"sync/atomic"
 )
 
-// An operator can free more keys at once than an event loop's ring buffer holds, and none of these events may
-// be dropped. So they bypass the ring in an unbounded list. The admin endpoint calls Flush after each bulk
-// request, which slows the operator and so bounds the list.
+// History events leave an event loop through a ring buffer. An operator can free more keys at once than it holds,
+// and none of these events may be dropped. So they go to an unbounded list. The admin endpoint calls Flush after
+// each bulk request, which slows the operator and so bounds the list.
 
 // freedKey is the event of a key that an operator has freed.
 type freedKey struct {
-	slot
+	slot                // the event
 	ringPosition uint64 // ring.written when the key was freed, to keep events in order
 	older        *freedKey
 }
@@ -39,7 +39,7 @@ func (f *freedKeys) take() (all []*freedKey) {
 
 // queuedLog is a Config.Log that drops lines when its queue is full, as a logbuffer.Writer does.
 type queuedLog interface {
-	WriteReserved(lines []byte)
+	WriteReserved(lines []byte) // has a larger limit
 	Flush(ctx context.Context)
 }
 

@@ -34,7 +34,7 @@ func measureFailover(o *options, out *figures) error {
 			system{"etcd, our timeouts", etcdClusterStarter("--heartbeat-interval=50", "--election-timeout=500")})
 	}
 	millis := make([][]float64, len(systems))
-	for range o.size(15, 1) {
+	for range o.size(15, 1) { // 1 in a quick run
 		for i, s := range systems {
 			err := o.withRig(func(r *rig) error {
 				v, err := s.start(r)

@@ -21,8 +21,8 @@ var profiles = []struct{ name, path string }{
 	{"heap", "heap"},
 }
 
-// profile captures the server's profiles under load into the directory, and
-// prints the top of each.
+// profile captures a server's profiles into dir, and prints the top of each. The load is 16 connections with 16
+// requests in flight on each.
 func profile(r *rig, loops int, dir string) error {
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return err
@@ -42,7 +42,7 @@ func profile(r *rig, loops int, dir string) error {
 		go func() { captured <- capture(p, kind.path, filepath.Join(dir, kind.name+".pprof")) }()
 	}
 	for missing := len(profiles); missing > 0; {
-		if _, err := drive(0, 50*time.Millisecond); err != nil {
+		if _, err := drive(0, 50*time.Millisecond); err != nil { // a burst of load, without warm-up
 			return err
 		}
 		select {
@@ -67,7 +67,6 @@ func profile(r *rig, loops int, dir string) error {
 	return nil
 }
 
-// capture saves one profile.
 func capture(p *process, path, file string) error {
 	answer, err := http.Get("http://" + p.Admin + "/debug/pprof/" + path)
 	if err != nil {

@@ -16,7 +16,8 @@ import (
 )
 
 // This file measures how the server scales with CPUs. A pair is one acquire and its release, and a shape is
-// connections × requests in flight on each; trials.go defines rig, load and contestant.
+// connections × requests in flight on each. atMost and atLeast set a figure's target. trials.go defines rig, load
+// and contestant.
 
 // measureThreads compares the settings of larger hosts (more event loops, threads or CPUs) with a single event loop.
 func measureThreads(o *options, out *figures) error {
@@ -64,7 +65,7 @@ func saturated(threads int) contestant {
 		}
 		s := &saturation{server: p}
 		r.onClose(s.close)
-		return s.run, s.prepare(r.size(512, 8))
+		return s.run, s.prepare(r.size(512, 8)) // 8 in a quick run
 	}
 }
 
@@ -84,7 +85,7 @@ func (s *saturation) prepare(batches int) error {
 		var batch []byte
 		for range saturationBatch {
 			k := makeKey(rand.Uint64(), rand.Uint64(), 0)
-			batch = codec.AppendAcquire(batch, 1, 0, 250, k[:])
+			batch = codec.AppendAcquire(batch, 1, 0, 250, k[:]) // owner, wait, lease
 		}
 		s.requests = append(s.requests, batch)
 		if err := exchange(s.conns[0], batch, make([]byte, saturationBatch*grantedSize), codec.OpGranted); err != nil {
@@ -115,7 +116,7 @@ func (s *saturation) run(_, d time.Duration) (*trial, error) {
 	errs, began := make([]error, len(s.conns)), time.Now()
 	for i, c := range s.conns {
 		clients.Go(func() {
-			replies := make([]byte, saturationBatch*releasedSize)
+			replies := make([]byte, saturationBatch*releasedSize) // a timeout reply has this size too
 			for first := true; errs[i] == nil && (first || time.Since(began) < d); first = false {
 				errs[i] = exchange(c, s.requests[rand.IntN(len(s.requests))], replies, codec.OpTimeout)
 				done.Add(saturationBatch)

@@ -20,8 +20,8 @@ import (
 // Nothing on disk is rewritten, so a crash has no migration to interrupt. New entries follow the
 // old ones in the same WAL, and snapshots replace both in time.
 //
-// Format 1 has no cluster clock. Its grants are dated 0, so each lease starts again in full, as
-// it did after any leader election in that format.
+// Format 1 has no cluster clock, the replicated time by which leases expire. Its grants get time 0, so each lease
+// starts again in full, as it did after any leader election in that format.
 
 // upgradeFormat1 translates whatever part of k is in format 1.
 func (k *Contents) upgradeFormat1() (err error) {
@@ -29,6 +29,7 @@ func (k *Contents) upgradeFormat1() (err error) {
 	if json.Unmarshal(k.Metadata, &id) != nil || id.Version != 1 {
 		return nil // ReadIdentity reports bad metadata
 	}
+	// Format 3 has identity version 2.
 	id.Version, id.ID = 2, UsableID(xxhash.Sum64String("node "+id.Node))
 	if k.Metadata, err = json.Marshal(id); err != nil {
 		return err
@@ -54,7 +55,7 @@ type format1Names map[uint64]string
 // snapshot translates this layout, numbers big-endian:
 //
 //	"TKSN" version(4) index(8) term(8) counter(8)
-//	gaps(4)    × first(8) last(8)
+//	gaps(4)    × first(8) last(8)   tokens that are in no entry yet
 //	members(4) × member, by rising ID
 //	keys(4)    × token(8) lease(1) length(1) key
 //	CRC-32C of all before (4)
@@ -64,9 +65,9 @@ func (names format1Names) snapshot(data []byte) ([]byte, error) {
 		return nil, fmt.Errorf("%w: the snapshot has a wrong checksum", errDamaged)
 	}
 	r := format1Reader{rest: data[8:end]}
-	out := append([]byte("TKSN\x00\x00\x00\x03"), r.take(24)...)
-	// The term's first token is unknown. Using 0 accepts later grants of tokens in format 1's gaps. The clock
-	// is 0 too.
+	out := append([]byte("TKSN\x00\x00\x00\x03"), r.take(24)...) // index, term, counter
+	// Format 3 adds the counter at the start of the term, and the clock. Both are 0, so that later entries may
+	// still grant the tokens in the gaps.
 	out = append(out, make([]byte, 16)...)
 	r.take(16 * r.count()) // skip the gaps
 
@@ -85,6 +86,7 @@ func (names format1Names) snapshot(data []byte) ([]byte, error) {
 	for range keys {
 		out = append(out, r.take(8)...)
 		lease := time.Duration(r.take(1)[0]) * time.Second
+		// Format 3 has the expiry, with its margin, and then the lease.
 		out = be.AppendUint64(be.AppendUint64(out, uint64(state.AgreeWithin+lease)), uint64(lease))
 		key := r.text()
 		out = append(append(out, byte(len(key))), key...)
@@ -115,10 +117,10 @@ func (names format1Names) raftEntry(e *raftpb.Entry) (data []byte, err error) {
 	return proto.Marshal(change)
 }
 
-// entry translates version(1) kind(1) proposer(8) boot(8) seq(8) content. The content is records,
-// which have not changed, or '+' member, or '-' id(8).
+// entry translates version(1) kind(1) proposer(8) boot(8) seq(8) content, inserting a clock(8) of 0 after seq.
+// The content is records, which have not changed, or '+' member, or '-' id(8).
 func (names format1Names) entry(data []byte) ([]byte, error) {
-	if len(data) == 0 || data[0] != 1 {
+	if len(data) == 0 || data[0] != 1 { // not format 1
 		return data, nil
 	}
 	r := format1Reader{rest: data[1:]}
@@ -137,7 +139,7 @@ func (names format1Names) entry(data []byte) ([]byte, error) {
 // member reads id(8), then name, peer, client and instance, each as length(1) text.
 func (names format1Names) member(r *format1Reader) state.Member {
 	m := state.Member{ID: binary.BigEndian.Uint64(r.take(8)), Name: r.text(), Peer: r.text(), Client: r.text()}
-	r.text()
+	r.text() // skip the instance
 	names[m.ID] = m.Name
 	return m
 }

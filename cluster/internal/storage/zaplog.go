@@ -30,17 +30,14 @@ func slogLevel(l zapcore.Level) slog.Level {
 	return slog.LevelError
 }
 
-// Enabled is part of zapcore.Core.
 func (b *slogCore) Enabled(l zapcore.Level) bool {
 	return b.to.Enabled(context.Background(), slogLevel(l))
 }
 
-// With is part of zapcore.Core.
 func (b *slogCore) With(fields []zapcore.Field) zapcore.Core {
 	return &slogCore{b.to.With(attrs(fields)...)}
 }
 
-// Check is part of zapcore.Core.
 func (b *slogCore) Check(e zapcore.Entry, c *zapcore.CheckedEntry) *zapcore.CheckedEntry {
 	if b.Enabled(e.Level) {
 		return c.AddCore(e, b)
@@ -48,13 +45,11 @@ func (b *slogCore) Check(e zapcore.Entry, c *zapcore.CheckedEntry) *zapcore.Chec
 	return c
 }
 
-// Write is part of zapcore.Core.
 func (b *slogCore) Write(e zapcore.Entry, fields []zapcore.Field) error {
 	b.to.Log(context.Background(), slogLevel(e.Level), e.Message, attrs(fields)...)
 	return nil
 }
 
-// Sync is part of zapcore.Core.
 func (b *slogCore) Sync() error { return nil }
 
 func attrs(fields []zapcore.Field) []any {

@@ -25,7 +25,7 @@ const (
 	// healthCheckTimeout bounds the search for a responsive node.
 	healthCheckTimeout = 3 * time.Second
 
-	// maxResponseBytes is far above the status of some hundred event loops with the longest queues and keys.
+	// maxResponseBytes is far above the largest status: some hundred event loops with the longest queues and keys.
 	maxResponseBytes = 16 << 20
 )
 
@@ -126,8 +126,7 @@ func DoOnLeader(ctx context.Context, addrs []string, token []byte, method, path 
 	return nil, cmp.Or(lost, notLeader, unreachable)
 }
 
-// responsiveFirst moves the node that answers /healthz first to the front, so that a hung node causes no
-// delay.
+// responsiveFirst moves the quickest node to answer /healthz to the front, so that a hung node causes no delay.
 func responsiveFirst(ctx context.Context, addrs []string) []string {
 	if len(addrs) == 1 {
 		return addrs
@@ -180,19 +179,16 @@ type adminConn struct {
 	requestSent chan struct{} // closed by the first Write, or by Close
 }
 
-// Write implements net.Conn.
 func (c *adminConn) Write(b []byte) (int, error) {
 	defer c.once.Do(func() { close(c.requestSent) })
 	return c.Conn.Write(b)
 }
 
-// Close implements net.Conn.
 func (c *adminConn) Close() error {
 	c.once.Do(func() { close(c.requestSent) })
 	return c.Conn.Close()
 }
 
-// Read implements net.Conn.
 func (c *adminConn) Read(b []byte) (int, error) {
 	<-c.requestSent
 	n, err := c.Conn.Read(b)

@@ -9,8 +9,9 @@ import (
 	clusterstate "ticketing.example/cluster/state"
 )
 
-// This file plans membership changes. A voter that still works is removed only after the new nodes have
-// joined, unless one of them needs its name, its address or its room in the cluster. planner is in state.go.
+// This file plans membership changes. A wanted node is one that the configuration directory lists. A voter that
+// still works is removed only after the new nodes have joined, unless one of them needs its name, its address or
+// its room in the cluster. planner is in state.go.
 
 // Facts are observations of the cluster that the configuration directory stores for later runs.
 type Facts struct {
@@ -47,7 +48,8 @@ const (
 )
 
 // targetOf identifies the member by its ID if possible, and otherwise by the data on its host or by its peer
-// address.
+// address. successor is the wanted node of the same name. If the operator has re-added the member itself
+// (mayStay), the removal is cancelled, which counts as targetGone.
 func (s *planner) targetOf(r Removal) targetState {
 	m, successor, host := s.member(r.Name), s.wanted(r.Name), s.state(r.Name)
 	mayStay := successor != nil && successor.Readded && m != nil && m.ID == r.ID
@@ -108,7 +110,7 @@ func (s *planner) startBlocker(n Node) string {
 		return "the member that it replaces is not removed yet"
 	case n.Expired != "" && state.Running:
 		return n.Expired + " has expired: run ticketing cluster prepare --renew, or replace your own certificate"
-	case state.HasData, s.LocalOnly && state.Awaited:
+	case state.HasData, s.LocalOnly && state.Awaited: // Awaited: the cluster lists this node
 		return ""
 	case m != nil && (m.ID == "" || m.ID == state.Disk): // the cluster expects this node to join
 		if n.InitialMembers == nil || slices.ContainsFunc(n.InitialMembers, s.runsWithData) {
@@ -139,6 +141,7 @@ func (s *planner) runsWithData(name string) bool {
 	return s.wanted(name) != nil && s.state(name).Unreachable == "" && s.state(name).isMember()
 }
 
+// removedInitialMembers returns those of n's initial members that are no longer wanted as such.
 func (s *planner) removedInitialMembers(n Node) []string {
 	return slices.DeleteFunc(slices.Clone(n.InitialMembers), func(name string) bool {
 		other := s.wanted(name)
@@ -158,7 +161,7 @@ func NeedsNewInitialMembers(w Wanted, a Actual) bool {
 	})
 }
 
-// lostAfterSeconds is how long a voter must be silent to count as lost. One late reply must not cost a vote.
+// lostAfterSeconds is how long a voter must be silent to count as lost. One late reply must not suffice.
 const lostAfterSeconds = 5
 
 // isWorkingVoter reports whether m is a voter that any node has heard from recently. One node's view is not
@@ -191,9 +194,8 @@ func (s *planner) blocksJoin(r Removal, n Node) bool {
 	return r.Name == n.Name || s.member(r.Name).Peer == n.Peer || s.lacksCapacity(n)
 }
 
-// lacksCapacity reports whether the cluster has no room for n. Besides the member limit, version 3 of the
-// wire protocol gives each node a numbered slot. Its clients list exactly the wanted nodes' slots, so a node
-// that takes a vacant slot must not join while all of those are taken.
+// lacksCapacity reports whether the cluster has no room for n: it has MaxMembers, or no free slot. A slot is an
+// index in the address list of a protocol 3 client, which has one for each wanted node.
 func (s *planner) lacksCapacity(n Node) bool {
 	taken := len(s.view.Members)
 	lacksSlot := n.TakesSlot && taken-len(s.unlistedMembers()) >= len(s.Wanted.Nodes)
