@@ -18,7 +18,8 @@ const (
 	numKinds
 )
 
-// handle verifies a reply, and advances the attempt of the pipeline slot that it answers (see slotState).
+// handle verifies a reply, and advances the attempt (an acquire and its release) that it answers. Each attempt
+// occupies a slot of the connection's pipeline. now is in ns.
 func (c *conn) handle(r *reply, now int64) {
 	switch r.Op {
 	case codec.OpGranted:
@@ -44,7 +45,8 @@ func oneLine(text []byte) string {
 	return quoted[1 : len(quoted)-1]
 }
 
-// acquireSlot returns the slot whose acquire r answers, or nil.
+// acquireSlot returns the slot whose sent acquire r answers, or nil. An owner, the ID of an acquire, packs the
+// connection, a sequence number and the slot index (conn.go).
 func (c *conn) acquireSlot(r *reply) (i uint16, s *slot) {
 	i = uint16(r.Owner & (1<<slotBits - 1))
 	if int(i) >= len(c.slots) {
@@ -90,7 +92,7 @@ func (c *conn) handleGranted(r *reply, now int64) {
 }
 
 // checkOrder checks FIFO order: one connection's attempts on a key must be granted in the order in which they
-// were sent, which is the order of their owners.
+// were sent, which is the order of their owners. lastGrants caches the latest-sent grant of each key.
 func (c *conn) checkOrder(g *grant) {
 	t := &c.lastGrants[int(g.key)&(len(c.lastGrants)-1)]
 	if t.token != 0 && t.key == g.key && t.owner > g.owner {
@@ -140,7 +142,7 @@ func (c *conn) handleReleaseReply(r *reply, now int64) {
 	c.finish(uint16(found))
 }
 
-// finish completes a slot's attempt. In closed-loop mode the slot starts its next attempt at once.
+// finish completes a slot's attempt. Unless attempts start at a fixed rate, the slot starts its next one at once.
 func (c *conn) finish(i uint16) {
 	w, s := c.w, &c.slots[i]
 	s.state = idle

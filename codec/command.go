@@ -3,7 +3,8 @@ package codec
 import "encoding/binary"
 
 // The server speaks three wire protocols: protocol 1, protocol 1 with extensions, and protocol 3. Wire hides
-// the differences: it parses each request into a Command, and encodes each Result as a reply.
+// the differences: it parses each request into a Command, and encodes each Result as a reply. A client opts in
+// to the extensions with a hello, and to their second version, level 2, with a second hello.
 
 // Verb says what a Command asks for.
 type Verb uint8
@@ -16,7 +17,7 @@ const (
 	VerbExtend
 	VerbCancel  // cancel this client's acquire whose owner is ID
 	VerbHello   // the client identifies itself: Keys has the text for ParseHello
-	VerbMaxHold // query the server's MAX_HOLD setting
+	VerbMaxHold // query MAX_HOLD, the longest that a key may be held
 	VerbInvalid // a well-framed request that is answered with Fault and not executed
 	VerbHello2  // request level 2 of the extensions: Keys has the text for ParseHello2
 	VerbInspect
@@ -25,7 +26,7 @@ const (
 // Command is a protocol-independent request. A field whose comment names verbs is meaningful only for those.
 type Command struct {
 	Keys          []byte // one key, or a key set (see JoinKeys); valid as long as the input
-	ID            uint64 // owner, token or request ID; echoed in the Result
+	ID            uint64 // echoed in the Result: owner (the client's ID of an acquire), token or request ID
 	Token         uint64 // release, extend
 	WaitMillis    uint32 // acquire: 0 never queues
 	Seconds       uint32 // acquire, extend: the lease
@@ -33,8 +34,8 @@ type Command struct {
 	FirstKey      uint8  // length of the first key in Keys
 	Verb          Verb
 	Tag           uint8  // protocol 3: the request's op; otherwise 0. Echoed in the Result
-	Keep          bool   // extend: the work is done, and the key stays locked
-	TellOtherKeys bool   // release: the protocol tells StatusOtherKeys from StatusNotHeld; neither reply has keys
+	Keep          bool   // extend: the work is done, but the key stays locked until the lease expires
+	TellOtherKeys bool   // release: answer StatusOtherKeys where it applies, instead of StatusNotHeld; neither reply has keys
 	Fault         Status // VerbInvalid: the status to answer with
 
 	WaitedMillis, ClockMillis uint32 // acquire: see Attempt
@@ -71,11 +72,11 @@ const (
 	StatusBadToken
 
 	// Statuses of level 2. Below level 2, a refused lease extension is answered like StatusNotHeld.
-	StatusWelcome2 // answers the second hello; Keys is the user's name, if any
-	StatusAboveMaxHold
-	StatusNotStored
-	StatusInspected // Keys is what AppendInspection wrote
-	StatusDenied    // the user may not use a key; Tag is the request's Verb
+	StatusWelcome2     // answers the second hello; Keys is the user's name, if any
+	StatusAboveMaxHold // the lease would exceed MAX_HOLD
+	StatusNotStored    // the extend failed because of the disk or a full quota
+	StatusInspected    // Keys is what AppendInspection wrote
+	StatusDenied       // the user may not use a key; Tag is the request's Verb
 )
 
 // Result is a protocol-independent reply.
@@ -113,11 +114,11 @@ func (w *Wire) FailsPerRequest() bool { return w.Protocol == Protocol3 }
 // TagFailsPerRequest is Wire.FailsPerRequest for the connection that a Command with this Tag came from.
 func TagFailsPerRequest(tag uint8) bool { return tag != 0 }
 
-// Parse reads the frame at the front of b, with the three outcomes of [ParseRequest].
-// c.Keys aliases b, or bytes that Parse has appended to *scratch.
+// Parse reads the frame at the front of b, and returns its length. 0 means incomplete or, with a reason,
+// malformed; see [ParseRequest]. c.Keys aliases b, or bytes that Parse has appended to *scratch.
 //
 // A hello and the first acquire modify w. A caller that may parse a frame again, or that answers earlier
-// frames later, must parse with a copy of w and adopt the copy once the frame is served.
+// frames later, must parse with a copy of w, and store the copy in w once the frame is served.
 func (w *Wire) Parse(b []byte, c *Command, scratch *[]byte) (n int, reason Reason) {
 	if w.Protocol == Protocol3 && len(b) > 0 {
 		return parseV3(b, c, scratch)
@@ -132,7 +133,7 @@ func (w *Wire) Parse(b []byte, c *Command, scratch *[]byte) (n int, reason Reaso
 	case Op(b[0]) == OpAcquire && MinLease <= b[2] && b[2] <= MaxLease:
 		c.Verb, c.WaitMillis, c.Seconds, c.ID = VerbAcquire, uint32(b[1])*1000, uint32(b[2]), binary.BigEndian.Uint64(b[3:])
 		text = b[acquireHead:]
-	case Op(b[0]) == OpRelease && binary.BigEndian.Uint64(b[1:]) < HelloToken:
+	case Op(b[0]) == OpRelease && binary.BigEndian.Uint64(b[1:]) < HelloToken: // a hello is a release with a reserved token
 		token := binary.BigEndian.Uint64(b[1:])
 		c.Verb, c.ID, c.Token = VerbRelease, token, token
 		text = b[releaseHead:]

@@ -8,9 +8,9 @@ import (
 )
 
 // The HTTP API sends the requests of all users over one connection, yet operators should see which user holds
-// a lock. So the API first names the user in a hello frame with the reserved id access.UserHello, and then
-// sends the ordinary hello with the holder's name (E12.6). Each user gets a connection number of its own, an
-// alias. The shard stores only that number, as for any other holder.
+// a lock. A shard records a holder's connection number, so each user gets a number of its own, an alias.
+// The API sends two hellos (frames with a client id and name). The first has the reserved id access.UserHello
+// and names the user. The second, ordinary one names the holder (protocol-extensions.md E12.6).
 
 // alias is the real connection and the user that an alias number stands for.
 type alias struct {
@@ -24,8 +24,9 @@ type callers struct {
 	next    uint32            // the alias for the next ordinary hello; 0 if no user was named
 }
 
-// attributeToUser handles a hello of the HTTP API. It returns true if the hello only names a user, and so must
-// not replace the session's client.
+// attributeToUser handles a hello of the HTTP API. An ordinary hello switches s to the alias of the user just
+// named, or else back to its own number. The result tells the caller to keep s.client: the hello only names a
+// user, and s has a client already.
 func (l *loop) attributeToUser(s *session, hello replica.Client) bool {
 	if hello.ID() != string(access.UserHello[:]) {
 		if s.callers != nil {

@@ -14,8 +14,10 @@ func (l *loop) flushSession(s *session) {
 	if s.state >= halfClosed {
 		l.removeWaiters(s)
 	}
+	// A session is in doubt if a loss of leadership has hit its requests; it must get a last frame, which says why it
+	// closes (leadership.go). It is dismissed if a shutdown answers each of its queued (parked) acquires.
 	switch {
-	case s.state == halfClosed && s.inFlight == 0 && s.doubt == noDoubt: // a session in doubt must get a last frame instead (leadership.go)
+	case s.state == halfClosed && s.inFlight == 0 && s.doubt == noDoubt:
 		l.enter(s, flushing)
 	case s.state == ending && s.inFlight == 0 && (!s.dismissed || s.parked == 0):
 		l.appendLastFrame(s)
@@ -29,7 +31,7 @@ func (l *loop) flushSession(s *session) {
 		return
 	case s.state == flushing && s.isFlushed():
 		l.afterFlush(s)
-	case s.state == open && s.pause == untilRead && !s.isFull():
+	case s.state == open && s.pause == untilRead && !s.isFull(): // paused input resumes once few enough replies are due
 		l.resume(s)
 	}
 	l.watch(s)
@@ -50,7 +52,7 @@ func (s *session) isFlushed() bool {
 	return s.out.frames == nil
 }
 
-// appendLastFrame completes the output with the frame for s.endReason, if that can be determined yet.
+// appendLastFrame completes the output with the frame for s.endReason, unless that depends on a pending failover.
 func (l *loop) appendLastFrame(s *session) {
 	if invariants.Debug {
 		s.checkLastFrame()
@@ -70,8 +72,8 @@ func (l *loop) appendLastFrame(s *session) {
 	l.enter(s, flushing)
 }
 
-// afterFlush closes the session if the client has closed too. Otherwise the client may still be sending, and
-// the session lingers.
+// afterFlush closes the session if the client has closed too. Otherwise the session lingers: it discards input for
+// a while, so that no RST overtakes the last frame.
 func (l *loop) afterFlush(s *session) {
 	if s.endReason == EndClient {
 		l.enter(s, closed)
@@ -82,7 +84,7 @@ func (l *loop) afterFlush(s *session) {
 
 // remove closes the descriptor of s and frees its resources. Grants that the client never got are released, so
 // that their keys do not stay locked. While the loop runs, no other function closes the descriptor of a
-// session that has a slot.
+// session in l.slots.
 func (l *loop) remove(s *session) {
 	if s.fd < 0 {
 		return
@@ -99,7 +101,7 @@ func (l *loop) remove(s *session) {
 		s.out.unsentGrants(l.releaseGrant)
 		l.freeOutput(&s.out)
 	}
-	if t := s.channelEntry; t != nil { // leave in a task, because requests of s may still be in this loop's outboxes (channels.go)
+	if t := s.channelEntry; t != nil { // s's successor waits for this; defer it, since requests of s may still be in the outboxes (channels.go)
 		l.do(func() { l.srv.channels.leave(t) })
 	}
 	if s.user != nil {
@@ -143,10 +145,10 @@ func (l *loop) handleDeadline(s *session) {
 	case authenticating:
 		l.endSession(s, EndHandshakeTimeout)
 	case fresh, open:
-		if s.surplus {
+		if s.surplus { // s exceeds its user's max_connections
 			l.refuseSurplus(s)
 		} else {
-			l.endSession(s, EndBadRequest)
+			l.endSession(s, EndBadRequest) // a partial frame has timed out
 		}
 	case ending:
 		if s.inFlight == 0 { // else a late answer could make the last frame untrue (§6.4)
@@ -160,7 +162,7 @@ func (l *loop) handleDeadline(s *session) {
 	}
 }
 
-// expire handles the loop's alarm: the shard's timeouts and expiries, and then the session timers.
+// expire handles the loop's alarm: the shard's timeouts and expiries, then each session's timer or slow-reader check.
 func (l *loop) expire() {
 	l.shard.Advance(l.now)
 	for {

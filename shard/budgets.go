@@ -8,14 +8,14 @@ import (
 	"ticketing.example/lease"
 )
 
-// The limits on requests in flight (§7).
+// The limits on requests in flight. § numbers refer to docs/reference/protocol.md.
 const (
 	acquiresInFlight = 4096 // acquires that are parsed, and neither answered nor queued
 	releasesInFlight = 512  // releases that are parsed and not answered
 )
 
 // Budgets are the server-wide limits that all shards and loops share (§7). Each counts permits: the caller
-// takes one before it uses the resource, and releases it with Give. Releases have a budget of their own, so
+// takes one before it uses the resource, and returns it with Give. Lock releases have a budget of their own, so
 // that a flood of acquires cannot keep locks from being freed. loop/budgets.go divides Acquires and Releases
 // among users. All fields are safe for concurrent use.
 type Budgets struct {
@@ -41,7 +41,7 @@ func NewBudgets(maxKeys, maxTotalWaiters int) *Budgets {
 // fails until the use falls below 75 %. A use that stays between the two would keep it closed forever, so it
 // also admits again after reopenAfter if the use is below 90 %.
 type Admission struct {
-	word     atomic.Uint64 // used<<1 | closed
+	word     atomic.Uint64 // used<<1 | admissionClosed, so a permit adds 2
 	closedAt atomic.Int64  // the lease.Instant at which it last closed
 	limit    uint64
 	_        [104]byte // pads to two cache lines against false sharing: all CPUs write word
@@ -52,8 +52,7 @@ const admissionClosed = 1
 // reopenAfter is the longest that an admission stays closed while its use is below 90 %.
 const reopenAfter = 2 * time.Second
 
-// NewAdmission returns an open admission with nothing used. A limit below 1
-// counts as 1.
+// NewAdmission returns an open admission. A limit below 1 counts as 1.
 func NewAdmission(limit int) *Admission {
 	return &Admission{limit: uint64(max(limit, 1))}
 }
@@ -146,7 +145,7 @@ type Lane struct {
 	_     [112]byte // see Admission
 }
 
-// NewLane returns a lane with nothing used. A limit below 1 counts as 1.
+// NewLane returns an unused lane. A limit below 1 counts as 1.
 func NewLane(limit int) *Lane { return &Lane{limit: int64(max(limit, 1))} }
 
 // TryTake takes a permit, or returns false at the limit.
@@ -204,8 +203,8 @@ func (t *Tokens) Next() (uint64, bool) {
 	return t.last.Add(1), true
 }
 
-// Reserve limits the tokens to the range that a single node has written to disk: none above upTo is issued
-// until the next Reserve.
+// Reserve sets the limit: no token above upTo is issued until the next Reserve. A server without a cluster passes
+// the bound that it has written to disk.
 func (t *Tokens) Reserve(upTo uint64) { t.limit.Store(min(maxToken, upTo-min(upTo, tokenMargin))) }
 
 // Left returns how many tokens can be issued before the limit.

@@ -9,17 +9,20 @@ import (
 	"ticketing.example/lease"
 )
 
-// Cancel cancels the attempt (acquire request) that has the keys, owner and client id of a (E6): a waiter gets
-// TimedOut, and a grant is released. It reports whether there was such an attempt.
+// Cancel cancels the attempt (acquire request) with a's keys, client id and owner, the number that the client
+// chose for it (protocol-extensions.md E6). A waiter gets TimedOut, and a grant is released. It reports whether
+// there was such an attempt.
 //
 // An exclusive hold is found through its key's entry. A key can have thousands of waiters and shared holds, so
-// those are found through the hash index Shard.byOwner.
+// those are found through the hash index Shard.byOwner, whose slots hold a fragment (32-bit hash) above an item.
 func (s *Shard) Cancel(now lease.Instant, a *Attempt) bool {
 	s.catchUp(now)
 	_, _, g, key := s.lookup(now, fragmentOf(a.Hash), a.Key)
 	if g == 0 || a.Client == "" {
 		return false
 	}
+	// An acquire of several keys (set.go) may have reserved this key, and wait for another. An adoption, which
+	// reclaims a hold after a crash, is no acquire.
 	if st := s.setOf(key); key.kind == reserved && st.adoption == nil && a.matches(st.Owner, st.Client, st) {
 		return s.refuseSet(st, TimedOut)
 	}
@@ -76,7 +79,7 @@ func (s *Shard) cancelWaiter(now lease.Instant, a *Attempt, g, j uint32) bool {
 	return true
 }
 
-// allowCancel lets the client of a hold cancel it by its owner.
+// allowCancel makes a hold findable by Cancel.
 func (s *Shard) allowCancel(i uint32, e *entry) {
 	if e.flags |= cancellable; e.kind == sharedHold {
 		s.indexAttempt(s.keyEntry(e), s.entries.holders.At(i), i)
@@ -84,7 +87,7 @@ func (s *Shard) allowCancel(i uint32, e *entry) {
 }
 
 const (
-	// waiterBit marks the items of Shard.byOwner that are waiters; the others are shared holds.
+	// waiterBit marks the items of Shard.byOwner that index a waiter; the others index a shared hold's entry.
 	waiterBit = 1 << 31
 
 	// maxDuplicateAttempts is how many attempts with the same key, client and owner can be cancelled. Without

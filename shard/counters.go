@@ -9,10 +9,10 @@ import (
 // Counters count what a shard has done since it was created. Only the shard's goroutine may access them; copy
 // the struct to publish it.
 //
-// Unless it is Unsupported, an Acquire is finally counted in exactly one of Granted, TimedOut, Left and the
-// Busy fields. Parked counts the attempts that waited, whatever their outcome.
+// An attempt (Acquire) is finally counted in exactly one of Granted, TimedOut, Left and the Busy fields, unless
+// its outcome is Unsupported. Parked counts the attempts that waited, whatever their outcome.
 type Counters struct {
-	Granted  uint64 // attempts granted, at once or by a hand-over
+	Granted  uint64 // attempts granted, at once or after waiting
 	TimedOut uint64 // attempts that timed out, including those with wait 0
 	Left     uint64 // attempts removed because their session closed
 	Parked   uint64 // attempts that joined a queue
@@ -24,14 +24,14 @@ type Counters struct {
 	BusyQuota   uint64 // attempts refused: the quota of their prefix was full
 
 	Released    uint64 // holds ended by a release, a cancel or an operator
-	NotHeld     uint64 // failed releases, except probes (token 0)
+	NotHeld     uint64 // failed releases, except those of token 0, which clients send as probes
 	Extended    uint64 // successful lease extensions
 	NotExtended uint64 // extensions refused
 	Handovers   uint64 // grants to a waiter (part of Granted)
 	Expiries    uint64 // leases that expired, counted when noticed
-	Loaded      uint64 // holds from before a restart or failover, including unknown holders (Pause); not in Granted
+	Loaded      uint64 // holds from before a restart or failover, including unknown holders; not in Granted
 	Abandoned   uint64 // holds dropped on loss of leadership, neither released nor expired here
-	Unknown     uint64 // unknown holders that the end of the pause or a known holder has replaced (Pause)
+	Unknown     uint64 // unknown holders (placeholders after a crash, see Pause) that have expired or been replaced
 
 	WaitNanos histogram.Durations // grants by the time from Acquire to grant, 0 when at once
 	HoldNanos histogram.Durations // finished holds by their duration; an expiry counts its full lease
@@ -53,8 +53,8 @@ func (c *Counters) Add(other *Counters) {
 	}
 }
 
-// count counts an attempt's outcome, and returns the outcome for the client. A client that has not identified
-// itself with a hello gets TimedOut instead of Unavailable.
+// count counts an attempt's outcome, and returns the outcome for the client. Unavailable, a timeout while grants
+// pause after a crash, becomes TimedOut unless the client has identified itself with a hello frame.
 func (s *Shard) count(o Outcome, identified bool) Outcome {
 	switch c := &s.counters; o {
 	case Granted:

@@ -8,11 +8,12 @@ type Locator interface {
 	Locate(key []byte) (shard int, hash uint64)
 }
 
-// Mail is a message between shards about one key of a key set; set.go explains the exchange. Shards do no I/O,
-// so the caller transports mail, and must follow three rules:
+// Mail is a message between shards about a part, one key of a set of keys that are granted together. The shard of
+// the first key, the set's home, reserves the keys one by one (set.go). Shards do no I/O, so the caller transports
+// mail, and must follow three rules:
 //
 //   - Mail from one shard to another keeps its order.
-//   - Mail is sent after the records and changes that the sender made before it. Otherwise the log could
+//   - Mail is sent after the log records and changes (TakeChanges) that precede it. Otherwise the log could
 //     grant a key ahead of its release.
 //   - Mail is sent before the sender's answers, and is received before later requests. So a client that has
 //     seen a set released or refused never finds a key still reserved by it.
@@ -28,7 +29,7 @@ type mailOp uint8
 const (
 	// From the set's home shard to the shard of a key.
 	mailReserve mailOp = iota // reserve the key, or queue for it
-	mailAdopt                 // reserve a key that only the pause after a crash locks
+	mailAdopt                 // reserve a key for an adoption: a holder reclaims it while grants pause after a crash (pause.go)
 	mailLoad                  // reserve a key of a restored hold; not answered
 	mailDrop                  // remove the reservation or the waiter
 	// Replies to the home shard.
@@ -36,7 +37,7 @@ const (
 	mailDropped
 )
 
-// HasWork reports whether the last commands have left something for Deliver, TakeMail or TakeChanges.
+// HasWork reports whether the last commands (Acquire etc.) have left something for Deliver, TakeMail or TakeChanges.
 func (s *Shard) HasWork() bool { return len(s.ownMail)+len(s.mail)+len(s.changes) != 0 }
 
 // Deliver handles the mail that the shard has sent to itself. It must follow each command
@@ -85,7 +86,7 @@ func (s *Shard) handle(now lease.Instant, m Mail) {
 		a := st.Attempt
 		a.Key, a.Hash, a.Wait = p.key, p.hash, st.Wait-now.Sub(st.since)
 		if st.Wait == 0 {
-			a.Wait = 0 // even if this shard's now is earlier than the home shard's
+			a.Wait = 0 // a try-lock stays one, even if this shard's now is earlier than the home shard's
 		}
 		if a.Waited > 0 {
 			a.Waited += now.Sub(st.since)
@@ -129,7 +130,7 @@ func (s *Shard) dropPart(now lease.Instant, p *part) {
 		s.promote(now, i, s.entries.At(i))
 	case p.entry != 0:
 		e := s.entries.At(p.entry)
-		if s.vacate(now, p.entry, e); now < s.pausedUntil && p.set.adoption != nil && p.set.granted.Load() == 0 { // the adoption was refused
+		if s.vacate(now, p.entry, e); now < s.pausedUntil && p.set.adoption != nil && p.set.granted.Load() == 0 { // the adoption was refused: undo its claim on the key and its quota
 			if s.quotas != nil {
 				s.releaseQuotaHolds(e, 1)
 			}

@@ -16,7 +16,7 @@ type tally struct {
 // isSemaphore is false for an exclusive lock (limit 0 or 1) and for a read lock (the maximum limit).
 func isSemaphore(limit uint16) bool { return 1 < limit && limit < math.MaxUint16 }
 
-// isBelowLimit reports whether the known holders of a key leave room for one with that limit.
+// isBelowLimit reports whether a key's known holders leave room for one with that limit; mix is its opt-in.
 func (s *Shard) isBelowLimit(e *entry, limit uint16, mix bool) bool {
 	x := s.readExtra(e)
 	if e.kind != sharedKey || x.holders >= min(x.limit, limit) {
@@ -64,7 +64,7 @@ func (s *Shard) countHolder(x *extra, limit uint16) {
 	}
 	s.tallies.At(*link).holders++
 	x.holders++
-	x.limit = s.otherLimit(x, 0)
+	x.limit = s.otherLimit(x, 0) // no limit is 0, so this is the smallest
 }
 
 func (s *Shard) uncountHolder(x *extra, limit uint16) {

@@ -6,19 +6,20 @@ import (
 	"ticketing.example/lease"
 )
 
-// A semaphore and a read lock are both a key with a limit on its holders (E3). The key's entry, of kind
-// sharedKey, has the queue; this file calls it group, and its index g. Each holder has an entry of its own, of
-// kind sharedHold, so leases, extensions and records work as for an exclusive hold. The holds are linked to
-// the key's entry in a ring, and are in the hash table by key and token.
+// A semaphore and a read lock are both a key with a limit on its holders. The key's entry, of kind sharedKey, has
+// the queue; this file calls it group, and its index g. Each holder has an entry of its own, of kind sharedHold,
+// so leases, extensions and records work as for an exclusive hold. The holds are linked to the key's entry in a
+// ring, and are in the hash table under a fragment (32-bit hash) of key and token.
 
-// hasRoom reports whether a key can take one more holder with that limit. In the pause after a crash a shared
-// key cannot, because it may have unknown holders.
+// hasRoom reports whether a key can take one more holder with that limit; mix lets it join holders with other
+// limits. While grants pause after a crash, a shared key has no room, because it may have unknown holders.
 func (s *Shard) hasRoom(now lease.Instant, e *entry, limit uint16, mix bool) bool {
 	return e.kind == vacant || now >= s.pausedUntil && s.isBelowLimit(e, limit, mix && !s.journal.forbidsMixing())
 }
 
-// takeHolderPermit takes a permit for one more holder, since each counts as an active key. It reuses the
-// permit of a holder that has just left, if there is one; promote releases unused permits.
+// takeHolderPermit takes a permit of Budgets.Keys for one more holder, since each counts as an active key. The
+// first uses the key's own permit, and a later one may reuse that of a holder that has just left; promote returns
+// unused permits.
 func (s *Shard) takeHolderPermit(now lease.Instant, e *entry) Outcome {
 	if x := s.ensureExtra(e); x.holders > x.extraPermits {
 		if o := s.takeKeyPermit(now, s.keys.keyOf(e)); o != Granted {
@@ -52,7 +53,7 @@ func (s *Shard) addSharedHold(now lease.Instant, g uint32, group *entry, limit u
 		group.kind, group.token, group.flags, group.deadline = sharedKey, 0, 0, lease.Never
 		gx.next, gx.prev = g, g
 		if now < s.pausedUntil {
-			s.setDeadline(g, group, s.pausedUntil)
+			s.setDeadline(g, group, s.pausedUntil) // the waiters are served when the pause ends
 		}
 	}
 	t, pos, _, _ := s.findSharedHold(g, group, token)

@@ -16,7 +16,7 @@ const (
 	sweepStep       = sweepBatch / 16  // entries scanned between two checks of sweepFrees
 )
 
-// Advance does the work that is due at now: timeouts, hand-overs after expiry, and a batch of the sweep.
+// Advance does the work that is due at now: timeouts, grants to waiters after an expiry, and a batch of the sweep.
 func (s *Shard) Advance(now lease.Instant) {
 	s.catchUp(now)
 	if s.index.count != 0 && now >= s.sweepAt {
@@ -24,8 +24,8 @@ func (s *Shard) Advance(now lease.Instant) {
 	}
 }
 
-// Next returns when Advance next has work, or lease.Never if the shard is empty. That is less than one timer
-// tick (0.26 ms) after the deadline of a wait, or of a lease with waiters.
+// Next returns when Advance next has work, or lease.Never if the shard is empty. The deadline of a wait, or of a
+// lease with waiters, is rounded up by less than one timer tick (0.26 ms).
 func (s *Shard) Next() lease.Instant {
 	if s.index.count == 0 {
 		return lease.Never
@@ -33,13 +33,14 @@ func (s *Shard) Next() lease.Instant {
 	return min(s.sweepAt, s.retryAt, s.wheel.Next(), s.expiries.next|(expiryTick-1))
 }
 
-// catchUp runs at the start of each command, and processes the timeouts and expiries that are due.
+// catchUp runs at the start of each command, such as Acquire.
 func (s *Shard) catchUp(now lease.Instant) {
 	if now >= s.wheel.Next() || now >= s.expiries.next || now >= s.retryAt {
 		s.processDue(now)
 	}
 }
 
+// processDue times out waiters (wheel), expires leases, and at retryAt retries the waiters that a quota blocks.
 func (s *Shard) processDue(now lease.Instant) {
 	for j, ok := s.wheel.Expire(now); ok; j, ok = s.wheel.Expire(now) {
 		w := s.waiters.At(j)
@@ -57,7 +58,7 @@ func (s *Shard) processDue(now lease.Instant) {
 // sweep runs one batch of the sweep.
 func (s *Shard) sweep(now lease.Instant) {
 	s.sweepNow = now
-	keep := s.index.count - sweepFrees
+	keep := s.index.count - sweepFrees // the batch stops at this many entries
 	for seen := 0; seen < sweepBatch; seen += sweepStep {
 		s.sweepFrom = s.entries.Live(s.sweepFrom, sweepStep, s.sweepOne)
 		if s.sweepFrom == 0 {
@@ -71,8 +72,8 @@ func (s *Shard) sweep(now lease.Instant) {
 	s.sweepAt = now.Add(sweepBatchDelay)
 }
 
-// sweepEntry expires an entry that is overdue and not in the expiry heap. For a shared key, it retries waiters
-// that the server-wide limit of keys has blocked.
+// sweepEntry expires an entry that is overdue and not scheduled in the expiry heap. For a semaphore or read lock,
+// it retries the waiters that the server-wide limit of keys has blocked.
 func (s *Shard) sweepEntry(i uint32) {
 	switch e := s.entries.At(i); {
 	case e.kind != vacant && e.flags&scheduled == 0 && s.sweepNow >= e.deadline:

@@ -9,9 +9,9 @@ import (
 	"ticketing.example/internal/invariants"
 )
 
-// Submit queues a turn, the decisions of one pass of an event loop. Either a NoticeConfirm or a NoticeDepose
-// follows, except that a turn of a past epoch (period of serving) is dropped. The core reads t.Records until it
-// proposes the turn, normally in the next Ready.
+// Submit queues a turn, a group of decisions of one event loop. A NoticeConfirm follows, or a NoticeDepose if
+// leadership is lost. A turn of a past epoch (period of serving) is dropped without notice. The core reads
+// t.Records until it proposes the turn, normally in the next Ready.
 func (c *Core) Submit(t replica.Turn) {
 	if c.role != Leading || t.Epoch != c.epoch {
 		c.counts.Dropped++
@@ -28,10 +28,10 @@ func (c *Core) Submit(t replica.Turn) {
 type batch struct {
 	seq  uint64   // sequence number of the entry or the read index
 	read bool     // the batch has no entry
-	done bool     // a read batch needs no further proof of leadership
+	done bool     // a batch without an entry needs no further proof of leadership
 	upTo []uint64 // each loop's last turn in the batch; 0 if it has none
 
-	clock time.Duration // cluster time in the entry
+	clock time.Duration // the entry's reading of the cluster clock, which times leases (clock.go)
 	began time.Duration // process time at which the entry was proposed
 }
 
@@ -51,7 +51,7 @@ type turns struct {
 	proposed   []uint64 // each loop's last turn that was ever in an entry
 	toConfirm  []uint64 // each loop's last completed turn that the server has yet to hear of, or 0
 
-	clockLimit time.Duration // the cluster clock stops here until the server is told of the entries in toConfirm
+	clockLimit time.Duration // the cluster clock stops here until toConfirm is reported; see state.AgreeWithin
 
 	entry []byte // buffer reused for each proposal; Raft copies it (TestRaftCopiesWhatIsProposed)
 
@@ -94,8 +94,8 @@ func (q *turns) push() *batch {
 	return b
 }
 
-// propose turns the queue into batches: one entry for all turns, unless it exceeds maxEntry, or one read
-// index if no turn has records.
+// propose makes batches of the queue: one entry for all turns, or several if they exceed maxEntry. Turns
+// without log records need at most a read index. An idle leader may propose an entry just for the clock.
 func (c *Core) propose() {
 	q := &c.turns
 	if !c.mayPropose() {
@@ -121,10 +121,10 @@ func (c *Core) propose() {
 	q.queue = q.queue[:0]
 }
 
-// mayPropose reports whether this node proposes now. A leadership transfer stops proposals, except during the
-// margin of an early election (early.go), when the transfer cannot start. A verification of leadership
-// (apply.go) stops them too: on a slow disk each write would trigger another verification, and nothing would
-// ever be confirmed.
+// mayPropose reports whether this node proposes now. A leadership transfer stops proposals, unless it cannot
+// start yet because of an early election (inMargin). A pending verification of leadership (verifySeq, apply.go)
+// stops them too: on a slow disk each write would trigger another verification, and nothing would ever be
+// confirmed.
 func (c *Core) mayPropose() bool {
 	return c.role == Leading && (c.transfer.to == 0 || c.inMargin()) && c.verifySeq == 0
 }

@@ -18,10 +18,10 @@ type Resource struct {
 	Divided string // how the resource is divided among users; docs/internals/sharing.md repeats the text
 	Shared  bool   // the resource is not divided, and Divided describes the consequence
 
-	gaps func(*Policy, Limits) []string // finds gaps in a policy (see Gaps); nil if none is possible
+	gaps func(*Policy, Limits) []string // finds how a policy still lets one user exhaust it; nil if none can
 }
 
-// Part is the component that owns a Resource. Its package has a test case for each divided resource.
+// Part is the component that owns a Resource. That component's tests have a case for each divided resource.
 type Part uint8
 
 // The parts.
@@ -79,7 +79,7 @@ func (p *Policy) Warn(log *slog.Logger, server Limits) {
 	}
 }
 
-// reaches reports whether the user may use a key with that prefix.
+// reaches reports whether the user may use some key with that prefix: one of its prefixes covers it, or extends it.
 func (u *User) reaches(prefix string) bool {
 	all := u.Prefixes.All()
 	at, _ := slices.BinarySearch(all, prefix)
@@ -107,8 +107,8 @@ func waiterGaps(p *Policy, server Limits) []string {
 	return p.quotaGaps("waiters", server.Waiters, func(l quota.Limits) int { return l.Waiters })
 }
 
-// quotaGaps compares the sum of the quotas with the highest usage that the server still admits: it refuses
-// acquires from 90 % of serverLimit (§7.4).
+// quotaGaps compares the sum of the quotas with the highest usage below 90 % of serverLimit, from which the server
+// refuses acquires (protocol.md §7.4).
 func (p *Policy) quotaGaps(field string, serverLimit int, limit func(quota.Limits) int) []string {
 	sum := 0
 	for _, l := range p.Quotas {
@@ -137,7 +137,8 @@ func connectionGaps(p *Policy, server Limits) []string {
 	})
 }
 
-// limitGaps reports a sum of limits above room, and the first user without a limit. A sole user needs none.
+// limitGaps reports a sum of limits above room, and the first user without a limit, for whom unlimited returns a
+// message. A sole user needs no limit.
 func (p *Policy) limitGaps(field string, sum, room int, unlimited func(*User) string) (gaps []string) {
 	if sum > room {
 		gaps = append(gaps, fmt.Sprintf("%s add up to %d, and the server has room for %d", field, sum, room))

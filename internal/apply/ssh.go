@@ -26,17 +26,17 @@ const (
 		`[ "$(id -u)" = 0 ] || set -- sudo -n; exec "$@" "$t" cluster install --stdio'`
 )
 
-// ErrTooOld means that a node's release lacks the "cluster install" command.
+// ErrTooOld means that a node's version lacks the "cluster install" command.
 var ErrTooOld = errors.New("its ticketing package is too old for cluster apply")
 
 // remoteAgent is an Agent on another host, reached through an ssh subprocess. Serve is the other side.
 type remoteAgent struct {
 	cmd         *exec.Cmd
 	stderr      strings.Builder // may be read once exited is closed
-	loginOutput string          // the last line of output if no agent has answered; may be read once messages is closed
+	loginOutput string          // the last line of stdout, until the agent answers; may be read once messages is closed
 	exited      chan struct{}
 	messages    chan message // closed when the output ends
-	activity    atomic.Value // string
+	activity    atomic.Value // the string for Activity
 
 	writeMu sync.Mutex
 	in      io.WriteCloser

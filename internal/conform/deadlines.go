@@ -36,7 +36,7 @@ func (p *halfCloseIgnoringConn) Close() error {
 	return p.TCPConn.Close()
 }
 
-// lateGrantServer returns a server that grants the first acquire, with token 77, when now is called.
+// lateGrantServer returns a server that grants the first acquire, with token 77, when grant is called.
 func (r *run) lateGrantServer() (s *server, grant func()) {
 	triggered := make(chan struct{})
 	s = r.server(ignoreHalfClose)
@@ -61,7 +61,8 @@ func (r *run) wantRelease(s *server, token uint64) {
 	})
 }
 
-// deadlineCases test that a call times out or is cancelled cleanly, and that a late grant is released.
+// deadlineCases test that a call times out or is cancelled cleanly, and that a late grant is released. Waits and
+// leases are in seconds. A call is indeterminate if the server may have granted it.
 var deadlineCases = []Case{
 	{
 		Name: "an acquire times out even without a reply",
@@ -225,7 +226,7 @@ var deadlineCases = []Case{
 	},
 }
 
-// wantNotHeldPastExpiry polls until the server's lease expires. The driver must not report "held" after that.
+// wantNotHeldPastExpiry polls until the server's lease expires. The client must not report "held" after that.
 func (r *run) wantNotHeldPastExpiry(s *server, key string, ticket *call) {
 	for end := time.Now().Add(defaultTimeout); ; time.Sleep(5 * time.Millisecond) {
 		expired := s.Held(key) == 0
@@ -249,7 +250,8 @@ func (s *server) holdFirst(key string, d time.Duration) {
 	})))
 }
 
-// leaseCases test that a client's lease never outlasts the server's.
+// leaseCases test that a client's lease never outlasts the server's. A budget is the lease that must be left when
+// an acquire returns. A probe is a release of token 0: a grant after its reply was made after it was sent.
 var leaseCases = []Case{
 	{
 		Name: "a lease counts from before its grant, however late the grant arrives",

@@ -47,9 +47,9 @@ var hangCases = []Case{
 			s := r.server()
 			var first sync.Once
 			s.Otherwise(scripted.Choose(func(f scripted.Frame) scripted.Order {
-				if f.Op == codec.OpRelease && f.ID == 0 { // a probe, whose reply stays unread during the pause
+				if f.Op == codec.OpRelease && f.ID == 0 { // the client's liveness probe, whose reply stays unread during the pause
 					first.Do(func() {
-						r.suspend()
+						r.suspend() // SIGSTOP for the client
 						time.AfterFunc(11*time.Second, func() { r.signal(syscall.SIGCONT) })
 					})
 				}

@@ -11,7 +11,7 @@ import (
 	"ticketing.example/codec"
 )
 
-// serverAt starts a server that allows lease extensions, with this level of the protocol extensions.
+// serverAt starts a server that allows lease extensions. level is its version of the protocol extensions, or 0.
 func (r *run) serverAt(level int) *server {
 	s := r.server()
 	s.MaxHold(time.Hour)
@@ -24,7 +24,7 @@ func (r *run) serverAt(level int) *server {
 	return s
 }
 
-// minLevel returns the lowest server level at which the client extends leases. It replaces the driver's client.
+// minLevel returns the lowest server level at which the client extends leases. To ask, it opens a new client.
 func (r *run) minLevel() int {
 	return min(1, r.dispatch(request{Do: "open", Addresses: []string{unreachable}}, "open").wantWithin(6*defaultTimeout, done).MinLevel)
 }
@@ -47,7 +47,8 @@ func (r *run) serveAt(level int) *server {
 	return s
 }
 
-// hold calls the client's hold on k, or on q.Keys. It reports when the work starts; release lets the work return.
+// hold starts a job: the client's hold runs work under the key k, or q.Keys. The call is granted when the work
+// starts, and r.release lets the work return.
 func (r *run) hold(q request, wait, lease seconds) *call {
 	q.Do, q.Wait, q.Lease = "hold", &wait, &lease
 	if q.Keys == nil {
@@ -61,7 +62,7 @@ func (s *server) framesForK(op codec.Op) []scripted.Frame {
 	return slices.DeleteFunc(s.Frames(), func(f scripted.Frame) bool { return f.Op != op || f.Key != "k" })
 }
 
-// inSequence answers the first requests of a kind by these orders, and all others honestly.
+// inSequence answers the first requests with op as orders prescribe, and all others like a real server.
 func inSequence(op codec.Op, orders ...scripted.Order) scripted.Order {
 	var asked atomic.Int64
 	return on(op, scripted.Choose(func(scripted.Frame) scripted.Order {
@@ -78,7 +79,7 @@ func (c *call) wantMessage(text string) {
 	}
 }
 
-// holdCases test hold, which waits through failures and then renews the lease while work runs (§8).
+// holdCases test hold, which waits through failures and then renews the lease while work runs.
 var holdCases = []Case{
 	{
 		Name: "hold fails before it acquires if the server has no MAX_HOLD",
@@ -139,7 +140,7 @@ var holdCases = []Case{
 		Rule: "client-rules.md §8.4",
 		Why:  "A timeout means that another client does the work. Without a cancel, the holder may be the lost attempt.",
 		run: func(r *run) {
-			results := []string{indeterminate, notGranted, notGranted}
+			results := []string{indeterminate, notGranted, notGranted} // the index is the level; level 0 has no cancel
 			for level := r.minLevel(); level <= 2; level++ {
 				s := r.serveAt(level)
 				s.Hold("k", time.Minute)
@@ -251,7 +252,7 @@ var holdCases = []Case{
 					last.Store(f.Seconds)
 					return scripted.Honest()
 				})))
-				c := r.hold(request{Keep: 3000}, 30, 15)
+				c := r.hold(request{Keep: 3000}, 30, 15) // keep: the key stays locked for 3000 s after the work
 				c.want(granted)
 				r.until("the extension is repeated or answered", func() bool { return asked.Load() > 1 || executed.Load() })
 				r.release(c).want(released)

@@ -9,7 +9,8 @@ import (
 	"ticketing.example/codec"
 )
 
-// holderCases test a job (see jobrig.go) while it holds its lock: renewals, loss messages and holder names.
+// holderCases test a job, work that a client runs under a lock (jobrig.go): renewals, loss messages and holder
+// names. A form is the client call that runs the job. To keep is to leave the key locked after the work.
 var holderCases = []Case{
 	{
 		Name: "the shortest lease is renewed in time",
@@ -20,7 +21,7 @@ var holderCases = []Case{
 				j := r.newJob(f)
 				j.begin(request{}, 1)
 				j.step(request{Step: stepSleep, Wait: new(seconds(2.5))})
-				if rep := j.step(request{Step: stepLook}); !rep.Held || rep.Run != 1 {
+				if rep := j.step(request{Step: stepLook}); !rep.Held || rep.Run != 1 { // Run counts the starts of the work
 					r.failSlow("%v has lost a lease of 1 s in work of 2.5 s", f)
 				}
 				j.queue(request{Step: stepReturn})
@@ -67,7 +68,7 @@ var holderCases = []Case{
 		Rule: "client-rules.md §7.11",
 		Why:  "A line break would end the frame. An older server would drop the name silently.",
 		run: func(r *run) {
-			for name, level := range map[string]int{"a\nb": 2, strings.Repeat("é", codec.MaxName/2+1): 2, "valid": 0} {
+			for name, level := range map[string]int{"a\nb": 2, strings.Repeat("é", codec.MaxName/2+1): 2, "valid": 0} { // level is the server's version of the protocol extensions
 				s := r.serverAt(level)
 				r.openWithHoldNames(request{Addresses: []string{s.addr}})
 				r.hold(request{Name: name}, 30, 30).want(notExecuted)

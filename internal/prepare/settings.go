@@ -45,8 +45,8 @@ var (
 	perNodeSettings     = []string{"CLUSTER_JOIN", "V3_SLOT", "CLUSTER_TLS_CERT_FILE", "CLUSTER_TLS_KEY_FILE"}
 )
 
-// configure computes the settings of each node's folder, and of the clients' folder. A node gets the
-// defaults, overridden by common.env, overridden by its NAME.env.
+// configure computes the settings of each Folder, the files to install on one node or on clients. A node gets
+// the defaults, overridden by common.env, overridden by its NAME.env.
 func (p *preparation) configure() error {
 	common, err := p.readSettings(CommonFile, commonTemplate, perNodeSettings, "concerns one node: put it into "+p.path("NAME.env"))
 	if err != nil {
@@ -147,7 +147,7 @@ func (m *member) defaults() Settings {
 	} {
 		s[variable] = Etc + "/" + file
 	}
-	if m.Round > 0 {
+	if m.Round > 0 { // m is no initial member
 		s["CLUSTER_JOIN"] = "true"
 	}
 	return s
@@ -165,8 +165,8 @@ func hostOf(addr string) string {
 // assignment matches NAME=value as a shell or systemd reads it, with an optional trailing comment.
 var assignment = regexp.MustCompile(`^(?:export\s+)?(\w+)\s*=(?:\s*"([^"']*)"|\s*'([^']*)'|([^"']*?))(?:\s+#.*)?$`)
 
-// readSettings parses an environment file, or the text ifMissing if there is none. It rejects the variables
-// in misplaced with the reason why. The last assignment to a variable wins.
+// readSettings parses an environment file, or the text ifMissing if there is none. A variable in misplaced is an
+// error, with why as its text. The last assignment to a variable wins.
 func (p *preparation) readSettings(name, ifMissing string, misplaced []string, why string) (Settings, error) {
 	text, err := credentials.ReadText(p.path(name), maxSourceBytes)
 	if errors.Is(err, os.ErrNotExist) {

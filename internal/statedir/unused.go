@@ -6,9 +6,9 @@ import (
 	"path/filepath"
 )
 
-// A cluster may bootstrap in a single node's directory only if that node has never granted a key. The file
-// "unused" records this, as an exact copy of the file "state". It is separate so that older releases can
-// still read the state. If such a release runs, it rewrites the state, and the copy no longer matches.
+// A cluster may bootstrap in the directory of a standalone server only if that server has never granted a key.
+// The file "unused" records this, as an exact copy of the file "state". It is separate so that older versions can
+// still read the state. If such a version runs, it rewrites the state, and the copy no longer matches.
 
 func (d *Dir) markUnused(p Plan) error {
 	if err := overwrite(d.file(unusedFile), version, p, nil, 0); err != nil {

@@ -12,14 +12,15 @@ import (
 
 const notesFile = "notes.json"
 
-// Notes are what a node has learned from its peers outside the log. Older releases ignore them.
+// Notes are what a node has learned from its peers outside the Raft log. Older versions ignore them.
 type Notes struct {
 	ID    uint64            `json:"id,string"`       // the Identity.ID that the notes belong to
 	Peers map[uint64]Traits `json:"peers,omitempty"` // keyed by node ID
-	Slot  *uint8            `json:"slot,omitempty"`  // the protocol 3 slot that this node chose when it joined
+	Slot  *uint8            `json:"slot,omitempty"`  // this node's Traits.Slot, chosen when it joined
 
-	Supersedes   []uint64 `json:"supersedes,omitempty"`    // IDs of the nodes that a recovery has replaced; see Identity
-	SupersededBy string   `json:"superseded_by,omitempty"` // a node of the cluster that has replaced this one
+	// A recovery builds a new cluster from one node's data, and supersedes the old cluster.
+	Supersedes   []uint64 `json:"supersedes,omitempty"`    // IDs of the members of the clusters that this one supersedes
+	SupersededBy string   `json:"superseded_by,omitempty"` // a node that has reported this node's cluster as superseded
 }
 
 // Traits are the facts about a member that others need even while it is down.

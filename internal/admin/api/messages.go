@@ -36,6 +36,7 @@ type Keys struct {
 }
 
 // Key is a held key. Fencing tokens and owner IDs are JSON strings, because JavaScript rounds large numbers.
+// After a crash the server pauses granting, since clients that it does not know may still hold keys.
 type Key struct {
 	Key                string    `json:"key"`
 	Label              string    `json:"label"` // Key, escaped for display
@@ -43,19 +44,19 @@ type Key struct {
 	Owner              *uint64   `json:"owner,string,omitempty"`   // the ID that the client chose for its acquire; nil if unknown
 	Holder             *Client   `json:"holder,omitempty"`         // nil: not known
 	HolderUnknown      string    `json:"holder_unknown,omitempty"` // why Holder is not known, in words
-	Granted            time.Time `json:"granted,omitzero"`         // zero: held by an unknown client, in the pause after a crash
+	Granted            time.Time `json:"granted,omitzero"`         // zero: the holder is such an unknown client
 	HeldSeconds        float64   `json:"held_seconds"`
 	LeftSeconds        float64   `json:"left_seconds"` // until the lease expires
 	Waiters            int       `json:"waiters"`
 	LongestWaitSeconds float64   `json:"longest_wait_seconds"`
-	GaveUp             time.Time `json:"gave_up,omitzero"` // without waiters: when a client last gave up; zero: none has
+	GaveUp             time.Time `json:"gave_up,omitzero"` // only without waiters: when a client last gave up waiting; zero: none has
 	Queue              []Waiter  `json:"queue,omitempty"`  // only with ?key=: the first waiters
 
 	Name string `json:"name,omitempty"` // the name that the holder gave itself
 	User string `json:"user,omitempty"` // the holder's user in ACCESS_FILE; empty if none or unknown
 	Mode
 	Holders  int      `json:"holders,omitempty"`  // number of holders of a shared key; the other fields describe the oldest
-	Set      []string `json:"set,omitempty"`      // all keys of the set, if the key was acquired as part of one
+	Set      []string `json:"set,omitempty"`      // all keys of the set, if several were acquired together
 	Kept     bool     `json:"kept,omitempty"`     // the holder has finished, and lets the lease expire on purpose
 	Reserved bool     `json:"reserved,omitempty"` // a set has reserved the key and waits for another; Token is 0, and the times describe that wait
 	Awaits   string   `json:"awaits,omitempty"`   // only with ?key=: the key that the set waits for
@@ -110,19 +111,19 @@ type FreeKey struct {
 	Token uint64 `json:"token,string"` // nothing happens if another token holds the key
 }
 
-// FreeMatching is the body of POST /keys/free-matching. A hold must match each field that is given.
+// FreeMatching is the body of POST /keys/free-matching, which releases the holds that match each given field.
 type FreeMatching struct {
 	Key       string `json:"key,omitempty"`
 	Prefix    string `json:"prefix,omitempty"`
 	Holder    string `json:"holder,omitempty"`             // substring of the holder's name, or of its address if it has none
-	UpToToken uint64 `json:"up_to_token,string,omitempty"` // LastToken of an earlier answer; 0 frees nothing
+	UpToToken uint64 `json:"up_to_token,string,omitempty"` // frees no later grant; LastToken of an earlier answer, or 0 to only preview
 }
 
 // Matching is the answer to a FreeMatching.
 type Matching struct {
 	Holds     int            `json:"holds"`
 	First     []Key          `json:"first"`   // a preview of the matching holds
-	Holders   map[string]int `json:"holders"` // holds by name, for up to 1000 names
+	Holders   map[string]int `json:"holders"` // number of holds by holder name, for up to 1000 names
 	LastToken uint64         `json:"last_token,string"`
 	Freed     int            `json:"freed"`
 	More      bool           `json:"more,omitempty"`   // one request does not free them all: repeat it
@@ -135,7 +136,7 @@ type Connections struct {
 	Matching    int          `json:"matching"`    // number of connections that match the filters
 	Connections []Connection `json:"connections"` // the first matches, by queued acquires and then by unread bytes
 
-	OldSecret *int `json:"old_secret,omitempty"` // number of connections with an old secret; nil from releases up to 0.3.0
+	OldSecret *int `json:"old_secret,omitempty"` // number of connections with an old secret; nil from versions up to 0.3.0
 }
 
 // Connection is an open client connection.
@@ -148,7 +149,7 @@ type Connection struct {
 	Awaited     []string  `json:"awaited"`      // the first few keys of those acquires, escaped for display
 	UnreadBytes int       `json:"unread_bytes"` // reply bytes that the client has not read
 
-	OldSecret bool `json:"old_secret,omitempty"` // the connection's secret is no longer first in its file, or was removed
+	OldSecret bool `json:"old_secret,omitempty"` // the connection's secret is being rotated out: no longer first in its file, or removed
 }
 
 // EndConnection is the body of POST /connections/end. Nothing happens if the connection with
@@ -160,13 +161,13 @@ type EndConnection struct {
 
 // Reload is the body of POST /reload.
 type Reload struct {
-	PID int `json:"pid,omitempty"` // nothing happens if the node is another process; 0: any
+	PID int `json:"pid,omitempty"` // nothing happens unless the server has this process ID; 0: any
 }
 
 // ReloadFailed begins the error of POST /reload if the node has tried, and could not load a file.
 const ReloadFailed = "reload failed: "
 
-// ResumeAnswer is the answer to POST /resume.
+// ResumeAnswer is the answer to POST /resume, which cancels the pause after a crash.
 type ResumeAnswer struct {
 	Error  string `json:"error,omitempty"`
 	Paused bool   `json:"paused"` // there was a pause, and the request has cancelled it
@@ -194,8 +195,8 @@ type Sample struct {
 	Granted     uint64 `json:"granted"`
 	Released    uint64 `json:"released"`
 	Expiries    uint64 `json:"expiries"`
-	Timeout     uint64 `json:"timeout"`
-	Busy        uint64 `json:"busy"`
+	Timeout     uint64 `json:"timeout"` // acquires that timed out
+	Busy        uint64 `json:"busy"`    // acquires refused at a limit
 	Keys        int    `json:"keys"`
 	Waiters     int    `json:"waiters"`
 	Connections int    `json:"connections"`
