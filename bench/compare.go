@@ -27,7 +27,6 @@ type Row struct {
 	Verdict Verdict
 }
 
-// Ratio is B/A.
 func (r *Row) Ratio() float64 { return r.B / r.A }
 
 // Verdict says how B compares with A.
@@ -67,7 +66,7 @@ func Compare(a, b *Result) *Comparison {
 	}{
 		{"p50 of grants", func(l *Latency) int64 { return l.P50 }, func(p *Point) int64 { return p.P50 }},
 		{"p99 of grants", func(l *Latency) int64 { return l.P99 }, func(p *Point) int64 { return p.P99 }},
-		{"p99.9 of grants", func(l *Latency) int64 { return l.P999 }, func(p *Point) int64 { return p.Max }},
+		{"p99.9 of grants", func(l *Latency) int64 { return l.P999 }, func(p *Point) int64 { return p.Max }}, // a Point has no p99.9
 		{"max of grants", func(l *Latency) int64 { return l.Max }, func(p *Point) int64 { return p.Max }},
 	} {
 		c.add(q.name, "ns", a, b, false,
@@ -78,8 +77,8 @@ func Compare(a, b *Result) *Comparison {
 	return c
 }
 
-// add appends the row of one metric. A latency of 0 means no data, so the row is omitted. A rate of 0 is a
-// valid value, unless both runs have it.
+// add appends the row of one metric, which total reads from a run and point from an interval. A latency of 0
+// means no data, so the row is omitted. A rate (higherIsBetter) of 0 is valid, unless both runs have it.
 func (c *Comparison) add(name, unit string, a, b *Result, higherIsBetter bool, total func(*Result) float64, point func(*Point) float64) {
 	row := Row{Name: name, Unit: unit, A: total(a), B: total(b)}
 	if !(row.A > 0 && row.B > 0 || higherIsBetter && row.A+row.B > 0) {
@@ -145,7 +144,7 @@ func relativeError(values []float64) float64 {
 	if variance == 0 {
 		return 0
 	}
-	autocorrelation := min(max(covariance/variance, 0), 0.9)
+	autocorrelation := min(max(covariance/variance, 0), 0.9) // 1 would divide by zero
 	return math.Sqrt(variance/(n-1)/n*(1+autocorrelation)/(1-autocorrelation)) / mean
 }
 

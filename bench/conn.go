@@ -82,13 +82,14 @@ func newConn(w *worker, id uint32, l socketFD) (*conn, error) {
 		releases: newReleaseTable(cfg.Pipeline),
 		queued:   make([]uint16, 0, cfg.Pipeline),
 	}
+	// Check FIFO order only if several of these slots are likely to wait for one key.
 	if cfg.Pipeline > 1 && cfg.Wait > 0 && (cfg.Dist != Uniform || cfg.Keys <= 16*cfg.Pipeline) {
 		c.lastGrants = make([]lastGrant, powerOfTwo(2*cfg.Pipeline))
 	}
 	if cfg.SetSize > 1 {
 		c.sets = make([]uint32, cfg.Pipeline*cfg.SetSize)
 	}
-	bufferSize := min(max(4096, cfg.Pipeline*(grantedHead+cfg.KeySize+1)*2), 256<<10)
+	bufferSize := min(max(4096, cfg.Pipeline*(grantedHead+cfg.KeySize+1)*2), 256<<10) // two grants per slot
 	return c, w.engine.Add(&c.Conn, int(l), bufferSize, c)
 }
 
@@ -100,7 +101,7 @@ func powerOfTwo(atLeast int) int {
 	return n
 }
 
-// acquire begins an attempt in an idle slot. due is 0 in the closed loop.
+// acquire begins an attempt in an idle slot. due is its scheduled start, or 0 without Config.Rate.
 func (c *conn) acquire(i uint16, due int64) {
 	w, s := c.w, &c.slots[i]
 	s.owner = ownerMark | uint64(c.id)<<(slotBits+seqBits) | (c.nextSeq&(1<<seqBits-1))<<slotBits | uint64(i)
@@ -122,6 +123,7 @@ func (c *conn) release(i uint16, due int64, key []byte) {
 	s := &c.slots[i]
 	s.dueAt, s.sentAt, s.state = due, 0, releasing
 	if c.w.cfg.V3 {
+		// In protocol 3 a release has an ID too: the inverted owner.
 		c.Out = codec.AppendV3Release(c.Out, ^s.owner, s.token, c.keyText(i))
 	} else {
 		c.Out = codec.AppendRelease(c.Out, s.token, key)
@@ -134,7 +136,6 @@ func (c *conn) queue(i uint16) {
 	c.Queue()
 }
 
-// Receive handles all complete replies in b.
 func (c *conn) Receive(b []byte) (used int) {
 	c.w.now = c.w.clock()
 	for more := true; more && !c.Closed(); {

@@ -29,13 +29,13 @@ type Result struct {
 	Counts      Counts  `json:"counts"` // answered within Seconds
 	CPU         CPU     `json:"cpu"`
 
-	// In open-loop mode, Late counts attempts that were scheduled within Seconds but answered later; they are
-	// included in Latency. Unsent counts scheduled attempts that never started.
+	// With a fixed Setup.Rate (open loop), Late counts attempts that were scheduled within Seconds but answered
+	// later; they are included in Latency. Unsent counts scheduled attempts that never started.
 	Late   int64 `json:"late,omitempty"`
 	Unsent int64 `json:"unsent,omitempty"`
 
-	// Indeterminate and Unanswered count missing replies that are not violations: the connection closed, or
-	// the run stopped before the reply was due, respectively.
+	// These count missing replies that are not protocol violations. Indeterminate: the connection closed.
+	// Unanswered: the run stopped before the reply was due.
 	Indeterminate int64 `json:"indeterminate,omitempty"`
 	Unanswered    int64 `json:"unanswered,omitempty"`
 	Ends          Ends  `json:"ends,omitzero"`
@@ -57,7 +57,7 @@ type Host struct {
 	Go   string `json:"go"`
 }
 
-// Setup is the configuration of a run, without secrets.
+// Setup is the Config of a run, without secrets. Config explains the fields.
 type Setup struct {
 	Addr        string  `json:"addr"`
 	InProcess   bool    `json:"in_process,omitempty"` // the server ran in this process; set by the caller
@@ -71,7 +71,7 @@ type Setup struct {
 	Wait        float64 `json:"wait"`
 	Lease       float64 `json:"lease"`
 	Hold        float64 `json:"hold"`
-	Rate        float64 `json:"rate,omitempty"` // 0: closed loop
+	Rate        float64 `json:"rate,omitempty"` // attempts per second; 0: closed loop
 	Duration    float64 `json:"duration,omitempty"`
 	Ops         int64   `json:"ops,omitempty"`
 	Warmup      float64 `json:"warmup"`
@@ -131,7 +131,7 @@ type Point struct {
 	Max     int64   `json:"max,omitempty"`
 }
 
-// Latency is the distribution of one kind of reply.
+// Latency is the latency distribution of one kind of reply.
 type Latency struct {
 	Count int64  `json:"count"`
 	P50   int64  `json:"p50"`
@@ -189,7 +189,6 @@ func (r *Result) Violated() (n int64) {
 	return n
 }
 
-// Write writes the result as JSON.
 func (r *Result) Write(w io.Writer) error {
 	encoder := json.NewEncoder(w)
 	encoder.SetIndent("", " ")

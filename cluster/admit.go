@@ -7,10 +7,10 @@ import (
 	"ticketing.example/cluster/state"
 )
 
-// admit runs on the leader for each hello (hello.go), and decides whether its sender may be in the cluster. A
-// member that was added but has not joined yet becomes a learner, and a member's changed addresses are
-// replicated. For any other node, admit returns the reason for the refusal; final means that the refused node
-// must stop if it has no data.
+// admit runs on the leader for each hello, a node's description of itself (hello.go), and decides whether that
+// node may be in the cluster. An added member that has not joined yet (ID 0) becomes a learner, and a member's
+// changed addresses are replicated. For any other node, admit returns why it is refused; if final is set, a
+// refused node without data must stop.
 func (n *Node) admit(v *view, h *hello) (refused string, final bool) {
 	now := state.Member{Name: h.Node, ID: h.ID, Peer: h.Peer, Client: h.Client}
 	m, listed := v.named(h.Node)
@@ -27,7 +27,7 @@ func (n *Node) admit(v *view, h *hello) (refused string, final bool) {
 	case !h.Empty:
 		return fmt.Sprintf("the data of node %s is not that of a member: the node was removed, or a new cluster was bootstrapped without it. "+
 			"If this cluster is the one to keep, move the CLUSTER_DATA_DIR of node %s away and start it again", h.Node, h.Node), false
-	case v.Format >= extendedFormat && h.Format < v.Format:
+	case v.Format >= extendedFormat && h.Format < v.Format: // log formats (gate.go)
 		return fmt.Sprintf("node %s runs an older release, which cannot read this cluster's log: upgrade it and start it again", h.Node), true
 	case m.ID == 0:
 		n.inbox.call(func(c *core.Core) {

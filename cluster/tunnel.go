@@ -48,7 +48,7 @@ func (n *Node) DialLeader(ctx context.Context) (net.Conn, error) {
 	// A hung leader never closes the connection, so watchLeader closes it once there is a new leader.
 	tunnelCtx, cancel := context.WithCancel(context.Background())
 	go n.watchLeader(tunnelCtx, leader.ID, cancel)
-	defer context.AfterFunc(ctx, cancel)()
+	defer context.AfterFunc(ctx, cancel)() // ctx cancels only the dial
 	conn, err := n.links.upgrade(tunnelCtx, tunnelPath, leader.ID, leader.Peer)
 	if err != nil {
 		cancel()
@@ -58,7 +58,7 @@ func (n *Node) DialLeader(ctx context.Context) (net.Conn, error) {
 	return &tunnel{conn, cancel}, nil
 }
 
-// watchLeader calls replaced when another leader has been known for tunnelGrace.
+// watchLeader calls replaced when a leader other than id has been known for tunnelGrace.
 func (n *Node) watchLeader(ctx context.Context, id uint64, replaced func()) {
 	for {
 		lead := n.view.Load().Lead
@@ -95,8 +95,8 @@ func closeWrite(c net.Conn) error {
 	return c.Close()
 }
 
-// admitsAnyone reports whether a member's gateway would let callers bypass this node's ACCESS_FILE, as a
-// release that ignores that file does.
+// admitsAnyone reports whether a member's gateway needs no secret, and so would let callers bypass this node's
+// ACCESS_FILE. Versions that ignore that file do so.
 func (n *Node) admitsAnyone(member uint64) bool {
 	theirs := n.peers.Load().of(member).Settings
 	return n.cfg.Auth && n.settings().Access != "" && (theirs == nil || !theirs.Auth)

@@ -10,9 +10,9 @@ import (
 )
 
 // The protocol extensions add semaphores, read-write locks, key sets, long waits, holder names and
-// cancellation to protocol 1. A client opts in with a hello: a release with the reserved HelloToken, which an
-// older server simply answers with "not held". This file has level 1 of the extensions, and level2.go has
-// level 2.
+// cancellation to the base protocol, protocol 1. A client opts in with a hello: a release frame with the
+// reserved HelloToken, which an older server answers with "not held". This file has level (version) 1 of the
+// extensions, and level2.go has level 2.
 
 // Ops of a connection that has sent a hello (docs/reference/protocol-extensions.md).
 const (
@@ -22,11 +22,10 @@ const (
 
 	OpWelcome     Op = 'H' // answers a hello; Reply.Token is MAX_HOLD in seconds
 	OpCancelled   Op = 'C'
-	OpUnavailable Op = 'U' // not granted: the server is in its pause after a crash
+	OpUnavailable Op = 'U' // not granted: after a crash, the server pauses grants
 	OpUnsupported Op = 'V' // not granted: a member of the cluster is too old for this request
 )
 
-// Constants of the extensions.
 const (
 	// HelloToken marks a release frame as a hello. No server issues it: tokens are below 2^63.
 	HelloToken     uint64 = 0xff54434b45585431 // "\xffTCKEXT1"
@@ -72,7 +71,8 @@ func checkHello(text []byte) bool {
 	return ok
 }
 
-// AppendAcquireWith appends an acquire of a key or a key set. The limit is 1 for an exclusive lock.
+// AppendAcquireWith appends an acquire of a key or a key set. owner is its ID, lease is in seconds, and limit
+// is the most holders: 1 for an exclusive lock.
 func AppendAcquireWith[K ~string | ~[]byte](dst []byte, owner uint64, waitSeconds uint32, lease uint8, limit uint16, keys K) []byte {
 	dst = binary.BigEndian.AppendUint32(append(dst, byte(OpAcquireWith)), waitSeconds)
 	dst = binary.BigEndian.AppendUint16(append(dst, lease), limit)
@@ -125,7 +125,7 @@ func (w *Wire) parseExtension(b []byte, c *Command, refused Reason) (n int, reas
 	switch Op(b[0]) {
 	case OpAcquireWith, OpAttempt:
 		wait, mix := uint64(binary.BigEndian.Uint32(b[1:])), byte(0)
-		if Op(b[0]) == OpAttempt {
+		if Op(b[0]) == OpAttempt { // level 2's acquire: more fields, and a wait in ms
 			mix, c.WaitedMillis, c.ClockMillis = b[16], binary.BigEndian.Uint32(b[17:]), binary.BigEndian.Uint32(b[21:])
 		} else {
 			wait *= 1000
@@ -154,6 +154,7 @@ func (w *Wire) parseExtension(b []byte, c *Command, refused Reason) (n int, reas
 	case OpInspect:
 		c.Verb = VerbInspect
 	}
+	// Shared locks and inspects take only one key.
 	if !CheckKeySet(keys) || (c.Limit > 1 || c.Verb == VerbInspect) && len(rest) > 0 {
 		return 0, ReasonBadKey
 	}
@@ -181,7 +182,7 @@ func ParseExtendedReply(b []byte, r *Reply) (n int, err error) {
 		return n, err
 	}
 	*r = Reply{Op: Op(b[0])}
-	head, number := answerHead, &r.Token
+	head, number := answerHead, &r.Token // number receives the 8 bytes after the op
 	switch r.Op {
 	case OpGranted:
 		head = grantedHead

@@ -17,7 +17,7 @@ type EndReason uint8
 // The reasons for which a session closes. The table endings says what each one sends and logs.
 const (
 	EndClient           EndReason = iota // the client closed, between frames
-	EndReset                             // the connection broke, was replaced by its client, or exceeded max_connections
+	EndReset                             // the connection broke or exceeded max_connections, or its client replaced it
 	EndBadOp                             // unknown request type (§1.4)
 	EndNoExtensions                      // the client tried to extend a lease, or queried MAX_HOLD, while MAX_HOLD is 0 (§4.6)
 	EndBadRequest                        // a malformed frame, or EOF or a timeout inside one (§1.6)
@@ -93,7 +93,7 @@ func endFor(r codec.Reason) EndReason {
 // endSession starts to close s. If the reason has a last frame, the client first gets the answers that are
 // due; otherwise the connection closes at once. Only the first reason is recorded.
 func (l *loop) endSession(s *session, why EndReason) {
-	if s.state < ending {
+	if s.state < ending { // s is not closing yet
 		s.endReason = why
 		l.logEnd(s)
 	}

@@ -24,7 +24,7 @@ type LoopSnapshot struct {
 	Waiters      int // queued attempts in the shard
 	Shard        shard.Counters
 	Ended        [EndReasons]uint64 // closed sessions, by reason
-	BusyInFlight uint64             // acquires refused because the in-flight admission was closed
+	BusyInFlight uint64             // acquires refused by the limit acquires_in_flight
 	BusyState    uint64             // acquires refused because the state directory could not be written
 	Queues       []shard.Queue      // the longest queues, only when asked for
 	At           time.Time          // when the loop published this
@@ -45,10 +45,10 @@ type Snapshot struct {
 	Started      time.Time
 	Ready        bool
 	Draining     bool
-	Stopped      bool      // the loops have stopped; the locks may still be being saved
+	Stopped      bool      // the loops have stopped; saving the locks may be unfinished
 	PausedUntil  time.Time // the end of the pause after a crash, in which no key is granted; zero without one
 	StateError   string    // why STATE_DIR cannot be written; empty if it can
-	Epoch        uint64    // the leadership epoch on a cluster's leader; else 0
+	Epoch        uint64    // numbers the leader's period of leadership; 0 on other nodes
 	Loops        []LoopSnapshot
 	Gauges       []Gauge
 	MaxWaiters   int          // limit of waiters per key
@@ -57,7 +57,7 @@ type Snapshot struct {
 	AcceptErrors uint64       // connections that could not be accepted or polled, as when descriptors run out
 	TLS          *TLSSnapshot // nil without TLS
 	Threads      int          // threads that run loops now
-	Busy         float64      // the fraction of the last second, or less, that the busiest thread worked
+	Busy         float64      // the busiest thread's working fraction, over the last second or less
 	Moves        uint64       // how often a loop has moved to another thread
 	V3           *V3          // nil without protocol 3
 	Panics       uint64       // recovered panics; each closed the session being served, or stopped a cluster node

@@ -11,8 +11,8 @@ import (
 
 // A client whose connection has died silently must be able to reconnect, even if the dead connection still
 // counts against its user's max_connections. So a connection beyond that limit is let in as a surplus session.
-// It may only send its hellos, the frames that state its client id and channel (channels.go), and stays open
-// only if it can replace a connection of the same client (E12.4).
+// It may only send its hellos, the frames that state its client id and its channel: a series of connections
+// with rising generations (channels.go). It stays open only if it can replace one of the same client (E12.4).
 
 // tenantClients indexes a user's sessions by client id. It is safe for concurrent use. On the request path,
 // only a connection's first requests take the mutex.
@@ -101,8 +101,8 @@ type replacement struct {
 	channel, generation uint32
 }
 
-// try checks the candidate for this step on the candidate's loop, and goes on with the next. The first round
-// accepts only a predecessor, and the second also a silent session. Any loop may call it.
+// try checks the candidate for this step on the candidate's loop, and goes on with the next. The steps visit the
+// candidates twice: first for a predecessor, then also for a silent session. Any loop may call it.
 func (r *replacement) try(step int) {
 	if step == 2*len(r.candidates) {
 		r.loop.do(func() { r.finish(false) })
@@ -116,7 +116,7 @@ func (r *replacement) try(step int) {
 			r.try(step + 1)
 			return
 		}
-		former.identity.counted = false
+		former.identity.counted = false // the surplus session inherits its permit
 		other.endSession(former, EndReset)
 		r.loop.do(func() { r.finish(true) })
 	})
@@ -126,6 +126,7 @@ func (r *replacement) replaces(l *loop, former *session, ifSilent bool) bool {
 	if t := former.channelEntry; t != nil && r.hasChannel && t.channel.number == r.channel {
 		return t.generation <= r.generation
 	}
+	// former is not silent if it awaits an answer, or if its input is paused while its output is not blocked.
 	return ifSilent && former.inFlight == 0 && (former.pause == running || former.out.blocked) && l.now.Sub(former.lastReadAt) >= silenceTimeout
 }
 
@@ -135,7 +136,7 @@ func (r *replacement) finish(inherited bool) {
 	l, s := r.loop, r.session
 	switch {
 	case s.state != open && inherited:
-		s.identity.connections.Add(-1)
+		s.identity.connections.Add(-1) // s has closed: return the permit
 	case s.state != open:
 	case inherited || s.identity.connections.Take():
 		s.surplus, s.identity.counted = false, true

@@ -8,20 +8,20 @@ import (
 	"ticketing.example/lease"
 )
 
-// waiter is an attempt (an acquire request) in a key's FIFO queue. Unless it belongs to a key set, it is also
-// in its session's list, so that a disconnect can remove it. Both lists are linked by indexes in
-// Shard.waiters. 80 bytes.
+// waiter is an attempt (an acquire request) in a key's FIFO queue. Unless it belongs to a set (an acquire of
+// several keys), it is also in the list of its session (client connection), so that a disconnect can remove it.
+// Both lists are linked by indexes in Shard.waiters. 80 bytes.
 type waiter struct {
 	holder
 	session            Session
-	since              lease.Instant // arrival time minus Attempt.Waited; ascends along a queue
+	since              lease.Instant // arrival time, backdated by Attempt.Waited; ascends along a queue
 	deadline           lease.Instant // when the wait times out
 	entry              uint32        // the entry of the awaited key
 	part               uint32        // index in Shard.parts if it waits on behalf of a set; else 0
 	next, prev         uint32        // neighbours in the queue; 0 at its ends
 	sessNext, sessPrev uint32        // neighbours in the list of its session; 0 at its ends
 	timer              lease.Timer   // fires at deadline
-	limit              uint16
+	limit              uint16        // this and the rest are as in Attempt
 	leaseSeconds       uint8
 	tag                uint8
 	mixLimits          bool
@@ -33,7 +33,7 @@ type sessionAttempts struct {
 	sets    *set
 }
 
-// park queues an attempt for a held key. It returns Parked, or why the attempt cannot wait.
+// park queues an attempt for the held key whose entry e has index i. It returns Parked, or why it cannot wait.
 func (s *Shard) park(now lease.Instant, a *Attempt, part, i uint32, e *entry) Outcome {
 	x := s.ensureExtra(e)
 	switch {
@@ -69,7 +69,7 @@ func (s *Shard) park(now lease.Instant, a *Attempt, part, i uint32, e *entry) Ou
 	x.waiters++
 	s.awaitedLeases[w.leaseSeconds]++
 	s.scheduleExpiry(i, e)
-	if w.client != 0 {
+	if w.client != 0 { // an identified client can cancel the attempt
 		s.indexAttempt(e, &w.holder, j|waiterBit)
 	}
 	if part != 0 {
@@ -80,7 +80,7 @@ func (s *Shard) park(now lease.Instant, a *Attempt, part, i uint32, e *entry) Ou
 	return Parked
 }
 
-// isFirst reports whether no waiter of a key is ahead of an attempt.
+// isFirst reports whether a key's queue is empty, or the attempt can wait and is backdated to before its head.
 func (s *Shard) isFirst(now lease.Instant, a *Attempt, e *entry) bool {
 	head := s.readExtra(e).head
 	return head == 0 || a.Waited > 0 && a.wait() > 0 && now.Add(-a.Waited) < s.waiters.At(head).since
@@ -152,12 +152,11 @@ func (s *Shard) timeOut(j uint32, w *waiter, e *entry) {
 	s.endWait(j, w, e, s.timeoutOutcome(w.deadline, e, w.limit, w.mixLimits), 0)
 }
 
-// RemoveWaiters removes all waiters of a closed session (client connection), without events (§3.7). The
-// session's grants stay, and other waiters keep their order. A set that is Pending still gets its first
-// answer.
+// RemoveWaiters removes all waiters of a closed session, without events (§3.7). The session's grants stay, and
+// other waiters keep their order. A set that has had no answer still gets its first.
 func (s *Shard) RemoveWaiters(now lease.Instant, ended Session) { s.leave(now, ended, leftSilently) }
 
-// Dismiss is RemoveWaiters, with the event Undone for each waiter.
+// Dismiss is RemoveWaiters, with the event Undone (not executed) for each waiter.
 func (s *Shard) Dismiss(now lease.Instant, ended Session) { s.leave(now, ended, dismissed) }
 
 // departure says whether an attempt's session has closed, and if so whether the attempt gets an answer.
@@ -208,7 +207,7 @@ func (s *Shard) DismissAll(wanted func(tag uint8) bool) {
 		}
 	})
 	for _, p := range s.parts.items {
-		if p != nil && p == &p.set.parts[0] && p.set.state == reserving {
+		if p != nil && p == &p.set.parts[0] && p.set.state == reserving { // once per set
 			s.answerSet(p.set, Undone, 0)
 		}
 	}
@@ -245,8 +244,8 @@ func (s *Shard) leaveSession(w *waiter) {
 	}
 }
 
-// checkSession asserts in debug builds that a slot's list has no waiter of the slot's previous session:
-// RemoveWaiters must precede all commands of the next one.
+// checkSession asserts in debug builds that w belongs to want. Sessions reuse slots, so RemoveWaiters must
+// precede all commands of a slot's next session.
 func checkSession(w *waiter, want Session) {
 	if invariants.Debug && w.session != want {
 		panic(fmt.Sprintf("shard: a waiter of %+v among those of %+v", w.session, want))

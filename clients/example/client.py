@@ -61,7 +61,7 @@ class Client:
         self.addresses, self.secret, self.owner = addresses, secret, 0
 
     def call(self, make_frame, number, key, deadline, resendable):
-        """Send a request with this owner ID or token (number). Return its send time, and the reply's op and header."""
+        """Send make_frame(seconds left); number is its ID or token. Return the send time, the reply's op and header."""
         addresses, reason = list(self.addresses), "no answer"
         while clock() < deadline and reason != "auth_failed":
             addresses.append(addresses.pop(0))  # round robin
@@ -101,7 +101,7 @@ class Client:
             raise NotExecuted("a duration is out of range")
         if not 1 <= len(name) <= 128 or set(name) & set(b" \r\n"):
             raise NotExecuted("the key is not allowed")
-        self.owner += 1
+        self.owner += 1  # the acquire's ID
         owner = struct.pack(">Q", self.owner)
         sent, op, header = self.call(
             lambda left: struct.pack("cBB", b"A", left if wait else 0, seconds) + owner + name + b"\n",

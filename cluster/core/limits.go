@@ -13,21 +13,20 @@ const (
 
 	electionTicks   = 10 // election timeout; Raft randomizes it up to twice this value
 	heartbeatTicks  = 1
-	transferTicks   = 2 * electionTicks // time for pending proposals to commit before a transfer is aborted
+	transferTicks   = 2 * electionTicks // time for pending proposals to commit before a leadership transfer is aborted
 	promoteTicks    = 4                 // interval between checks for learners to promote
-	clockEntryTicks = 16                // longest interval between entries while keys are held (clock.go)
+	clockEntryTicks = 16                // longest interval between log entries while keys are held (clock.go)
 )
 
-// leadershipValidFor is how long a leader can rely on its leadership after a quorum has heard from it. It is one
-// tick less than the election timeout, before which those followers elect no other node.
+// leadershipValidFor is how long a leader can rely on its leadership after a quorum has heard from it. Those
+// followers elect no other node for an election timeout; this is one tick less.
 const leadershipValidFor = (electionTicks - 1) * TickMillis * time.Millisecond
 
 const (
-	// maxEntry is the size in bytes at which an entry is closed; further turns (turns.go) go into the next entry.
+	// maxEntry is the size in bytes at which a log entry is full; further decisions go into the next (turns.go).
 	maxEntry = 1 << 20
 
-	// maxMessage bounds the entries of one message, in bytes; one entry may be
-	// larger.
+	// maxMessage bounds the entries of one message, in bytes; a single entry may be larger.
 	maxMessage = 1 << 20
 
 	// maxInflight bounds the unacknowledged messages to a follower, and maxInflightBytes their entries, so
@@ -36,7 +35,7 @@ const (
 	maxInflightBytes = 4 << 20
 
 	// maxUncommitted bounds the bytes of uncommitted entries. Beyond it, Raft drops proposals and the leader
-	// stops serving. It is four times what the loops can submit (see the package comment), so releases and
+	// stops serving. It is four times what the event loops can submit (see the package comment), so unlocks and
 	// expiries still fit when no more acquires are admitted.
 	maxUncommitted = 64 << 20
 

@@ -28,7 +28,7 @@ type Held struct {
 	Key   string // a key set has spaces between its keys
 	Token uint64
 	Lease time.Duration // total duration from the grant to the expiry
-	Ends  time.Duration // the expiry, in cluster time
+	Ends  time.Duration // the expiry, on the cluster's replicated clock
 	replica.Terms
 }
 
@@ -73,6 +73,7 @@ func (s *holds) check(h *hold, mix bool) error {
 		}
 		holders := s.shared[key]
 		for _, other := range holders { // any one holder is enough (see mayShare), which keeps the cost constant
+			// h needs a new token, a compatible limit, and fewer holders than its limit.
 			if _, twice := holders[h.Token]; twice || !mayShare(other.Limit, h.Limit, mix) || len(holders) >= int(h.Limit) {
 				return misfit("grant of key %q to token %d with limit %d, held by %d with limit %d", key, h.Token, h.Limit, len(holders), other.Limit)
 			}
@@ -93,7 +94,7 @@ func (s *holds) add(h *hold) {
 	h.hash = hashHold(&h.Held)
 	s.hash ^= h.hash
 	s.count++
-	if h.Limit != 0 {
+	if h.Limit != 0 { // shared
 		if s.shared[h.Key] == nil {
 			s.shared[h.Key] = map[uint64]*hold{}
 		}

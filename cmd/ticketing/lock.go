@@ -25,12 +25,12 @@ const (
 	keyVariable   = "TICKETING_KEY"
 	tokenVariable = "TICKETING_TOKEN"
 	// outerVariable lists the keys of enclosing lock commands. It starts with an underscore because earlier
-	// releases refuse unknown TICKETING_ variables.
+	// versions refuse unknown TICKETING_ variables.
 	outerVariable = "_TICKETING_OUTER_KEYS"
 )
 
-// maxKillMargin caps how long before the lease's expiry SIGKILL is sent, which is otherwise a tenth of the
-// lease. The margin ensures that no process is left when the next client gets the key.
+// maxKillMargin caps the time from SIGKILL to the lease's expiry, which is otherwise a tenth of the lease. The
+// margin ensures that no process is left when the next client gets the key.
 const maxKillMargin = 500 * time.Millisecond
 
 // lockCmd implements "ticketing lock KEY -- CMD". This file acquires, extends and releases the keys. Package
@@ -73,6 +73,7 @@ func (c *lockCmd) Run(ctx context.Context, p *process) error {
 	if err != nil {
 		return settingFailed(err)
 	}
+	// A grant counts only if MinWorkBudget of its lease is left.
 	c.MinWorkBudget = max(c.MinWorkBudget, setting.Seconds(c.Lease.Value.Whole()/4)) // leave time to renew (client rules §8.4)
 	for _, key := range c.Also {
 		if strings.Contains(key, ",") {
@@ -166,7 +167,7 @@ func (c *lockCmd) keep(ctx context.Context, p *process, all client.Tickets) (sta
 }
 
 // resolveKeep sets the defaults of --wait and --lease, which depend on --keep. It refuses a wait as long as
-// --keep: such a client would outwait another host's kept lock, and run CMD a second time.
+// --keep: it would outlast the lock that another host has left after its run, and CMD would run again.
 func (c *lockCmd) resolveKeep() error {
 	keep := time.Duration(c.Keep)
 	if keep == 0 {
@@ -182,7 +183,7 @@ func (c *lockCmd) resolveKeep() error {
 	return nil
 }
 
-// longestLease is the default lease, because lock releases the key as soon as CMD exits.
+// longestLease is the default lease. That is harmless, because lock releases the key as soon as CMD exits.
 const longestLease = codec.MaxLease * time.Second
 
 // extendDelay is how long CMD runs before lock starts to extend the lease; most commands have exited by then.
@@ -243,6 +244,7 @@ func (c *lockCmd) options() []client.Option {
 	return opts
 }
 
+// job tells the guard how to run CMD, and which commands release the keys.
 func (c *lockCmd) job(all client.Tickets, path string, argv, environ []string) guard.Job {
 	lease := c.Lease.Value.Whole()
 	job := guard.Job{Path: path, Argv: argv, KillMargin: min(lease/10, maxKillMargin), Grace: min(time.Duration(c.Grace), lease/4), Keep: c.Keep != 0}

@@ -6,8 +6,8 @@ import (
 	"ticketing.example/auth"
 )
 
-// IsOld reports whether a secret is being rotated out or was removed by a reload. Clients use the first
-// secret of a file, so any other is old. Without ACCESS_FILE, p is nil, and plain has the accepted secrets.
+// IsOld reports whether a secret is being rotated out or was removed by a reload. A user's first secret is the
+// one that clients use, so any other is old. Without ACCESS_FILE, p is nil, and plain has the accepted secrets.
 func (p *Policy) IsOld(secret []byte, plain *auth.Secrets) bool {
 	hash := hashOf(secret)
 	if p == nil {
@@ -21,5 +21,5 @@ func (p *Policy) IsOld(secret []byte, plain *auth.Secrets) bool {
 	return p.logins[slices.IndexFunc(p.logins, func(l *Login) bool { return l.User == used.User })].hash != hash
 }
 
-// Secret returns the secret of a login.
+// Secret returns the one secret that this login of a user stands for.
 func (l *Login) Secret() *auth.Secrets { return l.secret }

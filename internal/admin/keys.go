@@ -20,7 +20,6 @@ import (
 // This file serves /keys, which lists the held keys, and /keys/free. A loop.Lock is one hold of one key, so a
 // semaphore or read lock appears once for each holder.
 
-// Limits of /keys.
 const (
 	defaultPageSize = 100
 	maxPageSize     = 1000
@@ -42,7 +41,7 @@ var keyOrders = map[string]func(a, b *loop.Lock) int{
 	},
 }
 
-// gaveUpRank is 1 if a client has given up on the key, which shows contention even without a queue; else 0.
+// gaveUpRank is 1 if a client has stopped waiting for the key, which shows contention without a queue; else 0.
 func gaveUpRank(lock *loop.Lock) float64 { return oneIf(!lock.GaveUp.IsZero()) }
 
 // handleKeys answers with a page of held keys, or with one key and its queue.
@@ -84,7 +83,7 @@ func (s *Server) writeKeys(w http.ResponseWriter, answer *api.Keys, err error) {
 type keySearch struct {
 	text           string // substring of the key, in lower case
 	search         string // substring of the key, the holder or its user, in lower case
-	prefix, holder string // see api.FreeMatching
+	prefix, holder string // the key's prefix; a substring of holderName
 	order          func(a, b *loop.Lock) int
 	offset, limit  int
 }
@@ -137,7 +136,7 @@ func (s *Server) eachKey(ctx context.Context, matches func(*loop.Lock) bool, f f
 		loop.Lock
 		matched bool
 	}
-	shared := map[string]*holder{}
+	shared := map[string]*holder{} // the best holder so far, for keys with several
 	err := s.source.Locks(ctx, func(one *loop.Lock) {
 		switch best, matched := shared[string(one.Key)], matches(one); {
 		case best == nil && one.Holders <= 1:
@@ -205,7 +204,7 @@ func (s *Server) oneKey(ctx context.Context, key string) (*api.Keys, error) {
 	if lock.Reserved {
 		one.Awaits = s.awaitedBy(ctx, &lock)
 	}
-	if lock.Holders > 0 {
+	if lock.Holders > 0 { // a semaphore or read lock
 		shares, err := s.source.Holders(ctx, key, maxQueue)
 		if err != nil {
 			return nil, err
@@ -224,8 +223,8 @@ func (s *Server) oneKey(ctx context.Context, key string) (*api.Keys, error) {
 	return answer, nil
 }
 
-// awaitedBy returns the key that a key set is waiting for. A set reserves its keys one by one before it is
-// granted, so this is the first key that it has not reserved yet.
+// awaitedBy returns the key that an acquire of several keys (a set) is waiting for. It reserves them one by one,
+// so this is the first that it has not reserved yet.
 func (s *Server) awaitedBy(ctx context.Context, reservation *loop.Lock) string {
 	for _, key := range reservation.Set {
 		if l, _, _, err := s.source.Lock(ctx, key, 0); err == nil && (!l.Reserved || l.Owner != reservation.Owner || l.Connection != reservation.Connection) {
@@ -242,6 +241,7 @@ func (s *Server) describeKey(lock *loop.Lock, now time.Time) api.Key {
 		Granted: lock.Granted, GaveUp: lock.GaveUp, LeftSeconds: max(0, lock.Ends.Sub(now).Seconds()), Waiters: lock.Waiters,
 		Name: lock.Name, User: lock.User, Mode: api.ModeOf(lock.Limit), Holders: lock.Holders, Set: lock.Set, Kept: lock.Kept, Reserved: lock.Reserved,
 	}
+	// Owner, the acquire's ID, is shown if the holder is known and no crash has lost the ID.
 	if !lock.OwnerLost && (lock.Connection != 0 || lock.Name != "") {
 		k.Owner = &lock.Owner
 	}

@@ -27,7 +27,7 @@ type Agent interface {
 // a report.
 type Request struct {
 	Lock  *Options        `json:"lock,omitempty"`
-	Check *prepare.Bundle `json:"check,omitempty"`
+	Check *prepare.Bundle `json:"check,omitempty"` // files to validate and later install
 	Step  *plan.Step      `json:"step,omitempty"`
 
 	Bootstrapped bool `json:"bootstrapped,omitempty"` // tells the node to record that the cluster exists
@@ -36,11 +36,10 @@ type Request struct {
 // Options apply to a whole run.
 type Options struct {
 	DryRun  bool          `json:"dry_run"`
-	NoStart bool          `json:"no_start"`
-	Timeout time.Duration `json:"timeout"` // limits each wait
+	NoStart bool          `json:"no_start"` // only install the files
+	Timeout time.Duration `json:"timeout"`  // limits each wait
 }
 
-// Response is the result of a request.
 type Response struct {
 	Error       string       `json:"error,omitempty"`
 	Busy        bool         `json:"busy,omitempty"`     // Error is set because another run holds the lock

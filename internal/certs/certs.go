@@ -34,10 +34,10 @@ type Certificate struct {
 	hosts      []string // empty for a client certificate
 	alsoClient bool     // valid for both server and client authentication
 
-	former []string // hosts that Update adds when it issues the certificate, and does not require
+	former []string // earlier hosts, which Update includes in a new certificate, but does not require of an existing one
 }
 
-// Keeping returns w with former hosts, by which other nodes may still know this node.
+// Keeping returns w with the node's former hosts, by which other nodes may still know it.
 func (w Certificate) Keeping(former []string) Certificate {
 	w.former = former
 	return w
@@ -58,8 +58,8 @@ func Client(name string) Certificate {
 	return Certificate{file: name + "-client", issuer: clientsCA, name: name}
 }
 
-// Make writes the certificates, and any missing CA, to dir, and returns a line about each. If it fails, it
-// removes the files that it has created.
+// Make writes the certificates, which expire after valid, and any missing CA to dir. It returns a line about
+// each. If it fails, it removes the files that it has created.
 func Make(dir string, all []Certificate, valid time.Duration) (made []string, err error) {
 	d := &directory{dir: dir, now: time.Now().Truncate(time.Second), valid: valid} // certificates have whole seconds
 	if err := d.check(all); err != nil {

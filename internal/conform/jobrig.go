@@ -13,16 +13,16 @@ import (
 const (
 	// shortLease is for jobs whose renewals or expiry a case waits for.
 	shortLease seconds = 3
-	keepTime   seconds = 600
+	keepTime   seconds = 600 // for the keep option: how long the key stays locked, even after the work
 )
 
-// renewal is a request kind, like stepKeep and stepRelease.
+// renewal is the request that extends a lease during the work.
 const renewal = "renewal"
 
 // kindOf returns stepKeep, stepRelease, renewal, or "" for any other request.
 func kindOf(f scripted.Frame) string {
 	switch {
-	case f.ID == 0:
+	case f.ID == 0: // a probe: a release of token 0
 		return ""
 	case f.Op == codec.OpRelease:
 		return stepRelease
@@ -34,7 +34,8 @@ func kindOf(f scripted.Frame) string {
 	return ""
 }
 
-// openJobs opens a client, and skips the case unless the driver supports jobs.
+// openJobs opens a client, and skips the case unless the driver (the program that wraps the client) supports
+// jobs. It returns the driver's declared deviations from the model.
 func (r *run) openJobs(q request) differences {
 	q.Do = "open"
 	rep := r.dispatch(q, "open").wantWithin(6*defaultTimeout, done)
@@ -63,7 +64,7 @@ type job struct {
 	answers map[string][]scripted.Order // keyed by request kind; the last order repeats
 }
 
-// newJob opens the client. The job has not begun.
+// newJob opens the client, and a server with level 2 of the protocol extensions. f selects the client's API.
 func (r *run) newJob(f form) *job {
 	j := &job{server: r.serverAt(2), model: model{form: f, state: stateHeld}, answers: map[string][]scripted.Order{}}
 	j.server.Otherwise(scripted.Choose(j.nextAnswer))
@@ -167,7 +168,8 @@ func (j *job) wantStep(q request, result string) {
 	}
 }
 
-// checkTicket compares the work's view of its ticket with the model. It waits for a stop signal that is due.
+// checkTicket compares the work's view of its lock with the model, and records the token. It waits for a stop
+// signal that is due.
 func (j *job) checkTicket() {
 	rep := j.step(request{Step: stepLook})
 	if j.stopSignals > 0 && rep.Told == 0 {
@@ -182,7 +184,8 @@ func (j *job) checkTicket() {
 	}
 }
 
-// end finishes the work with lastStep, and requires this result of the job.
+// end finishes the work with lastStep, and requires this result of the job. If a further step is answered, the
+// client has run the work again, which needs a new lock.
 func (j *job) end(lastStep, result string) {
 	j.queue(request{Step: lastStep})
 	rep, again := j.await(j.queue(request{Step: stepLook}))
@@ -207,7 +210,7 @@ func (j *job) wantRenewals(continues bool) {
 		j.awaitSent(renewal)
 		return
 	}
-	time.Sleep(shortLease.duration() * 4 / 10)
+	time.Sleep(shortLease.duration() * 4 / 10) // a renewal is due after a third
 	if slices.Contains(j.takeSent(), renewal) {
 		j.r.fail("the lease is still renewed")
 	}

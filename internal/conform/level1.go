@@ -10,7 +10,8 @@ import (
 	"ticketing.example/codec"
 )
 
-// openLevel1 opens a client, and skips the case unless it has the protocol extensions.
+// openLevel1 opens a client with this holder name, and skips the case unless it has level 1, the first version,
+// of the protocol extensions.
 func (r *run) openLevel1(s *server, name string) {
 	if !r.dispatch(request{Do: "open", Addresses: []string{s.addr}, Name: name}, "open").wantWithin(6*defaultTimeout, done).Extensions {
 		panic(failure{unsupportedError("the protocol extensions")})
@@ -45,7 +46,9 @@ func longKeys(n int) (keys []string) {
 	return keys
 }
 
-// level1Cases test the optional protocol extensions: semaphores, read locks, sets, long waits, names and cancels.
+// level1Cases test the optional protocol extensions. The frame K extends a lease. X also states the holder limit,
+// and whether the key is kept: left locked after the work. U refuses an acquire after a crash, and V one that a
+// cluster member is too old for.
 var level1Cases = []Case{
 	{
 		Name: "a semaphore admits its limit, and each further caller is one waiter",
@@ -83,8 +86,9 @@ var level1Cases = []Case{
 		Why:  "The server closes a connection that sends them in another order.",
 		run: func(r *run) {
 			s := r.serveLevel1()
+			// The last two keys sort differently in UTF-16 and UTF-8.
 			for _, keys := range [][]string{longKeys(codec.MaxSetKeys), {"𝛑", "\uffee"}} {
-				s.Hold(keys[0], time.Second) // long enough for a probe
+				s.Hold(keys[0], time.Second) // long enough for a probe, which a waiting client sends
 				set := r.acquireWith(request{Keys: keys, Lease: new(seconds(5))})
 				set.want(granted)
 				r.awaitFirst(s, codec.OpAcquire, codec.JoinKeys(keys...))

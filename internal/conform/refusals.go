@@ -53,7 +53,7 @@ var refusalCases = []Case{
 		Rule: "client-rules.md §4",
 		Why:  "Every idle client would keep the remaining servers busy with connections that nobody needs.",
 		run: func(r *run) {
-			var down atomic.Bool
+			var down atomic.Bool // new connections are closed; open ones get no replies
 			var lastDial atomic.Pointer[time.Time]
 			s := r.serverAt(2)
 			accept := func(conn net.Conn) {

@@ -37,15 +37,15 @@ const (
 const (
 	maxHeaderBytes = 8 << 10
 	maxBodyBytes   = 64 << 10
-	usualBodyBytes = 512     // bodies up to this size get their buffer before they arrive
+	usualBodyBytes = 512     // up to this size, the buffer is allocated in advance
 	smallBodyBytes = 4 << 10 // enough for the largest key set
 	maxLargeBodies = 64      // larger bodies that may be read at once; bounds the memory of slow senders
 
 	headerTimeout      = 5 * time.Second  // also for the TLS handshake
 	readTimeout        = 10 * time.Second // for the whole request
 	writeTimeout       = 10 * time.Second
-	idleTimeout        = 2 * time.Minute // above the minute for which proxies usually keep a connection
-	shutdownGrace      = 500 * time.Millisecond
+	idleTimeout        = 2 * time.Minute        // above the minute for which proxies usually keep a connection
+	shutdownGrace      = 500 * time.Millisecond // until requests are cancelled at shutdown
 	readyTimeout       = 500 * time.Millisecond
 	redialDelay        = 25 * time.Millisecond
 	spareProcessorTime = 15 * time.Minute // how long a request keeps a spare Go processor for the next one (package procs)
@@ -54,7 +54,6 @@ const (
 //go:embed openapi.json
 var openAPI []byte
 
-// Config configures a Gateway.
 type Config struct {
 	Dial        func(context.Context) (net.Conn, error) // dials the leader, without TLS or secret; the connection closes on failover
 	Ready       func() bool
@@ -65,8 +64,8 @@ type Config struct {
 	Denied      func(user, key, client string) // counts and logs a denied request; required with Access
 	OldSecret   func(user, client string)      // called for each request with a secret that is being rotated out; may be nil
 	TLS         *tls.Config                    // nil: plain HTTP
-	Connections int
-	Waiters     int // maximum waiting acquires; lowered to leave an eighth of the connections to other requests
+	Connections int                            // maximum open HTTP connections
+	Waiters     int                            // maximum waiting acquires; at most 7/8 of Connections, to leave room for others
 	Processors  *procs.Governor
 	Logger      *slog.Logger
 }
@@ -81,10 +80,10 @@ type Gateway struct {
 	tls              atomic.Pointer[tls.Config]
 	connections      *connlimit.Limiter
 	pools            pools
-	acquires, others queue
+	acquires, others queue // the users' queues, by kind of request
 	extensionLocks   extensionLocks
 	waitingUsers     waitingUsers
-	waiters          atomic.Int64
+	waiters          atomic.Int64 // waiting acquires
 	largeBodies      atomic.Int64
 	dialFailed       atomic.Bool // the most recent dial failed
 }
@@ -114,7 +113,7 @@ func (g *Gateway) SetSecrets(secrets *auth.Secrets) { g.secrets.Store(secrets) }
 // SetTLS replaces the certificates that new connections use.
 func (g *Gateway) SetTLS(cfg *tls.Config) {
 	cfg = cfg.Clone()
-	cfg.NextProtos = []string{"http/1.1"} // one request per connection, so one limit bounds both
+	cfg.NextProtos = []string{"http/1.1"} // one request at a time per connection, so Connections bounds requests too
 	cfg.SessionTicketsDisabled = true     // a resumed session would outlive a replaced CA
 	g.tls.Store(cfg)
 }
@@ -153,14 +152,14 @@ func (g *Gateway) Serve(ctx context.Context, ln net.Listener) error {
 	case <-ctx.Done():
 	}
 	defer time.AfterFunc(shutdownGrace, func() { cancel(errStopping); g.locks.Close() }).Stop()
-	grace, done := context.WithTimeout(context.Background(), 4*shutdownGrace)
+	grace, done := context.WithTimeout(context.Background(), 4*shutdownGrace) // cancelled requests need time to answer
 	defer done()
 	_ = server.Shutdown(grace) // Close cuts off the rest
 	return nil
 }
 
-// connect creates the Go client. Supervised tells it that the connection closes when the leader changes, so it
-// need not give up on slow replies.
+// connect creates the Go client, with a dummy address. Supervised tells it that the connection closes when the
+// leader changes, so it need not give up on slow replies.
 func (g *Gateway) connect() (err error) {
 	g.locks, err = client.New(client.Config{Addrs: []string{"leader:1"}, DialContext: g.dial, Name: g.cfg.Name, Sessions: 1, Supervised: true})
 	return err

@@ -9,11 +9,11 @@ import (
 )
 
 // While an acquire waits, the Go client periodically sends a probe: a release of token 0 for the same key.
-// A reply before the grant shows that the grant had not happened yet, so the lease can be counted from when
-// the probe was sent (client rules §2.11). The interval is a tenth to a third of the lease.
+// A reply before the grant shows that the lease had not begun, so the client counts the lease from when it sent
+// the probe (client rules §2.11). The interval is a tenth to a third of the lease.
 //
 // A probe costs the leader as much as any request, so it goes through its user's queue of acquires
-// (queue.go). Delaying it is safe: the lease is then counted from an earlier instant.
+// (queue.go). Delaying it is safe: the client only underestimates its lease.
 
 // waitingUsers maps each key or key set to the user that most recently began to wait for it. Probes for those
 // keys are charged to that user.
@@ -64,7 +64,7 @@ func (c *attributingConn) queueProbe(command *codec.Command, frame []byte) bool 
 	first, _, _ := strings.Cut(string(command.Keys), " ")
 	frame = bytes.Clone(frame)
 	go func() {
-		// Only the client sees the reply, so queue.reclaim releases the permit.
+		// enter takes a permit of the queue. Only the Go client sees the reply, so queue.reclaim returns the permit.
 		if _, err := c.g.acquires.enter(c.ctx, user, first, seconds(codec.MaxLongWait)); err == nil {
 			c.lock()
 			defer c.unlock()

@@ -14,8 +14,8 @@ import (
 
 // result is the body of a successful response.
 type result struct {
-	Token       uint64 `json:"token,string,omitempty"`
-	ValidMillis int64  `json:"valid_ms,omitempty"`
+	Token       uint64 `json:"token,string,omitempty"` // fencing token
+	ValidMillis int64  `json:"valid_ms,omitempty"`     // how long the lease lasts
 }
 
 // problem is an error response in the format of RFC 9457 (problem details).
@@ -70,7 +70,7 @@ func problemOf(err error) *problem {
 	switch {
 	case errors.Is(err, client.ErrNotSent):
 		return notExecuted(err)
-	case !ok || call.Class == client.ClassIndeterminate || call.Retried:
+	case !ok || call.Class == client.ClassIndeterminate || call.Retried: // an earlier copy may have succeeded
 		return indeterminate.because("the request may have been executed: %s", reasonOf(err, "no reply from the leader"))
 	case errors.Is(err, client.ErrHeld):
 		return timeout.because("timed out waiting for the lock%s", holderOf(err))
@@ -96,8 +96,8 @@ func holderOf(err error) string {
 	if !ok {
 		return ""
 	}
-	holder.Info.Own = false // all HTTP callers share one client, so Own means nothing
-	if holder.OtherLimit > 0 {
+	holder.Info.Own = false    // Own means "held by this client", which all HTTP callers share
+	if holder.OtherLimit > 0 { // the semaphore's holders use another limit
 		return ": " + holder.Error() + " (mix_limits)"
 	}
 	return ": " + holder.Error()

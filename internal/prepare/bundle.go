@@ -15,7 +15,7 @@ import (
 )
 
 const (
-	// ManifestFile describes a node's folder, and is not installed.
+	// ManifestFile describes a node's folder, the files that "cluster prepare" writes for it. It is not installed.
 	ManifestFile = "manifest.json"
 	// InstalledFile is the file in Etc where a node records what was installed.
 	InstalledFile = "installed.json"
@@ -23,9 +23,9 @@ const (
 
 // Manifest is what a node must know about the configuration directory that its folder came from.
 type Manifest struct {
-	Revisions    []string `json:"revisions"`
-	Bootstrapped bool     `json:"bootstrapped"`
-	Others       []string `json:"others"` // the peer addresses of the other nodes
+	Revisions    []string `json:"revisions"`    // an ID for each change, oldest first
+	Bootstrapped bool     `json:"bootstrapped"` // the cluster is known to exist
+	Others       []string `json:"others"`       // the peer addresses of the other nodes
 	Names        []string `json:"files"`
 }
 
@@ -56,7 +56,7 @@ func ReadBundle(dir string) (*Bundle, error) {
 	return b, nil
 }
 
-// Validate reports a bundle that cluster prepare cannot have written.
+// Validate rejects a bundle that "cluster prepare" cannot have written.
 func (b *Bundle) Validate() error {
 	for name := range b.Files {
 		if !filepath.IsLocal(name) || name == InstalledFile {
@@ -69,10 +69,9 @@ func (b *Bundle) Validate() error {
 	return nil
 }
 
-// Settings parses the bundle's environment file.
 func (b *Bundle) Settings() Settings { return ParseSettings(b.Files[EnvFile]) }
 
-// Joining returns a copy of the folder that cannot bootstrap a cluster.
+// Joining returns a copy whose node cannot bootstrap a cluster.
 func (b *Bundle) Joining() *Bundle {
 	files := maps.Clone(b.Files)
 	files[EnvFile] = WithJoin(files[EnvFile])

@@ -48,6 +48,7 @@ func (p *Prefixes) build(from, to int) link {
 		return link(1 + from)
 	}
 	var b branch
+	// The prefixes are sorted, so all share the bytes that the first and the last share.
 	for p.all[from][b.offset] == p.all[to-1][b.offset] {
 		b.offset++
 	}
@@ -72,7 +73,7 @@ type Pattern struct {
 
 func patternOf(prefix string) Pattern {
 	if len(prefix) > 16 {
-		return Pattern{minKeyLen: math.MaxInt}
+		return Pattern{minKeyLen: math.MaxInt} // matches nothing
 	}
 	var text [16]byte
 	copy(text[:], prefix)

@@ -35,7 +35,6 @@ type Poller struct {
 	tasks []func() error
 }
 
-// OpenPoller returns a Poller without descriptors.
 func OpenPoller() (*Poller, error) { return &Poller{work: sync.Cond{L: &table}}, nil }
 
 // markReady queues f for its poller's next pass. The caller holds table's mutex.
@@ -160,7 +159,6 @@ func Now() (Epoch, error) { return Epoch(time.Now()), nil }
 // Alarm is a timer. Add it to a Poller with EdgeTriggered.
 type Alarm struct{ FD int }
 
-// NewAlarm returns an Alarm that is not set.
 func NewAlarm() (Alarm, error) { return Alarm{open(nil)}, nil }
 
 // Set schedules the alarm for from+after, replacing any earlier setting. A time in the past fires at once.

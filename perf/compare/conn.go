@@ -24,7 +24,7 @@ type conn struct {
 }
 
 func newConn(g *generator, id int) *conn {
-	room := 1
+	room := 1 // the ring's size, a power of two
 	for room < g.depth {
 		room *= 2
 	}
@@ -49,7 +49,8 @@ func (c *conn) first() *slot {
 	return &c.slots[c.awaiting[int(c.head)&(len(c.awaiting)-1)]]
 }
 
-// acquire starts a new attempt in s. Its owner ID packs the connection ID, a sequence number and the slot index.
+// acquire starts a new attempt in s. Its ID, owner, packs the connection ID (16 bits), a sequence number (36)
+// and the slot index (12).
 func (c *conn) acquire(s *slot) {
 	c.next++
 	c.g.acquires++
@@ -65,7 +66,7 @@ func (c *conn) granted(s *slot) error {
 	if g.recording && s.sent >= g.since {
 		record(g.latency, g.now-s.sent)
 	}
-	if g.task != pairing {
+	if g.task != pairing { // the other tasks never release
 		g.filled++
 		s.state = slotIdle
 		if g.task == filling && g.acquires < g.fill {
@@ -83,7 +84,7 @@ func (c *conn) granted(s *slot) error {
 	return nil
 }
 
-// handedOver checks mutual exclusion for the grant of a contended key, and counts the hand-over.
+// handedOver checks mutual exclusion for the grant of a contended key, and counts a change of holder.
 func (g *generator) handedOver(c *conn, s *slot) error {
 	k, me := g.contendedIndex(c, s), int32(c.id*len(c.slots)+int(s.index))
 	if g.holder[k] >= 0 {

@@ -10,8 +10,8 @@ import (
 // measureMemory measures resident bytes per held lock, idle connection and waiter. Each gets a fresh server
 // process, because memory freed by one measurement would hide the allocations of the next.
 func measureMemory(o *options, out *figures) error {
-	const keys = 16
-	connections, waiters := o.size(8000, 1000), o.size(40_960, 10_240)
+	const keys = 16                                                    // the waiters' keys
+	connections, waiters := o.size(8000, 1000), o.size(40_960, 10_240) // full run, quick run
 	for _, s := range o.installed(ticketing(1, highLimits...), redisSetDel, memcached) {
 		name := map[string]string{"": "Ticketing", redisSetDel.program: "Redis", memcached.program: "memcached"}[s.program]
 		lock, err := bytesPerLock(o, s)
@@ -24,13 +24,14 @@ func measureMemory(o *options, out *figures) error {
 		}
 		perLock := out.cell("held lock, of "+thousands(o.lockCount()), name, spreadOf(lock))
 		perConnection := out.cell("idle connection, of "+thousands(connections), name, spreadOf(connection))
+		// Only Ticketing, whose program is "", has targets and a measurement of waiters.
 		if s.program != "" {
 			continue
 		}
 		perLock.atMost(140)
 		perConnection.atMost(800)
 		w := workload{connections: 64, depth: waiters / 64, task: parking, wait: 255, lease: 250, contended: keys, fill: keys}
-		waiter, err := bytesPerItem(o, s, waiters-keys, func(r *rig, p *process) error {
+		waiter, err := bytesPerItem(o, s, waiters-keys, func(r *rig, p *process) error { // one acquire per key is granted
 			g, err := newGenerator(p, s.proto(), w)
 			if err != nil {
 				return err
@@ -58,7 +59,7 @@ func bytesPerLock(o *options, s subject) (float64, error) {
 // bytesPerItem starts a server, calls add to create the given number of items, and returns the growth in RSS
 // per item.
 func bytesPerItem(o *options, s subject, items int, add func(*rig, *process) error) (each float64, err error) {
-	// Ticketing releases the memory of a burst after one idle second.
+	// The RSS must be stable this long: Ticketing frees a burst's memory after one idle second.
 	stableFor := time.Duration(o.size(1500, 200)) * time.Millisecond
 	err = o.withRig(func(r *rig) error {
 		p, err := s.start(r)

@@ -21,7 +21,7 @@ final class BareSocket implements AutoCloseable {
   private final Socket socket;
   private final Caller[] callers;
   private final ByteBuffer input = ByteBuffer.allocate(BUFFER_BYTES).flip();
-  /** Guards itself and hasWriter. */
+  /** Unwritten requests. Also guards hasWriter. */
   private final ByteBuffer output = ByteBuffer.allocate(BUFFER_BYTES);
   private boolean hasWriter;
   private volatile IOException failure;
@@ -35,7 +35,7 @@ final class BareSocket implements AutoCloseable {
   BareSocket(int port, int threads) throws IOException {
     socket = new Socket(InetAddress.getLoopbackAddress(), port);
     socket.setTcpNoDelay(true);
-    socket.getInputStream().readNBytes("none 12345678\n".length());
+    socket.getInputStream().readNBytes("none 12345678\n".length()); // the greeting
     callers = new Caller[threads];
     Arrays.setAll(callers, i -> new Caller());
     if (threads > 1) {
@@ -43,6 +43,7 @@ final class BareSocket implements AutoCloseable {
     }
   }
 
+  /** Sends an acquire (op, wait, lease, ID), then a release (op, token). The sizes include key and newline. */
   void pair(int caller) throws IOException {
     request(caller, ByteBuffer.allocate(14).put((byte) 'A').put((byte) 0).put(LEASE_SECONDS).putLong(caller + 1));
     request(caller, ByteBuffer.allocate(12).put((byte) 'R').putLong(callers[caller].token));
@@ -112,7 +113,7 @@ final class BareSocket implements AutoCloseable {
     if (op != 'A' && op != 'R') {
       throw new ProtocolException("the bare socket got the reply " + (char) op);
     }
-    int headerBytes = op == 'A' ? 16 : 8;
+    int headerBytes = op == 'A' ? 16 : 8; // token, and a grant's ID
     fill(headerBytes + KEY_BYTES + 1);
     int key = input.position() + headerBytes;
     Caller caller = callers[(input.get(key) - 'a') * 26 + input.get(key + 1) - 'a'];
