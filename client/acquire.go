@@ -41,13 +41,13 @@ func (c *Client) acquire(ctx context.Context, key string, params acquireParams, 
 	if params.slots > 0 {
 		return c.acquireSlot(ctx, key, params, minWorkBudget, deadline)
 	}
-	w := waiter{c: c, key: key, acquireParams: params, budget: minWorkBudget, deadline: deadline, start: c.now()}
-	w.flags.shortLease = params.flags.shortLease && params.wait > 0 && params.lease > shortLease
+	w := wait{c: c, key: key, acquireParams: params, budget: minWorkBudget, deadline: deadline, start: c.now()}
+	w.flags.shortLease = params.flags.shortLease && params.wait > 0 && params.lease > maxFirstLease
 	return w.run(ctx)
 }
 
 // attempt sends one acquire request with a new owner ID, and waits for its outcome.
-func (w *waiter) attempt(ctx context.Context) (*Ticket, error) {
+func (w *wait) attempt(ctx context.Context) (*Ticket, error) {
 	c, key, params := w.c, w.key, &w.acquireParams
 	if ctx.Err() != nil {
 		return nil, unsentContextError(ctx, key)
@@ -61,7 +61,7 @@ func (w *waiter) attempt(ctx context.Context) (*Ticket, error) {
 	k.limit, k.holderName, k.flags = params.limit, params.holderName, params.flags
 	k.waitStart, k.isRetry, k.minMaxHold, k.queriedMaxHold = w.start, w.isRetry, params.requiredMaxHold(), w.queriedMaxHold
 	if params.limit > 1 || params.wait > maxWait && !params.flags.isHold || params.holderName != "" || c.cfg.Name != "" {
-		k.minLevel = levelExtended
+		k.minLevel = level1
 	}
 	if end, ok := ctx.Deadline(); ok {
 		k.ctxDeadline = c.now().add(min(time.Until(end), maxLongWait))
@@ -99,18 +99,18 @@ func (w *waiter) attempt(ctx context.Context) (*Ticket, error) {
 }
 
 // prepare extends a short first lease to the full one (ShortFirstLease), and starts renewals for AutoExtend.
-func (w *waiter) prepare(ctx context.Context, t *Ticket) error {
+func (w *wait) prepare(ctx context.Context, t *Ticket) error {
 	if t.lease < w.lease {
-		var since instant
+		var sentAt instant
 		err := t.retryWhileNotStored(ctx, 0, func() (err error) {
-			since, err = t.extend(ctx, t.newRenewal(w.lease, t.expiry()), never)
+			sentAt, err = t.extend(ctx, t.newRenewal(w.lease, t.expiry()), never)
 			return err
 		})
 		if err != nil {
 			return fmt.Errorf("the first lease was not extended: %w", err)
 		}
 		t.lease = w.lease
-		t.expiresAt.Store(int64(since.add(t.lease)))
+		t.expiresAt.Store(int64(sentAt.add(t.lease)))
 		t.c.noteLease(t.expiry())
 	}
 	if err := t.checkBudget(w.budget); err != nil || !w.autoExtend {
@@ -145,7 +145,7 @@ func (c *Client) nextOwner() (uint64, bool) {
 // §2.10).
 func (c *Client) issueTicket(ctx context.Context, k *call, lease, budget time.Duration) (*Ticket, error) {
 	result, cause, key, token, deadline := k.outcome, k.cause, k.key, k.token, k.deadline
-	ends, limit, name := k.since.add(lease), k.limit, k.holderName
+	ends, limit, name := k.sentAt.add(lease), k.limit, k.holderName
 	if k.flags.survives { // a try-lock would still accept this grant, so a short wait does too (§8.4)
 		deadline = max(deadline, k.waitStart.add(immediateTimeout))
 	}
@@ -260,7 +260,7 @@ func (s *session) abandon(k *call) bool {
 	case left:
 		s.closeOrLinger()
 	case tooMany:
-		s.c.deactivate(s, nil)
+		s.c.retire(s, nil)
 	}
 	s.submitCancels()
 	return true

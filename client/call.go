@@ -144,26 +144,26 @@ type call struct {
 
 // request holds a call's arguments, progress and result. It is zeroed when the call is freed.
 type request struct {
-	kind          callKind
-	leaseSeconds  uint8  // acquires only
-	seconds       uint32 // the new lease of an extension
-	immediate     bool   // an acquire with wait 0
-	resent        bool   // an earlier copy of this request may have been executed
-	resends       uint8  // how often the request was resent after a timeout
-	countedAsSent bool   // a compensating release is included in Stats.CompensationsSent
-	postponed     bool   // overdueAt was postponed once already (postponeAfterStall)
-	id            uint64 // owner ID of an acquire, cancel or inspect; otherwise the token
-	key           string
-	deadline      instant // the call's own timeout (§2.1, §3.1)
-	ctxDeadline   instant // the server is not asked to queue an acquire beyond this
-	since         instant // when the request was sent; probes advance it, because a grant's lease counts from it (probe.go)
-	probeAt       instant // when an acquire's next probe is due; never if one is pending, or with wait 0
-	overdueAt     instant // when an unanswered request is given up, resent or checked with a ping (overdue.go)
-	ticket        *Ticket // the ticket that this call releases, or nil
-	extends       *Ticket // the ticket that this call extends, or nil
-	batch         uint64  // number of the session's Write that carries the frame
-	frameOffset   int     // position of the frame in that Write
-	next          *call   // next call with the same id in session.resendable
+	kind           callKind
+	leaseSeconds   uint8  // acquires only
+	seconds        uint32 // the new lease of an extension
+	immediate      bool   // an acquire with wait 0
+	resent         bool   // an earlier copy of this request may have been executed
+	resends        uint8  // how often the request was resent after a timeout
+	countedAsSent  bool   // a compensating release is included in Stats.CompensationsSent
+	stallGraceUsed bool   // replyDeadline was postponed once already (postponeAfterStall)
+	id             uint64 // owner ID of an acquire, cancel or inspect; otherwise the token
+	key            string
+	deadline       instant // the call's own timeout (§2.1, §3.1)
+	ctxDeadline    instant // the server is not asked to queue an acquire beyond this
+	sentAt         instant // when the request was sent; probes advance it, because a grant's lease counts from it (probe.go)
+	probeAt        instant // when an acquire's next probe is due; never if one is pending, or with wait 0
+	replyDeadline  instant // when an unanswered request is given up, resent or checked with a ping (overdue.go)
+	ticket         *Ticket // the ticket that this call releases, or nil
+	extends        *Ticket // the ticket that this call extends, or nil
+	batch          uint64  // number of the session's Write that carries the frame
+	frameOffset    int     // position of the frame in that Write
+	next           *call   // next call with the same id in session.resendable
 
 	background bool // Close does not wait for this release (maybeResendRelease)
 
@@ -207,7 +207,7 @@ func (c *Client) newCall(kind callKind, id uint64, key string, deadline instant)
 	k.state.Store(callQueued)
 	k.callerWaits.Store(!kind.hasNoCaller())
 	if isSet(key) || kind == kindCancel {
-		k.minLevel = levelExtended
+		k.minLevel = level1
 	}
 	return k
 }

@@ -8,12 +8,12 @@ import "time"
 
 // cancelLocked creates the cancel for the acquire k. Call submitCancels after unlocking s.mu.
 func (s *session) cancelLocked(k *call) {
-	if s.level.Load() == levelBasic {
+	if s.level.Load() == level0 {
 		return
 	}
 	// The cancel is useful for as long as an unseen grant would block the key.
-	limit := max(releaseTimeout, time.Duration(k.leaseSeconds)*time.Second)
-	cancel := s.c.newCall(kindCancel, k.id, k.key, s.c.now().add(limit))
+	timeout := max(releaseTimeout, time.Duration(k.leaseSeconds)*time.Second)
+	cancel := s.c.newCall(kindCancel, k.id, k.key, s.c.now().add(timeout))
 	if k.flags.survives {
 		k.cancelAck = make(chan struct{})
 		cancel.cancelAck, cancel.deadline = k.cancelAck, max(cancel.deadline, k.deadline)
@@ -26,7 +26,7 @@ func (s *session) cancelLocked(k *call) {
 // encodeCancels adds the pending cancels to the session's next Write, so that they follow their acquires on the
 // same connection. It does nothing if the protocol level is still unknown or the session is closing.
 func (s *session) encodeCancels() {
-	if s.level.Load() < levelExtended || s.end.kind != endNone {
+	if s.level.Load() < level1 || s.end.kind != endNone {
 		return
 	}
 	for _, k := range s.cancels {
@@ -35,7 +35,7 @@ func (s *session) encodeCancels() {
 		k.state.Store(callInFlight)
 		k.batch, k.frameOffset = s.batch+1, len(s.controlFrames)
 		s.controlFrames = s.encodeResendable(k, s.c.now(), s.controlFrames)
-		s.nextDue = min(s.nextDue, k.overdueAt)
+		s.nextDue = min(s.nextDue, k.replyDeadline)
 		s.active++
 	}
 	s.cancels = nil
@@ -54,7 +54,7 @@ func (s *session) submitCancels() {
 	if encoded {
 		s.wakeWriter()
 	}
-	s.c.scheduleSweep(next)
+	s.c.scheduleTick(next)
 	for _, k := range cancels {
 		if s.c.cancels.Add(1) > maxCancels || !s.c.submit(k) { // an unseen grant then expires with its lease
 			s.c.cancels.Add(-1)
@@ -76,7 +76,7 @@ func (c *Client) noteLease(end instant) {
 // restored holds owner ID 0.
 func (s *session) maybeReconnectLocked() {
 	until := instant(s.c.heldUntil.Load())
-	if s.responsive && !s.closing && s.level.Load() >= levelExtended && s.c.now() < until {
+	if s.responsive && !s.closing && s.level.Load() >= level1 && s.c.now() < until {
 		s.cancels = append(s.cancels, s.c.newCall(kindCancel, 0, "hello\r", until))
 	}
 }

@@ -16,13 +16,13 @@ import "slices"
 // A session that closes with acquires or extensions unanswered leaves a staleConn behind. Until its channel is
 // taken over, the client sends no queued cancel, and Keep and Extend treat its extensions as still able to
 // execute (order.go). The next session gets that channel. If no new session is needed for calls, the connector
-// opens one only for the takeover. refusal.go handles a server that is too full to accept it.
+// opens one only for the takeover. serverfull.go handles a server that is too full to accept it.
 
 // staleConn is a connection that the client has closed, but that may still be open at the server.
 type staleConn struct {
 	channel, generation uint32
 	seqs                []*extensionSeq // one reference for each unanswered extension
-	refused             bool            // a full server has refused the takeover; cancels no longer wait for it
+	serverFull          bool            // a full server has refused the takeover; cancels no longer wait for it
 }
 
 func (c *Client) addStaleConn(stale *staleConn) {
@@ -45,13 +45,13 @@ func (c *Client) nextTakeoverLocked() *staleConn {
 
 // isAwaitedLocked reports whether an extension or a cancel depends on the takeover of stale.
 func (c *Client) isAwaitedLocked(stale *staleConn) bool {
-	if stale.refused {
-		return c.seqWaiters > 0
+	if stale.serverFull {
+		return c.seqWaits > 0
 	}
 	return len(stale.seqs) > 0 || c.queue.cancels.len() > 0
 }
 
-func (stale *staleConn) holdsCancels() bool { return !stale.refused }
+func (stale *staleConn) holdsCancels() bool { return !stale.serverFull }
 
 func (stale *staleConn) isTakenOverBy(s *session) bool {
 	return stale.channel == s.channel && stale.generation < s.generation
@@ -102,7 +102,7 @@ func (c *Client) takeoverDone(s *session) {
 	s.takeoverOnly = surplus
 	c.mu.Unlock()
 	if surplus {
-		c.deactivate(s, nil)
+		c.retire(s, nil)
 	}
 	s.wakeWriter()
 }

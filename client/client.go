@@ -42,14 +42,14 @@ type Client struct {
 	lastOwner atomic.Uint64 // the last owner ID used (§2.2)
 	calls     sync.Pool     // holds *call; per client, so that a synctest bubble keeps its own
 
-	maxHold      atomic.Int64                   // the server's MAX_HOLD, or noMaxHold; 0 if unknown
-	storm        atomic.Pointer[reconnectStorm] // nil until a server is lost
-	level        atomic.Int32                   // protocol level of the last session whose hellos were answered
-	maxHoldStale atomic.Bool                    // a session has opened or closed since maxHold was set
-	maxHoldQuery chan struct{}                  // capacity 1; held by the caller that queries MAX_HOLD
+	maxHold         atomic.Int64                   // the server's MAX_HOLD, or noMaxHold; 0 if unknown
+	storm           atomic.Pointer[reconnectStorm] // nil until a server is lost
+	level           atomic.Int32                   // protocol level of the last session whose hellos were answered
+	maxHoldOutdated atomic.Bool                    // a session has opened or closed since maxHold was set
+	maxHoldQuery    chan struct{}                  // capacity 1; held by the caller that queries MAX_HOLD
 
-	nextSweep atomic.Int64  // instant at which the timer loop runs next
-	timerWake chan struct{} // capacity 1; signals that nextSweep was lowered
+	nextTick  atomic.Int64  // instant at which the timer loop runs next
+	timerWake chan struct{} // capacity 1; signals that nextTick was lowered
 
 	pending atomic.Int64  // number of acquires, other requests, jobs and sessions that Close waits for
 	drained chan struct{} // capacity 1; signals that pending has reached 0
@@ -70,7 +70,7 @@ type Client struct {
 	dialer       *dialer // unused with Config.DialContext
 	generation   uint32  // generation of the newest session (channels.go)
 	staleConns   []*staleConn
-	seqWaiters   int                // number of calls blocked in awaitSeq
+	seqWaits     int                // number of calls blocked in awaitSeq
 	stop         context.CancelFunc // cancels ctx, which stops the connector and the timer loop
 	ctx          context.Context    // done when Close has finished draining
 	untilClose   context.Context    // done when Close is called
@@ -132,7 +132,7 @@ func New(cfg Config) (*Client, error) {
 	c.queue.nextDeadline = never
 	c.jobs.next = never
 	c.seqs.last = make(map[holdID]*extensionSeq)
-	c.nextSweep.Store(int64(never))
+	c.nextTick.Store(int64(never))
 	c.route.init(cfg.Addrs)
 	c.route.onFailure = c.dialer.handleFailureLocked
 	c.wg.Go(c.runTimerLoop)
@@ -163,7 +163,7 @@ func (c *Client) submit(k *call) bool {
 	dial := c.claimDialLocked()
 	c.mu.Unlock()
 	c.wake(s, dial)
-	c.scheduleSweep(deadline)
+	c.scheduleTick(deadline)
 	return true
 }
 
@@ -177,7 +177,7 @@ func (c *Client) requeue(calls []*call) {
 	s, dial, next := c.pickWriterLocked(), c.claimDialLocked(), c.queue.nextDeadline
 	c.mu.Unlock()
 	c.wake(s, dial)
-	c.scheduleSweep(next)
+	c.scheduleTick(next)
 	c.deliverAll(ended)
 }
 

@@ -43,7 +43,7 @@ func (c *Client) failAcquires() {
 		ended, abandoned := s.failAcquires()
 		completed = append(completed, ended...)
 		if abandoned {
-			c.deactivate(s, nil)
+			c.retire(s, nil)
 			s.killIfIdle(ErrClosed) // otherwise s closes when its releases are answered
 		}
 		s.submitCancels()
@@ -61,7 +61,7 @@ func (s *session) failAcquires() (completed []*call, abandoned bool) {
 		if k.state.Load() != callInFlight {
 			continue
 		}
-		s.giveUp(k, ErrClosed)
+		s.failAndAbandon(k, ErrClosed)
 		s.active--
 		completed = append(completed, k)
 	}

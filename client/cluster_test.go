@@ -324,9 +324,9 @@ func TestClient_4_ReconnectsBackOffWithJitter(t *testing.T) {
 	for i, at := range tries {
 		for n := 1; n < len(at); n++ {
 			gap := at[n] - at[n-1]
-			limit := min(client.BackoffMax, 25*ms<<min(n-1, 6))
-			if gap < limit/2 || gap > limit {
-				t.Errorf("delay %d is %v, want %v to %v", n, gap, limit/2, limit)
+			maxDelay := min(client.BackoffMax, 25*ms<<min(n-1, 6))
+			if gap < maxDelay/2 || gap > maxDelay {
+				t.Errorf("delay %d is %v, want %v to %v", n, gap, maxDelay/2, maxDelay)
 			}
 			gaps[i] = append(gaps[i], gap)
 		}

@@ -43,7 +43,7 @@ func (c *Client) connectOnce(justWoken bool) bool {
 		delay = 0
 	}
 	c.mu.Unlock()
-	if wanted && pause(ctx, delay) {
+	if wanted && sleep(ctx, delay) {
 		c.connectToTarget(ctx)
 	}
 	return wanted && c.ctx.Err() == nil
@@ -52,11 +52,11 @@ func (c *Client) connectOnce(justWoken bool) bool {
 func (c *Client) connectToTarget(ctx context.Context) {
 	c.mu.Lock()
 	p := c.pollForTargetLocked()
-	addr, epoch, confirmed := c.route.target, c.route.epoch, c.route.confirmed
+	addr, epoch, presumedLeader := c.route.target, c.route.epoch, c.route.targetIsPresumedLeader
 	c.mu.Unlock()
 	if p != nil {
 		c.awaitPoll(ctx, p, epoch)
-	} else if s, err := c.open(ctx, addr, c.timeoutsFor(addr, confirmed)); err == nil {
+	} else if s, err := c.open(ctx, addr, c.timeoutsFor(addr, presumedLeader)); err == nil {
 		s.epoch = epoch
 		c.adopt(s)
 	} else if ctx.Err() == nil {
@@ -64,8 +64,8 @@ func (c *Client) connectToTarget(ctx context.Context) {
 	}
 }
 
-// pause sleeps for d. It returns false if ctx is done first.
-func pause(ctx context.Context, d time.Duration) bool {
+// sleep sleeps for d. It returns false if ctx is done first.
+func sleep(ctx context.Context, d time.Duration) bool {
 	if d <= 0 {
 		return ctx.Err() == nil
 	}
@@ -193,7 +193,7 @@ func (c *Client) sessionEnded(s *session, requeue []*call) {
 	c.mu.Unlock()
 
 	c.wake(picked, dial)
-	c.scheduleSweep(next)
+	c.scheduleTick(next)
 	c.deliverAll(completed)
 	for _, old := range retired {
 		old.killIfIdle(errRetired)
@@ -210,13 +210,13 @@ func (c *Client) logClosed(addr string, end closeReason) {
 
 func (c *Client) removeLocked(s *session) {
 	delete(c.all, s)
-	c.deactivateLocked(s)
+	c.retireLocked(s)
 }
 
-// deactivate stops giving calls to s, which makes room for another session. A non-nil reason means that the
+// retire stops giving calls to s, which makes room for another session. A non-nil reason means that the
 // server has failed, so the next address is tried. If the server is hung, its other sessions are retired too;
 // after a mere timeout they stay live, and carry the resent requests.
-func (c *Client) deactivate(s *session, reason error) {
+func (c *Client) retire(s *session, reason error) {
 	var retired []*session
 	c.mu.Lock()
 	if reason != nil && !s.retired.Load() {
@@ -228,7 +228,7 @@ func (c *Client) deactivate(s *session, reason error) {
 			}
 		}
 	}
-	c.deactivateLocked(s)
+	c.retireLocked(s)
 	if reason == errHung {
 		retired = c.retireOffTargetLocked()
 	}
@@ -240,7 +240,7 @@ func (c *Client) deactivate(s *session, reason error) {
 	}
 }
 
-func (c *Client) deactivateLocked(s *session) {
+func (c *Client) retireLocked(s *session) {
 	s.retired.Store(true)
 	c.clearWokenLocked(s)
 	s.idle = false
@@ -311,7 +311,7 @@ func (c *Client) updateRouteLocked(addr string, epoch int, end closeReason, resp
 func (c *Client) retireOffTargetLocked() (retired []*session) {
 	for s := range c.all {
 		if s.addr != c.route.target && !s.retired.Load() {
-			c.deactivateLocked(s)
+			c.retireLocked(s)
 			retired = append(retired, s)
 		}
 	}

@@ -14,8 +14,8 @@ import (
 )
 
 const (
-	// staleAfter is how long a look-up is waited for before the previous answer is used.
-	staleAfter = 250 * time.Millisecond
+	// lookupTimeout is how long a look-up is waited for before the previous answer is used.
+	lookupTimeout = 250 * time.Millisecond
 	// dialStagger is the head start that an address of a host has over the next one.
 	dialStagger = 250 * time.Millisecond
 )
@@ -140,13 +140,13 @@ func startAfter(ips []string, failed string) []string {
 // allows.
 func (d *dialer) resolve(ctx context.Context, host string) ([]string, error) {
 	l := d.startLookup(host)
-	var stale <-chan time.Time
+	var timedOut <-chan time.Time
 	if l.previous.ips != nil && d.mayUse(l.previous) {
-		stale = time.After(staleAfter)
+		timedOut = time.After(lookupTimeout)
 	}
 	select {
 	case <-l.done:
-	case <-stale:
+	case <-timedOut:
 	case <-ctx.Done():
 		return nil, errResolving
 	}

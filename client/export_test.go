@@ -32,7 +32,7 @@ func (c *Client) SlowCaller() (run func()) {
 func (c *Client) IssueTicket(key string, token uint64, age, left, lease, budget time.Duration) (*Ticket, error) {
 	k := c.newCall(kindAcquire, 1, key, c.now().add(left))
 	k.complete(outcomeGranted, nil)
-	k.token, k.since = token, c.now().add(-age)
+	k.token, k.sentAt = token, c.now().add(-age)
 	return c.issueTicket(contextBackground, k, lease, budget)
 }
 

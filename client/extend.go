@@ -23,13 +23,13 @@ type renewer struct {
 //
 // If MAX_HOLD is 0, the error is ErrNoExtensions and the lease is unchanged.
 func (t *Ticket) AutoExtend(ctx context.Context) error {
-	if err := t.startExtending(ctx); err != nil {
+	if err := t.startRenewing(ctx); err != nil {
 		return &CallError{Op: "extend", Key: t.key, Class: ClassNotExecuted, Err: err}
 	}
 	return nil
 }
 
-func (t *Ticket) startExtending(ctx context.Context) error {
+func (t *Ticket) startRenewing(ctx context.Context) error {
 	maxHold, err := t.c.lastMaxHold(ctx)
 	if err == nil && maxHold == 0 {
 		err = ErrNoExtensions
@@ -79,7 +79,7 @@ func (t *Ticket) maybeRenewLocked() error {
 	maxHold, _ := t.c.knownMaxHold()
 	e := &renewer{done: make(chan struct{})}
 	e.ctx, e.stop = context.WithCancel(t.c.ctx)
-	if !t.c.spawn(func() { t.extendUntil(e, t.grantedAfter.add(maxHold)) }) {
+	if !t.c.spawn(func() { t.renewUntil(e, t.grantedAfter.add(maxHold)) }) {
 		e.stop()
 		return ErrClosed
 	}
@@ -87,9 +87,9 @@ func (t *Ticket) maybeRenewLocked() error {
 	return nil
 }
 
-// maxHoldEnd returns when the hold reaches MAX_HOLD, or never if that is unknown. Usually the value is cached.
+// maxExpiry returns when the hold reaches MAX_HOLD, or never if that is unknown. Usually the value is cached.
 // After a server restart, querying it may take up to half of the remaining lease.
-func (t *Ticket) maxHoldEnd(ctx context.Context) instant {
+func (t *Ticket) maxExpiry(ctx context.Context) instant {
 	ctx, cancel := context.WithTimeout(ctx, t.expiry().sub(t.c.now())/2)
 	defer cancel()
 	maxHold, err := t.c.lastMaxHold(ctx)
@@ -99,9 +99,9 @@ func (t *Ticket) maxHoldEnd(ctx context.Context) instant {
 	return t.grantedAfter.add(maxHold)
 }
 
-// extendUntil is the renewer's loop. It extends the lease every renewalInterval, until e is stopped, the lock
+// renewUntil is the renewer's loop. It extends the lease every renewalInterval, until e is stopped, the lock
 // is lost, or the hold reaches limit.
-func (t *Ticket) extendUntil(e *renewer, limit instant) {
+func (t *Ticket) renewUntil(e *renewer, maxExpiry instant) {
 	defer close(e.done)
 	c := t.c
 	for next := t.expiry().add(t.renewalInterval() - t.lease); ; {
@@ -109,21 +109,21 @@ func (t *Ticket) extendUntil(e *renewer, limit instant) {
 		case <-time.After(next.sub(c.now())):
 		case <-e.ctx.Done():
 		}
-		limit = min(limit, t.maxHoldEnd(e.ctx))
+		maxExpiry = min(maxExpiry, t.maxExpiry(e.ctx))
 		if e.ctx.Err() != nil { // checked here because select may have chosen the timer
 			return
 		}
 		now, end := c.exactNow(), t.expiry()
-		lease := min(t.lease, limit.sub(now)).Truncate(time.Second)
+		lease := min(t.lease, maxExpiry.sub(now)).Truncate(time.Second)
 		if now >= end || now.add(lease) <= end {
 			if t.AtMaxHold() {
 				c.log.Warn("ticketing: the server's MAX_HOLD ends the lock", "key", t.key, "in", end.sub(now))
 			}
 			return // the lease has expired, or MAX_HOLD allows no later expiry
 		}
-		since, err := t.extend(c.ctx, t.newRenewal(lease, end), limit)
-		next = since.add(t.renewalInterval())
-		t.noteRenewal(end, since.add(lease), err)
+		sentAt, err := t.extend(c.ctx, t.newRenewal(lease, end), maxExpiry)
+		next = sentAt.add(t.renewalInterval())
+		t.noteRenewal(end, sentAt.add(lease), err)
 		switch server, _ := errors.AsType[*ServerError](err); {
 		case errors.Is(err, ErrNotHeld):
 			if t.lose(errFreed) != nil {
@@ -184,13 +184,13 @@ func (t *Ticket) raiseExpiry(until instant) {
 // newExtension returns a call that sets the remaining lease, rounded up to whole seconds.
 func (c *Client) newExtension(key string, token uint64, lease time.Duration, limit uint16, name string) *call {
 	timeout := releaseTimeout
-	if lease > maxLease || c.level.Load() == levelOrdered { // the server may write it to disk first
+	if lease > maxLease || c.level.Load() == level2 { // the server may write it to disk first
 		timeout = 3 * storeTimeout
 	}
 	k := c.newCall(kindExtend, token, key, c.now().add(timeout))
 	k.seconds, k.limit, k.holderName, k.minMaxHold = uint32(ceilSeconds(lease)), limit, name, anyMaxHold
 	if limit > 1 {
-		k.minLevel = levelExtended
+		k.minLevel = level1
 	}
 	return k
 }
@@ -207,19 +207,19 @@ func (t *Ticket) newRenewal(lease time.Duration, end instant) *call {
 // ErrNotHeld means that the key is lost. A server below protocol level 2 also answers "not held" if the lease
 // would run past limit, the instant at which the hold reaches MAX_HOLD. If that may be the reason, the error
 // wraps errBeyondMaxHold.
-func (t *Ticket) extend(ctx context.Context, k *call, limit instant) (instant, error) {
+func (t *Ticket) extend(ctx context.Context, k *call, maxExpiry instant) (instant, error) {
 	c := t.c
 	r := c.roundTrip(ctx, k)
 	if maxHold, known := c.knownMaxHold(); known {
-		limit = min(limit, t.grantedAfter.add(maxHold))
+		maxExpiry = min(maxExpiry, t.grantedAfter.add(maxHold))
 	}
 	switch r.outcome {
 	case outcomeClosed, outcomeRefused:
 		return 0, r.cause
 	case outcomeExtended:
-		return r.since, nil
+		return r.sentAt, nil
 	case outcomeNotHeld:
-		if c.level.Load() == levelOrdered || c.now().add(time.Duration(r.seconds)*time.Second) <= limit {
+		if c.level.Load() == level2 || c.now().add(time.Duration(r.seconds)*time.Second) <= maxExpiry {
 			return 0, ErrNotHeld
 		}
 		r.cause = errBeyondMaxHold
@@ -230,10 +230,10 @@ func (t *Ticket) extend(ctx context.Context, k *call, limit instant) (instant, e
 // retryWhileNotStored retries extend while the server cannot persist the extension (§7.9). It gives up after
 // three times storeTimeout, or when only reserve is left of the lease.
 func (t *Ticket) retryWhileNotStored(ctx context.Context, reserve time.Duration, extend func() error) error {
-	for limit := t.c.now().add(3 * storeTimeout); ; {
+	for deadline := t.c.now().add(3 * storeTimeout); ; {
 		err := extend()
 		next := t.c.now().add(resendAfter)
-		if !errors.Is(err, notStored{}) || next >= min(limit, t.expiry().add(-reserve)) {
+		if !errors.Is(err, notStored{}) || next >= min(deadline, t.expiry().add(-reserve)) {
 			return err
 		}
 		if t.c.awaitClosed(ctx, nil, next); ctx.Err() != nil || t.c.untilClose.Err() != nil {

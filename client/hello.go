@@ -18,10 +18,10 @@ import (
 // extensions it supports (§7.1). The first hello carries the client id and holder name, and asks for level 1.
 // The second carries the session's channel (channels.go), and asks for level 2.
 const (
-	levelUnknown  int32 = iota // the hellos are not answered yet
-	levelBasic                 // no protocol extensions
-	levelExtended              // level 1: cancels, semaphores, key sets, names
-	levelOrdered               // level 2: also channels, renewals, inspect
+	levelUnknown int32 = iota // the hellos are not answered yet
+	level0                    // no protocol extensions
+	level1                    // level 1: cancels, semaphores, key sets, names
+	level2                    // level 2: also channels, renewals, inspect
 )
 
 // defaultName is "host program[pid]", cut to fit.
@@ -67,18 +67,18 @@ func (s *session) matchHello(reply *codec.Reply, at instant, in *inbox) {
 	switch {
 	case level != levelUnknown:
 		s.silence.confirmedBatch = s.silence.pingBatch
-		in.pingAnswered = level == levelOrdered && at.sub(s.negotiatedAt) >= pingAfter
+		in.pingAnswered = level == level2 && at.sub(s.negotiatedAt) >= pingAfter
 		return
 	case welcome && !strings.HasPrefix(string(reply.Text), codec.Level2):
 		s.noteWelcome(reply)
 		return
 	case welcome:
-		level = levelOrdered
+		level = level2
 		_, s.user, _ = strings.Cut(string(reply.Text), "=")
 	case s.helloAnswered: // only the second hello got N. A server without extensions may answer it before the first
-		level = levelExtended
+		level = level1
 	default:
-		level, s.cancels = levelBasic, nil
+		level, s.cancels = level0, nil
 	}
 	if s.helloAnswered {
 		s.c.setMaxHold(s.maxHold)
@@ -100,9 +100,9 @@ func (c *Client) awaitsHelloLocked(s *session) bool {
 	if s.level.Load() != levelUnknown {
 		return false
 	}
-	ordered := c.level.Load() == levelOrdered
+	ordered := c.level.Load() == level2
 	depends := func(k *call) bool {
-		return k != nil && (k.minLevel > levelBasic || k.minMaxHold > 0 || k.flags.mixLimits || k.flags.shortLease ||
+		return k != nil && (k.minLevel > level0 || k.minMaxHold > 0 || k.flags.mixLimits || k.flags.shortLease ||
 			ordered && (k.isRetry || k.flags.survives))
 	}
 	lines := c.queue.fifos()
@@ -116,7 +116,7 @@ func (c *Client) awaitsHelloLocked(s *session) bool {
 			case <-s.stop:
 			case <-time.After(c.timeoutsFor(s.addr, true).hello):
 				if s.level.Load() == levelUnknown {
-					c.deactivate(s, errSilent)
+					c.retire(s, errSilent)
 					s.killIfIdle(errSilent)
 				}
 			}

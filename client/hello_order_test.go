@@ -12,7 +12,7 @@ func TestClient_7_TheSecondHelloIsRefusedFirst(t *testing.T) {
 	for _, token := range []uint64{codec.Hello2Token, codec.HelloToken} {
 		s.matchHello(&codec.Reply{Op: 'N', Token: token}, 0, &inbox{})
 	}
-	if level := s.level.Load(); level != levelBasic {
-		t.Errorf("level %d, want %d", level, levelBasic)
+	if level := s.level.Load(); level != level0 {
+		t.Errorf("level %d, want %d", level, level0)
 	}
 }

@@ -41,7 +41,7 @@ func (c *Client) Inspect(ctx context.Context, key string) (KeyInfo, error) {
 		return failed(ErrOwnersExhausted, nil)
 	}
 	k := c.newCall(kindInspect, id, key, c.now().add(releaseTimeout))
-	k.minLevel = levelOrdered
+	k.minLevel = level2
 	switch r := c.roundTrip(ctx, k); {
 	case r.info != nil:
 		return *r.info, nil
@@ -130,11 +130,11 @@ func (e *HolderError) Error() string {
 }
 
 // describeHolder returns an error that says who blocked a wait that has timed out, or nil if that is unknown.
-func (w *waiter) describeHolder(ctx context.Context) error {
+func (w *wait) describeHolder(ctx context.Context) error {
 	if w.c.heldByCaller(ctx, w.key, w.limit) {
 		return ErrNested
 	}
-	if !w.flags.nameHolder || w.c.level.Load() != levelOrdered {
+	if !w.flags.nameHolder || w.c.level.Load() != level2 {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, diagnosisTimeout)

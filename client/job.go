@@ -64,7 +64,7 @@ func (c *Client) beginJob(ctx context.Context, form jobForm, all ...*Ticket) *jo
 	}
 	c.jobs.newest, c.jobs.next = j, min(c.jobs.next, due)
 	c.jobs.mu.Unlock()
-	if c.scheduleSweep(due); c.ctx.Err() != nil { // the timer loop has exited
+	if c.scheduleTick(due); c.ctx.Err() != nil { // the timer loop has exited
 		c.startYoungJobs(never)
 	}
 	return j

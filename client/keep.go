@@ -92,7 +92,7 @@ func (t *Ticket) endKeep(before ticketState, err error) {
 	case err == nil || before == ticketKept:
 		t.state = ticketKept
 	case class == ClassIndeterminate:
-		t.state = ticketKeepDoubtful
+		t.state = ticketDoubtfulKeep
 	default:
 		if t.state = before; j != nil {
 			_ = t.maybeRenewLocked() // if the client is closed, the lease stands
@@ -120,7 +120,7 @@ func (t *Ticket) sendKeep(ctx context.Context, d, maxHold time.Duration, maxHold
 	switch {
 	case extends && c.exactNow() < end:
 		var doubtful bool
-		err := t.retryWhileNotStored(ctx, reserve, func() error { return t.extendTo(ctx, until, maxHold, &doubtful) })
+		err := t.retryWhileNotStored(ctx, reserve, func() error { return t.extendForKeep(ctx, until, maxHold, &doubtful) })
 		switch {
 		case err == nil:
 			return 0, nil
@@ -145,9 +145,9 @@ func (t *Ticket) sendKeep(ctx context.Context, d, maxHold time.Duration, maxHold
 	return max(1, until.sub(c.now())), nil // d may be over by now
 }
 
-// extendTo sets the lease to expire at until, or up to a second earlier if MAX_HOLD requires that. It sets
+// extendForKeep sets the lease to expire at until, or up to a second earlier if MAX_HOLD requires that. It sets
 // *doubtful if it fails although a request may have been executed.
-func (t *Ticket) extendTo(ctx context.Context, until instant, maxHold time.Duration, doubtful *bool) error {
+func (t *Ticket) extendForKeep(ctx context.Context, until instant, maxHold time.Duration, doubtful *bool) error {
 	end := t.expiry()
 	seq, before := t.c.seqs.begin(holdID{t.token, t.key})
 	defer t.c.seqs.unref(seq)

@@ -18,9 +18,9 @@ const (
 
 	noMaxHold time.Duration = -1 // value of Client.maxHold for a server whose MAX_HOLD is 0
 
-	defaultWait  = 30 * time.Second
-	defaultLease = 30 * time.Second
-	shortLease   = 30 * time.Second // see ShortFirstLease
+	defaultWait   = 30 * time.Second
+	defaultLease  = 30 * time.Second
+	maxFirstLease = 30 * time.Second // see ShortFirstLease
 )
 
 // Timeouts and intervals. A session is one connection; a probe (probe.go) and a ping (silence.go) are requests
@@ -62,12 +62,12 @@ const (
 	// to suspend and resume.
 	suspensionMin = 10 * time.Millisecond
 	// silenceCheckInterval is how often a session with calls in flight is checked for input. After
-	// maxSilentChecks without any, a server that is not being pinged is probed; after as many again, the server
+	// silentChecksBeforeProbe without any, a server that is not being pinged is probed; after as many again, the server
 	// counts as hung (§2.12).
-	silenceCheckInterval = time.Second
-	maxSilentChecks      = 5
+	silenceCheckInterval    = time.Second
+	silentChecksBeforeProbe = 5
 	// outlastsHang is the shortest wait that leaves time for another attempt after a hung server is detected.
-	outlastsHang = 2*maxSilentChecks*silenceCheckInterval + immediateTimeout
+	outlastsHang = 2*silentChecksBeforeProbe*silenceCheckInterval + immediateTimeout
 	// probeSpacing is the average time between the probes of a connection with many waiters, as far as their
 	// leases allow (§2.11).
 	probeSpacing = time.Millisecond

@@ -53,9 +53,9 @@ func (s *session) checkMaxHold(k *call) error {
 		return nil
 	}
 	maxHold := s.maxHold
-	if s.level.Load() == levelBasic {
+	if s.level.Load() == level0 {
 		var known bool
-		if maxHold, known = s.c.knownMaxHold(); !k.queriedMaxHold && (!known || s.c.maxHoldStale.Load()) {
+		if maxHold, known = s.c.knownMaxHold(); !k.queriedMaxHold && (!known || s.c.maxHoldOutdated.Load()) {
 			return errMaxHoldUnknown
 		}
 	}
@@ -71,8 +71,8 @@ func (s *session) checkMaxHold(k *call) error {
 // firstLease returns the lease that an acquire asks for, in seconds. With ShortFirstLease that is shortLease,
 // provided that MAX_HOLD has room for the full lease after it (§8.5).
 func (s *session) firstLease(k *call) uint8 {
-	if k.flags.shortLease && s.maxHold >= time.Duration(k.leaseSeconds)*time.Second+shortLease {
-		return uint8(shortLease / time.Second)
+	if k.flags.shortLease && s.maxHold >= time.Duration(k.leaseSeconds)*time.Second+maxFirstLease {
+		return uint8(maxFirstLease / time.Second)
 	}
 	return k.leaseSeconds
 }
@@ -105,7 +105,7 @@ func (e maxHoldReached) Error() string {
 // lastMaxHold is MaxHold, but never queries a server with protocol extensions: each of its hello replies
 // updates the value.
 func (c *Client) lastMaxHold(ctx context.Context) (time.Duration, error) {
-	if maxHold, _ := c.knownMaxHold(); c.level.Load() >= levelExtended {
+	if maxHold, _ := c.knownMaxHold(); c.level.Load() >= level1 {
 		return maxHold, nil
 	}
 	return c.MaxHold(ctx)
@@ -113,7 +113,7 @@ func (c *Client) lastMaxHold(ctx context.Context) (time.Duration, error) {
 
 func (c *Client) setMaxHold(maxHold time.Duration) {
 	c.maxHold.Store(int64(cmp.Or(maxHold, noMaxHold)))
-	c.maxHoldStale.Store(false)
+	c.maxHoldOutdated.Store(false)
 }
 
 // MaxHold returns the server's setting MAX_HOLD: how long a client may hold a key in total by extending its
@@ -121,7 +121,7 @@ func (c *Client) setMaxHold(maxHold time.Duration) {
 // extensions reports the value on every connection. Without a current report, the client queries it on a
 // separate connection, for up to 5 s, and again after the server may have restarted (§5.1).
 func (c *Client) MaxHold(ctx context.Context) (time.Duration, error) {
-	if maxHold, known := c.knownMaxHold(); known && !c.maxHoldStale.Load() {
+	if maxHold, known := c.knownMaxHold(); known && !c.maxHoldOutdated.Load() {
 		return maxHold, nil
 	}
 	if c.untilClose.Err() != nil {
@@ -147,7 +147,7 @@ func (c *Client) MaxHold(ctx context.Context) (time.Duration, error) {
 		return 0, ErrClosed
 	case known:
 		if ctx.Err() == nil {
-			c.maxHoldStale.Store(false) // use the old value until the next connection
+			c.maxHoldOutdated.Store(false) // use the old value until the next connection
 		}
 		return maxHold, nil
 	case ctx.Err() != nil:
@@ -165,7 +165,7 @@ func (c *Client) knownMaxHold() (maxHold time.Duration, known bool) {
 // learnMaxHold queries one server after another until ctx is done, unless another caller has just got the
 // answer.
 func (c *Client) learnMaxHold(ctx context.Context) (time.Duration, error) {
-	if maxHold, known := c.knownMaxHold(); known && !c.maxHoldStale.Load() {
+	if maxHold, known := c.knownMaxHold(); known && !c.maxHoldOutdated.Load() {
 		return maxHold, nil
 	}
 	c.mu.Lock()

@@ -77,19 +77,19 @@ func (all *extensionSeqs) unref(seq *extensionSeq) {
 }
 
 // awaitSeq waits until seq, which may be nil, is done, and returns false if the deadline passes first. While it
-// waits, the client retries channel takeovers that a full server has refused (refusal.go).
+// waits, the client retries channel takeovers that a full server has refused (serverfull.go).
 func (c *Client) awaitSeq(ctx context.Context, seq *extensionSeq, deadline instant) bool {
 	if seq == nil || isClosed(seq.done) {
 		return true
 	}
-	c.addSeqWaiters(1)
-	defer c.addSeqWaiters(-1)
+	c.addSeqWaitsAndMaybeDial(1)
+	defer c.addSeqWaitsAndMaybeDial(-1)
 	return c.awaitClosed(ctx, seq.done, deadline)
 }
 
-func (c *Client) addSeqWaiters(n int) {
+func (c *Client) addSeqWaitsAndMaybeDial(n int) {
 	c.mu.Lock()
-	c.seqWaiters += n
+	c.seqWaits += n
 	dial := n > 0 && c.nextTakeoverLocked() != nil && c.claimDialLocked()
 	c.mu.Unlock()
 	c.wake(nil, dial)

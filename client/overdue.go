@@ -6,29 +6,29 @@ import (
 	"ticketing.example/codec"
 )
 
-// sweepResult is what one sweep of a session decides under session.mu; actOn carries it out after unlocking.
+// tickResult is what one sweep of a session decides under session.mu; actOn carries it out after unlocking.
 //
 // The timer loop sweeps a session to find requests whose reply is overdue. An overdue acquire is given up as
 // indeterminate, because it must not be sent twice. Other requests are resent on another connection. A ping
 // is a request that a live server answers at once; silence.go explains pings, and when a server counts as hung.
-type sweepResult struct {
-	hung        bool // the server has failed, so all calls leave the session (§2.12)
-	unconfirmed bool // attempts that may never have arrived are given up (isUnconfirmed)
-	silent      bool // a reply is overdue, so the session gets no more calls (§3.4)
-	dropped     bool // a NAT may have dropped this connection, and the client's idle ones too (§8.4)
-	probes      bool // probes are waiting to be sent (probe.go)
+type tickResult struct {
+	hung            bool // the server has failed, so all calls leave the session (§2.12)
+	pingCheckFailed bool // attempts that may never have arrived are given up (needsPingCheck)
+	silent          bool // a reply is overdue, so the session gets no more calls (§3.4)
+	dropped         bool // a NAT may have dropped this connection, and the client's idle ones too (§8.4)
+	probes          bool // probes are waiting to be sent (probe.go)
 
 	next               instant // no remaining call is due earlier
 	completed, requeue []*call
 }
 
-// sweep handles the session's overdue calls and due probes, and returns when to sweep again.
-func (s *session) sweep(now instant) instant {
+// tick handles the session's overdue calls and due probes, and returns when to sweep again.
+func (s *session) tick(now instant) instant {
 	s.mu.Lock()
 	result := s.checkSilence(now)
 	if s.nextDue <= now || result.silent {
-		s.sweepAcquires(&result, now)
-		s.sweepResendable(&result, now)
+		s.tickAcquires(&result, now)
+		s.tickResendable(&result, now)
 		s.active -= len(result.completed) + len(result.requeue)
 		s.load.Store(int32(s.active))
 		s.nextDue, result.probes = result.next, len(s.toProbe) > 0
@@ -40,37 +40,37 @@ func (s *session) sweep(now instant) instant {
 	return next
 }
 
-// checkSilence starts a sweepResult with what follows from the server's silence.
-func (s *session) checkSilence(now instant) sweepResult {
+// checkSilence starts a tickResult with what follows from the server's silence.
+func (s *session) checkSilence(now instant) tickResult {
 	checks := s.silence.silentChecks
-	hung, unconfirmed := s.checkHung(now), 0
+	hung, failedChecks := s.checkHung(now), 0
 	if s.silence.silentChecks > checks && s.isSuspectLocked() {
-		unconfirmed = s.countUnconfirmed()
-		hung = hung || unconfirmed == s.active // no call would remain, so close s and let the next session take over its channel
+		failedChecks = s.countPingChecks()
+		hung = hung || failedChecks == s.active // no call would remain, so close s and let the next session take over its channel
 	}
-	return sweepResult{hung: hung, unconfirmed: unconfirmed > 0, silent: hung || unconfirmed > 0, dropped: unconfirmed > 0, next: never}
+	return tickResult{hung: hung, pingCheckFailed: failedChecks > 0, silent: hung || failedChecks > 0, dropped: failedChecks > 0, next: never}
 }
 
-// sweepAcquires gives up the acquires that can expect no reply, and schedules the probes of the others.
-func (s *session) sweepAcquires(result *sweepResult, now instant) {
+// tickAcquires gives up the acquires that can expect no reply, and schedules the probes of the others.
+func (s *session) tickAcquires(result *tickResult, now instant) {
 	for _, k := range s.acquires {
 		if k.state.Load() != callInFlight {
 			continue
 		}
 		cause := errReplyTimeout
 		switch {
-		case result.unconfirmed && s.isUnconfirmed(k):
+		case result.pingCheckFailed && s.needsPingCheck(k):
 		case result.hung:
 			cause = errHung
-		case k.overdueAt > now || s.postponeAcquire(k, now):
-			result.next = min(result.next, k.overdueAt, s.maybeProbe(k, now))
+		case k.replyDeadline > now || s.postponeAcquire(k, now):
+			result.next = min(result.next, k.replyDeadline, s.maybeProbe(k, now))
 			continue
 		case !s.usesPings():
 			result.silent = true // a session with pings lets the cancel of k test the connection instead
 		case s.checksByPing(k) && s.silence.lastReadAt < k.pingedAt:
 			result.dropped = true
 		}
-		s.giveUp(k, cause)
+		s.failAndAbandon(k, cause)
 		result.completed = append(result.completed, k)
 	}
 }
@@ -80,16 +80,16 @@ func (s *session) postponeAcquire(k *call, now instant) bool {
 	return s.checksByPing(k) && s.keepWaiting(k, now) || k.postponeAfterStall(now)
 }
 
-// sweepResendable resends the overdue requests other than acquires, and fails those whose deadline has passed.
-func (s *session) sweepResendable(result *sweepResult, now instant) {
+// tickResendable resends the overdue requests other than acquires, and fails those whose deadline has passed.
+func (s *session) tickResendable(result *tickResult, now instant) {
 	resendAll := result.hung || s.shouldResendAll(now)
 	for _, first := range s.resendable {
 		for k := first; k != nil; {
 			after := k.next
 			switch {
 			case k.state.Load() == callAbandoned:
-			case !resendAll && (k.overdueAt > now || s.keepWaiting(k, now)):
-				result.next = min(result.next, k.overdueAt)
+			case !resendAll && (k.replyDeadline > now || s.keepWaiting(k, now)):
+				result.next = min(result.next, k.replyDeadline)
 			case k.deadline > now:
 				result.silent = true
 				s.leaveTombstone(k)
@@ -99,7 +99,7 @@ func (s *session) sweepResendable(result *sweepResult, now instant) {
 				result.requeue = append(result.requeue, k)
 			default:
 				// A request that was sent just before its deadline proves no silence.
-				result.silent = result.silent || !s.usesPings() && now.sub(k.since) >= resendAfter
+				result.silent = result.silent || !s.usesPings() && now.sub(k.sentAt) >= resendAfter
 				s.leaveTombstone(k)
 				k.complete(outcomeIndeterminate, errNoAnswer)
 				result.completed = append(result.completed, k)
@@ -110,7 +110,7 @@ func (s *session) sweepResendable(result *sweepResult, now instant) {
 }
 
 // actOn deactivates sessions before it requeues calls, so that no call returns to one of them.
-func (s *session) actOn(result *sweepResult) {
+func (s *session) actOn(result *tickResult) {
 	if result.dropped {
 		s.c.closeOtherIdleSessions(s)
 	}
@@ -119,7 +119,7 @@ func (s *session) actOn(result *sweepResult) {
 		if result.hung {
 			reason = errHung
 		}
-		s.c.deactivate(s, reason)
+		s.c.retire(s, reason)
 		s.killIfIdle(reason)
 	}
 	if result.probes {
@@ -144,7 +144,7 @@ func (s *session) shouldResendAll(now instant) bool {
 	}
 	for _, k := range s.resendable {
 		for ; k != nil; k = k.next {
-			if k.state.Load() != callAbandoned && k.overdueAt <= now && now < k.deadline && s.silence.lastReadAt < k.pingedAt {
+			if k.state.Load() != callAbandoned && k.replyDeadline <= now && now < k.deadline && s.silence.lastReadAt < k.pingedAt {
 				return true
 			}
 		}
@@ -156,15 +156,15 @@ func (s *session) shouldResendAll(now instant) bool {
 // first attempt of a try-lock (wait 0) that may be repeated, so that time remains for another attempt if the
 // connection was dropped silently (§8.4).
 func (s *session) checksByPing(k *call) bool {
-	return k.immediate && k.flags.survives && !k.isRetry && k.deadline <= k.since.add(immediateTimeout) && s.usesPings() && !s.c.cfg.Supervised
+	return k.immediate && k.flags.survives && !k.isRetry && k.deadline <= k.sentAt.add(immediateTimeout) && s.usesPings() && !s.c.cfg.Supervised
 }
 
-// giveUp completes an in-flight acquire as indeterminate, and cancels it. An abandoned copy stays in the table,
+// failAndAbandon completes an in-flight acquire as indeterminate, and cancels it. An abandoned copy stays in the table,
 // so that a late grant is released.
-func (s *session) giveUp(k *call, cause error) {
+func (s *session) failAndAbandon(k *call, cause error) {
 	s.cancelLocked(k)
 	abandoned := s.c.newCall(kindAcquire, k.id, k.key, k.deadline)
-	abandoned.overdueAt, abandoned.leaseSeconds, abandoned.firstLease, abandoned.cancelled = k.overdueAt, k.leaseSeconds, k.firstLease, true
+	abandoned.replyDeadline, abandoned.leaseSeconds, abandoned.firstLease, abandoned.cancelled = k.replyDeadline, k.leaseSeconds, k.firstLease, true
 	abandoned.state.Store(callAbandoned)
 	s.acquires[k.id] = abandoned
 	s.abandoned++
@@ -174,10 +174,10 @@ func (s *session) giveUp(k *call, cause error) {
 // postponeAfterStall gives an overdue acquire more time, once, if the sweep is so late that this process must
 // have stalled: the reply may be unread in the socket. It reports whether it did.
 func (k *call) postponeAfterStall(now instant) bool {
-	if k.postponed || now.sub(k.overdueAt) < stallThreshold {
+	if k.stallGraceUsed || now.sub(k.replyDeadline) < stallThreshold {
 		return false
 	}
-	k.postponed, k.overdueAt = true, now.add(replyGrace)
+	k.stallGraceUsed, k.replyDeadline = true, now.add(replyGrace)
 	return true
 }
 
@@ -192,8 +192,8 @@ func (s *session) resendTimeout(k *call) time.Duration {
 	return timeout << k.resends
 }
 
-// firstOverdue returns when a request that is sent now first becomes overdue.
-func (s *session) firstOverdue(k *call, now instant) instant {
+// firstReplyDeadline returns when a request that is sent now first becomes overdue.
+func (s *session) firstReplyDeadline(k *call, now instant) instant {
 	switch {
 	case s.c.cfg.Supervised:
 		return k.deadline
@@ -211,7 +211,7 @@ func (s *session) keepWaiting(k *call, now instant) bool {
 		return false
 	}
 	s.ping(now)
-	k.pingedAt, k.overdueAt = now, min(k.deadline, now.add(s.resendTimeout(k)-pingAfter))
+	k.pingedAt, k.replyDeadline = now, min(k.deadline, now.add(s.resendTimeout(k)-pingAfter))
 	return true
 }
 
@@ -220,7 +220,7 @@ func (s *session) keepWaiting(k *call, now instant) bool {
 func (s *session) leaveTombstone(k *call) {
 	tombstone := s.c.newCall(k.kind, k.id, k.key, k.deadline)
 	tombstone.state.Store(callAbandoned)
-	tombstone.extends, tombstone.since, tombstone.seconds = k.extends, k.since, k.seconds
+	tombstone.extends, tombstone.sentAt, tombstone.seconds = k.extends, k.sentAt, k.seconds
 	if k.seq != nil {
 		tombstone.seq = s.c.seqs.ref(k.seq)
 	}

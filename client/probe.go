@@ -77,7 +77,7 @@ func (s *session) matchProbe(key []byte) (next instant, ok bool) {
 	next = never
 	for _, owner := range p.owners {
 		if k := s.acquires[owner]; k != nil {
-			k.since = max(k.since, p.sentAt)
+			k.sentAt = max(k.sentAt, p.sentAt)
 			k.probeAt = p.sentAt.add(s.probeInterval(k.firstLease))
 			next = min(next, k.probeAt)
 		}

@@ -83,7 +83,7 @@ func (s *session) handle(data []byte, at instant, in *inbox) (used int, end clos
 	s.silence.silentChecks, s.silence.lastReadAt = 0, at
 	for end.kind == endNone {
 		n, err := codec.ParseReply(data[used:], &reply.Reply)
-		if err != nil && s.level.Load() != levelBasic {
+		if err != nil && s.level.Load() != level0 {
 			n, err = codec.ParseReply2(data[used:], &reply)
 		}
 		if err != nil {
@@ -103,10 +103,10 @@ func (s *session) handle(data []byte, at instant, in *inbox) (used int, end clos
 	responsive := !s.responsive && (len(in.completed)+len(in.unwanted) > 0 || in.pingAnswered)
 	s.responsive = s.responsive || responsive
 	s.nextDue = min(s.nextDue, in.nextProbe)
-	abandoned := s.abandoned > 0 && s.level.Load() < levelExtended // newer servers get a cancel instead, and the session stays open
+	abandoned := s.abandoned > 0 && s.level.Load() < level1 // newer servers get a cancel instead, and the session stays open
 	s.mu.Unlock()
 	if in.nextProbe != never {
-		s.c.scheduleSweep(in.nextProbe)
+		s.c.scheduleTick(in.nextProbe)
 	}
 
 	if in.negotiated {
@@ -218,7 +218,7 @@ func (s *session) matchResendable(reply *codec.Reply2, at instant, in *inbox) {
 	}
 	if k.state.Load() == callAbandoned {
 		if k.extends != nil && reply.Op == codec.OpExtended {
-			k.extends.raiseExpiry(k.since.add(time.Duration(k.seconds) * time.Second))
+			k.extends.raiseExpiry(k.sentAt.add(time.Duration(k.seconds) * time.Second))
 		}
 		s.freeTombstone(k)
 		return

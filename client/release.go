@@ -78,7 +78,7 @@ func (c *Client) compensate(key string, token uint64) {
 // when the lease expires, because a new cluster may then have given the token to another holder.
 func (t *Ticket) maybeResendRelease() {
 	t.mu.Lock()
-	unanswered := t.state == ticketReleaseDoubtful && ClassOf(t.releaseErr) == ClassIndeterminate
+	unanswered := t.state == ticketDoubtfulRelease && ClassOf(t.releaseErr) == ClassIndeterminate
 	wasKept := t.wasKept
 	t.mu.Unlock()
 	if !unanswered || wasKept {

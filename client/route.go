@@ -16,21 +16,21 @@ import (
 // Several connections can fail for one cause. So each remembers the epoch in which it was opened, and only the
 // first failure of an epoch moves the route on.
 type route struct {
-	addrs           []string // the configured addresses
-	target          string   // the address to dial; a redirect may name one outside addrs
-	index           int      // position in addrs of the last address tried
-	epoch           int      // grows with each failure and each change of target
-	reinstatedEpoch int      // epoch in which a retired session was last reinstated; older dials are discarded
-	failures        int      // consecutive failed connections
-	full            int      // connections that the target has refused while it served another
-	mismatches      int      // consecutive failures from wrong secret or TLS settings, weighted by mismatchWeight
-	redirects       int      // consecutive redirects
-	electionRound   int      // round, from 1, in which the cluster was found to have no leader; 0 if it was not
-	sawBalancer     bool     // a server has redirected to its own address since the backoff was reset
-	confirmed       bool     // since the last failure, a redirect has named the target or it has answered
-	reason          error    // the last failure; before any, the current step of connecting
-	failed          bool     // reason is a failure
-	lastMismatch    error    // kept until a server answers, so that a server that is down does not hide it
+	addrs                  []string // the configured addresses
+	target                 string   // the address to dial; a redirect may name one outside addrs
+	index                  int      // position in addrs of the last address tried
+	epoch                  int      // grows with each failure and each change of target
+	reinstatedEpoch        int      // epoch in which a retired session was last reinstated; older dials are discarded
+	failures               int      // consecutive failed connections
+	full                   int      // connections that the target has refused while it served another
+	mismatches             int      // consecutive failures from wrong secret or TLS settings, weighted by mismatchWeight
+	redirects              int      // consecutive redirects
+	electionRound          int      // round, from 1, in which the cluster was found to have no leader; 0 if it was not
+	sawBalancer            bool     // a server has redirected to its own address since the backoff was reset
+	targetIsPresumedLeader bool     // since the last failure, a redirect has named the target or it has answered
+	reason                 error    // the last failure; before any, the current step of connecting
+	failed                 bool     // reason is a failure
+	lastMismatch           error    // kept until a server answers, so that a server that is down does not hide it
 
 	cancelDial func() // interrupts the connector's backoff or dial; nil before the first
 
@@ -67,7 +67,7 @@ func (r *route) dialFailed(epoch int, err error) {
 		return
 	}
 	r.epoch++
-	r.failures, r.full, r.confirmed = r.failures+1, 0, false
+	r.failures, r.full, r.targetIsPresumedLeader = r.failures+1, 0, false
 	if r.electionRound == 0 && (r.redirects > 0 || isNoLeader(err)) {
 		r.electionRound = 1 + r.round()
 	}
@@ -97,7 +97,7 @@ func (r *route) redirect(from, to string) bool {
 	if to == from || checkAddr(to) != nil {
 		return false
 	}
-	r.redirects, r.confirmed = r.redirects+1, true
+	r.redirects, r.targetIsPresumedLeader = r.redirects+1, true
 	if i := slices.Index(r.addrs, to); i >= 0 {
 		r.index = i
 	}
@@ -140,7 +140,7 @@ func (r *route) setFailure(err error) { r.reason, r.failed = err, true }
 func (r *route) markResponsive() {
 	r.resetBackoff()
 	r.mismatches, r.reason, r.failed, r.lastMismatch = 0, nil, false, nil
-	r.confirmed = true
+	r.targetIsPresumedLeader = true
 }
 
 func (r *route) resetBackoff() {

@@ -30,9 +30,9 @@ type leaderSearch struct {
 
 // poll is a connection that asks one server whether it is the leader.
 type poll struct {
-	addr   string
-	leads  bool // a redirect or the server itself has said that it leads; guarded by Client.mu
-	cancel context.CancelFunc
+	addr           string
+	presumedLeader bool // a redirect or the server itself has said that it leads; guarded by Client.mu
+	cancel         context.CancelFunc
 
 	found chan *session // unbuffered; offers the connection to the connector, if the server leads
 	done  chan struct{} // closed when the poll is over, and end is set
@@ -43,7 +43,7 @@ type poll struct {
 // or any if maxPolls are in flight. Otherwise it returns nil.
 func (q *leaderSearch) blockingPoll() (awaited *poll) {
 	for _, p := range q.polls {
-		if p.leads {
+		if p.presumedLeader {
 			return p
 		}
 		if len(q.polls) >= maxPolls {
@@ -69,7 +69,7 @@ func (c *Client) endSearchLocked() {
 }
 
 // pollLocked returns the poll of addr, which it starts unless it is in flight.
-func (c *Client) pollLocked(addr string, leads bool) *poll {
+func (c *Client) pollLocked(addr string, presumedLeader bool) *poll {
 	p := c.search.polls[addr]
 	if p == nil {
 		ctx, cancel := context.WithCancel(c.ctx)
@@ -82,7 +82,7 @@ func (c *Client) pollLocked(addr string, leads bool) *poll {
 			c.wg.Go(func() { c.runPoll(ctx, p) })
 		}
 	}
-	p.leads = p.leads || leads
+	p.presumedLeader = p.presumedLeader || presumedLeader
 	return p
 }
 
@@ -107,7 +107,7 @@ func (c *Client) runPoll(ctx context.Context, p *poll) {
 	if c.search.polls[p.addr] == p {
 		delete(c.search.polls, p.addr)
 		isElsewhere := end.addr != p.addr && end.addr != c.search.silentAddr && checkAddr(end.addr) == nil
-		if end.kind == endMoved && !p.leads && isElsewhere && ctx.Err() == nil {
+		if end.kind == endMoved && !p.presumedLeader && isElsewhere && ctx.Err() == nil {
 			c.pollLocked(end.addr, true)
 		}
 	}
@@ -169,7 +169,7 @@ func readReply(r io.Reader, reply *codec.Reply2) error {
 func (c *Client) offerLeader(ctx context.Context, p *poll, found *session) bool {
 	c.mu.Lock()
 	sessions := c.sessionsLocked()
-	p.leads = true
+	p.presumedLeader = true
 	for _, other := range c.search.polls {
 		if other != p {
 			other.cancel()
@@ -190,7 +190,7 @@ func (c *Client) offerLeader(ctx context.Context, p *poll, found *session) bool 
 	}
 	for _, s := range replaced {
 		s.markReplaced()
-		if s.level.Load() == levelExtended { // a level 1 session has no channel, and is still read for late grants
+		if s.level.Load() == level1 { // a level 1 session has no channel, and is still read for late grants
 			continue
 		}
 		select {
@@ -226,14 +226,14 @@ func (s *session) isOtherServerThan(old *session) bool {
 // is to dial by itself. If there is no room for another poll, the target becomes the address of a running one.
 func (c *Client) pollForTargetLocked() *poll {
 	q, r := &c.search, &c.route
-	onlyName := len(r.addrs) == 1 && !r.confirmed // each new connection to the only address may reach another node
+	onlyName := len(r.addrs) == 1 && !r.targetIsPresumedLeader // each new connection to the only address may reach another node
 	if q.silentAddr == "" || q.silentAddr == r.target || onlyName {
 		return nil
 	}
-	if p := q.blockingPoll(); p != nil && q.polls[r.target] == nil && !r.confirmed {
+	if p := q.blockingPoll(); p != nil && q.polls[r.target] == nil && !r.targetIsPresumedLeader {
 		r.setTarget(p.addr)
 	}
-	return c.pollLocked(r.target, r.confirmed)
+	return c.pollLocked(r.target, r.targetIsPresumedLeader)
 }
 
 // awaitPoll takes the place of the connector's dial during a search. If it gives up on the address, the poll
@@ -305,7 +305,7 @@ func (s *session) pollOthers() {
 			i = (i + 1) % len(addrs)
 		}
 		if !passed || i == 0 {
-			pause(c.ctx, pollInterval)
+			sleep(c.ctx, pollInterval)
 		}
 	}
 	c.mu.Lock()

@@ -117,14 +117,14 @@ func (s *session) run() {
 		s.direct.writing.Lock() // waits for a direct Write (direct.go), and blocks further ones
 		s.closeWrite()
 	})
-	s.c.maxHoldStale.Store(true)
+	s.c.maxHoldOutdated.Store(true)
 	s.kill(s.read())
-	s.c.maxHoldStale.Store(true)
+	s.c.maxHoldOutdated.Store(true)
 	writer.Wait() // the result of the last Write decides which calls were sent
 	requeue, completed, stale := s.finish()
 	s.c.addStaleConn(stale)
-	if s.wasRefused() {
-		s.c.handleRefusal(s)
+	if s.wasServerFull() {
+		s.c.handleServerFull(s)
 	}
 	s.submitCancels() // before delivery, so that the cancels precede the callers' next attempts
 	s.c.deliverAll(completed)
@@ -154,7 +154,7 @@ func (s *session) endLocked(end closeReason) bool {
 	s.end = end
 	if end.kind == endNotNeeded {
 		// At level 2 there is no need to linger: the next session takes over the channel (channels.go).
-		s.lingers = s.level.Load() != levelOrdered && (s.abandoned > 0 || s.mayShorten())
+		s.lingers = s.level.Load() != level2 && (s.abandoned > 0 || s.mayShorten())
 		if s.abandoned > 0 {
 			s.delayCloseLocked()
 		}
@@ -180,7 +180,7 @@ func (s *session) closeOrLinger() {
 		return
 	}
 	s.readUntil(time.Now().Add(s.lingerTime()))
-	s.c.deactivate(s, nil)
+	s.c.retire(s, nil)
 	s.submitCancels()
 }
 
@@ -191,7 +191,7 @@ func (s *session) lingerTime() time.Duration {
 	defer s.mu.Unlock()
 	now, longest := s.c.now(), minLinger
 	for _, k := range s.acquires {
-		longest = max(longest, k.overdueAt.sub(now))
+		longest = max(longest, k.replyDeadline.sub(now))
 	}
 	return longest
 }
@@ -233,7 +233,7 @@ func (s *session) finish() (requeue, completed []*call, stale *staleConn) {
 	for _, k := range s.acquires {
 		switch {
 		case k.state.Load() == callAbandoned:
-			if !k.cancelled && level == levelOrdered { // the cancel was resent elsewhere, and may have overtaken the acquire
+			if !k.cancelled && level == level2 { // the cancel was resent elsewhere, and may have overtaken the acquire
 				s.cancelLocked(k)
 			}
 			acquireMayExecute = true
@@ -276,7 +276,7 @@ func (s *session) finish() (requeue, completed []*call, stale *staleConn) {
 	s.active, s.abandoned, s.nextDue = 0, 0, never
 	s.load.Store(0)
 	slices.SortStableFunc(requeue, func(a, b *call) int { return cmp.Compare(a.id, b.id) })
-	if (acquireMayExecute || len(seqs) > 0) && !unexecuted && (level == levelOrdered || level == levelUnknown && !s.lingers) {
+	if (acquireMayExecute || len(seqs) > 0) && !unexecuted && (level == level2 || level == levelUnknown && !s.lingers) {
 		return requeue, completed, &staleConn{channel: s.channel, generation: s.generation, seqs: seqs}
 	}
 	for _, seq := range seqs {

@@ -17,7 +17,7 @@ import (
 //
 //   - Suspect: two silent checks, on a session that uses pings. The client polls the other nodes for a new
 //     leader (search.go). Waiters keep their places, except for attempts that may never have arrived
-//     (isUnconfirmed).
+//     (needsPingCheck).
 //   - Deactivated: a request is overdue, such as a release after about 1 s without an answered ping
 //     (overdue.go). The release is resent on another connection, and the session gets no new calls. Its
 //     waiters stay, and if the server answers after all, the session is reinstated (§3.4).
@@ -63,11 +63,11 @@ func (s *session) checkHung(now instant) bool {
 	detector.checkAt = now.add(silenceCheckInterval)
 	if s.usesPings() {
 		s.ping(now)
-	} else if detector.silentChecks >= maxSilentChecks && len(s.probes) == 0 {
-		detector.silentChecks = maxSilentChecks
+	} else if detector.silentChecks >= silentChecksBeforeProbe && len(s.probes) == 0 {
+		detector.silentChecks = silentChecksBeforeProbe
 		s.hurryProbe(now)
 	}
-	return detector.silentChecks >= 2*maxSilentChecks
+	return detector.silentChecks >= 2*silentChecksBeforeProbe
 }
 
 // hurryProbe makes the probe of a waiting call due, if there is such a call.
@@ -83,7 +83,7 @@ func (s *session) hurryProbe(now instant) {
 // usesPings reports whether the session tells a slow server from a lost one by pings.
 func (s *session) usesPings() bool {
 	level := s.level.Load()
-	return level == levelOrdered || level == levelExtended && s.c.cfg.Supervised
+	return level == level2 || level == level1 && s.c.cfg.Supervised
 }
 
 // ping repeats the hello, whose reply waits for neither disk nor quorum. No further ping is sent until input
@@ -119,21 +119,21 @@ func (s *session) markReplaced() {
 	s.mu.Lock()
 	s.silence.replaced = true
 	s.mu.Unlock()
-	s.c.scheduleSweep(0)
+	s.c.scheduleTick(0)
 }
 
-// isUnconfirmed reports whether a suspect session gives up the acquire k, to leave time for another attempt in
+// needsPingCheck reports whether a suspect session gives up the acquire k, to leave time for another attempt in
 // case a NAT has dropped the connection (§8.4). That applies to the first attempt of a wait that retries, if no
 // answered ping has followed it. A wait that is long enough to outlast a hung server is exempt if the
 // connection was busy before k, because a busy connection is more likely stalled than dropped.
-func (s *session) isUnconfirmed(k *call) bool {
+func (s *session) needsPingCheck(k *call) bool {
 	return k.flags.survives && !k.isRetry && k.batch > s.silence.confirmedBatch && k.state.Load() == callInFlight && !s.c.cfg.Supervised &&
-		(k.deadline.sub(k.since) < outlastsHang || k.since.sub(s.silence.lastReadAt) >= silenceCheckInterval)
+		(k.deadline.sub(k.sentAt) < outlastsHang || k.sentAt.sub(s.silence.lastReadAt) >= silenceCheckInterval)
 }
 
-func (s *session) countUnconfirmed() (n int) {
+func (s *session) countPingChecks() (n int) {
 	for _, k := range s.acquires {
-		if s.isUnconfirmed(k) {
+		if s.needsPingCheck(k) {
 			n++
 		}
 	}
@@ -149,7 +149,7 @@ func (c *Client) closeOtherIdleSessions(s *session) {
 	})
 	c.mu.Unlock()
 	for _, other := range idle {
-		c.deactivate(other, nil)
+		c.retire(other, nil)
 		other.killIfIdle(errRetired)
 	}
 }
@@ -170,7 +170,7 @@ func (c *Client) maybeReinstate(s *session) bool {
 	successor := slices.IndexFunc(c.live, func(other *session) bool { return other.generation > silentAt && !other.takeoverOnly })
 	if successor >= 0 {
 		retired = append(retired, c.live[successor])
-		c.deactivateLocked(c.live[successor])
+		c.retireLocked(c.live[successor])
 	}
 	c.mu.Unlock()
 	s.wakeWriter()

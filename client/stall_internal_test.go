@@ -47,7 +47,7 @@ func TestClient_2_7_AfterAStallTheSocketIsReadFirst(t *testing.T) {
 			s := c.live[0]
 			c.mu.Unlock()
 			overdue := instant(0).add(time.Second + replyGrace)
-			next := s.sweep(overdue.add(tc.late))
+			next := s.tick(overdue.add(tc.late))
 			synctest.Wait()
 			select {
 			case err := <-ended:
@@ -60,7 +60,7 @@ func TestClient_2_7_AfterAStallTheSocketIsReadFirst(t *testing.T) {
 			if again := overdue.add(tc.late + replyGrace); !tc.kept || next != again {
 				t.Fatalf("%v late: looked at again at %v, want %v", tc.late, next, again)
 			}
-			s.sweep(next.add(time.Hour)) // not a second time
+			s.tick(next.add(time.Hour)) // not a second time
 			if err := <-ended; !errors.Is(err, ErrIndeterminate) {
 				t.Fatal(err)
 			}
@@ -81,7 +81,7 @@ func TestClient_2_12_APauseOfTheClientDoesNotCount(t *testing.T) {
 		s.acquires[1], s.active = k, 1
 		s.silence.start(0)
 		hangs := false
-		for range 2 * maxSilentChecks {
+		for range 2 * silentChecksBeforeProbe {
 			now := s.silence.checkAt.add(tc.late)
 			if hangs {
 				t.Fatalf("%v late: it hangs too early", tc.late)

@@ -51,8 +51,8 @@ func (c *Client) expectsDelay(addr string) bool {
 
 // timeoutsFor returns the timeouts for a new connection. After a server has fallen silent, addr may be another
 // name for it, so addr gets more time only if confirmed: a redirect has named it, or it has answered.
-func (c *Client) timeoutsFor(addr string, confirmed bool) timeouts {
-	if c.expectsDelay(addr) && (confirmed || !c.storm.Load().silent) {
+func (c *Client) timeoutsFor(addr string, presumedLeader bool) timeouts {
+	if c.expectsDelay(addr) && (presumedLeader || !c.storm.Load().silent) {
 		return timeouts{connect: connectTimeout, tls: auth.Timeout, greeting: auth.Timeout, hello: auth.Timeout}
 	}
 	return c.usualTimeouts()

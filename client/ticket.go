@@ -45,9 +45,9 @@ const (
 	ticketHeld            ticketState = iota
 	ticketKeeping                     // a Keep is in flight; if it is refused, the previous state returns
 	ticketKept                        // a keep has succeeded
-	ticketKeepDoubtful                // a keep may have been executed
+	ticketDoubtfulKeep                // a keep may have been executed
 	ticketReleasing                   // a release is in flight, with or without its caller
-	ticketReleaseDoubtful             // a release has failed, and may have been executed. Release sends another
+	ticketDoubtfulRelease             // a release has failed, and may have been executed. Release sends another
 	ticketReleased                    // the server has confirmed the release. Final
 	ticketNotHeld                     // the server has answered the release with "not held". Final
 )
@@ -106,7 +106,7 @@ func (t *Ticket) Release(ctx context.Context) error {
 		_ = t.lost() // records an expiry that has gone unnoticed, which the release would hide
 	}
 	t.mu.Lock()
-	resent := t.state == ticketReleaseDoubtful
+	resent := t.state == ticketDoubtfulRelease
 	if t.state >= ticketReleasing && !resent {
 		t.mu.Unlock()
 		return t.awaitRelease(ctx)
@@ -163,7 +163,7 @@ func (t *Ticket) completeRelease(k *call) {
 			t.loss = ErrNotHeld
 		}
 	default:
-		t.state = ticketReleaseDoubtful
+		t.state = ticketDoubtfulRelease
 	}
 	t.signalReleaseDone()
 }
@@ -172,7 +172,7 @@ func (t *Ticket) completeRelease(k *call) {
 func (t *Ticket) failRelease(err error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.releaseErr, t.state = err, ticketReleaseDoubtful
+	t.releaseErr, t.state = err, ticketDoubtfulRelease
 	t.signalReleaseDone()
 }
 

@@ -7,10 +7,10 @@ import "time"
 // ever unscheduled: usually the reply came long before, and the sweep only finds the next instant. So a call
 // costs one comparison instead of a timer.
 
-// scheduleSweep makes the timer loop sweep at t or earlier. The call that is due at t must already be in the
+// scheduleTick makes the timer loop sweep at t or earlier. The call that is due at t must already be in the
 // queue or in a session's table.
-func (c *Client) scheduleSweep(t instant) {
-	if c.lowerNextSweep(t) {
+func (c *Client) scheduleTick(t instant) {
+	if c.lowerNextTick(t) {
 		select {
 		case c.timerWake <- struct{}{}:
 		default:
@@ -18,14 +18,14 @@ func (c *Client) scheduleSweep(t instant) {
 	}
 }
 
-// lowerNextSweep moves the next sweep earlier, to t, and reports false if it was due by then anyway.
-func (c *Client) lowerNextSweep(t instant) bool {
+// lowerNextTick moves the next sweep earlier, to t, and reports false if it was due by then anyway.
+func (c *Client) lowerNextTick(t instant) bool {
 	for {
-		next := c.nextSweep.Load()
+		next := c.nextTick.Load()
 		if int64(t) >= next {
 			return false
 		}
-		if c.nextSweep.CompareAndSwap(next, int64(t)) {
+		if c.nextTick.CompareAndSwap(next, int64(t)) {
 			return true
 		}
 	}
@@ -35,10 +35,10 @@ func (c *Client) runTimerLoop() {
 	timer := time.NewTimer(0)
 	defer timer.Stop()
 	for {
-		next := instant(c.nextSweep.Load())
+		next := instant(c.nextTick.Load())
 		now := c.now()
 		if next <= now {
-			c.sweep(now)
+			c.tick(now)
 			continue
 		}
 		if next == never {
@@ -56,9 +56,9 @@ func (c *Client) runTimerLoop() {
 	}
 }
 
-// sweep handles every overdue call, and schedules the next sweep.
-func (c *Client) sweep(now instant) {
-	c.nextSweep.Store(int64(never)) // reset first, so that a concurrent scheduleSweep is not lost
+// tick handles every overdue call, and schedules the next sweep.
+func (c *Client) tick(now instant) {
+	c.nextTick.Store(int64(never)) // reset first, so that a concurrent scheduleTick is not lost
 	var expired []*call
 	c.mu.Lock()
 	if c.queue.nextDeadline <= now {
@@ -69,9 +69,9 @@ func (c *Client) sweep(now instant) {
 	c.mu.Unlock()
 	c.deliverAll(expired)
 	for _, s := range sessions {
-		next = min(next, s.sweep(now))
+		next = min(next, s.tick(now))
 	}
-	c.lowerNextSweep(min(next, c.startYoungJobs(now)))
+	c.lowerNextTick(min(next, c.startYoungJobs(now)))
 }
 
 // expireLocked fails the queued calls whose deadline has passed (§2.6), and returns them for delivery.

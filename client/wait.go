@@ -9,10 +9,10 @@ import (
 	"time"
 )
 
-// waiter is one caller's wait for a key or a key set. A plain wait makes one attempt: one acquire request with
+// wait is one caller's wait for a key or a key set. A plain wait makes one attempt: one acquire request with
 // its own owner ID. The wait of Hold, Lead and LongWait survives lost connections (flags.survives): an attempt
 // that got no reply is lost, and is cancelled and repeated until the deadline (§8.4).
-type waiter struct {
+type wait struct {
 	acquireParams
 	c               *Client
 	key             string
@@ -26,8 +26,8 @@ type waiter struct {
 }
 
 // run makes attempts, with exponential backoff, until one succeeds or no further one is allowed.
-func (w *waiter) run(ctx context.Context) (*Ticket, error) {
-	for pause, tried := time.Duration(0), w.start; ; tried = w.c.now() {
+func (w *wait) run(ctx context.Context) (*Ticket, error) {
+	for delay, tried := time.Duration(0), w.start; ; tried = w.c.now() {
 		lost := len(w.cancelAcks)
 		ticket, err := w.attempt(ctx)
 		switch {
@@ -44,35 +44,35 @@ func (w *waiter) run(ctx context.Context) (*Ticket, error) {
 		}
 		now := w.c.now()
 		if now.sub(tried) > backoffMax {
-			pause = 0 // this is a new outage
+			delay = 0 // this is a new outage
 		}
-		if over := now.add(pause) >= w.deadline; over && w.beginLastTry(ctx, err) {
-			pause = 0
+		if over := now.add(delay) >= w.deadline; over && w.beginLastTry(ctx, err) {
+			delay = 0
 		} else if over || !w.mayRepeat(ctx, err) {
 			return nil, w.finalError(ctx, err)
 		}
-		if pause > 0 {
-			w.c.awaitClosed(ctx, nil, now.add(pause/2+rand.N(pause/2)))
+		if delay > 0 {
+			w.c.awaitClosed(ctx, nil, now.add(delay/2+rand.N(delay/2)))
 		}
-		pause, w.isRetry = min(max(2*pause, backoffMin), backoffMax), true
+		delay, w.isRetry = min(max(2*delay, backoffMin), backoffMax), true
 	}
 }
 
 // beginLastTry turns a short wait into a try-lock (wait 0) if a lost attempt has used up its time, and reports
 // whether it did. A try-lock has immediateTimeout to replace a connection, and a longer wait must not do worse
 // (§8.4).
-func (w *waiter) beginLastTry(ctx context.Context, err error) bool {
-	limit := w.start.add(immediateTimeout)
+func (w *wait) beginLastTry(ctx context.Context, err error) bool {
+	deadline := w.start.add(immediateTimeout)
 	unanswered := errors.Is(err, ErrIndeterminate) || errors.Is(err, errNeverSent) || errors.Is(err, ErrUnavailable) && !errors.Is(err, paused{})
-	if w.wait == 0 || len(w.cancelAcks) == 0 || !unanswered || w.c.cfg.Supervised || !w.awaitCancels(ctx, limit) || w.c.now() >= limit {
+	if w.wait == 0 || len(w.cancelAcks) == 0 || !unanswered || w.c.cfg.Supervised || !w.awaitCancels(ctx, deadline) || w.c.now() >= deadline {
 		return false
 	}
-	w.wait, w.deadline = 0, limit
+	w.wait, w.deadline = 0, deadline
 	return ctx.Err() == nil
 }
 
 // mayRepeat reports whether another attempt is allowed after err, and could succeed.
-func (w *waiter) mayRepeat(ctx context.Context, err error) bool {
+func (w *wait) mayRepeat(ctx context.Context, err error) bool {
 	_, refused := errors.AsType[*ServerError](err) // the server rejects our frames
 	short, late := errors.AsType[*InsufficientLeaseError](err)
 	switch {
@@ -84,7 +84,7 @@ func (w *waiter) mayRepeat(ctx context.Context, err error) bool {
 		return w.isRetry && w.wait > 0
 	case errors.Is(err, ErrHeld):
 		// A server without protocol extensions has timed out the attempt after maxWait.
-		return w.wait > maxWait && w.c.level.Load() == levelBasic
+		return w.wait > maxWait && w.c.level.Load() == level0
 	case ClassOf(err) != ClassIndeterminate:
 		return false
 	}
@@ -92,9 +92,9 @@ func (w *waiter) mayRepeat(ctx context.Context, err error) bool {
 }
 
 // awaitCancels reports whether the server confirms by the deadline that no lost attempt holds the key.
-func (w *waiter) awaitCancels(ctx context.Context, deadline instant) bool {
+func (w *wait) awaitCancels(ctx context.Context, deadline instant) bool {
 	for _, ack := range w.cancelAcks {
-		if ack == nil || w.c.level.Load() == levelBasic || !w.c.awaitClosed(ctx, ack, deadline) {
+		if ack == nil || w.c.level.Load() == level0 || !w.c.awaitClosed(ctx, ack, deadline) {
 			return false
 		}
 	}
@@ -103,7 +103,7 @@ func (w *waiter) awaitCancels(ctx context.Context, deadline instant) bool {
 
 // finalError returns the error of the whole wait, given that of its last attempt. It is indeterminate if an
 // earlier attempt may hold the key.
-func (w *waiter) finalError(ctx context.Context, err error) error {
+func (w *wait) finalError(ctx context.Context, err error) error {
 	switch {
 	case ClassOf(err) == ClassIndeterminate:
 	case !w.awaitCancels(ctx, w.c.now().add(diagnosisTimeout)):

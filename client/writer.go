@@ -113,7 +113,7 @@ func (s *session) encode(batch []*call, out []byte) ([]byte, bool) {
 		}
 		s.active++
 		sent++
-		earliest = min(earliest, k.overdueAt)
+		earliest = min(earliest, k.replyDeadline)
 	}
 	out = s.encodeProbes(now, out)
 	s.nextDue = min(s.nextDue, earliest)
@@ -124,7 +124,7 @@ func (s *session) encode(batch []*call, out []byte) ([]byte, bool) {
 	s.load.Store(int32(s.active))
 	s.mu.Unlock()
 	s.c.deliverAll(ended)
-	s.c.scheduleSweep(earliest)
+	s.c.scheduleTick(earliest)
 	s.c.counts.frames.Add(sent)
 	return out, true
 }
@@ -134,8 +134,8 @@ func (s *session) encode(batch []*call, out []byte) ([]byte, bool) {
 // after a healthy server would have sent it (§2.7).
 func (s *session) encodeAcquire(k *call, now instant, left time.Duration, out []byte) []byte {
 	level := s.level.Load()
-	delayed := k.isRetry || k.waitStart < s.negotiatedAt                                 // the server is told the time already waited, to queue k fairly
-	exact := level == levelOrdered && (delayed || k.flags.survives || k.flags.mixLimits) // use the level 2 frame, which counts milliseconds
+	delayed := k.isRetry || k.waitStart < s.negotiatedAt                           // the server is told the time already waited, to queue k fairly
+	exact := level == level2 && (delayed || k.flags.survives || k.flags.mixLimits) // use the level 2 frame, which counts milliseconds
 	wait, unit := time.Duration(0), time.Second
 	if exact {
 		unit = time.Millisecond
@@ -143,10 +143,10 @@ func (s *session) encodeAcquire(k *call, now instant, left time.Duration, out []
 	if !k.immediate {
 		wait = (max(0, min(left, k.ctxDeadline.sub(now))) + unit - 1).Truncate(unit)
 	}
-	if level < levelExtended {
+	if level < level1 {
 		wait = min(wait, maxWait) // Hold makes further attempts
 	}
-	k.since, k.probeAt, k.firstLease = now, never, s.firstLease(k)
+	k.sentAt, k.probeAt, k.firstLease = now, never, s.firstLease(k)
 	if wait > 0 {
 		k.probeAt = now.add(s.probeInterval(k.firstLease))
 		s.silence.start(now)
@@ -155,12 +155,12 @@ func (s *session) encodeAcquire(k *call, now instant, left time.Duration, out []
 	if exact && !k.immediate {
 		due = due.add(time.Second) // the most that rounding to seconds would add
 	}
-	k.overdueAt = max(k.deadline, due)
+	k.replyDeadline = max(k.deadline, due)
 	if k.immediate { // a try-lock made for the option Slots has the deadline of the whole wait
-		k.overdueAt = min(k.overdueAt, now.add(immediateTimeout))
+		k.replyDeadline = min(k.replyDeadline, now.add(immediateTimeout))
 	}
 	if s.checksByPing(k) {
-		k.overdueAt = s.firstOverdue(k, now)
+		k.replyDeadline = s.firstReplyDeadline(k, now)
 	}
 	s.acquires[k.id] = k
 	out = s.appendHello(out, k.holderName)
@@ -171,7 +171,7 @@ func (s *session) encodeAcquire(k *call, now instant, left time.Duration, out []
 			a.WaitedMillis, a.ClockMillis = uint32(min(now.sub(k.waitStart), maxLongWait)/unit), uint32(now.sub(0)/unit)
 		}
 		return codec.AppendAttempt(out, &a, k.key)
-	case k.minLevel >= levelExtended || wait > maxWait:
+	case k.minLevel >= level1 || wait > maxWait:
 		return codec.AppendAcquireWith(out, k.id, uint32(wait/unit), k.firstLease, k.limit, k.key)
 	}
 	return codec.AppendAcquire(out, k.id, uint8(wait/unit), k.firstLease, k.key)
@@ -180,9 +180,9 @@ func (s *session) encodeAcquire(k *call, now instant, left time.Duration, out []
 // encodeResendable registers any call but an acquire, and appends its frame.
 func (s *session) encodeResendable(k *call, now instant, out []byte) []byte {
 	level := s.level.Load()
-	k.since, k.pingedAt, k.overdueAt = now, 0, s.firstOverdue(k, now)
+	k.sentAt, k.pingedAt, k.replyDeadline = now, 0, s.firstReplyDeadline(k, now)
 	s.addResendable(k)
-	if k.renewal && level < levelOrdered && k.seq == nil { // below level 2, a late renewal can shorten the lease (order.go)
+	if k.renewal && level < level2 && k.seq == nil { // below level 2, a late renewal can shorten the lease (order.go)
 		k.seq, _ = s.c.seqs.begin(holdID{k.id, k.key})
 	}
 	switch {
@@ -190,9 +190,9 @@ func (s *session) encodeResendable(k *call, now instant, out []byte) []byte {
 		return codec.AppendCancel(out, k.id, k.key)
 	case k.kind == kindInspect:
 		return codec.AppendInspect(out, k.id, k.key)
-	case k.kind == kindExtend && level >= levelExtended:
+	case k.kind == kindExtend && level >= level1:
 		out = s.appendHello(out, k.holderName) // a server that has crashed learns the holder's name from this hello
-		if k.renewal && level == levelOrdered {
+		if k.renewal && level == level2 {
 			return codec.AppendRenew(out, k.id, k.seconds, k.limit, k.key)
 		}
 		return codec.AppendExtendWith(out, k.id, k.seconds, k.limit, k.keep, k.key)

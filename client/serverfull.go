@@ -12,8 +12,8 @@ import "slices"
 // already gone, or to replace a retired session that callers keep open. So after a refusal it makes do with the
 // session that it has, and stops holding back cancels for the takeover.
 
-// wasRefused reports whether the connection closed after only its first hello was answered.
-func (s *session) wasRefused() bool {
+// wasServerFull reports whether the connection closed after only its first hello was answered.
+func (s *session) wasServerFull() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.end.kind == endBroken && s.helloAnswered && !s.isNegotiated()
@@ -22,8 +22,8 @@ func (s *session) wasRefused() bool {
 // isNegotiated reports whether both hellos of s are answered.
 func (s *session) isNegotiated() bool { return s.level.Load() != levelUnknown }
 
-// handleRefusal runs when a refused session has closed, before sessionEnded.
-func (c *Client) handleRefusal(refused *session) {
+// handleServerFull runs when a refused session has closed, before sessionEnded.
+func (c *Client) handleServerFull(refused *session) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	hasSession := slices.ContainsFunc(c.live, (*session).isNegotiated)
@@ -65,7 +65,7 @@ func (c *Client) giveUpTakeoverLocked(refused *session) {
 		if !stale.isTakenOverBy(refused) {
 			others = append(others, stale)
 		} else if len(stale.seqs) > 0 {
-			stale.refused = true
+			stale.serverFull = true
 			withSeqs = append(withSeqs, stale)
 		}
 	}
