@@ -19,11 +19,11 @@ final class Attempt extends Call {
    * The latest instant known to precede the grant. The lease counts from here, so it never outlasts the server's.
    * Answered probes (see Session.Probe) move it forward.
    */
-  long notGrantedAt;
+  long grantedAfter;
   /** The cancel request, if the attempt was abandoned on a server that supports one. */
   Call cancel;
   /** Whether the attempt was given up because a ping on its session went unanswered. */
-  boolean unconfirmed;
+  boolean pingCheckFailed;
 
   Attempt(Wait wait, long owner) {
     super('A', owner, wait.keys, wait.sendDeadline);
@@ -35,13 +35,13 @@ final class Attempt extends Call {
     checkSupport(server);
     int limit = wait.options.limit;
     leaseSeconds = wait.options.leaseSeconds;
-    if (wait.isHold && wait.nanos > 0 && server.maxHoldNanos >= (leaseSeconds + FIRST_LEASE_SECONDS) * SECOND) {
+    if (wait.forJob && wait.nanos > 0 && server.maxHoldNanos >= (leaseSeconds + FIRST_LEASE_SECONDS) * SECOND) {
       leaseSeconds = Math.min(leaseSeconds, FIRST_LEASE_SECONDS); // a dead waiter then blocks the key briefly (§8.5)
     }
     long unit = server.level == 2 ? MILLISECOND : SECOND;
     long left = Clock.roundUp(wait.nanos - Math.max(0, now - wait.waitStart), unit);
     long waited = wait.sendCount++ == 0 ? 0 : Math.min(now - wait.waitStart, wait.nanos);
-    notGrantedAt = now;
+    grantedAfter = now;
     replyDeadline = Math.max(deadline, now + left * unit + REPLY_GRACE + (wait.survives ? SECOND : 0));
     if (wait.survives && server.level == 2) { // allow as long for the reply as a wait of 0 does (§8.4)
       replyDeadline = Math.max(replyDeadline, wait.waitStart + TIMEOUT);
@@ -49,7 +49,7 @@ final class Attempt extends Call {
     return switch (server.level) {
       case 0 -> Wire.acquireLevel0(left, leaseSeconds, id, keys);
       case 1 -> Wire.acquireLevel1(left, leaseSeconds, limit, id, keys);
-      default -> Wire.acquireLevel2(left, leaseSeconds, limit, id, wait.isHold && limit > 1 && limit < Wire.SHARED,
+      default -> Wire.acquireLevel2(left, leaseSeconds, limit, id, wait.forJob && limit > 1 && limit < Wire.SHARED,
           waited / MILLISECOND, now / MILLISECOND, keys);
     };
   }
@@ -65,15 +65,15 @@ final class Attempt extends Call {
   }
 
   /** Whether to ping soon after this attempt, in case a NAT has dropped the connection (§8.4). */
-  boolean needsLivenessCheck(Connection server, boolean wasIdle) {
+  boolean needsPingCheck(Connection server, boolean wasIdle) {
     return wait.survives && wait.nanos > 0 && wait.sendCount == 1 && server.level == 2
         && (wait.nanos < MIN_WAIT_OUTLASTING_HANG || wasIdle);
   }
 
-  /** Whether notGrantedAt is old enough to refresh. The interval grows with the number of waiting calls. */
+  /** Whether grantedAfter is old enough to refresh. The interval grows with the number of waiting calls. */
   boolean needsProbe(long now, int waitingCalls) {
     long lease = leaseSeconds * SECOND;
-    return wait.nanos > 0 && now - notGrantedAt > Math.min(lease / 3, Math.max(lease / 10, waitingCalls * MILLISECOND));
+    return wait.nanos > 0 && now - grantedAfter > Math.min(lease / 3, Math.max(lease / 10, waitingCalls * MILLISECOND));
   }
 
   private void checkSupport(Connection server) {

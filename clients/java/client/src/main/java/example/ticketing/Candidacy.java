@@ -56,7 +56,7 @@ final class Candidacy {
       try {
         return Wait.toHold(engine, key, options).run();
       } catch (NotGrantedException | UnavailableException | IndeterminateException retryable) {
-        engine.pause(SECOND / 4);
+        engine.sleep(SECOND / 4);
       }
     }
   }

@@ -31,7 +31,7 @@ final class Connector {
   private String problem = "no server has answered yet";
   private Thread thread;
   private Connection opening;
-  private String leaderHint; // the address to dial next, or null
+  private String leaderAddress; // the address to dial next, or null
   private int nextAddress;
   private int dials; // this field and the next three are reset when a request is answered
   private int redirects;
@@ -44,7 +44,7 @@ final class Connector {
   private int generation; // numbers the connections, so that the server can close older ones
 
   /** The next address to dial, after a pause in nanoseconds. */
-  private record Dial(String address, boolean redirected, long pause) {}
+  private record Dial(String address, boolean redirected, long sleep) {}
 
   /** An address's latest secret or TLS mismatch, and how many rounds in a row have had one. */
   private record MismatchStreak(String problem, int rounds) {}
@@ -78,12 +78,12 @@ final class Connector {
   /** Explains why there is no session. Includes a mismatch even if another server has failed since. */
   String problem() {
     return mismatches.values().stream().map(MismatchStreak::problem).filter(each -> !each.equals(problem)).limit(1)
-        .reduce(problem, (last, refusal) -> last + "; before that: " + refusal);
+        .reduce(problem, (last, mismatch) -> last + "; before that: " + mismatch);
   }
 
-  void handleLoss(Connection lost, String why) {
+  void handleServerLoss(Connection lost, String why) {
     problem = why;
-    storm.handleLoss(lost.remote, false);
+    storm.handleServerLoss(lost.remote, false);
   }
 
   void resetBackoff() {
@@ -95,20 +95,20 @@ final class Connector {
 
   /** Handles a redirect (M), a leader hint (L) or an error (E). */
   void handleNotice(String from, Reply notice) {
-    leaderHint = notice.op() == 'E' ? null : notice.text();
-    boolean electing = leaderHint != null || notice.text().equals("no_leader");
-    boolean isBalancer = notice.op() == 'M' && from.equals(leaderHint); // a load balancer may pick the leader next
+    leaderAddress = notice.op() == 'E' ? null : notice.text();
+    boolean electing = leaderAddress != null || notice.text().equals("no_leader");
+    boolean isBalancer = notice.op() == 'M' && from.equals(leaderAddress); // a load balancer may pick the leader next
     if (isBalancer ? !sawBalancer : electing && lastQuickRound == 0) {
       lastQuickRound = dials / settings.addresses().size() + ELECTION_ROUNDS;
     }
     sawBalancer |= isBalancer;
-    problem = from + (leaderHint == null ? " answered " : " redirected to ") + notice.text();
+    problem = from + (leaderAddress == null ? " answered " : " redirected to ") + notice.text();
   }
 
   private void run() {
     for (Dial target = engine.get(this::nextDial); target != null; target = engine.get(this::nextDial)) {
       String address = target.address();
-      Threads.backOff(target.pause());
+      Threads.backOff(target.sleep());
       try {
         dial(target);
         engine.run(() -> mismatches.remove(address));
@@ -132,12 +132,12 @@ final class Connector {
    */
   private void dial(Dial target) throws IOException {
     String host = Settings.parseAddress(target.address()).getHostString();
-    boolean allowStale = settings.tls() != null && engine.get(engine::mayHoldLock);
+    boolean mayUsePrevious = settings.tls() != null && engine.get(engine::mayHoldLock);
     settings.secrets().refresh(engine::warn);
     try {
-      dialEach(target, resolver.resolve(host, TIMEOUT_MILLIS, allowStale));
+      dialEach(target, resolver.resolve(host, TIMEOUT_MILLIS, mayUsePrevious));
     } catch (Resolver.UnknownHost unknown) {
-      if (!allowStale) {
+      if (!mayUsePrevious) {
         throw unknown;
       }
       try {
@@ -155,9 +155,9 @@ final class Connector {
       return null;
     }
     int count = settings.addresses().size();
-    String address = leaderHint;
-    boolean redirected = leaderHint != null;
-    leaderHint = null;
+    String address = leaderAddress;
+    boolean redirected = leaderAddress != null;
+    leaderAddress = null;
     if (!redirected) {
       address = settings.addresses().get(nextAddress);
       nextAddress = (nextAddress + 1) % count;
@@ -165,9 +165,9 @@ final class Connector {
       return new Dial(address, true, 0);
     }
     int round = dials / count;
-    boolean pauses = dials++ % count == 0 && round > 0;
+    boolean sleeps = dials++ % count == 0 && round > 0;
     long capMillis = round <= lastQuickRound ? 100 : engine.session() != null ? 250 : 1000;
-    return new Dial(address, redirected, pauses ? Math.min(capMillis, 25L << Math.min(round - 1, 6)) * MILLISECOND : 0);
+    return new Dial(address, redirected, sleeps ? Math.min(capMillis, 25L << Math.min(round - 1, 6)) * MILLISECOND : 0);
   }
 
   private void dialEach(Dial target, InetAddress[] hosts) throws IOException {
@@ -212,7 +212,7 @@ final class Connector {
       return 0;
     }
     if (silent != null) {
-      storm.handleLoss(silent.connection.remote, true);
+      storm.handleServerLoss(silent.connection.remote, true);
     }
     if (silent != null && silent.connection.remote.equals(connection.remote)) {
       return silent.isUrgent() ? SILENT_TIMEOUT_MILLIS : 0;
@@ -226,22 +226,22 @@ final class Connector {
       return false; // the silent session has recovered, and a hello would close it
     }
     connection.authenticate(greeting, settings.secrets().pick());
-    Reply refusal = connection.negotiate(engine.identity.hello(""), ++generation);
-    if (refusal == null) {
+    Reply notice = connection.negotiate(engine.identity.hello(""), ++generation);
+    if (notice == null) {
       settings.secrets().handleAccepted();
       engine.run(storm::handleConnected);
       return engine.get(() -> engine.adopt(connection));
     }
-    if (refusal.op() == 'E') {
+    if (notice.op() == 'E') {
       lastFailedIp.put(connection.address, connection.remote.getAddress());
-    } else if (refusal.text().equals(connection.address)) {
+    } else if (notice.text().equals(connection.address)) {
       lastFailedIp.remove(connection.address); // restore the DNS order: this balancer may reach only followers
     }
-    if (refusal.text().equals("auth_failed")) {
+    if (notice.text().equals("auth_failed")) {
       settings.secrets().handleRejected();
       throw new Connection.Mismatch("the server rejects the secret", true);
     }
-    engine.run(() -> handleNotice(connection.address, refusal));
+    engine.run(() -> handleNotice(connection.address, notice));
     return false;
   }
 

@@ -43,7 +43,7 @@ final class Engine {
   final Nesting holdNesting = new Nesting();
   /** Like holdNesting, for acquire. Such tickets often move between threads, so this only enriches error texts. */
   final Nesting acquireNesting = new Nesting();
-  final Map<FencedLock.Owner, FencedLock.Entry> locks = new ConcurrentHashMap<>();
+  final Map<FencedLock.ThreadKey, FencedLock.Entry> locks = new ConcurrentHashMap<>();
   /** Counts callers inside an acquire, release or keep. Close waits for them, since they may have to release. */
   final AtomicInteger activeCallers = new AtomicInteger();
 
@@ -89,7 +89,7 @@ final class Engine {
     }
   }
 
-  long nextId() {
+  long nextOwner() {
     return ids.incrementAndGet();
   }
 
@@ -110,7 +110,7 @@ final class Engine {
   }
 
   /** Sleeps for a random 50 to 100 % of this time, or until close. Call it without the lock. */
-  void pause(long nanos) throws InterruptedException {
+  void sleep(long nanos) throws InterruptedException {
     closing.await(Threads.jitter(nanos), TimeUnit.NANOSECONDS);
   }
 
@@ -155,7 +155,7 @@ final class Engine {
   }
 
   /** Retries an unanswered release until the lease expires. Then the token may be another holder's (§9.3). */
-  void releaseInBackground(Lease lease) {
+  void resendRelease(Lease lease) {
     if (state != State.OPEN || backgroundReleases == MAX_BACKGROUND_RELEASES) {
       return;
     }
@@ -169,14 +169,14 @@ final class Engine {
 
   /** Cancels an attempt whose caller leaves without a ticket, or releases its grant. */
   void abandon(Attempt attempt) {
-    giveUp(attempt, "interrupted");
+    failAndAbandon(attempt, "interrupted");
     if (attempt.reply != null && attempt.reply.op() == 'A') {
       compensate(attempt.reply.token(), attempt.keys);
     }
   }
 
   /** Fails a call, and cancels it if it is an attempt that may have been sent (§7.3). */
-  void giveUp(Call call, String why) {
+  void failAndAbandon(Call call, String why) {
     if (call.isDone()) {
       return;
     }
@@ -256,7 +256,7 @@ final class Engine {
 
   void forget(Session session, String problem) {
     if (current == session) {
-      connector.handleLoss(session.connection, problem);
+      connector.handleServerLoss(session.connection, problem);
     }
     retire(session);
     sessions.remove(session);
@@ -322,7 +322,7 @@ final class Engine {
           && attempt.wait.abandoned.stream().anyMatch(each -> each.cancel != null && !each.cancel.isDone());
     }
     return call instanceof Extension next && next.mode != Wire.Mode.RENEW
-        && sessions.stream().anyMatch(session -> session.hasEarlierExtension(next));
+        && sessions.stream().anyMatch(session -> session.hasLateCopy(next));
   }
 
   private void cancel(Attempt attempt, Session session) {
@@ -349,7 +349,7 @@ final class Engine {
     if (call.copies == 0) {
       call.complete(null, new NotExecutedException(call + " was not executed: " + why));
     } else {
-      giveUp(call, why);
+      failAndAbandon(call, why);
     }
   }
 

@@ -41,7 +41,7 @@ final class Extension extends Call {
   @Override
   byte[] encode(Connection server, long now) {
     boolean renews = mode == Wire.Mode.RENEW;
-    long maxExpiry = (renews ? lease.notGrantedAt : lease.arrivedAt) + server.maxHoldNanos;
+    long maxExpiry = (renews ? lease.grantedAfter : lease.arrivedAt) + server.maxHoldNanos;
     long wanted = renews ? maxSeconds : Math.max(1, Clock.roundUp(until - now, SECOND));
     seconds = Math.min(Math.min(wanted, maxSeconds), (maxExpiry - now) / SECOND);
     long end = now + seconds * SECOND;
@@ -67,6 +67,6 @@ final class Extension extends Call {
   boolean mayExceedMaxHold() {
     Connection server = session.connection;
     return reply.refuses(Reply.ABOVE_MAX_HOLD) || reply.op() == 'N' && server.level < 2
-        && Clock.now() + seconds * SECOND > lease.notGrantedAt + server.maxHoldNanos;
+        && Clock.now() + seconds * SECOND > lease.grantedAfter + server.maxHoldNanos;
   }
 }

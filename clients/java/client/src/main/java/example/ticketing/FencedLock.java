@@ -19,11 +19,11 @@ public final class FencedLock implements Lock {
   private static final long MAX_WAIT = Wire.MAX_WAIT_SECONDS * SECOND;
 
   private final Engine engine;
-  private final Map<Owner, Entry> entries;
+  private final Map<ThreadKey, Entry> entries;
   private final String key;
   private final Options options;
 
-  record Owner(Thread thread, String key) {}
+  record ThreadKey(Thread thread, String key) {}
 
   /** A thread's one ticket for a key. Only that thread uses it. */
   static final class Entry {
@@ -103,7 +103,7 @@ public final class FencedLock implements Lock {
     if (!entry.counts.isEmpty()) {
       return;
     }
-    entries.compute(owner(), (owner, latest) -> latest == entry ? entry.replaced : withoutReplaced(latest));
+    entries.compute(threadKey(), (threadKey, latest) -> latest == entry ? entry.replaced : withoutReplaced(latest));
     entry.ticket.endWork(true);
   }
 
@@ -118,7 +118,7 @@ public final class FencedLock implements Lock {
 
   /** Whether this thread has taken this kind of lock, and its lease is certainly valid. */
   public boolean isHeldByCurrentThread() {
-    Entry entry = entries.get(owner());
+    Entry entry = entries.get(threadKey());
     return entry != null && entry.counts.containsKey(options.limit) && entry.ticket.isHeld();
   }
 
@@ -143,12 +143,12 @@ public final class FencedLock implements Lock {
     ticket.lease.threadBound = true;
     Entry entry = new Entry(ticket);
     entry.counts.put(options.limit, 1);
-    entry.replaced = withoutReplaced(entries.put(owner(), entry));
+    entry.replaced = withoutReplaced(entries.put(threadKey(), entry));
     return true;
   }
 
   private boolean reenter() {
-    Entry entry = entries.get(owner());
+    Entry entry = entries.get(threadKey());
     if (entry == null || entry.lossReported) {
       return false;
     }
@@ -164,7 +164,7 @@ public final class FencedLock implements Lock {
   }
 
   private Entry entry() {
-    Entry entry = entries.get(owner());
+    Entry entry = entries.get(threadKey());
     while (entry != null && !entry.counts.containsKey(options.limit)) {
       entry = entry.replaced;
     }
@@ -182,7 +182,7 @@ public final class FencedLock implements Lock {
     return entry;
   }
 
-  private Owner owner() {
-    return new Owner(Thread.currentThread(), key);
+  private ThreadKey threadKey() {
+    return new ThreadKey(Thread.currentThread(), key);
   }
 }

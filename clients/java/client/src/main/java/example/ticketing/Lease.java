@@ -19,11 +19,11 @@ final class Lease {
   final long token;
   final Options options;
   /** Whether the lock was taken by hold, lead or FencedLock, and not by acquire. */
-  final boolean isHold;
+  final boolean forJob;
   /** Whether the caller asked for renewals, and so will release, even after expireAfter. Close waits (§9.5). */
   final boolean guardsWork;
   /** The grant lies between these two instants. */
-  final long notGrantedAt;
+  final long grantedAfter;
   final long arrivedAt = Clock.now();
   /** Set when tracking stops, or the lease has its full length: a hold's first lease may be shorter (§8.5). */
   final Event ready = new Event();
@@ -79,16 +79,16 @@ final class Lease {
     keys = grant.keys;
     token = grant.reply.token();
     options = grant.wait.options;
-    isHold = grant.wait.isHold;
-    nesting = isHold ? engine.holdNesting : engine.acquireNesting;
+    forJob = grant.wait.forJob;
+    nesting = forJob ? engine.holdNesting : engine.acquireNesting;
     guardsWork = grant.wait.renews();
     renews = guardsWork;
-    notGrantedAt = grant.notGrantedAt;
-    expires = notGrantedAt + grant.leaseSeconds * SECOND;
+    grantedAfter = grant.grantedAfter;
+    expires = grantedAfter + grant.leaseSeconds * SECOND;
     renewSeconds = options.leaseSeconds;
-    margin = isHold ? Math.min(renewSeconds * SECOND / 10, SECOND / 2) : 0;
+    margin = forJob ? Math.min(renewSeconds * SECOND / 10, SECOND / 2) : 0;
     if (grant.leaseSeconds == options.leaseSeconds) {
-      renewAt = notGrantedAt + renewSeconds * SECOND / 3;
+      renewAt = grantedAfter + renewSeconds * SECOND / 3;
       ready.set();
     }
   }
@@ -117,7 +117,7 @@ final class Lease {
 
   /** Gives the lease to its caller, unless it is already lost, or too little of it is left for a job. */
   boolean deliver() {
-    if (remaining() <= (isHold ? jobBudget(options.leaseSeconds) : 0)) {
+    if (remaining() <= (forJob ? jobBudget(options.leaseSeconds) : 0)) {
       return false;
     }
     setNestingThread(thread);

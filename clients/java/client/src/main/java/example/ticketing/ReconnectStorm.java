@@ -24,7 +24,7 @@ final class ReconnectStorm {
   private InetSocketAddress slowServer;
 
   /** Records a closed or silent session. Silence during a storm is ignored, since that server may just be busy. */
-  void handleLoss(InetSocketAddress server, boolean silent) {
+  void handleServerLoss(InetSocketAddress server, boolean silent) {
     if (!silent || !inStorm()) {
       lostServer = server;
       lostAt = Clock.now();

@@ -21,7 +21,7 @@ import java.util.regex.Pattern;
  * look-up that outlasts its caller's timeout keeps running, and serves a later connection.
  */
 final class Resolver {
-  private static final int STALE_AFTER_MILLIS = 250;
+  private static final int LOOKUP_TIMEOUT_MILLIS = 250;
   private static final Pattern LITERAL = Pattern.compile("[0-9.]+|.*:.*");
   /**
    * The JVM reports every failure as an UnknownHostException. These are the texts of glibc, musl, macOS and Windows
@@ -76,10 +76,10 @@ final class Resolver {
   }
 
   /**
-   * After "no such host", the previous answer comes only in an UnknownHost. With allowStale the caller will use it,
+   * After "no such host", the previous answer comes only in an UnknownHost. With mayUsePrevious the caller will use it,
    * so the wait for a slow look-up stays short.
    */
-  InetAddress[] resolve(String host, int timeoutMillis, boolean allowStale) throws IOException {
+  InetAddress[] resolve(String host, int timeoutMillis, boolean mayUsePrevious) throws IOException {
     if (!isName(host)) {
       return lookup.find(host);
     }
@@ -89,10 +89,10 @@ final class Resolver {
       threads.createInternal("dns", task).start();
       lookups.put(host, task);
     }
-    boolean hasPrevious = previous.containsKey(host) && (allowStale || !noSuchHost.containsKey(host));
+    boolean hasPrevious = previous.containsKey(host) && (mayUsePrevious || !noSuchHost.containsKey(host));
     IOException failure;
     try {
-      return task.get(hasPrevious ? STALE_AFTER_MILLIS : timeoutMillis, TimeUnit.MILLISECONDS);
+      return task.get(hasPrevious ? LOOKUP_TIMEOUT_MILLIS : timeoutMillis, TimeUnit.MILLISECONDS);
     } catch (InterruptedException closing) {
       Thread.currentThread().interrupt();
       throw new InterruptedIOException(Engine.CLOSED);

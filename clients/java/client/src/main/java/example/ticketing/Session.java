@@ -61,7 +61,7 @@ final class Session {
   /** The holder name in the last hello frame (§7.11). Empty means the client's. */
   private String name = "";
   /** The latest attempt that needs a liveness check. Any reply clears it. */
-  private Attempt uncheckedAttempt;
+  private Attempt pingCheckAttempt;
   private boolean urgent;
   private boolean hasWaiters;
   private boolean closed;
@@ -111,7 +111,7 @@ final class Session {
   }
 
   /** Whether an earlier extension of the token could still execute after next. Channels rule that out (§5.5). */
-  boolean hasEarlierExtension(Extension next) {
+  boolean hasLateCopy(Extension next) {
     return connection.level < 2
         && unanswered.getOrDefault(next.id, List.of()).stream().anyMatch(call -> call.kind == 'K' && call != next);
   }
@@ -129,8 +129,8 @@ final class Session {
       return;
     }
     if (call instanceof Attempt attempt
-        && attempt.needsLivenessCheck(connection, isIdle() && now - lastSentAt >= SECOND)) {
-      uncheckedAttempt = attempt;
+        && attempt.needsPingCheck(connection, isIdle() && now - lastSentAt >= SECOND)) {
+      pingCheckAttempt = attempt;
     }
     lastSentAt = now;
     call.session = this;
@@ -143,7 +143,7 @@ final class Session {
   /** If stalled, this tick ran late, so replies may be waiting unread. */
   void tick(long now, boolean stalled) {
     List<Call> live = liveCalls();
-    urgent = needsLivenessCheck(live) || live.stream().anyMatch(Call::isUrgent);
+    urgent = needsPingCheck(live) || live.stream().anyMatch(Call::isUrgent);
     hasWaiters = live.stream().anyMatch(Attempt.class::isInstance);
     if (live.isEmpty()) {
       if (isSilent()) {
@@ -171,8 +171,8 @@ final class Session {
    * Skips the check while an acquire that cannot be repeated waits: a replacement would fail it, and its probes keep
    * a NAT's entry alive anyway.
    */
-  private boolean needsLivenessCheck(List<Call> live) {
-    return uncheckedAttempt != null && !uncheckedAttempt.isDone()
+  private boolean needsPingCheck(List<Call> live) {
+    return pingCheckAttempt != null && !pingCheckAttempt.isDone()
         && live.stream().noneMatch(call -> call instanceof Attempt attempt && !attempt.wait.survives);
   }
 
@@ -181,7 +181,7 @@ final class Session {
       call.stallGraceUsed = true;
       call.replyDeadline = now + STALL_GRACE;
     } else if (now >= call.replyDeadline) {
-      engine.giveUp(call, "no reply from " + connection.address);
+      engine.failAndAbandon(call, "no reply from " + connection.address);
     } else if (call instanceof Attempt attempt) {
       if (attempt.needsProbe(now, waitingCalls)) {
         probes.computeIfAbsent(attempt.keys, keys -> sendProbe(keys, now));
@@ -210,8 +210,8 @@ final class Session {
         call.copies--;
       }
       if (mayHaveExecuted && call instanceof Attempt attempt) {
-        attempt.unconfirmed = isSilent();
-        engine.giveUp(call, problem);
+        attempt.pingCheckFailed = isSilent();
+        engine.failAndAbandon(call, problem);
       } else {
         engine.enqueue(call);
       }
@@ -251,7 +251,7 @@ final class Session {
     }
     silence = 0;
     silenceAtPing = 0;
-    uncheckedAttempt = null;
+    pingCheckAttempt = null;
     switch (reply.op()) {
       case 'H' -> { } // answers a ping
       case 'L', 'M', 'E' -> handleNotice(reply);
@@ -286,7 +286,7 @@ final class Session {
   private void handleProbe(Probe probe) {
     for (Attempt attempt : probe == null ? List.<Attempt>of() : probe.attempts()) {
       if (!attempt.isDone()) {
-        attempt.notGrantedAt = probe.sentAt();
+        attempt.grantedAfter = probe.sentAt();
       }
     }
   }

@@ -25,12 +25,12 @@ public final class Ticket implements AutoCloseable {
   private long releaseDue = Long.MAX_VALUE;
   private volatile boolean releaseConfirmed;
   /** Whether an unanswered final release is retried in the background (§9.3). */
-  private boolean resendInBackground;
+  private boolean resendsRelease;
 
   Ticket(Engine engine, Lease lease) {
     this.engine = engine;
     this.lease = lease;
-    resendInBackground = lease.isHold;
+    resendsRelease = lease.forJob;
   }
 
   /** The fencing token, which is greater than that of every earlier grant. */
@@ -106,7 +106,7 @@ public final class Ticket implements AutoCloseable {
   @Override
   public void close() {
     try {
-      if (lease.isHold || !lossReported) {
+      if (lease.forJob || !lossReported) {
         endWork(true);
       }
     } catch (TicketingException e) {
@@ -201,7 +201,7 @@ public final class Ticket implements AutoCloseable {
 
   private void sendRelease(State before) {
     cancelTimedRelease();
-    resendInBackground &= before != State.DOUBTFUL_KEEP;
+    resendsRelease &= before != State.DOUBTFUL_KEEP;
     boolean lost = engine.get(() -> {
       if (lease.refresh() == State.LOST) {
         return true;
@@ -220,9 +220,9 @@ public final class Ticket implements AutoCloseable {
       releaseConfirmed = call.await().op() == 'R';
     } catch (TicketingException e) {
       engine.run(() -> lease.enter(State.DOUBTFUL_RELEASE));
-      if (e instanceof IndeterminateException && resendInBackground && !inJob) {
-        resendInBackground = false;
-        engine.run(() -> engine.releaseInBackground(lease));
+      if (e instanceof IndeterminateException && resendsRelease && !inJob) {
+        resendsRelease = false;
+        engine.run(() -> engine.resendRelease(lease));
       }
       throw e;
     }
@@ -292,7 +292,7 @@ public final class Ticket implements AutoCloseable {
         }
       }
     } catch (NotExecutedException e) {
-      if (e instanceof UnsupportedException && until <= before.expires() + lease.arrivedAt - lease.notGrantedAt) {
+      if (e instanceof UnsupportedException && until <= before.expires() + lease.arrivedAt - lease.grantedAfter) {
         return lease.expires(); // above MAX_HOLD, but the current lease is long enough (§5.4)
       }
       throw resent ? Call.asIndeterminate(e) : e;

@@ -119,7 +119,7 @@ public final class TicketingClient implements AutoCloseable {
   }
 
   private Inspection inspect(String key, long deadline) {
-    return Inspection.of(engine.submit(new Call('I', engine.nextId(), key, deadline)).await());
+    return Inspection.of(engine.submit(new Call('I', engine.nextOwner(), key, deadline)).await());
   }
 
   /**
@@ -154,7 +154,7 @@ public final class TicketingClient implements AutoCloseable {
   }
 
   private String describeHolder(Wait wait) {
-    if (!wait.isHold && wait.nanos == 0 && (wait.options.limit == 1 || wait.options.limit == Wire.SHARED)) {
+    if (!wait.forJob && wait.nanos == 0 && (wait.options.limit == 1 || wait.options.limit == Wire.SHARED)) {
       return ""; // a plain try-lock saves the round trip
     }
     long deadline = Clock.now() + SECOND / 2;

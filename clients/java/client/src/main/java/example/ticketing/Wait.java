@@ -17,7 +17,7 @@ final class Wait {
   final String keys;
   final Options options;
   /** Whether this wait is for hold, lead or FencedLock, and not for acquire. */
-  final boolean isHold;
+  final boolean forJob;
   final boolean survives;
   final long nanos;
   final long waitStart = Clock.now();
@@ -29,13 +29,13 @@ final class Wait {
 
   private final long budget; // the least lease that must be left when acquire returns
 
-  private Wait(Engine engine, String keys, Options options, boolean isHold, long budget) {
+  private Wait(Engine engine, String keys, Options options, boolean forJob, long budget) {
     this.engine = engine;
     this.keys = keys;
     this.options = options;
-    this.isHold = isHold;
+    this.forJob = forJob;
     this.budget = budget;
-    survives = isHold || options.longWait;
+    survives = forJob || options.longWait;
     nanos = survives ? options.waitNanos() : Clock.roundUp(options.waitNanos(), SECOND) * SECOND;
     sendDeadline = waitStart + (nanos == 0 ? Call.TIMEOUT : Math.max(nanos, SECOND));
     if (!survives && nanos > Wire.MAX_PLAIN_WAIT_SECONDS * SECOND) {
@@ -56,7 +56,7 @@ final class Wait {
   }
 
   boolean renews() {
-    return isHold || options.autoExtend;
+    return forJob || options.autoExtend;
   }
 
   /** Whether the wait is 0 or used up, so that an attempt does not queue. */
@@ -77,26 +77,26 @@ final class Wait {
   }
 
   private Ticket run(boolean interruptible) throws InterruptedException {
-    if (isHold) {
+    if (forJob) {
       engine.holdNesting.check(keys, options.limit);
     }
     while (true) {
       checkInterrupt(interruptible);
-      Attempt attempt = new Attempt(this, engine.nextId());
+      Attempt attempt = new Attempt(this, engine.nextOwner());
       engine.activeCallers.incrementAndGet();
       try {
         return new Ticket(engine, attempt(attempt, interruptible));
       } catch (TicketingException e) {
         boolean busy = e instanceof BusyException && sendCount > 1; // all waiters retry at once after a failover
-        boolean lost = e instanceof IndeterminateException && (isHold || attempt.reply == null);
-        if (survives && attempt.unconfirmed) { // allow as much time as a wait of 0 has (§8.4)
+        boolean lost = e instanceof IndeterminateException && (forJob || attempt.reply == null);
+        if (survives && attempt.pingCheckFailed) { // allow as much time as a wait of 0 has (§8.4)
           sendDeadline = Math.max(sendDeadline, waitStart + Call.TIMEOUT);
         }
         if (!survives || !busy && !lost || Clock.now() >= sendDeadline) {
           throw outcome(e);
         }
         if (busy && interruptible) {
-          engine.pause(100 * MILLISECOND);
+          engine.sleep(100 * MILLISECOND);
         } else if (busy) {
           Threads.backOffUninterruptibly(100 * MILLISECOND);
         }
@@ -117,7 +117,7 @@ final class Wait {
       if (!survives && Clock.now() > sendDeadline) {
         throw new IndeterminateException(attempt + " was granted after its deadline, and is being released");
       }
-      if (lease.remaining() <= (isHold ? Lease.jobBudget(attempt.leaseSeconds) : budget)) {
+      if (lease.remaining() <= (forJob ? Lease.jobBudget(attempt.leaseSeconds) : budget)) {
         throw new IndeterminateException(
             attempt + " was granted with too little lease left, and is being released; lengthen the lease");
       }

@@ -53,7 +53,7 @@ class InboxTest extends Rig {
   void callerStopsReadingLongBeforeAnythingArrives() throws Exception {
     other.hold("k", LONG);
     for (int round = 0; round < 30; round++) { // a caller that is too slow does not become the reader
-      Attempt attempt = new Attempt(Wait.toHold(engine, "k", LONG), engine.nextId());
+      Attempt attempt = new Attempt(Wait.toHold(engine, "k", LONG), engine.nextOwner());
       becomeReader();
       long begun = Clock.now();
       engine.submitAndRead(attempt);
@@ -111,7 +111,7 @@ class InboxTest extends Rig {
 
   private static boolean readsOwnReply(Engine engine) {
     var handler = new AtomicReference<Thread>();
-    Call call = new Call('I', engine.nextId(), "k", Clock.now() + 60 * SECOND);
+    Call call = new Call('I', engine.nextOwner(), "k", Clock.now() + 60 * SECOND);
     call.done.onSet(() -> handler.set(Thread.currentThread()));
     engine.submitAndRead(call);
     assertEquals('I', call.await().op());

@@ -51,7 +51,7 @@ class MomentsTest extends Rig {
       lease.tick(lease.expires() - SECOND);
       lease.enter(Lease.State.DOUBTFUL_RELEASE); // simulates a release that never reaches the server
     });
-    Inspection found = Inspection.of(engine.submit(new Call('I', engine.nextId(), "k", now + 60 * SECOND)).await());
+    Inspection found = Inspection.of(engine.submit(new Call('I', engine.nextOwner(), "k", now + 60 * SECOND)).await());
     assertTrue(found.left().toSeconds() <= 100, found.toString());
   }
 
@@ -73,14 +73,14 @@ class MomentsTest extends Rig {
       filler.enter(Lease.State.DOUBTFUL_RELEASE);
       int before = engine.session().inFlight();
       for (int i = 0; i < 1024; i++) {
-        engine.releaseInBackground(filler);
+        engine.resendRelease(filler);
       }
       assertEquals(before + 1024, engine.session().inFlight());
-      engine.releaseInBackground(lease);
+      engine.resendRelease(lease);
       assertEquals(before + 1024, engine.session().inFlight());
     });
     Server.until(() -> {
-      engine.run(() -> engine.releaseInBackground(lease));
+      engine.run(() -> engine.resendRelease(lease));
       return holders() == 0;
     });
   }
@@ -134,7 +134,7 @@ class MomentsTest extends Rig {
         Connection connection = connect(former);
         Wait wait = Wait.toHold(engine, "k", LONG.waitUpTo(ZERO));
         Attempt next = engine.get(() -> {
-          engine.submit(new Attempt(wait, engine.nextId()));
+          engine.submit(new Attempt(wait, engine.nextOwner()));
           Server.until(() -> holders() == 1);
           engine.session().close("the grant is lost", true);
           engine.adopt(connection); // this session gets the cancel
@@ -142,7 +142,7 @@ class MomentsTest extends Rig {
           if (announced) {
             engine.retire(redirected); // simulates a leader hint (L)
           }
-          Attempt attempt = engine.submit(new Attempt(wait, engine.nextId()));
+          Attempt attempt = engine.submit(new Attempt(wait, engine.nextOwner()));
           redirected.close("redirected", false); // simulates a redirect (M)
           return attempt;
         });
@@ -155,7 +155,7 @@ class MomentsTest extends Rig {
   @Test
   void jobNeedsAQuarterOfALeaseThatAnExtensionHasConfirmed() {
     for (int secondsLeft : List.of(62, 100)) {
-      Attempt attempt = engine.submit(new Attempt(Wait.toHold(engine, "k" + secondsLeft, LONG), engine.nextId()));
+      Attempt attempt = engine.submit(new Attempt(Wait.toHold(engine, "k" + secondsLeft, LONG), engine.nextOwner()));
       assertEquals('A', attempt.await().op());
       Lease lease = new Lease(engine, attempt);
       engine.run(() -> {
