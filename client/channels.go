@@ -82,7 +82,7 @@ func (c *Client) assignChannelLocked(s *session) {
 }
 
 // takeoverDone runs when the hellos of s are answered. It forgets the stale connections of that channel, and
-// deactivates s if it is surplus. A server below level 2 closes no older connection, but offers no better
+// retires s if it is surplus. A server below level 2 closes no older connection, but offers no better
 // proof than its answer, so the answer counts as a takeover too.
 func (c *Client) takeoverDone(s *session) {
 	c.mu.Lock()

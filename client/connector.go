@@ -10,7 +10,7 @@ import (
 // runConnector is the connector: the goroutine that opens sessions (connections), one at a time, when calls
 // need them. Client.route tells it which address to dial and how long to back off.
 //
-// A session is live while it takes new calls. A deactivated session is retired: it takes no new calls, and
+// A session is live while it takes new calls. A retired session takes no new calls, and
 // closes once its calls in flight are answered.
 func (c *Client) runConnector() {
 	for {
@@ -307,7 +307,7 @@ func (c *Client) updateRouteLocked(addr string, epoch int, end closeReason, resp
 	}
 }
 
-// retireOffTargetLocked deactivates and returns the sessions with other servers than the route's target.
+// retireOffTargetLocked retires and returns the sessions with other servers than the route's target.
 func (c *Client) retireOffTargetLocked() (retired []*session) {
 	for s := range c.all {
 		if s.addr != c.route.target && !s.retired.Load() {

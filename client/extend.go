@@ -100,7 +100,7 @@ func (t *Ticket) maxExpiry(ctx context.Context) instant {
 }
 
 // renewUntil is the renewer's loop. It extends the lease every renewalInterval, until e is stopped, the lock
-// is lost, or the hold reaches limit.
+// is lost, or the hold reaches maxExpiry.
 func (t *Ticket) renewUntil(e *renewer, maxExpiry instant) {
 	defer close(e.done)
 	c := t.c
@@ -205,7 +205,7 @@ func (t *Ticket) newRenewal(lease time.Duration, end instant) *call {
 // extend sends the extension k and waits for the reply. The new lease counts from the returned instant.
 //
 // ErrNotHeld means that the key is lost. A server below protocol level 2 also answers "not held" if the lease
-// would run past limit, the instant at which the hold reaches MAX_HOLD. If that may be the reason, the error
+// would run past maxExpiry, the instant at which the hold reaches MAX_HOLD. If that may be the reason, the error
 // wraps errBeyondMaxHold.
 func (t *Ticket) extend(ctx context.Context, k *call, maxExpiry instant) (instant, error) {
 	c := t.c

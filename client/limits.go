@@ -62,8 +62,8 @@ const (
 	// to suspend and resume.
 	suspensionMin = 10 * time.Millisecond
 	// silenceCheckInterval is how often a session with calls in flight is checked for input. After
-	// silentChecksBeforeProbe without any, a server that is not being pinged is probed; after as many again, the server
-	// counts as hung (§2.12).
+	// silentChecksBeforeProbe without any, a server that is not being pinged is probed; after as many
+	// again, the server counts as hung (§2.12).
 	silenceCheckInterval    = time.Second
 	silentChecksBeforeProbe = 5
 	// outlastsHang is the shortest wait that leaves time for another attempt after a hung server is detected.
@@ -127,7 +127,7 @@ const (
 	// expects TLS.
 	tlsNudgeDelay = 250 * time.Millisecond
 
-	// pollInterval is the pause between two rounds of leader polls, and the head start of each poll over the
+	// pollInterval is the sleep between two rounds of leader polls, and the head start of each poll over the
 	// next (search.go).
 	pollInterval = 250 * time.Millisecond
 	// maxPolls is the number of polls in flight at which the search waits. With two, one frozen address causes

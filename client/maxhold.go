@@ -68,7 +68,7 @@ func (s *session) checkMaxHold(k *call) error {
 	return &MaxHoldError{k.minMaxHold, max(maxHold, time.Duration(k.leaseSeconds)*time.Second)}
 }
 
-// firstLease returns the lease that an acquire asks for, in seconds. With ShortFirstLease that is shortLease,
+// firstLease returns the lease that an acquire asks for, in seconds. With ShortFirstLease that is maxFirstLease,
 // provided that MAX_HOLD has room for the full lease after it (§8.5).
 func (s *session) firstLease(k *call) uint8 {
 	if k.flags.shortLease && s.maxHold >= time.Duration(k.leaseSeconds)*time.Second+maxFirstLease {

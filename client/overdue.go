@@ -6,14 +6,14 @@ import (
 	"ticketing.example/codec"
 )
 
-// tickResult is what one sweep of a session decides under session.mu; actOn carries it out after unlocking.
+// tickResult is what one tick of a session decides under session.mu; actOn carries it out after unlocking.
 //
-// The timer loop sweeps a session to find requests whose reply is overdue. An overdue acquire is given up as
+// At each tick, the timer loop looks for requests whose reply is overdue. An overdue acquire is abandoned as
 // indeterminate, because it must not be sent twice. Other requests are resent on another connection. A ping
 // is a request that a live server answers at once; silence.go explains pings, and when a server counts as hung.
 type tickResult struct {
 	hung            bool // the server has failed, so all calls leave the session (§2.12)
-	pingCheckFailed bool // attempts that may never have arrived are given up (needsPingCheck)
+	pingCheckFailed bool // attempts that may never have arrived are abandoned (needsPingCheck)
 	silent          bool // a reply is overdue, so the session gets no more calls (§3.4)
 	dropped         bool // a NAT may have dropped this connection, and the client's idle ones too (§8.4)
 	probes          bool // probes are waiting to be sent (probe.go)
@@ -22,7 +22,7 @@ type tickResult struct {
 	completed, requeue []*call
 }
 
-// tick handles the session's overdue calls and due probes, and returns when to sweep again.
+// tick handles the session's overdue calls and due probes, and returns when the next tick is due.
 func (s *session) tick(now instant) instant {
 	s.mu.Lock()
 	result := s.checkSilence(now)
@@ -51,7 +51,7 @@ func (s *session) checkSilence(now instant) tickResult {
 	return tickResult{hung: hung, pingCheckFailed: failedChecks > 0, silent: hung || failedChecks > 0, dropped: failedChecks > 0, next: never}
 }
 
-// tickAcquires gives up the acquires that can expect no reply, and schedules the probes of the others.
+// tickAcquires abandons the acquires that can expect no reply, and schedules the probes of the others.
 func (s *session) tickAcquires(result *tickResult, now instant) {
 	for _, k := range s.acquires {
 		if k.state.Load() != callInFlight {
@@ -109,7 +109,7 @@ func (s *session) tickResendable(result *tickResult, now instant) {
 	}
 }
 
-// actOn deactivates sessions before it requeues calls, so that no call returns to one of them.
+// actOn retires sessions before it requeues calls, so that no call returns to one of them.
 func (s *session) actOn(result *tickResult) {
 	if result.dropped {
 		s.c.closeOtherIdleSessions(s)
@@ -152,15 +152,15 @@ func (s *session) shouldResendAll(now instant) bool {
 	return false
 }
 
-// checksByPing reports whether the acquire k is given up as soon as a ping is unanswered. That applies to the
+// checksByPing reports whether the acquire k is abandoned as soon as a ping is unanswered. That applies to the
 // first attempt of a try-lock (wait 0) that may be repeated, so that time remains for another attempt if the
 // connection was dropped silently (§8.4).
 func (s *session) checksByPing(k *call) bool {
 	return k.immediate && k.flags.survives && !k.isRetry && k.deadline <= k.sentAt.add(immediateTimeout) && s.usesPings() && !s.c.cfg.Supervised
 }
 
-// failAndAbandon completes an in-flight acquire as indeterminate, and cancels it. An abandoned copy stays in the table,
-// so that a late grant is released.
+// failAndAbandon completes an in-flight acquire as indeterminate, and cancels it. An abandoned copy stays in
+// the table, so that a late grant is released.
 func (s *session) failAndAbandon(k *call, cause error) {
 	s.cancelLocked(k)
 	abandoned := s.c.newCall(kindAcquire, k.id, k.key, k.deadline)
@@ -171,7 +171,7 @@ func (s *session) failAndAbandon(k *call, cause error) {
 	k.complete(outcomeIndeterminate, cause)
 }
 
-// postponeAfterStall gives an overdue acquire more time, once, if the sweep is so late that this process must
+// postponeAfterStall gives an overdue acquire more time, once, if the tick is so late that this process must
 // have stalled: the reply may be unread in the socket. It reports whether it did.
 func (k *call) postponeAfterStall(now instant) bool {
 	if k.stallGraceUsed || now.sub(k.replyDeadline) < stallThreshold {

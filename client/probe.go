@@ -28,7 +28,7 @@ func (s *session) probeInterval(leaseSeconds uint8) time.Duration {
 }
 
 // maybeProbe schedules a probe for an in-flight acquire if one is due or nearly due, so that acquires share
-// sweeps and probes. It returns when k needs the next sweep.
+// ticks and probes. It returns when k needs the next tick.
 func (s *session) maybeProbe(k *call, now instant) instant {
 	interval := s.probeInterval(k.firstLease)
 	if k.probeAt > now.add(interval/4) {

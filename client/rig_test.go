@@ -130,7 +130,7 @@ func wantAt(t testing.TB, got, want time.Duration) {
 	}
 }
 
-// wantSoonAfter allows for the pause before another connection is made.
+// wantSoonAfter allows for the sleep before another connection is made.
 func wantSoonAfter(t testing.TB, got, want time.Duration) {
 	t.Helper()
 	if got < want || got > want+client.BackoffMin {

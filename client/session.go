@@ -27,7 +27,7 @@ type session struct {
 
 	takeoverOnly bool // opened only to take over a channel, so it takes no calls; guarded by Client.mu
 
-	silentGeneration uint32 // Client.generation when s was deactivated for silence; 0 if maybeReinstate must skip s; guarded by Client.mu
+	silentGeneration uint32 // Client.generation when s was retired for silence; 0 if maybeReinstate must skip s; guarded by Client.mu
 
 	wake chan struct{} // capacity 1; wakes the writer
 	stop chan struct{} // closed when the session begins to close
@@ -51,7 +51,7 @@ type session struct {
 	toProbe     []string          // keys whose probe is still to be sent
 	active      int               // number of calls in state callInFlight
 	abandoned   int               // number of acquires in state callAbandoned
-	nextDue     instant           // no active call needs a sweep earlier
+	nextDue     instant           // no active call needs a tick earlier
 	silence     silenceDetector
 	responsive  bool        // the server has answered a request
 	batch       uint64      // number of the last Write

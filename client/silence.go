@@ -18,7 +18,7 @@ import (
 //   - Suspect: two silent checks, on a session that uses pings. The client polls the other nodes for a new
 //     leader (search.go). Waiters keep their places, except for attempts that may never have arrived
 //     (needsPingCheck).
-//   - Deactivated: a request is overdue, such as a release after about 1 s without an answered ping
+//   - Retired: a request is overdue, such as a release after about 1 s without an answered ping
 //     (overdue.go). The release is resent on another connection, and the session gets no new calls. Its
 //     waiters stay, and if the server answers after all, the session is reinstated (§3.4).
 //   - Hung: ten silent checks, or another node has answered as the leader. All acquires in flight are cancelled
@@ -122,7 +122,7 @@ func (s *session) markReplaced() {
 	s.c.scheduleTick(0)
 }
 
-// needsPingCheck reports whether a suspect session gives up the acquire k, to leave time for another attempt in
+// needsPingCheck reports whether a suspect session abandons the acquire k, to leave time for another attempt in
 // case a NAT has dropped the connection (§8.4). That applies to the first attempt of a wait that retries, if no
 // answered ping has followed it. A wait that is long enough to outlast a hung server is exempt if the
 // connection was busy before k, because a busy connection is more likely stalled than dropped.
@@ -154,7 +154,7 @@ func (c *Client) closeOtherIdleSessions(s *session) {
 	}
 }
 
-// maybeReinstate gives calls again to a session that was deactivated for silence and has now answered, and
+// maybeReinstate gives calls again to a session that was retired for silence and has now answered, and
 // reports whether it did (§3.4). The session that replaced s is retired instead, because the server may allow
 // the client only one connection.
 func (c *Client) maybeReinstate(s *session) bool {

@@ -50,7 +50,7 @@ func (c *Client) expectsDelay(addr string) bool {
 }
 
 // timeoutsFor returns the timeouts for a new connection. After a server has fallen silent, addr may be another
-// name for it, so addr gets more time only if confirmed: a redirect has named it, or it has answered.
+// name for it, so addr gets more time only as the presumed leader: a redirect named it, or it answered.
 func (c *Client) timeoutsFor(addr string, presumedLeader bool) timeouts {
 	if c.expectsDelay(addr) && (presumedLeader || !c.storm.Load().silent) {
 		return timeouts{connect: connectTimeout, tls: auth.Timeout, greeting: auth.Timeout, hello: auth.Timeout}

@@ -3,11 +3,11 @@ package client
 import "time"
 
 // The timer loop handles the timeouts of all calls with one goroutine and one timer. It sleeps until the
-// earliest instant that was scheduled, and then sweeps the queue and all sessions for overdue calls. Nothing is
-// ever unscheduled: usually the reply came long before, and the sweep only finds the next instant. So a call
-// costs one comparison instead of a timer.
+// earliest instant that was scheduled, and then ticks: it checks the queue and all sessions for overdue calls.
+// Nothing is ever unscheduled: usually the reply came long before, and the tick only finds the next instant.
+// So a call costs one comparison instead of a timer.
 
-// scheduleTick makes the timer loop sweep at t or earlier. The call that is due at t must already be in the
+// scheduleTick makes the timer loop tick at t or earlier. The call that is due at t must already be in the
 // queue or in a session's table.
 func (c *Client) scheduleTick(t instant) {
 	if c.lowerNextTick(t) {
@@ -18,7 +18,7 @@ func (c *Client) scheduleTick(t instant) {
 	}
 }
 
-// lowerNextTick moves the next sweep earlier, to t, and reports false if it was due by then anyway.
+// lowerNextTick moves the next tick earlier, to t, and reports false if it was due by then anyway.
 func (c *Client) lowerNextTick(t instant) bool {
 	for {
 		next := c.nextTick.Load()
@@ -56,7 +56,7 @@ func (c *Client) runTimerLoop() {
 	}
 }
 
-// tick handles every overdue call, and schedules the next sweep.
+// tick handles every overdue call, and schedules the next tick.
 func (c *Client) tick(now instant) {
 	c.nextTick.Store(int64(never)) // reset first, so that a concurrent scheduleTick is not lost
 	var expired []*call

@@ -22,7 +22,7 @@ final class Attempt extends Call {
   long grantedAfter;
   /** The cancel request, if the attempt was abandoned on a server that supports one. */
   Call cancel;
-  /** Whether the attempt was given up because a ping on its session went unanswered. */
+  /** Whether the attempt was abandoned because a ping on its session went unanswered. */
   boolean pingCheckFailed;
 
   Attempt(Wait wait, long owner) {

@@ -43,7 +43,7 @@ final class Connector {
   private final Map<String, InetAddress> lastFailedIp = new TreeMap<>(); // keyed by host:port
   private int generation; // numbers the connections, so that the server can close older ones
 
-  /** The next address to dial, after a pause in nanoseconds. */
+  /** The next address to dial, after a sleep in nanoseconds. */
   private record Dial(String address, boolean redirected, long sleep) {}
 
   /** An address's latest secret or TLS mismatch, and how many rounds in a row have had one. */

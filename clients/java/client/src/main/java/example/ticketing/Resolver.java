@@ -101,7 +101,7 @@ final class Resolver {
     } catch (TimeoutException e) {
       failure = new IOException("the DNS look-up has not finished in time");
     }
-    String why = noSuchHost.get(host); // read first, or a concurrent success could make stale addresses look valid
+    String why = noSuchHost.get(host); // read first, or a concurrent success could make old addresses look valid
     InetAddress[] found = previous.get(host);
     if (found == null) {
       throw failure;

@@ -60,7 +60,7 @@ final class Session {
   private long lastSentAt = Clock.now();
   /** The holder name in the last hello frame (§7.11). Empty means the client's. */
   private String name = "";
-  /** The latest attempt that needs a liveness check. Any reply clears it. */
+  /** The latest attempt that needs a ping check. Any reply clears it. */
   private Attempt pingCheckAttempt;
   private boolean urgent;
   private boolean hasWaiters;

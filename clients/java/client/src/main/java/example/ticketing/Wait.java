@@ -23,7 +23,7 @@ final class Wait {
   final long waitStart = Clock.now();
   /** No attempt is sent after this instant. A very short wait gets extra time to connect. */
   long sendDeadline;
-  /** Attempts that were given up, but may have been granted. Guarded by the engine's lock. */
+  /** Attempts that were abandoned, but may have been granted. Guarded by the engine's lock. */
   final List<Attempt> abandoned = new ArrayList<>();
   int sendCount;
 
