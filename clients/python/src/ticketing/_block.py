@@ -43,6 +43,9 @@ class Block:
         _unentered.pop(id(self), None)  # the pickled copy may be entered in another process
         return {**self.__dict__, "_vacancy": self._vacancy.copy()}
 
+    def __setstate__(self, state: dict[str, object]) -> None:
+        self.__dict__.update({"_vacancy": [None], **state})  # a pickle of version 0.6.0 lacks the attribute
+
 
 def _warn_unentered(block_id: int, keys: list[bytes], _: object) -> None:
     _unentered.pop(block_id, None)

@@ -46,6 +46,9 @@ class GuardedExit(Block, ABC):
         super().__init__(keys)
         self._offered: dict[int, object] = {}  # maps a thread id to the finalizer of its statement, until entry
 
+    def __setstate__(self, state: dict[str, object]) -> None:
+        super().__setstate__({"_offered": {}, **state})  # a pickle of version 0.6.0 lacks the attribute
+
     def _claim(self) -> None:
         finalizer = self._offered.pop(threading.get_ident(), None)
         super()._claim()
