@@ -18,7 +18,6 @@ type Fault storage.Fault
 
 func (f *Fault) Error() string { return (*storage.Fault)(f).Error() }
 
-// Unwrap returns the cause.
 func (f *Fault) Unwrap() error { return f.Err }
 
 // exportFault converts the internal storage.Fault into a Fault, which other modules can name.
@@ -101,6 +100,7 @@ func (n *Node) newCore(k *storage.Contents) error {
 	if err != nil {
 		return n.disk.Fault("load the state", err)
 	}
+	// Notes are facts learned from peers outside the Raft log.
 	notes, err := readNotes(n.cfg.Dir, n.identity)
 	if err != nil {
 		return err

@@ -17,14 +17,13 @@ const maxMessages = 8192
 type inbox struct {
 	mu       sync.Mutex
 	pending  arrivals
-	limit    int    // maximum number of pending messages
+	limit    int
 	wake     func() // wakes the Raft goroutine; nil after close
 	signaled bool   // wake was called since the last take
 }
 
-// arrivals is the content of an inbox.
 type arrivals struct {
-	turns    []replica.Turn // decisions of the event loops, to be proposed
+	turns    []replica.Turn // each has an event loop's decisions for one event
 	messages []*raftpb.Message
 	calls    []func(*core.Core)
 	conns    []*transport.PeerConn

@@ -120,7 +120,7 @@ func (w *Wheel) Expire(now Instant) (value uint32, ok bool) {
 // doneTick to tick-1.
 func (w *Wheel) cascade(tick int64) {
 	w.reschedule(slot1(tick))
-	if tick&(1<<(2*nearBits)-1) == 0 {
+	if tick&(1<<(2*nearBits)-1) == 0 { // tick also begins a slot of level 2
 		w.reschedule(slot2(tick))
 	}
 	w.recomputeNext()
@@ -148,7 +148,6 @@ func (w *Wheel) schedule(t Timer, n *node) {
 	w.next = min(w.next, Instant(start)<<tickShift)
 }
 
-// link inserts a timer at the head of a slot's list.
 func (w *Wheel) link(t Timer, n *node, slot uint16) {
 	first := w.slots.first[slot]
 	n.slot, n.prev, n.next = slot, 0, first

@@ -13,6 +13,7 @@ import (
 func (s *session) checkCounts() {
 	invariants.Assert(s.inFlight >= 0, "a request gets one answer")
 	invariants.Assert(0 <= s.awaitingDisk && s.awaitingDisk <= s.inFlight, "the requests that wait for the disk are among those that were asked")
+	// parked counts queued acquires.
 	invariants.Assert(s.parked >= 0, "a wait ends once, and after the answer Parked")
 }
 
@@ -20,6 +21,8 @@ func (s *session) checkEnter(next state) {
 	invariants.Assert(next >= s.state, "the state of a session only advances")
 }
 
+// checkRequest checks a session before each request. Level 2 of the protocol extensions requires that the
+// predecessors, the connections that the session replaces, are closed.
 func (s *session) checkRequest() {
 	invariants.Assert(s.state == open && s.pause == running, "only an open session that does not wait makes requests")
 	invariants.Assert(s.parser.Level2 == (s.channelEntry != nil && s.channelEntry.served), "level 2 begins when the predecessors are closed")
@@ -38,7 +41,7 @@ func (l *loop) checkAnswer(m *message) {
 	invariants.Assert(m.outcome != shard.Granted || m.Token != 0, "a grant has a token")
 }
 
-// checkUnwithheld checks an answer that is delivered without waiting for a commit.
+// checkUnwithheld checks an answer that is delivered without waiting for a commit. Undone means "not executed".
 func (l *loop) checkUnwithheld(m *message) {
 	invariants.Assert(!l.member.withholds() || m.outcome == shard.Undone, "in a cluster, every decision waits for its confirmation")
 }
@@ -49,6 +52,8 @@ func (l *loop) checkShardMail() {
 		"mail leaves after the records and changes that were made before it")
 }
 
+// checkTurn checks a turn, the decisions for one event, before it goes to Raft. An epoch is a period of
+// leadership: requests are taken in m.epoch and decided in m.deciding; 0 means none.
 func (m *member) checkTurn() {
 	invariants.Assert(m.deciding != 0, "only a leader submits turns")
 	invariants.Assert(m.epoch == 0 || m.epoch == m.deciding, "requests are decided in the epoch that took them")

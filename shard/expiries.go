@@ -3,8 +3,8 @@ package shard
 import "ticketing.example/lease"
 
 // expiries is a min-heap of the leases that must expire on time. In a cluster that is every lease; on a single
-// node, only the leases of keys with waiters, of shared holds, of key sets, and of holds stored on disk. The
-// others expire lazily, at the next command on their key or in the sweep.
+// node, only the leases of keys with waiters, of shared holds, of sets of keys, and of holds stored on disk. The
+// others expire lazily, at the next command on their key or in the sweep, a periodic scan of the entries.
 //
 // A release or an extension leaves a stale item in the heap. An item is valid only while its entry has the
 // same token and deadline, so it never expires a later hold.
@@ -17,7 +17,7 @@ type expiries struct {
 type expiry struct {
 	at    lease.Instant
 	token uint64
-	entry uint32
+	entry uint32 // index in Shard.entries
 }
 
 const (
@@ -77,7 +77,7 @@ func (s *Shard) setDeadline(i uint32, e *entry, at lease.Instant) {
 	e.flags &^= scheduled
 	x := s.readExtra(e)
 	if x.part != 0 && e.kind == exclusive {
-		s.setOf(e).publish(e)
+		s.setOf(e).publish(e) // the key belongs to a set: update the set's copy of the deadline
 	}
 	if s.journal != nil || x.waiters != 0 || x.part != 0 || e.kind == sharedHold || e.flags&stored != 0 {
 		s.scheduleExpiry(i, e)
@@ -91,6 +91,7 @@ func (s *Shard) scheduleExpiry(i uint32, e *entry) {
 	}
 	e.flags |= scheduled
 	x := &s.expiries
+	// Compact the heap: drop its stale items.
 	if all := x.heap; len(all) >= 2*x.live+compactionSlack {
 		x.heap = all[:0]
 		for _, item := range all {

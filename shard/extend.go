@@ -7,19 +7,20 @@ import (
 	"ticketing.example/lease"
 )
 
-// Extension is a request to set a new expiry for a lease (§4.6). Key, Hash and Set of the Attempt identify the
-// hold. Its other fields describe the hold in case the shard must adopt it after a crash (pause.go).
+// Extension is a request to set a new expiry for a lease (protocol.md §4.6). Key, Hash and Set of the Attempt
+// identify the hold. Its other fields describe the hold in case the shard must adopt it: after a crash, a single
+// node pauses grants, and recreates a forgotten hold when its client extends it (pause.go).
 type Extension struct {
 	Attempt
 	Token   uint64
-	Seconds uint32 // the new expiry, relative to now
-	Keep    bool   // the work is done: show the key as kept to operators
-	Store   bool   // write the hold to disk, as the pause after a crash would not cover this lease (stored.go)
+	Seconds uint32 // from now
+	Keep    bool   // the work is done, but the key stays locked ("kept") until the expiry
+	Store   bool   // write the hold to disk, as this lease would outlast the pause after a crash (stored.go)
 
 	Renew bool // never shorten the lease
-	// Level2 is set for clients at level 2 of the protocol extensions (E9). They are told the reason for a
-	// refusal, and can shorten their own kept hold. After a crash, their hold with Limit 0 (not stated) is
-	// adopted as exclusive; that of other clients is not adopted.
+	// Level2 is set for clients at the second level of the protocol extensions (protocol-extensions.md, E9).
+	// They are told the reason for a refusal, and can shorten their own kept hold. If a request does not state
+	// the hold's limit of holders (Limit 0), only their hold is adopted, as exclusive.
 	Level2     bool
 	Unstorable bool // Store is set but the disk is failing, so the extension is refused
 }
@@ -32,11 +33,11 @@ func (s *Shard) Extend(now lease.Instant, key []byte, hash, token uint64, second
 }
 
 // ExtendWith is Extend for any kind of hold. It returns Extended, a refusal (always NotHeld below level 2), or
-// Pending for a key set that is being adopted after a crash.
+// Pending for a set of keys that is being adopted.
 func (s *Shard) ExtendWith(now lease.Instant, x *Extension) Outcome {
 	s.catchUp(now)
 	_, _, i, e := s.findHold(now, x.Key, x.Hash, x.Set, x.Token)
-	// No client knows the token of an unconfirmed grant.
+	// A grant has the deadline Never until the cluster commits it, and until then no client knows its token.
 	held := i != 0 && e.isHold() && e.deadline != lease.Never
 	granted := now
 	if held {
@@ -70,13 +71,13 @@ func (s *Shard) refuseExtension(x *Extension, why Outcome) Outcome {
 	return NotHeld
 }
 
-// renews reports whether an extension must not shorten the lease. Below level 2 a client cannot set Renew, and
-// a delayed renewal can arrive after its request to keep the key; it must not undo that request (E5.4).
+// renews reports whether an extension must not shorten the lease. A client below level 2 cannot set Renew, so its
+// plain extension of its own kept hold counts as a renewal: it may be a delayed one, and must not undo the Keep (E5.4).
 func (s *Shard) renews(i uint32, e *entry, x *Extension) bool {
 	return x.Renew || !x.Level2 && !x.Keep && e.flags&kept != 0 && x.Client.Is(s.clients.get(s.entries.holders.At(i).client))
 }
 
-// extend applies an accepted extension, and records it for the disk or the replicated log.
+// extend applies and records an accepted extension.
 func (s *Shard) extend(now lease.Instant, i uint32, e *entry, x *Extension) {
 	s.counters.Extended++
 	former, deadline, keep, store := e.deadline, now.Add(lease.Seconds(x.Seconds)), x.Keep, x.Store
@@ -90,7 +91,7 @@ func (s *Shard) extend(now lease.Instant, i uint32, e *entry, x *Extension) {
 	if e.flags = e.flags&^(kept|restored) | extended; keep {
 		e.flags |= kept
 	}
-	if deadline != former || e.flags&scheduled == 0 { // else each renewal would add a live item to the heap
+	if deadline != former || e.flags&scheduled == 0 { // else each renewal would add a valid item to the expiry heap
 		s.setDeadline(i, e, deadline)
 	}
 	if store {

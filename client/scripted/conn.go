@@ -20,21 +20,21 @@ type Conn struct {
 	conn      net.Conn
 	id        int
 	script    []Order
-	otherwise Order
+	otherwise Order // applies once the script is used up
 	secrets   *auth.Secrets
-	greeting  []byte
-	exact     bool // some order reads only part of a frame, so never read ahead
+	greeting  []byte // if not nil, replaces the normal greeting
+	exact     bool   // some order reads only part of a frame, so never read ahead
 
 	in     []byte     // bytes read and not yet parsed; reader goroutine only
 	parser codec.Wire // reader goroutine only
 	name   string     // holder name in the last hello; reader goroutine only
 
-	extended bool
+	extended bool                     // the server has the protocol extensions, so it accepts a hello, in which a client identifies itself
 	client   [codec.ClientIDSize]byte // client id from the hello; guarded by table.mu
 
-	level2  bool
-	user    string
-	channel *channel // nil before the second hello; set under table.mu
+	level2  bool     // the server also has their second level, which a client requests by a second hello
+	user    string   // reported in the reply to the second hello
+	channel *channel // the series of connections that this one belongs to; nil before the second hello; set under table.mu
 
 	mu    sync.Mutex
 	out   []output
@@ -113,7 +113,7 @@ func (c *Conn) hasEnded() bool {
 	}
 }
 
-// Ended reports whether either side has closed the connection.
+// Ended reports whether the reader has exited. After End, that may wait for the client to close.
 func (c *Conn) Ended() bool {
 	select {
 	case <-c.done:
@@ -123,7 +123,7 @@ func (c *Conn) Ended() bool {
 	}
 }
 
-// Done is closed when the connection is over.
+// Done is closed when the reader has exited.
 func (c *Conn) Done() <-chan struct{} { return c.done }
 
 func (c *Conn) signal() {
@@ -181,7 +181,8 @@ func (c *Conn) read() {
 		c.discard()
 		return
 	}
-	greeted := c.secrets == nil // true while the next frame may be the client's optional response to an open greeting
+	greeted := c.secrets == nil // without a secret, the client may still answer the greeting; true until its first frame
+	// After such an answer, the first acquire decides the dialect, the format of acquire frames.
 	c.parser.Dialect = codec.Undecided
 	if greeted {
 		c.parser.Dialect = codec.Standard
@@ -195,6 +196,8 @@ func (c *Conn) read() {
 		if len(c.script) > 0 {
 			o = c.script[0]
 		}
+		// An order with read >= 0 acts after that many bytes of a frame, and all later input is discarded. Unless
+		// read is 0, hellos are served first.
 		if o.read == 0 || o.read > 0 && !c.atHello() {
 			if c.more(max(0, o.read-len(c.in))) {
 				o.act(c, Frame{Conn: c.id}, c.Send)
@@ -251,7 +254,7 @@ func (c *Conn) frame(op codec.Op, r *codec.Command) Frame {
 	case codec.VerbExtend:
 		f.Op, f.Seconds = codec.OpExtend, r.Seconds
 	}
-	if f.Op != op {
+	if f.Op != op { // the frame is the protocol extensions' form of an acquire or extend
 		f.LongWait, f.Limit = waitSeconds, r.Limit
 	}
 	if c.channel != nil {

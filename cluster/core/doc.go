@@ -1,6 +1,6 @@
 // Package core runs Raft for one node. It combines raft.RawNode, the replicated state, and the queue of the
-// leader's uncommitted turns. A turn (replica.Turn) holds the decisions of one pass of an event loop. To confirm
-// a turn is to tell the server that it may send the turn's replies.
+// leader's uncommitted turns. A turn (replica.Turn) holds the records of what one of the server's event loops has
+// decided while handling one event. To confirm a turn is to tell the server that it may send the turn's replies.
 //
 // The package is a pure state machine. Messages, ticks and turns go in, and Ready says what to send, to write and
 // to tell the server. It reads no clock, starts no goroutine, takes no lock and does no I/O; only Raft logs.
@@ -38,9 +38,9 @@
 //	  though raft still has it as leader)
 //
 // Each loop's turns are confirmed in the order of submission. A turn with records is confirmed when its entry
-// is applied. A turn that only reveals state (replica.Turn.Read) is confirmed when a quorum has acknowledged
-// this node's leadership after the turn: through an entry of the same or a later pass, or else through a read
-// index. Nothing is ever proposed twice.
+// is applied. A turn whose replies only reveal state (replica.Turn.Read) is confirmed when a quorum has
+// acknowledged this node's leadership after the turn: by committing an entry of the same or a later pass, or else
+// through Raft's ReadIndex. Nothing is ever proposed twice.
 //
 // The queues are bounded. Turns consist of requests in flight, of which the loops admit 4096 acquires and 512
 // releases (docs/reference/protocol.md §7), and of expiries of at most 65536 held keys. So unconfirmed

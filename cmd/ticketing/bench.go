@@ -61,7 +61,7 @@ type benchRunCmd struct {
 }
 
 const (
-	exitViolations       = 1
+	exitViolations       = 1 // the server broke the protocol
 	defaultBenchDuration = 10 * time.Second
 )
 
@@ -106,8 +106,8 @@ func (c *benchRunCmd) Run(ctx context.Context, p *process) error {
 	return c.printResult(p, result, outputs, err)
 }
 
-// printResult prints the result, writes the output files, and chooses the exit code. failed is the error that
-// stopped the run early, if any.
+// printResult also writes the output files and chooses the exit code. failed is the error that stopped the run
+// early, if any.
 func (c *benchRunCmd) printResult(p *process, result *bench.Result, outputs *benchOutputs, failed error) error {
 	if err := result.WriteTable(p.stdout); err != nil {
 		return err

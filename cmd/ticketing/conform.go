@@ -28,7 +28,7 @@ func (*conformCmd) Help() string {
 		"Tests a client in any language against the rules of docs/reference/client-rules.md. DRIVER is a program that makes the client's calls; docs/guide/write-a-client.md describes it."
 }
 
-// Run runs the cases. It prints a line for each, and details for each failure.
+// Run prints a line for each case, and details for each failure.
 func (c *conformCmd) Run(ctx context.Context, p *process) error {
 	if c.AtOnce < 1 {
 		return settingFailed(fmt.Errorf("--at-once is %d, must be at least 1", c.AtOnce))

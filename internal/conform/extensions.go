@@ -8,19 +8,20 @@ import (
 	"ticketing.example/codec"
 )
 
+// acquireExtended has the driver, which wraps the client, acquire key with automatic lease extension.
 func (r *run) acquireExtended(key string, lease seconds) *call {
 	wait, budget := seconds(5), seconds(0)
 	return r.dispatch(request{Do: "acquire", Key: &key, Wait: &wait, Lease: &lease, Budget: &budget, Extend: true}, "acquire with extend")
 }
 
-// extendingServer starts a server that allows lease extensions, and answers the first ones by these orders.
+// extendingServer starts a server that allows lease extensions, and answers the first ones as orders prescribes.
 func (r *run) extendingServer(orders ...scripted.Order) *server {
 	s := r.serverAt(r.minLevel())
 	s.Otherwise(inSequence(codec.OpExtend, orders...))
 	return s
 }
 
-// wantHeldFor requires that both driver and server consider the key held throughout d.
+// wantHeldFor requires that driver and server consider the key held throughout d. ticket is the granted acquire.
 func (r *run) wantHeldFor(s *server, key string, ticket *call, d time.Duration) {
 	for end := time.Now().Add(d); time.Now().Before(end); time.Sleep(20 * time.Millisecond) {
 		if expired, reportedHeld := s.Held(key) == 0, r.held(ticket); expired && reportedHeld {
@@ -111,9 +112,9 @@ var extensionCases = []Case{
 			var waiting atomic.Uint64 // the owner ID of the second acquire
 			s.Otherwise(scripted.Choose(func(f scripted.Frame) scripted.Order {
 				switch {
-				case f.Key != "k" || f.ID == 0: // the MAX_HOLD query, and probes
+				case f.Key != "k" || f.ID == 0: // the MAX_HOLD query, and the dummy releases that a waiting client sends
 					return scripted.Honest()
-				case f.Op == codec.OpAcquire && f.Lease == 30:
+				case f.Op == codec.OpAcquire && f.Lease == 30: // the first acquire; 7 is its token
 					return scripted.Grant(7)
 				case f.Op == codec.OpAcquire:
 					waiting.Store(f.ID)
@@ -121,6 +122,7 @@ var extensionCases = []Case{
 				case f.Op == codec.OpExtend:
 					return scripted.Raw(codec.AppendExtended(nil, f.ID, f.Key))
 				}
+				// Answer the release and grant the second acquire in one write.
 				return scripted.Raw(codec.AppendGranted(codec.AppendReleased(nil, f.ID, f.Key), 8, waiting.Load(), f.Key))
 			}))
 			r.open(s.addr)

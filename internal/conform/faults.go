@@ -13,7 +13,11 @@ import (
 )
 
 // faultCases stall, drop or refuse single connections (see relay). No holder may lose its lock, and no waiter its
-// queue position. A connection "takes over the channel" of an older one when the server closes that one for it (§7.7).
+// queue position.
+//
+// A connection that "takes over the channel" replaces an older one, which the server closes, or "fences"
+// (client-rules.md §7.7). A "full" server is at its connection limit. The client call "hold" repeats a lost acquire,
+// unlike a "plain" wait; "keep" leaves the key locked after the work.
 var faultCases = []Case{
 	{
 		Name: "the only connection that a server allows is used again after a late reply",
@@ -199,7 +203,7 @@ var faultCases = []Case{
 			s.Otherwise(scripted.Moved(s.addr))
 			r.open(s.addr)
 			r.acquireFor("k", acquireParams{wait: 6, lease: 30}).want(notExecuted)
-			if n := len(s.Conns()); n > 55 { // 30 quick rounds, then two a second at most
+			if n := len(s.Conns()); n > 55 { // 30 rounds with a short backoff, then two a second at most
 				r.fail("the client connected %d times in 6 s, want 55 at most", n)
 			}
 		},
@@ -288,7 +292,7 @@ var faultCases = []Case{
 	},
 }
 
-// holdFreeKey requires a hold of k to be granted. A slow machine may never send the attempt; see timedOut.
+// holdFreeKey requires a hold of the key "k" to be granted. A slow machine may never send the acquire; see timedOut.
 func (r *run) holdFreeKey(wait seconds) *call {
 	before := r.acquires("k")
 	c := r.hold(request{}, wait, 30)
@@ -304,7 +308,7 @@ func (r *run) untilOneConnection(network *relay) {
 	})
 }
 
-// wantQueuePositionKept requires each repeated attempt to state the time waited since the first.
+// wantQueuePositionKept requires each repeated acquire to state the time waited since the first.
 func (r *run) wantQueuePositionKept(attempts []scripted.Frame) {
 	for _, f := range attempts[1:] {
 		if since := f.At.Sub(attempts[0].At); f.Waited < since-shortestDeadline {

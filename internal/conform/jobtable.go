@@ -3,10 +3,10 @@ package conform
 import "slices"
 
 // This file models a job, which is work that a client runs under a lock, as the state machine of client-rules.md
-// §9; a test compares both tables. A keep leaves the key locked after the work; "doubtful" means that a request
-// may have been executed; N is the reply "not held".
+// §9; a test compares the two. A keep leaves the key locked after the work; "doubtful" means that a request
+// may have been executed; N is the reply "not held". A driver wraps the client under test.
 
-// state is the state of a job's ticket between two steps of its work.
+// state is the state of a job's ticket, its handle on the lock, between two steps of its work.
 type state string
 
 const (
@@ -28,12 +28,12 @@ const (
 	keepRefused       event = "keep: refused"
 	keepNotHeld       event = "keep: `N`"
 	keepUnanswered    event = "keep: no answer"
-	keepUnsent        event = "keep"
+	keepUnsent        event = "keep" // the client refuses it without a request
 	releaseConfirmed  event = "release: confirmed"
 	releaseResent     event = "release: `N` to a resent copy"
 	releaseNotHeld    event = "release: `N`"
 	releaseUnanswered event = "release: no answer"
-	releaseAgain      event = "release"
+	releaseAgain      event = "release" // after a release or a loss
 	renewalNotHeld    event = "renewal: `N`"
 	expiry            event = "expiry"
 	cancellation      event = "cancel"
@@ -74,7 +74,7 @@ var transitions = []transition{
 	{allStates, []event{cancellation}, "", stateSame, true},
 }
 
-// A driver may declare these deviations from the table. Released clients have them, with truthful results (§9.8).
+// A driver may declare these deviations from the table, which published clients have. §9.8 describes each.
 const (
 	heldAfterKeep       = "held_after_keep"
 	releasesKeptKey     = "releases_kept_key"
@@ -99,7 +99,7 @@ type differences []string
 
 func (d differences) has(name string) bool { return slices.Contains(d, name) }
 
-// form is the client API that runs the work.
+// form is the client API that runs the work: hold, lock (the block form of acquire) or lead (leader election).
 type form struct {
 	call  string
 	keeps bool // the call has the keep option
@@ -122,14 +122,14 @@ func (f form) String() string {
 
 // Steps of the work. The last three end it.
 const (
-	stepLook    = "look"
+	stepLook    = "look" // report the ticket's state
 	stepKeep    = "keep"
 	stepRelease = "release"
 	stepSleep   = "sleep"
-	stepHold    = "hold"
+	stepHold    = "hold" // start a nested job
 	stepReturn  = "return"
 	stepFail    = "fail"
-	stepStop    = "stop"
+	stepStop    = "stop" // end because it was told to stop
 )
 
 // Results of a job, besides done and the error classes.
@@ -147,8 +147,8 @@ type model struct {
 	differences
 	state state
 
-	stopSignals  int  // how often the work may have been told to stop
-	cancelled    bool // the caller has cancelled the job
+	stopSignals  int // how often the work may have been told to stop
+	cancelled    bool
 	mayHaveKept  bool
 	expired      bool // the lease expired by the client's clock, but the server would confirm a release
 	lossReported bool // the work's own release has reported the loss
@@ -198,7 +198,8 @@ func (m model) held() bool {
 	return m.state == stateHeld || m.has(heldAfterKeep) && slices.Contains(unreleased, m.state)
 }
 
-// possibleEndings returns the steps that can end the work. stepStop needs exactly one signal: a cancel or a loss.
+// possibleEndings returns the steps that can end the work. stepStop needs exactly one stop signal, from a cancel
+// or a loss. A loss counts only in hold and lead, and only if no keep may have been executed.
 func (m model) possibleEndings() []string {
 	if m.stopSignals == 1 && m.cancelled != (m.state == stateLost) && (m.cancelled || m.form != formLock && !m.mayHaveKept) {
 		return []string{stepReturn, stepFail, stepStop}
@@ -219,7 +220,7 @@ func (m model) finalRequest(end string) string {
 	return ""
 }
 
-// outcome returns the job's result. failed says whether its final keep or release failed.
+// outcome returns the result of a job whose last step is end. failed says whether its final request failed.
 func (m model) outcome(end string, failed bool) string {
 	lost := m.state == stateLost
 	switch {
@@ -241,6 +242,7 @@ func (m model) outcome(end string, failed bool) string {
 	return done
 }
 
+// leadsAgain reports whether lead stands for election again after the step end.
 func (m model) leadsAgain(end string) bool {
 	switch {
 	case m.cancelled || m.mayHaveKept:

@@ -11,8 +11,8 @@ import (
 	"ticketing.example/internal/access"
 )
 
-// users enforces ACCESS_FILE, which gives each user its secrets and the key prefixes that it may use. The
-// leader trusts the gateway's connection, so the prefixes must be checked here.
+// users enforces ACCESS_FILE, which gives each user its secrets and the lock key prefixes that it may use. The
+// gateway forwards HTTP requests over a connection that the leader trusts, so the prefixes must be checked here.
 type users struct {
 	policy atomic.Pointer[access.Policy] // nil without the file; replaced under mu
 
@@ -58,7 +58,8 @@ func (req *request) deniedKey(u *access.User) string {
 	return ""
 }
 
-// authenticate checks the bearer token, and sets req.login if the token belongs to a user.
+// authenticate checks the bearer token, and sets req.login if the token belongs to a user. It reports the use of
+// an old secret, one that is being rotated out, to Config.OldSecret.
 func (g *Gateway) authenticate(r *http.Request, req *request) bool {
 	secrets, policy := g.secrets.Load(), g.users.policy.Load()
 	if policy != nil {
@@ -70,7 +71,7 @@ func (g *Gateway) authenticate(r *http.Request, req *request) bool {
 		return true
 	case !strings.EqualFold(scheme, "Bearer"):
 		return false
-	case policy == nil:
+	case policy == nil: // no ACCESS_FILE; IsOld accepts a nil policy
 		accepted := secrets.AcceptsBearer(strings.TrimLeft(token, " \t"))
 		if accepted && secrets.Len() > 1 && policy.IsOld([]byte(token), secrets) {
 			g.noteOldSecret(r, nil)

@@ -17,7 +17,7 @@ import (
 // signals. So Keyboard records whether Ctrl-C was typed, and StopScript raises SIGINT again at exit. The zero
 // value does nothing.
 type Keyboard struct {
-	witness          witness // detects Ctrl-C in this process's group
+	witness          witness // a child process that detects Ctrl-C in this process's group (witness.go)
 	groupMissedCtrlC bool    // Ctrl-C was typed while CMD's group had the foreground
 }
 
@@ -39,9 +39,10 @@ func (k *Keyboard) sawCtrlC() bool {
 }
 
 // StopScript must be called just before the process exits, and does nothing unless Ctrl-C was typed. It sends
-// SIGINT to the process group if the terminal has not, and makes this process die of SIGINT. handled means
-// that CMD did not exit because of SIGINT. If so, and this process leads its group and thus is not part of a
-// script, StopScript returns instead, which preserves CMD's exit code.
+// SIGINT to the process group if the terminal has not, and makes this process die of SIGINT.
+//
+// handled means that CMD did not exit because of SIGINT. If this process also leads its group, and thus is not
+// part of a script, it survives, which preserves CMD's exit code.
 func (k *Keyboard) StopScript(handled bool) {
 	if !k.witness.finish() && !k.groupMissedCtrlC {
 		return
@@ -56,7 +57,7 @@ func (k *Keyboard) StopScript(handled bool) {
 	target := self
 	if k.groupMissedCtrlC {
 		notifyWitnesses(group)
-		target = 0
+		target = 0 // the whole process group
 	}
 	if syscall.Kill(target, syscall.SIGINT) == nil && !survives {
 		time.Sleep(time.Second) // the signal may be delivered to another thread

@@ -18,10 +18,10 @@ const (
 	fileMode   = 0o640
 )
 
-// planFolders works out which files to write in the generated folders: one per node, and one for clients.
-// These files derive from the sources at the top of the directory, and the record has their hashes, so a
-// manual edit is detected and never overwritten. A file that already has the wanted content is not an edit,
-// so an interrupted run can be repeated.
+// planFolders works out which files to write in the generated folders (one per node, and one for clients), and
+// sets p.write to write them. These derived files are made from the sources, the files at the top of p.Dir.
+// p.record, which is saved between runs, has their hashes, so a manual edit is detected and never overwritten.
+// A file that already has the wanted content is not an edit, so an interrupted run can be repeated.
 func (p *preparation) planFolders() error {
 	wanted, hashes := map[string][]byte{}, map[string]string{}
 	for _, f := range append(slices.Clone(p.Result.Nodes), p.Client) {
@@ -42,8 +42,8 @@ func (p *preparation) planFolders() error {
 	return nil
 }
 
-// nextRevision returns the ID of a new revision. It is deterministic, so copies of a directory that get the
-// same change agree on it.
+// nextRevision returns the ID of a new revision of the folders: a hash of the previous ID and the new state.
+// So copies of a directory that get the same change agree on it.
 func (r *record) nextRevision(hashes map[string]string) string {
 	text := fmt.Sprintln(r.Revisions[max(0, len(r.Revisions)-1):], hashes, r.Removals) // a map is printed in order
 	for _, m := range r.Nodes {

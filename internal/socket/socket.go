@@ -1,5 +1,5 @@
 // Package socket is the event loops' interface to the operating system: listeners, non-blocking sockets, a
-// poller, and the signals and alarms that wake it. It knows no protocol. Package loop calls it. Citations such
+// poller, and the wake-ups and timers that interrupt it. It knows no protocol. Package loop calls it. Citations such
 // as §1.9 refer to docs/reference/protocol.md.
 //
 // Build tags select one of two implementations with the same API, so no call goes through an interface:

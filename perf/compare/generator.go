@@ -12,7 +12,7 @@ import (
 	"ticketing.example/internal/test/servertest"
 )
 
-// task is what each slot of a generator does.
+// task is what each slot (one request in flight) of a generator does.
 type task uint8
 
 const (
@@ -21,9 +21,8 @@ const (
 	parking             // acquire once and never release, so all slots but the holders wait
 )
 
-// workload configures a generator.
 type workload struct {
-	connections, depth int // depth is the number of slots (requests in flight) per connection
+	connections, depth int // depth is the number of slots per connection
 	task               task
 	wait, lease        uint8 // seconds
 	contended          int   // number of keys that all slots compete for; 0 means no contention
@@ -47,8 +46,8 @@ type generator struct {
 	keySeed uint64 // random seed of the contended keys
 
 	now       int64 // ns, read once after each read
-	since     int64 // start of this trial; requests sent earlier have no meaningful latency
-	recording bool
+	since     int64 // start of this trial, one short measurement; requests sent earlier have no meaningful latency
+	recording bool  // the warm-up is over
 	begun     bool
 	broken    error      // a connection closed or got a wrong reply
 	pairs     int64      // completed acquire-release pairs
@@ -128,7 +127,6 @@ func newGenerator(p *process, proto protocol, w workload) (*generator, error) {
 	return g, nil
 }
 
-// chooseKey gives the slot the key of its next attempt.
 func (g *generator) chooseKey(c *conn, s *slot) {
 	switch {
 	case g.contended > 0:
@@ -136,7 +134,7 @@ func (g *generator) chooseKey(c *conn, s *slot) {
 	case len(g.keyPool) > 0:
 		each := len(g.keyPool) / (len(g.conns) * len(c.slots))
 		n := c.id*len(c.slots) + int(s.index)
-		s.key = g.keyPool[n*each+int(g.random.Uint64()>>32*uint64(each)>>32)]
+		s.key = g.keyPool[n*each+int(g.random.Uint64()>>32*uint64(each)>>32)] // a random one of the slot's keys
 	default:
 		s.key = makeKey(g.random.Uint64(), g.random.Uint64(), s.index)
 	}
@@ -153,8 +151,8 @@ var epoch = time.Now()
 
 func nanotime() int64 { return int64(time.Since(epoch)) }
 
-// run performs one trial, and so implements load. Totals are measured by negating their start value and later
-// adding their end value.
+// run performs one trial, and so implements load. Each total in t holds its negated start value until its end
+// value is added.
 func (g *generator) run(warmup, d time.Duration) (*trial, error) {
 	g.now = nanotime()
 	g.since, g.recording, g.latency = g.now, false, newHistogram()

@@ -144,9 +144,8 @@ func (r *rig) queueHTTP(p *process, addr string, waiters int) error {
 	return awaitWaiters(p, waiters)
 }
 
-// occasionalRequest times one HTTP acquire near the end of each trial of binary-protocol load. The variant
-// with besideWaiter is the control: while a request waits, the server keeps processors of Go's scheduler
-// (GOMAXPROCS) available to the gateway.
+// occasionalRequest times one HTTP acquire near the end of each trial of binary-protocol load. besideWaiter is
+// the control: while another HTTP request waits for a key, the server keeps GOMAXPROCS raised.
 func occasionalRequest(besideWaiter bool) contestant {
 	return func(r *rig) (load, error) {
 		p, addr, err := r.startGateway()

@@ -16,10 +16,11 @@ type Identity struct {
 	// ID is the node's Raft ID, chosen at random when the directory is created. A vote thus belongs to a disk
 	// and not to a name: a node that returns with an empty disk is a new Raft node, and cannot vote twice.
 	ID uint64 `json:"id,string"`
-	// Slot is the node's index in a protocol 3 client's address list. It is stored because CLUSTER_PEERS may
-	// change, and is nil in data of earlier releases.
+	// Slot is the node's index in the address list of a client of wire protocol 3. It is stored because
+	// CLUSTER_PEERS may change, and is nil in data of earlier versions.
 	Slot *uint8 `json:"slot,omitempty"`
-	// Supersedes has the IDs of all members of the clusters that this data was recovered from.
+	// Supersedes is set by a recovery, which builds a new cluster from one node's data. It has the IDs of the
+	// members of the old clusters, whose nodes must stop.
 	Supersedes []uint64 `json:"supersedes,omitempty"`
 }
 
@@ -33,7 +34,7 @@ func NewIdentity(cluster, node string, slot *uint8) Identity {
 	return Identity{IdentityVersion, cluster, node, UsableID(binary.BigEndian.Uint64(random[:])), slot, nil}
 }
 
-// UsableID maps the few IDs that Raft reserves to a valid one.
+// UsableID returns id, or 1 if id is 0 or among the 15 highest values, some of which Raft reserves.
 func UsableID(id uint64) uint64 {
 	if id == 0 || id > ^uint64(15) {
 		return 1

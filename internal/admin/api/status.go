@@ -52,7 +52,7 @@ type Status struct {
 type V3 struct {
 	Addr        string `json:"addr"`
 	Fingerprint string `json:"fingerprint"` // 64 hex digits
-	Slot        uint8  `json:"slot"`        // 255: none
+	Slot        uint8  `json:"slot"`        // the node's index in the client's address list; 255: none
 }
 
 // Gauge is the use of one limit.
@@ -72,7 +72,7 @@ type Totals struct {
 	Left         uint64            `json:"left"`   // waiters that left a queue because their connection closed
 	Released     uint64            `json:"released"`
 	NotHeld      uint64            `json:"not_held"`
-	Handovers    uint64            `json:"handovers"`
+	Handovers    uint64            `json:"handovers"` // grants to a waiter
 	Expiries     uint64            `json:"expiries"`
 	Refusals     map[string]uint64 `json:"refusals"` // keyed by limit
 	Accepted     uint64            `json:"connections_accepted"`
@@ -86,7 +86,7 @@ type LoopStatus struct {
 	Connections int     `json:"connections"`
 	Keys        int     `json:"keys"`
 	Waiters     int     `json:"waiters"`
-	AgeSeconds  float64 `json:"age_seconds"` // since the loop published this
+	AgeSeconds  float64 `json:"age_seconds"` // since the loop reported these figures
 }
 
 // QueueStatus describes one key's queue. Key is exact; Label is safe to display, with unprintable characters

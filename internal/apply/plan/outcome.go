@@ -6,8 +6,8 @@ import (
 	"strings"
 )
 
-// This file records the results of steps in each node's State, and turns the final states into the summary
-// that "cluster apply" prints. State and planner are in state.go.
+// This file records the results of steps in each node's State (state.go), and builds the summary that "cluster
+// apply" prints. "The directory" describes the wanted cluster; a node's "check" validates its new files.
 
 // Outcome is the state of one node or member at the end of a run.
 type Outcome struct {
@@ -16,11 +16,12 @@ type Outcome struct {
 	MayAcceptOldSecret bool // the node is not known to be up to date, so it may still accept a removed secret
 	// OldConnections is set if open connections use a secret that is being rotated out or was removed.
 	OldConnections bool
-	MayBootstrap   bool // the node is an initial member without a known CLUSTER_JOIN, so it could bootstrap a second cluster
+	// MayBootstrap is set if the cluster exists, and this initial member may lack the setting CLUSTER_JOIN,
+	// which keeps it from bootstrapping a second one.
+	MayBootstrap bool
 }
 
-// Outcomes returns the final report of a run: the wanted nodes, and then the members that should not be
-// there.
+// Outcomes reports on the wanted nodes, and then on the members that should not be there.
 func Outcomes(w Wanted, a Actual) (all []Outcome) {
 	s := newPlanner(w, a)
 	converged := s.isConverged()
@@ -33,7 +34,7 @@ func Outcomes(w Wanted, a Actual) (all []Outcome) {
 			o.MayAcceptOldSecret, o.MayBootstrap = false, false
 		}
 		o.OldConnections = state.Running && state.OldConnections > 0
-		if converged {
+		if converged { // only then must the members' settings agree
 			o.Text = state.mismatch()
 		}
 		o.OK = o.Text == ""
@@ -54,7 +55,7 @@ func Outcomes(w Wanted, a Actual) (all []Outcome) {
 			"once the new nodes have joined. If the quorum is lost for good, see " + seeRecover
 		if s.targetOf(r) == targetPresent {
 			why = cmp.Or(s.removalBlocker(r), "no other ready member was reached")
-		} else if s.viewIsCurrent {
+		} else if s.viewIsCurrent { // the listed member may be the replacement
 			why = "only its host can tell it from its replacement"
 		}
 		all = append(all, Outcome{Name: r.Name, MayAcceptOldSecret: true, Text: "not removed yet: " + cmp.Or(s.Refused[r.Name], why)})
@@ -187,8 +188,9 @@ func (a Actual) Record(step Step, failure string) {
 }
 
 // Observe stores a node's report. lacksSettings means that the cluster exists and the node's environment file
-// differs from the wanted one. Nodes of release 0.5.0 do not report Joins, so lacksSettings is the only hint
-// there. They also list CLUSTER_JOIN as outdated, which alone is no reason to restart a member.
+// differs from the wanted one. That counts as lacking CLUSTER_JOIN unless the report says otherwise, which
+// version 0.5.0 never does. That version also lists CLUSTER_JOIN as outdated, which alone is no reason to
+// restart a member.
 func (s *State) Observe(r Report, lacksSettings bool) {
 	s.Report, s.LacksJoin = r, lacksSettings && !r.Joins
 	if s.isMember() && slices.Equal(s.Outdated, []string{Join}) {
@@ -196,7 +198,8 @@ func (s *State) Observe(r Report, lacksSettings bool) {
 	}
 }
 
-// Reject stores the result of a node's check; failure is empty if it passed. Call it after Observe.
+// Reject stores the result of a node's check; failure is empty if it passed. alone is Wanted.LocalOnly. Call it
+// after Observe.
 func (s *State) Reject(failure string, alone bool) {
 	switch s.Rejected = failure; {
 	case !s.isWrongHost():

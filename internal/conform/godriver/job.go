@@ -9,17 +9,18 @@ import (
 	"ticketing.example/client"
 )
 
-// differences are the Go client's deviations from the job table (docs/reference/client-rules.md §9.8).
+// differences are the Go client's deviations from the rules for jobs (docs/reference/client-rules.md §9.8).
 var differences = []string{"held_after_keep", "releases_kept_key", "releases_after_doubt", "lock_repeats_error"}
 
 var errWork = errors.New("the work has failed")
 
-// job runs work under a lock. The work executes the steps that the kit sends, and reports each, until one ends it.
+// job runs work under a lock, through the client API that q.Form names. The work executes the steps that the
+// conformance suite sends, and reports each, until a step ends it.
 func (d *driver) job(ctx context.Context, c *client.Client, q *request) report {
 	d.mu.Lock()
 	steps := d.steps[q.ID]
 	d.mu.Unlock()
-	run := 0
+	run := 0 // how often the client has started the work
 	work := func(ctx context.Context, t *client.Ticket) error {
 		for run++; ; {
 			switch step := <-steps; step.Step {
@@ -48,10 +49,10 @@ func (d *driver) job(ctx context.Context, c *client.Client, q *request) report {
 func (q *request) runStep(ctx context.Context, c *client.Client, t *client.Ticket) report {
 	var err error
 	switch q.Step {
-	case "look":
+	case "look": // report the lock's state, and whether the work was told to stop
 		r := report{Result: "ok", Token: strconv.FormatUint(t.Token(), 10), Held: t.Held()}
 		select {
-		case <-ctx.Done(): // the stop signal for work that does not poll Held
+		case <-ctx.Done():
 			r.Told = 1
 		default:
 		}
