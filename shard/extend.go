@@ -13,7 +13,7 @@ import (
 type Extension struct {
 	Attempt
 	Token   uint64
-	Seconds uint32 // from now
+	Seconds uint32 // the new expiry, relative to now
 	Keep    bool   // the work is done, but the key stays locked ("kept") until the expiry
 	Store   bool   // write the hold to disk, as this lease would outlast the pause after a crash (stored.go)
 

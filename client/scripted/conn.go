@@ -22,19 +22,19 @@ type Conn struct {
 	script    []Order
 	otherwise Order // applies once the script is used up
 	secrets   *auth.Secrets
-	greeting  []byte // if not nil, replaces the normal greeting
-	exact     bool   // some order reads only part of a frame, so never read ahead
+	greeting  []byte
+	exact     bool // some order reads only part of a frame, so never read ahead
 
 	in     []byte     // bytes read and not yet parsed; reader goroutine only
 	parser codec.Wire // reader goroutine only
 	name   string     // holder name in the last hello; reader goroutine only
 
-	extended bool                     // the server has the protocol extensions, so it accepts a hello, in which a client identifies itself
+	extended bool                     // the server accepts a hello, in which a client identifies itself
 	client   [codec.ClientIDSize]byte // client id from the hello; guarded by table.mu
 
-	level2  bool     // the server also has their second level, which a client requests by a second hello
-	user    string   // reported in the reply to the second hello
-	channel *channel // the series of connections that this one belongs to; nil before the second hello; set under table.mu
+	level2  bool // it also accepts the second hello, which asks for newer protocol extensions
+	user    string
+	channel *channel // nil before the second hello; set under table.mu
 
 	mu    sync.Mutex
 	out   []output
@@ -113,7 +113,7 @@ func (c *Conn) hasEnded() bool {
 	}
 }
 
-// Ended reports whether the reader has exited. After End, that may wait for the client to close.
+// Ended reports whether the reader has exited.
 func (c *Conn) Ended() bool {
 	select {
 	case <-c.done:
@@ -170,7 +170,6 @@ func (c *Conn) hangUp() {
 	c.conn.Close()
 }
 
-// read is the reader goroutine.
 func (c *Conn) read() {
 	defer func() {
 		c.srv.table.leave(c)
@@ -254,7 +253,7 @@ func (c *Conn) frame(op codec.Op, r *codec.Command) Frame {
 	case codec.VerbExtend:
 		f.Op, f.Seconds = codec.OpExtend, r.Seconds
 	}
-	if f.Op != op { // the frame is the protocol extensions' form of an acquire or extend
+	if f.Op != op { // an acquire or extend in its extended form
 		f.LongWait, f.Limit = waitSeconds, r.Limit
 	}
 	if c.channel != nil {
@@ -298,7 +297,6 @@ func (c *Conn) more(n int) bool {
 	return err == nil
 }
 
-// discard reads until the stream ends.
 func (c *Conn) discard() { _, _ = io.Copy(io.Discard, c.conn) }
 
 // shakeHands sends the greeting, and authenticates the client if the server has secrets (protocol §8).
