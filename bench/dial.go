@@ -71,7 +71,7 @@ func (r *run) dialAll(ctx context.Context) (sockets []socketFD, err error) {
 	return sockets, nil
 }
 
-// dial connects and performs the handshake (§8). With mustBeLeader, it also checks that the node executes requests.
+// dial connects and logs in. With mustBeLeader, it also checks that the node executes requests.
 func (r *run) dial(ctx context.Context, addr string, mustBeLeader bool) (l socketFD, err error) {
 	ctx, cancel := context.WithTimeoutCause(ctx, auth.Timeout, fmt.Errorf("no session within %v; a server that requires TLS waits for a client with TLS", auth.Timeout))
 	defer cancel()

@@ -12,9 +12,10 @@ import (
 	"ticketing.example/codec"
 )
 
-// This file adapts the benchmark to protocol 3 (docs/reference/protocol-3.md) and its key sets. Replies in
-// that protocol carry a request ID instead of a key. An acquire uses its owner as the ID, and its release uses
-// the owner's bitwise complement.
+// This file adapts the benchmark to protocol 3 (docs/reference/protocol-3.md) and its key sets, which are locked
+// together. A slot is a position in a connection's pipeline, and runs one attempt (acquire) at a time. Replies
+// carry a request ID instead of a key. An acquire's ID is its owner, a number whose low bits are the slot's
+// index; its release uses the bitwise complement.
 
 // v3WaitMargin is how much earlier than requested a wait may time out in protocol 3.
 const v3WaitMargin = 50 * time.Millisecond
@@ -45,7 +46,7 @@ func (c *conn) sampleKeys(i uint16) uint32 {
 		}
 	}
 	slices.SortFunc(set, func(a, b uint32) int {
-		for a>>6 != b>>6 { // find the first base-64 digit that differs
+		for a>>6 != b>>6 { // a name spells its number in base 64; find the first digit that differs
 			a, b = a>>6, b>>6
 		}
 		return cmp.Compare(alphabet[a&63], alphabet[b&63])
@@ -74,14 +75,14 @@ func (c *conn) parse(b []byte, r *reply) (n int, err error) {
 		return 0, err
 	}
 	*r = reply{codec.Reply{Op: frame.Op, Owner: frame.ID, Token: frame.Token}, unknownKey}
-	fits, ofRelease := true, frame.Op == codec.OpNotHeld
+	fits, ofRelease := true, frame.Op == codec.OpNotHeld // fits: the reply is for a set exactly if the run uses sets
 	switch frame.Op {
 	case codec.OpGranted, codec.OpAcquireSet:
 		r.Op, fits = codec.OpGranted, (frame.Op == codec.OpAcquireSet) == (c.sets != nil)
 	case codec.OpReleased, codec.OpReleaseSet:
 		r.Op, fits, ofRelease = codec.OpReleased, (frame.Op == codec.OpReleaseSet) == (c.sets != nil), true
 	case codec.OpMoved, codec.OpLeader:
-		r.Text = fmt.Append(nil, "slot ", frame.Slot)
+		r.Text = fmt.Append(nil, "slot ", frame.Slot) // the leader's slot, not a pipeline's
 	case codec.OpError:
 		r.Text = fmt.Append(nil, "code ", frame.Code)
 	}

@@ -14,7 +14,7 @@ import (
 	"ticketing.example/shard"
 )
 
-// ErrStopped says that the server has stopped serving.
+// ErrStopped says that the server has stopped.
 var ErrStopped = errors.New("the server has stopped")
 
 var errLoad = errors.New("a loop could not take over its keys")
@@ -29,7 +29,8 @@ const (
 	// gets the error no_leader. After a leadership transfer, the new leader is known within milliseconds.
 	movedTimeout = 150 * time.Millisecond
 
-	// loadsPerTurn is how many holds a new leader's loop loads in one turn: less than a millisecond.
+	// loadsPerTurn is how many holds (granted locks) a new leader's loop loads in one turn, the handling of
+	// one event. That takes less than a millisecond.
 	loadsPerTurn = 1024
 
 	// redirectsPerTurn is how many sessions a former leader's loop closes in one turn.
@@ -40,9 +41,9 @@ const (
 // (Depose). The cluster numbers each period of leadership with an epoch.
 //
 // Stepping down must tell each client truthfully whether its unanswered requests may have been executed. A
-// session's requests can be on any shard, so this has two phases. First each loop reports the answers that it
-// has withheld, and empties its shard (stepDown). Once a loop has heard from all loops, it redirects its
-// sessions (handleSteppedDown).
+// session's requests can be on any loop's shard, so this has two phases. First each loop reports the answers
+// that it withholds until the log confirms them (member.go), and empties its shard (stepDown). Once a loop has
+// heard from all loops, it redirects its sessions (handleSteppedDown).
 type leadership struct {
 	changing     sync.Mutex    // serializes Lead and Depose
 	epoch        atomic.Uint64 // the current epoch; 0 unless this node is the leader
@@ -67,9 +68,8 @@ func doubtOf(o shard.Outcome) doubt {
 }
 
 // Lead makes this node serve as the leader. It waits until the loops have stepped down from the previous
-// epoch, loads the replicated holds into the shards, and returns when all loops take requests. Turns of the
-// epoch may be submitted before it returns. The caller must call Depose even after an error. Lead does not
-// retain state.
+// epoch, loads the replicated holds into the shards, and returns when all loops take requests. They may submit
+// records to the log before then. The caller must call Depose even after an error. Lead does not retain state.
 func (srv *Server) Lead(epoch uint64, state replica.State) error {
 	srv.leadership.changing.Lock()
 	defer srv.leadership.changing.Unlock()
@@ -97,7 +97,9 @@ func (srv *Server) Lead(epoch uint64, state replica.State) error {
 	// its keys before any loop sends it a request.
 	err := srv.onEveryLoop(func(l *loop) {
 		l.member.begin(epoch)
-		l.shard.Pause(pausedUntil, math.MaxInt64) // after a recovery, any known hold may have an unknown successor
+		// After a cluster's recovery, grants pause. MaxInt64 makes every token count as pre-crash, since any known
+		// hold may have an unknown successor.
+		l.shard.Pause(pausedUntil, math.MaxInt64)
 	})
 	for from := 0; err == nil && slices.ContainsFunc(parts, func(p []shard.Restored) bool { return len(p) > from }); from += loadsPerTurn {
 		err = srv.onEveryLoop(func(l *loop) {
@@ -128,7 +130,7 @@ func (m *member) begin(epoch uint64) {
 	for i := range l.slots { // closing sessions wait for another leader's address, which will not come now
 		if s := l.slots[i].session; s != nil && s.state == ending {
 			if s.doubt == maybeDone {
-				l.enter(s, closed)
+				l.enter(s, closed) // L is useless without that address
 			}
 			s.doubt = noDoubt
 		}
@@ -137,8 +139,8 @@ func (m *member) begin(epoch uint64) {
 }
 
 // Depose ends the leadership of an epoch: unconfirmed answers are never sent, the shards are emptied, and the
-// sessions are redirected to the new leader. It does not wait for that, only for a Lead in progress. An epoch
-// that is over is ignored.
+// sessions are redirected to the new leader. It returns before the loops have done so, but waits for a Lead in
+// progress. An epoch that is over is ignored.
 func (srv *Server) Depose(epoch uint64, d replica.Deposed) {
 	srv.leadership.changing.Lock()
 	defer srv.leadership.changing.Unlock()
@@ -164,7 +166,7 @@ func (srv *Server) Follow(leader string) {
 // Leading returns the current epoch, or 0 on a follower or a single node.
 func (srv *Server) Leading() uint64 { return srv.leadership.epoch.Load() }
 
-// onEveryLoop runs f on every loop and returns when all have done it.
+// onEveryLoop runs f on every loop, and waits.
 func (srv *Server) onEveryLoop(f func(*loop)) error {
 	done := make(chan error, len(srv.loops))
 	for _, l := range srv.loops {
@@ -198,7 +200,7 @@ func (m *member) stepDown(d replica.Deposed) {
 	m.postConfirmed()
 	l := m.loop
 	l.answerWaiters()
-	l.shard.DismissAll(codec.TagFailsPerRequest) // the other waiters are answered by their session's last frame
+	l.shard.DismissAll(codec.TagFailsPerRequest) // protocol 3; other waiters are answered by their session's last frame
 	l.answerWaiters()
 	m.epoch, m.deciding, m.leader, m.leaderSlot, m.steppingDown = 0, 0, d.Leader, l.srv.leaderSlot(), true
 	var proposed uint64
@@ -287,6 +289,7 @@ func (m *member) follow(leader string) {
 	m.markEndingDirty()
 }
 
+// leaderSlot returns the leader's position in a protocol 3 client's address list.
 func (srv *Server) leaderSlot() uint8 {
 	if slots, ok := srv.cfg.Replica.(replica.Slots); ok {
 		return slots.LeaderSlot()
@@ -294,7 +297,7 @@ func (srv *Server) leaderSlot() uint8 {
 	return codec.NoSlot
 }
 
-// markEndingDirty marks the closing sessions as dirty, since they may be waiting for the leader's address.
+// markEndingDirty marks the closing sessions for a flush, since they may be waiting for the leader's address.
 func (m *member) markEndingDirty() {
 	for i := range m.loop.slots {
 		if s := m.loop.slots[i].session; s != nil && s.state == ending {
@@ -310,7 +313,9 @@ func (m *member) resolveLastFrame(s *session) bool {
 	if m == nil || !endings[s.endReason].undone && s.endReason != EndLeadershipLost {
 		return true
 	}
-	if m.steppingDown || m.deciding != 0 && s.doubt != noDoubt && s.since > m.decidesSince { // the session began to close in this epoch, and another loop has already stepped down
+	// Wait until all loops have stepped down. If this one has not begun to, a doubt of a session that began to
+	// close in this epoch shows that another loop has.
+	if m.steppingDown || m.deciding != 0 && s.doubt != noDoubt && s.since > m.decidesSince {
 		return false
 	}
 	if s.doubt == maybeDone {

@@ -7,7 +7,7 @@ import (
 	"ticketing.example/codec"
 )
 
-// The limits of the protocol (§1, §6, §7, §8) and of this package.
+// The limits of this package and of the protocol. Citations such as §7 refer to docs/reference/protocol.md.
 const (
 	// readBuffer is how many bytes one read takes from a socket at most (§7).
 	readBuffer = 4096
@@ -29,15 +29,16 @@ const (
 	// of outcomes for its waiters can need more.
 	maxRetainedOutput = 64 << 10
 
-	// maxSpareBuffers is how many output buffers a loop caches: more than a turn usually needs.
+	// maxSpareBuffers is how many output buffers a loop caches: more than a turn, the handling of one event,
+	// usually needs.
 	maxSpareBuffers = 32
 
 	// maxFlushes is how many sessions the loops of a thread together flush in one turn, at 10 to 30 µs of
 	// system calls each; the rest wait in loop.backlog. Each loop may flush at least minFlushes.
 	maxFlushes, minFlushes = 40, 5
 
-	// taskTimeSlice is how long a thread runs tasks before it leaves its other loops' tasks for the poller's
-	// next pass.
+	// taskTimeSlice is how long a thread runs tasks (loop.do) before it leaves its other loops' tasks for the
+	// poller's next pass.
 	taskTimeSlice = 500 * time.Microsecond
 
 	// frameTimeout is how long a partial frame may stay incomplete (§1.6).
@@ -66,7 +67,8 @@ const (
 	publishTimeout = 250 * time.Millisecond
 )
 
-// The limits that keep users from crowding each other out (budgets.go, surplus.go).
+// The limits that keep users from crowding each other out (budgets.go, surplus.go). A request in flight holds a
+// permit from a server-wide budget; a session (a client connection) that gets none is paused, and resumed later.
 const (
 	// permitsPerResume is how many permits a resumed session may take ahead of those that wait, and
 	// sessionsPerPass how many sessions a loop resumes in one pass of the poller. Both are small, so that
@@ -74,7 +76,7 @@ const (
 	permitsPerResume, sessionsPerPass = 4, 8
 
 	// maxSurplus is how many connections beyond a user's max_connections may try to replace another at once,
-	// and surplusTimeout how long each has to send its hellos.
+	// and surplusTimeout how long each has to identify its client.
 	maxSurplus     = 16
 	surplusTimeout = 2 * time.Second
 
@@ -83,9 +85,9 @@ const (
 	silenceTimeout = 1500 * time.Millisecond
 )
 
-// budgetLevels bound the tenants' use of each server-wide budget: a tenant's first permit must fit under
-// reserve, and further ones under ceiling (see userBudget). For acquires, ceiling is the level at which
-// admission reopens, and reserve the last at which it stays open (§7.4). So users never close it.
+// budgetLevels bound how much of each budget the tenants (usually users) can take, in permits in use: a tenant's
+// first permit must fit under reserve, and further ones under ceiling (see userBudget). The server starts to
+// refuse acquires as busy above reserve, and admits them again at ceiling (§7.4). So users never cause that.
 var budgetLevels = [permitKinds]struct{ ceiling, reserve int }{acquirePermit: {3071, 3686}, releasePermit: {448, 512}}
 
 // Hard caps of the settings (§7).

@@ -24,7 +24,7 @@ type rules struct {
 	*access.Policy
 	quotas      *quota.Table
 	connections map[string]*quota.Counter // open connections by user name; they survive a reload
-	tenants     map[string]*tenant        // budgets by user name, which also survive; "" is AUTH_SECRET, while there are users
+	tenants     map[string]*tenant        // shares of the requests in flight, by user name; they survive too
 }
 
 // accessControl is the server's state for ACCESS_FILE.
@@ -35,7 +35,7 @@ type accessControl struct {
 	deniedLog, surplusLog, revokedLog logLimit
 }
 
-// identity is the login that a session's secret stands for.
+// identity is the login that the secret of a session (a client connection) stands for.
 type identity struct {
 	*access.Login
 	connections *quota.Counter // the user's count of connections; nil for AUTH_SECRET
@@ -50,6 +50,7 @@ func (srv *Server) newRules(p *access.Policy) *rules {
 	for _, u := range p.Users {
 		r.connections[u.Name] = cmp.Or(former.connections[u.Name], new(quota.Counter))
 		r.connections[u.Name].SetLimit(u.MaxConnections)
+		// "" stands for the clients of AUTH_SECRET. At a limit they get busy, whereas users wait.
 		for _, name := range []string{u.Name, ""} {
 			if r.tenants[name] = cmp.Or(r.tenants[name], former.tenants[name]); r.tenants[name] == nil {
 				r.tenants[name] = newTenant(srv.cfg.Loops)
@@ -62,8 +63,8 @@ func (srv *Server) newRules(p *access.Policy) *rules {
 }
 
 // SetAccess replaces the rules and the accepted secrets of a server that was started with ACCESS_FILE. It
-// closes each user's connection whose secret is revoked, or now allows fewer keys; its locks stay held. After
-// an error nothing has changed, unless the server has stopped.
+// closes a user's connection if its secret is revoked or now allows fewer keys; the locks stay held. After an
+// error nothing has changed, unless the server has stopped.
 func (srv *Server) SetAccess(p *access.Policy) error {
 	srv.access.reloading.Lock()
 	defer srv.access.reloading.Unlock()
@@ -123,6 +124,8 @@ func (l *loop) authenticate(s *session, step func(*auth.Secrets) (int, auth.Verd
 	l.setTenant(s, r.tenants[s.user.Name])
 	s.identity.connections = r.connections[s.user.Name]
 	if s.identity.counted = s.identity.connections.Take(); !s.identity.counted {
+		// Beyond max_connections, s gets a short time as a surplus session, to replace a dead connection of the
+		// same client (surplus.go). Protocol 3 (FailsPerRequest) cannot do that.
 		if s.surplus = !s.parser.FailsPerRequest() && s.tenant.clients.takeSurplus(); !s.surplus {
 			l.refuseSurplus(s)
 			return 0, auth.NeedMore
@@ -140,7 +143,7 @@ func (l *loop) authenticatePlain(s *session, step func(*auth.Secrets) (int, auth
 	if outcome != auth.Accepted || secrets == nil {
 		return n, outcome
 	}
-	if secrets.Len() > 1 {
+	if secrets.Len() > 1 { // find the secret by repeating the step with each
 		for _, one := range secrets.Split() {
 			if _, v := step(one); v == auth.Accepted {
 				secrets = one
@@ -170,8 +173,8 @@ func (s *session) leaveUser() {
 	}
 }
 
-// clientOf returns the client that a hello names. A user's client id is hashed with the user's name, so that
-// no user can state an id that reaches another's channels, waiters or holds.
+// clientOf returns the client that a hello frame names. A user's client id is hashed with the user's name, so
+// that no user can state an id that reaches another's connections, waiters or locks.
 func (s *session) clientOf(hello []byte) replica.Client {
 	id, name, _ := codec.ParseHello(hello)
 	if s.user != nil {
@@ -194,8 +197,7 @@ func concernsNoLock(m *message) bool {
 	return false
 }
 
-// needsAccessCheck spares nearly every request the call of denies: a single key with the same prefix as the
-// last one is allowed.
+// needsAccessCheck is false for nearly every request: a single key with the last allowed prefix.
 func (s *session) needsAccessCheck(m *message) bool {
 	return s.user != nil && (!s.prefix.Matches(m.Keys) || m.set() != nil)
 }
@@ -214,8 +216,8 @@ func (srv *Server) NoteDenial(user, key, client string) {
 	srv.logLimited(&srv.access.deniedLog, slog.LevelWarn, "permission denied: the key has none of the user's prefixes", "user", user, "key", key, "client", client)
 }
 
-// deny refuses a request for a forbidden key. It closes a session whose protocol has no reply for that
-// (E12.2).
+// deny refuses a request for a forbidden key, and returns true. It closes a session whose protocol has no
+// reply for that (E12.2 in protocol-extensions.md).
 func (l *loop) deny(s *session, m *message) bool {
 	if m.Verb == codec.VerbCancel && m.ID == 0 { // a reconnecting client sends this with an arbitrary key (E12.3)
 		return l.answerNow(s, m, codec.StatusCancelled)
@@ -224,7 +226,7 @@ func (l *loop) deny(s *session, m *message) bool {
 	switch {
 	case s.parser.FailsPerRequest():
 		return l.answerNow(s, m, codec.StatusBadKey)
-	case s.channelEntry != nil:
+	case s.channelEntry != nil: // level 2 of the protocol extensions, whose refusal repeats the verb
 		m.Tag = uint8(m.Verb)
 		return l.answerNow(s, m, codec.StatusDenied)
 	}

@@ -4,8 +4,8 @@
 // A shard owns the keys that hash to it, with their leases, queues and timers. Each command (Acquire, Release,
 // RemoveWaiters, Advance) takes the current instant as an argument. Outcomes for clients other than the caller
 // are returned as events. A shard never reads a clock, starts a goroutine, takes a lock, logs or does I/O. It
-// belongs to one goroutine; shards share only the Budgets, the quotas and the key sets that span them. Package
-// loop runs one shard per event loop.
+// belongs to one goroutine; shards share only the server-wide limits (Budgets), the quotas, and key sets (keys
+// locked together) that span them. Package loop runs one shard per event loop.
 //
 // Citations such as §3.7 refer to docs/reference/protocol.md, and those such as E8 to
 // docs/reference/protocol-extensions.md.
@@ -23,12 +23,12 @@
 //	        └────────────────────────────────────────────▶  ▲  ▲ ◀────┘
 //	          Acquire with wait ≥ 1: parked              └──┘ Acquire with wait ≥ 1: parked
 //
-// A hold ends by Release with its token, or by expiry. With a queue, and in a cluster, a heap triggers the
-// expiry (expiries.go). Otherwise the next command on the key does, or the sweep.
+// A hold, a granted lock, ends by Release with its token, or by expiry. If the key has a queue, or in a cluster,
+// a timer triggers the expiry (expiries.go). Otherwise the next command on the key does, or a periodic sweep.
 //
-// Timers may fire a tick late, so each command compares deadlines with its own instant: a lease whose deadline
-// is not after now has expired, and such a waiter gets TimedOut, never the key. A waiter counts against the
-// limits of §7 until its outcome is issued.
+// Timers may fire late, so each command compares deadlines with its own instant: one that is not after now has
+// passed. A waiter past its deadline gets TimedOut, never the key. A waiter counts against the limits of §7
+// until its outcome is issued.
 //
 // In a cluster a shard keeps a journal of its decisions (journal.go), and a lease starts only when its grant
 // is committed.

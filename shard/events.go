@@ -35,7 +35,7 @@ func (s *Shard) EventKey(e *Event) []byte {
 	return s.arena[e.keyAt : e.keyAt+uint32(e.keyLen)]
 }
 
-// ClearEvents forgets the events; the caller has handled them.
+// ClearEvents forgets the handled events.
 func (s *Shard) ClearEvents() {
 	if len(s.events) > maxRetainedEvents {
 		s.events, s.arena = nil, nil

@@ -11,7 +11,7 @@ import (
 )
 
 // This file has the read-only queries behind the admin API. A hold is a granted lock; a key has several if it
-// is a semaphore or a read lock.
+// is a semaphore or a read lock. A set is several keys that are locked together.
 
 // ListPiece is a batch size for List and ListWaiters that takes about 100 µs.
 const ListPiece = 2048
@@ -20,21 +20,21 @@ const ListPiece = 2048
 type Hold struct {
 	Key          []byte // valid only during the callback
 	Token        uint64
-	Owner        uint64        // 0 if unknown
-	OwnerLost    bool          // the hold was adopted after a crash, which lost its owner
+	Owner        uint64        // the ID of the acquire; 0 if unknown
+	OwnerLost    bool          // the holder reclaimed the key after a crash, which lost Owner
 	Connection   uint32        // the number of the holder's connection; 0 if the hold predates a restart or failover
-	Granted      lease.Instant // 0 for an unknown holder (Pause)
+	Granted      lease.Instant // 0 if the key is only presumed held, after a crash (pause.go)
 	Deadline     lease.Instant
 	Waiters      int
 	WaitingSince lease.Instant // when the first waiter arrived; 0 without waiters
 	GaveUp       lease.Instant // without waiters: when a client last gave up waiting; 0 if none has
 
 	Client   replica.Client
-	Set      []byte // all keys, if the key belongs to a set; valid as Key is
+	Set      []byte // all keys, if the key belongs to a set; valid only during the callback
 	Limit    int    // the holder limit of a shared hold; else 0
 	Holders  int    // the number of holders of a shared key; else 0
-	Kept     bool
-	Reserved bool // a set has reserved the key and waits for another; Token is 0, and the times describe that wait
+	Kept     bool   // the work is done, and the key stays locked until the lease expires
+	Reserved bool   // a set has taken this key and waits for another; Token is 0, and the times describe that wait
 }
 
 // Waiting is an attempt in a queue as operators see it.
@@ -117,10 +117,11 @@ func (s *Shard) holdOf(now lease.Instant, i uint32, e *entry) (h Hold, ok bool) 
 			h.Granted, h.Deadline, h.Reserved = st.since, st.since.Add(st.Wait), true
 		}
 	}
+	// Owners from lostOwner up mark a reclaimed hold, but only if it predates the restart.
 	if st != nil && st.adoption != nil || h.Owner >= lostOwner && (h.Token < s.oldTokenBound || h.Connection == 0) {
 		h.Owner, h.OwnerLost = 0, true
 	}
-	return h, now < h.Deadline && h.Deadline != lease.Never
+	return h, now < h.Deadline && h.Deadline != lease.Never // Never: the grant is uncommitted
 }
 
 // Awaited scans the waiters as List scans the holds, and calls f with each one's connection number and key.
@@ -152,7 +153,7 @@ func (s *Shard) Longest(n int) []Queue {
 	var queues []Queue
 	s.waiters.Live(0, math.MaxInt, func(j uint32) {
 		w := s.waiters.At(j)
-		if w.prev != 0 {
+		if w.prev != 0 { // not its queue's first
 			return
 		}
 		e := s.entries.At(w.entry)

@@ -15,7 +15,7 @@ type Session struct {
 	Gen  uint16
 }
 
-// Attempt is one acquire request (§3). The shard does not retain its byte slices.
+// Attempt is one acquire request (protocol.md §3). The shard does not retain its byte slices.
 type Attempt struct {
 	Key          []byte // 1..128 bytes (§2), checked by the caller
 	Hash         uint64 // hash of Key; every command must use the same function
@@ -27,12 +27,12 @@ type Attempt struct {
 
 	Limit  uint16        // holders that may share the key; 0 and 1: exclusive
 	Wait   time.Duration // added to WaitSeconds
-	Set    []byte        // nil, or 2 to 16 ascending keys with spaces between them; Key is the first
+	Set    []byte        // nil, or the 2 to 16 keys to lock together, ascending and space-separated; Key is the first
 	Client replica.Client
 	Tag    uint8 // opaque, returned in events
 
 	Waited    time.Duration // how long the caller's earlier attempts waited; this one queues as if it had arrived that much earlier
-	MixLimits bool          // join semaphore holders of any limit
+	MixLimits bool          // may share a semaphore with holders that asked for another Limit
 }
 
 func (a *Attempt) wait() time.Duration { return lease.Seconds(a.WaitSeconds) + a.Wait }
@@ -47,7 +47,7 @@ const (
 	BusyQueue                      // refused: the key has MaxWaiters waiters
 	BusyWaiters                    // refused: the server-wide limit of waiters is reached
 	BusyKeys                       // refused: the key is new, and the server-wide limit of keys is reached
-	BusyTokens                     // refused: tokens have run out (§5)
+	BusyTokens                     // refused: fencing tokens have run out (§5)
 
 	// Outcomes that package loop mostly sets itself.
 	BusyInFlight // refused: too many acquires are in flight
@@ -59,15 +59,15 @@ const (
 	MaybeDone    // executed by a leader that then lost leadership, and perhaps never committed
 
 	Pending     // other shards or the disk are involved; the outcome follows
-	Unavailable // timed out because of the pause after a crash; only for attempts with a Client
+	Unavailable // timed out while grants are paused after a crash (pause.go); only for attempts with a Client
 
 	// More outcomes that package loop sets.
 	Cancelled   // the attempt, if there was one, is cancelled
 	OtherKeys   // the token holds a named key, but was granted for other keys
-	Unsupported // refused, by the loop or the shard: a cluster member is too old for the record
+	Unsupported // refused, by the loop or the shard: a cluster member is too old for the request's log record
 
-	AboveMaxHold // the token holds the key, but the extension is too long
-	NotStored    // extension refused: the state directory cannot be written, or an adopted hold's quota is full
+	AboveMaxHold // the token holds the key, but the extension would exceed MAX_HOLD
+	NotStored    // extension refused: the state directory cannot be written, or a quota has no room for a pre-crash hold
 	Inspected
 	BusyQuota // refused: the quota of the key's prefix is full
 )

@@ -15,7 +15,7 @@ const (
 	KindMember byte = 'm' // one membership change
 )
 
-// The entry versions. Only an entry with an extended record (replica.ExtendedRecord) has the later one, so that
+// The entry versions. Only an entry with a record of a newer kind (replica.ExtendedRecord) has version 4, so that
 // members that know only version 3 can follow the log until the first such entry, and stop there.
 const (
 	version         = 3
@@ -32,19 +32,19 @@ const headerSize = 1 + 1 + 8 + 8 + 8 + 8
 //
 // It lets a node recognize the entries that its current process proposed.
 type Header struct {
-	Version  byte // set by DecodeHeader; ignored by the Encode functions
-	Kind     byte // set by DecodeHeader; ignored by the Encode functions
-	Proposer uint64
+	Version  byte          // set by DecodeHeader; ignored by the Encode functions
+	Kind     byte          // set by DecodeHeader; ignored by the Encode functions
+	Proposer uint64        // a Raft ID
 	Boot     uint64        // random for each start of the proposer's process
 	Seq      uint64        // numbers the batch entries of that process
 	Clock    time.Duration // cluster time at which the entry was proposed
 }
 
-// ErrVersion is wrapped by errors about an entry or a snapshot in a format that this release does not know.
+// ErrVersion is wrapped by errors about an entry or a snapshot in a format that this program does not know.
 // The node must stop, because it cannot follow the others.
 var ErrVersion = errors.New("made by another version")
 
-// EncodeBatch appends a batch entry. Each element of turns holds encoded records, and there may be none.
+// EncodeBatch appends a batch entry. Each of turns, if any, holds the encoded records of one event loop turn.
 func EncodeBatch(dst []byte, h Header, turns ...[]byte) []byte {
 	h.Kind = KindBatch
 	start := len(dst)
@@ -83,7 +83,7 @@ func EncodeMember(dst []byte, h Header, m Member) []byte {
 	return appendMember(append(appendHeader(dst, &h), memberSet), &m)
 }
 
-// EncodeRemoval appends an entry that removes a member, if it still has that ID.
+// EncodeRemoval appends an entry that removes a member, if it still has m's ID.
 func EncodeRemoval(dst []byte, h Header, m Member) []byte {
 	h.Kind = KindMember
 	return appendMember(append(appendHeader(dst, &h), memberRemoved), &m)

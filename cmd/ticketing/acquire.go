@@ -18,18 +18,18 @@ type acquireCmd struct {
 
 // Run acquires the key and prints its fencing token. The lock outlives the process, until release or expiry.
 func (c *acquireCmd) Run(ctx context.Context, p *process) error {
-	if err := c.checkKind(false); err != nil {
+	if err := c.checkKind(false); err != nil { // false: no --slots
 		return settingFailed(err)
 	}
-	c.setDefaults(defaultWait, 30*time.Second)
-	signal.Ignore(syscall.SIGPIPE) // a broken pipe must only fail the write, so that the key is still released
+	c.setDefaults(defaultWait, 30*time.Second) // for --wait and --lease
+	signal.Ignore(syscall.SIGPIPE)             // a broken pipe must only fail the write, so that the key is still released
 	cl, err := c.connect(p.environ)
 	if err != nil {
 		return err
 	}
 	defer cl.Close()
-	c.observerConfig = c.config
-	p.keyboard.Watch()
+	c.observerConfig = c.config // for a second client that looks up the holder
+	p.keyboard.Watch()          // detects Ctrl-C
 	caught, stop := signals.Catch(signals.Terminating)
 	defer stop()
 	t, err := c.waitForKeys(ctx, p, cl, []string{c.Key}, caught)

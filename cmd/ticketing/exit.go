@@ -21,7 +21,7 @@ const (
 	exitNotHeld       = 12
 	exitIndeterminate = 13  // the request may or may not have been executed
 	exitNoSession     = 14  // no request reached a server; also used by the admin commands and bench
-	exitLeaseExpired  = 15  // lock: the lease expired while CMD still ran
+	exitLeaseExpired  = 15  // ticketing lock: the lease expired while its command still ran
 	exitDenied        = 16  // the user may not use the key
 	exitSignal        = 128 // plus the number of the terminating signal
 )
@@ -55,7 +55,7 @@ func exitCode(err error) int {
 		return int(status)
 	case errors.As(err, &chosen):
 		return chosen.code
-	case errors.As(err, &refused) && !refused.Machine:
+	case errors.As(err, &refused) && !refused.Machine: // Machine: the value is valid, but not usable here
 		return exitSetting
 	case errors.As(err, &usage):
 		return exitSetting

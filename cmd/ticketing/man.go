@@ -44,7 +44,6 @@ func (m *manualPage) line(macro string, arguments ...string) {
 	m.WriteByte('\n')
 }
 
-// text writes paragraphs.
 func (m *manualPage) text(text string) {
 	for i, paragraph := range strings.Split(text, "\n") {
 		if i > 0 {

@@ -30,6 +30,7 @@ func (c *reloadCmd) Run(ctx context.Context, p *process) error {
 		_, err = fmt.Fprintln(p.stdout, "reloaded")
 		return err
 	}
+	// SIGHUP needs --pid, and is pointless if the node has tried the reload and failed.
 	if refused, ok := errors.AsType[*api.Refusal](err); c.PID == 0 || ok && strings.HasPrefix(refused.Error(), api.ReloadFailed) {
 		return err
 	}

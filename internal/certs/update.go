@@ -14,8 +14,8 @@ import (
 // expiryWarningPeriod is how long before a certificate's expiry Update warns.
 const expiryWarningPeriod = 30 * 24 * time.Hour
 
-// Update is Make for a directory that may already have some of the certificates. It reissues those that lack
-// a host, or all if renew is set, but refuses to replace a certificate from another CA. It needs a CA's key
+// Update is Make (which issues certificates) for a directory that may already have some. It reissues those that
+// lack a host, or all if renew is set, but refuses to replace a certificate from another CA. It needs a CA's key
 // only to issue. undo restores the previous files, but keeps new CAs.
 func Update(dir string, all []Certificate, valid time.Duration, renew bool) (notes []string, undo func() error, err error) {
 	d := &directory{dir: dir, now: time.Now()}

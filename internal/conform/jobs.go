@@ -8,7 +8,8 @@ import (
 	"ticketing.example/codec"
 )
 
-// withShortLease returns a case body that runs f on a started job of each form.
+// withShortLease returns a case body that runs f on a started job, which is work that the client runs under a
+// lock (jobrig.go). It does so once for each form, the client API that runs the work: hold, lock or lead.
 func withShortLease(f func(*job), forms ...form) func(*run) {
 	return func(r *run) {
 		for _, one := range forms {
@@ -31,8 +32,8 @@ func (j *job) outlastLease() {
 	j.checkTicket()
 }
 
-// jobCases test the rules for jobs (see jobrig.go) that the state table in jobtable.go does not cover. A keep
-// leaves the key locked after the work.
+// jobCases test the rules for jobs that the state table in jobtable.go does not cover. A keep leaves the key
+// locked after the work. A candidate is a call of lead (leader election) that waits for its key.
 var jobCases = []Case{
 	{
 		Name: "work begins only with a quarter of its lease",
@@ -40,6 +41,7 @@ var jobCases = []Case{
 		Why:  "With less, there is no time to extend the lease, and the work is stopped as soon as it has begun.",
 		run: func(r *run) {
 			for _, f := range []form{formHold, formLead} {
+				// want counts grants: with under 1 s of the lease left, the client must acquire again.
 				for delay, want := range map[time.Duration]int{2 * time.Second: 1, 3100 * time.Millisecond: 2} {
 					j := r.newJob(f)
 					j.setAnswers("", scripted.Choose(func(f scripted.Frame) scripted.Order {

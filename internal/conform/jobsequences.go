@@ -11,8 +11,9 @@ import (
 	"ticketing.example/codec"
 )
 
-// This file generates cases from the state table in jobtable.go. Each case runs the sequences of up to two events
-// that start with one given event, and checks the client against the model.
+// This file generates cases from the state table in jobtable.go, the model of a job: work that a client runs
+// under a lock. Each case runs the sequences of up to two events that start with one given event, and checks the
+// client against the model. A form is the client API that runs the work; a keep leaves the key locked afterwards.
 
 var (
 	denied = scripted.Refuse(codec.RefusalDenied)
@@ -20,7 +21,7 @@ var (
 	unanswered = []scripted.Order{scripted.CutAfter(), denied}
 )
 
-// workCalls maps each event that is a call by the work to the step and the server's answers that cause it.
+// workCalls maps each event that is a keep or release by the work to the step and server answers that cause it.
 var workCalls = map[event]struct {
 	step    string
 	keep    seconds
@@ -80,15 +81,15 @@ func (j *job) loseAtRenewal() {
 	j.r.until("the ticket is no longer held", func() bool { return !j.step(request{Step: stepLook}).Held })
 }
 
-// expire refuses renewals until the ticket must have expired. The server's lease lasts a moment longer, so it
-// confirms a release.
+// expire refuses renewals until the client's ticket must have expired. The server still confirms a release, as if
+// its lease lasted a moment longer.
 func (j *job) expire() {
 	j.setAnswers(renewal, scripted.Refuse(codec.RefusalUnavailable))
 	j.setAnswers(stepRelease, scripted.Then(scripted.Hold(scripted.Honest()), scripted.Released()))
 	frames := j.server.Frames()
 	lease := shortLease.duration()
 	if j.form != formLock {
-		lease -= lease / 10
+		lease -= lease / 10 // the other forms stop the work this much before the lease ends
 	}
 	time.Sleep(time.Until(frames[len(frames)-1].At.Add(lease)))
 	if j.step(request{Step: stepLook}).Held {
@@ -136,6 +137,7 @@ func sequences(m model, first event) (all []sequence) {
 		for _, end := range m.possibleEndings() {
 			all = append(all, sequence{end: end})
 			for _, final := range m.possibleEvents() {
+				// final must be a failure of the request that the job sends at this ending.
 				if _, result := m.after(final); result != done && workCalls[final].answers != nil && workCalls[final].step == m.finalRequest(end) {
 					all = append(all, sequence{end: end, final: final})
 				}
@@ -167,7 +169,7 @@ var kindsOfHold = []request{{}, {Limit: new(2)}, {Shared: true}, {Keys: []string
 
 func (r *run) runSequence(f form, kind request, s sequence) {
 	j := r.newJob(f)
-	// Check renewals during the work, where only the events matter, and after the job, where they must stop.
+	// Check renewals during the work, for which one form suffices, and after the job, where they must stop.
 	during := f == formHold && s.end == stepReturn && len(s.events) > 0 && !s.waitsForLoss()
 	after := f.call == formHold.call && s.end == stepReturn && len(s.events) == 0
 	lease := seconds(30)
@@ -189,7 +191,7 @@ func (r *run) runSequence(f form, kind request, s sequence) {
 	j.takeSent()
 	j.end(s.end, result)
 	switch {
-	case result == candidateAgain:
+	case result == candidateAgain: // the lead form has run the work again
 	case j.expired && !slices.Contains(s.events, releaseAgain):
 		j.r.until("the key is released, so that the next holder need not wait", func() bool {
 			return slices.ContainsFunc(j.server.Frames(), func(f scripted.Frame) bool { return kindOf(f) == stepRelease })
@@ -222,6 +224,7 @@ func tableCases() (all []Case) {
 	return all
 }
 
+// runSequences first asks the client under test for its declared deviations from the table.
 func (r *run) runSequences(m model, first event) {
 	m.differences = r.openJobs(request{Addresses: []string{unreachable}})
 	if m.form == formLock && m.has(noLockForm) {

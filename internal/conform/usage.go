@@ -7,6 +7,7 @@ import (
 	"ticketing.example/codec"
 )
 
+// runEmptyWork runs work that does nothing under q's keys. Budget 0 accepts any remaining lease.
 func (r *run) runEmptyWork(q request, lease seconds) *call {
 	q.Do, q.Lease, q.Budget = "run", &lease, new(seconds)
 	return r.dispatch(q, "run")
@@ -43,6 +44,7 @@ var usageCases = []Case{
 		Why:  "A server that has lost the lock in a restart also answers a repeated release with N.",
 		run: func(r *run) {
 			s := r.serve()
+			// The first release loses its reply, and its resent copy gets N (not held).
 			s.Otherwise(once(codec.OpRelease, scripted.CutReply(0, scripted.Honest())))
 			for _, want := range []bool{false, true} {
 				got := r.release(r.lock("k", defaultParams)).want(released).Confirmed
@@ -69,6 +71,7 @@ var usageCases = []Case{
 		Rule: "client-rules.md §4",
 		Why:  "One Kubernetes Secret is the server's file and the client's variable.",
 		run: func(r *run) {
+			// Each pair is a file's contents and the secret in it. Text without a line break is taken literally.
 			for file, secret := range map[string]string{
 				"hush\n": "hush", "#\r\n# production\r\nhush\r\nold": "hush", "#hush\n": "#hush", " hush ": " hush ",
 				"\ufeffhush\r\n": "hush", "\ufeffhush": "\ufeffhush",

@@ -1,9 +1,7 @@
 // Package credentials reads what a client or a server proves its identity with: secrets,
 // admin tokens, and the certificates and keys of TLS.
 //
-// It owns the limits of their files. Its errors name the setting and never contain a
-// secret. It keeps no secret: when a server reloads, the files are read again.
-// Commands and package internal/node call it.
+// Its errors name the setting and never contain a secret. It keeps no secret: a reload reads the files again.
 package credentials
 
 import (
@@ -99,15 +97,14 @@ func IsLikelyComment(path string) bool {
 	return len(lines) == 1 && strings.HasPrefix(strings.TrimLeft(lines[0], " \t"), "# ")
 }
 
-// AdminToken reads the token of ADMIN_TOKEN_FILE; nil without an error when there is no
-// file.
+// AdminToken loads the token of ADMIN_TOKEN_FILE. Without a file it returns nil, nil.
 func AdminToken(file setting.Text) (auth.Secret, error) {
 	source := Secrets{File: file, FileName: "ADMIN_TOKEN_FILE (--admin-token-file)"}
 	return source.First()
 }
 
-// ReadToken reads the token of ADMIN_READ_TOKEN_FILE, which must differ from the admin token; nil
-// without an error when there is no file.
+// ReadToken loads the read-only token of ADMIN_READ_TOKEN_FILE, which must differ from the admin token.
+// Without a file it returns nil, nil.
 func ReadToken(file setting.Text, admin auth.Secret) (auth.Secret, error) {
 	source := Secrets{File: file, FileName: "ADMIN_READ_TOKEN_FILE (--admin-read-token-file)"}
 	token, err := source.First()

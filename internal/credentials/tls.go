@@ -144,7 +144,6 @@ func LoadNodeTLS(certFile, keyFile, caFile string) (*tls.Config, error) {
 	}, nil
 }
 
-// incompletePairError is the error when only one of two dependent settings is given.
 func incompletePairError(one, other string) error {
 	return &setting.Error{Name: one + " and " + other, Problem: "must be set together: one of them is missing"}
 }
@@ -188,7 +187,6 @@ func loadCAPool(file pemFile) (*x509.CertPool, error) {
 	return pool, nil
 }
 
-// loadPair reads a certificate and its key.
 func loadPair(cert, key pemFile) (tls.Certificate, error) {
 	certData, err := cert.read()
 	if err != nil {

@@ -13,6 +13,7 @@ import (
 // Doing this with a json.Decoder would take a tenth of the whole request's CPU time.
 func objectMembers(object []byte) iter.Seq2[string, []byte] {
 	return func(yield func(string, []byte) bool) {
+		// The current member starts at from, and its name ends at colon.
 		from, colon, depth, quoted := 1, 0, 0, false
 		for i := 1; i < len(object); i++ {
 			switch c := object[i]; {
@@ -28,7 +29,7 @@ func objectMembers(object []byte) iter.Seq2[string, []byte] {
 			case depth > 0:
 			case c == ':':
 				colon = i
-			case colon > from && (c == ',' || c == '}'):
+			case colon > from && (c == ',' || c == '}'): // a member ends; an empty object has no colon
 				var name string
 				setString(&name, bytes.TrimSpace(object[from:colon]))
 				if from = i + 1; !yield(name, bytes.TrimSpace(object[colon+1:i])) {

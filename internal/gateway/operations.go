@@ -42,9 +42,9 @@ var operations = map[string]operation{
 
 func seconds(n int) time.Duration { return time.Duration(n) * time.Second }
 
-// acquire waits for the keys and replies with the token. It releases a grant that it cannot deliver.
+// acquire waits for the keys and replies with the fencing token. It releases a grant that it cannot deliver.
 func (g *Gateway) acquire(w http.ResponseWriter, r *http.Request, req *request) error {
-	ctx, done, err := g.users.admit(r.Context(), req)
+	ctx, done, err := g.users.admit(r.Context(), req) // enforces the user's max_connections
 	if err != nil {
 		return err
 	}
@@ -52,13 +52,13 @@ func (g *Gateway) acquire(w http.ResponseWriter, r *http.Request, req *request) 
 	stopWatching := func() {}
 	if req.waitSeconds > 0 {
 		defer g.waiters.Add(-1)
-		if g.waiters.Add(1) > int64(g.cfg.Waiters) && !req.perUserLimits {
+		if g.waiters.Add(1) > int64(g.cfg.Waiters) && !req.perUserLimits { // users have their own limits
 			return busy.because("%d HTTP requests are already waiting on this node", g.cfg.Waiters)
 		}
 		ctx, stopWatching = g.watchCaller(ctx, w, r)
 	}
 	begun := time.Now()
-	leave, err := g.enqueue(ctx, &g.acquires, req)
+	leave, err := g.enqueue(ctx, &g.acquires, req) // waits in the user's queue
 	if err != nil {
 		stopWatching()
 		return err
@@ -67,7 +67,7 @@ func (g *Gateway) acquire(w http.ResponseWriter, r *http.Request, req *request) 
 	if req.waitSeconds > 0 {
 		req.waitSeconds = max(1, req.waitSeconds-int(time.Since(begun)/time.Second)) // subtract the time spent in the user's queue
 		if req.perUserLimits {
-			defer g.waitingUsers.add(req)()
+			defer g.waitingUsers.add(req)() // charges the wait's probes (probes.go) to this user
 		}
 	}
 	name, forget := g.clientNameFor(r, req)
@@ -137,7 +137,7 @@ func (req *request) holder(r *http.Request) string {
 // extend ignores the request's context, as release and inspect do. That context is also canceled when a
 // caller has only half-closed its connection and still waits for the response.
 func (g *Gateway) extend(w http.ResponseWriter, r *http.Request, req *request) error {
-	if req.perUserLimits {
+	if req.perUserLimits { // one extension per user and token at a time
 		leave, err := g.extensionLocks.enter(extensionID{req.user(), req.token})
 		if err != nil {
 			return err

@@ -80,7 +80,7 @@ func (c *child) reap() {
 		switch {
 		case err != nil: // ECHILD
 			return
-		case int(info.pid) != c.pid:
+		case int(info.pid) != c.pid: // an orphan
 			syscall.Wait4(int(info.pid), nil, syscall.WNOHANG|syscall.WUNTRACED, nil)
 		case info.code != cldStopped:
 			c.mu.Lock()

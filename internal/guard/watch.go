@@ -13,8 +13,9 @@ import (
 	"ticketing.example/internal/signals"
 )
 
-// watcher is the event loop of the guard process (doc.go). It forwards signals to CMD, the command under
-// the lock, does job control for it, and kills CMD and its descendants before the lease expires.
+// watcher is the event loop of the guard, the process between the command "ticketing lock" and CMD, the user's
+// command (doc.go). It forwards signals to CMD, does job control for it, and kills CMD and its descendants
+// before the lease expires.
 //
 //	        Job.Grace before expiry       Job.KillMargin before expiry
 //	running ──── SIGTERM ────────▶ terminating ──── SIGKILL ────────▶ killing
@@ -30,7 +31,7 @@ type watcher struct {
 	job     *startMessage
 	child   *child
 	tty     *terminal
-	witness witness // detects Ctrl-C in CMD's process group while CMD runs
+	witness witness // a helper process that detects Ctrl-C in CMD's process group while CMD runs
 	alarm   *alarm
 	updates <-chan updateMessage // closed when ticketing lock dies
 	direct  <-chan os.Signal     // signals sent to the guard itself
@@ -40,7 +41,7 @@ type watcher struct {
 	killInterval   time.Duration // delay before the next SIGKILL in watchKilling
 	filter         signalFilter
 	exited         bool          // CMD has exited; its descendants may still run
-	lingerDeadline time.Duration // when those descendants are terminated, in bootTime
+	lingerDeadline time.Duration // until when those descendants may linger (run on), in bootTime
 	lingerSkipped  bool          // the descendants get no time to linger, because a signal killed CMD
 	sigterm        sigtermProgress
 	status         syscall.WaitStatus
@@ -84,6 +85,7 @@ func (w *watcher) run() Report {
 		case e, more := <-w.child.events:
 			switch {
 			case !more:
+				// An interactive shell survives Ctrl-C, so it counts as interrupted only if a signal killed it.
 				interrupted := w.witness.sawCtrlC && (!w.wasShell || w.status.Signaled())
 				return Report{Status: w.status, LeaseExpired: w.leaseExpired, Interrupted: interrupted}
 			case e.stopSignal != 0:
@@ -100,7 +102,7 @@ func (w *watcher) run() Report {
 				w.setExpiry(r.Expiry)
 			default:
 				if r.IsCtrlC && !w.exited {
-					notifyWitnesses(w.child.pid)
+					notifyWitnesses(w.child.pid) // those of any ticketing lock that runs inside CMD
 				}
 				if r.Signal == syscall.SIGTERM {
 					w.sigterm = max(w.sigterm, sigtermHeld)
@@ -147,7 +149,7 @@ func (w *watcher) wakeAt(at time.Duration) {
 	w.alarm.set(at)
 }
 
-// step advances the state when nextStepAt is reached.
+// step advances the state at nextStepAt.
 func (w *watcher) step() {
 	if w.state != watchRunning {
 		w.kill()
@@ -172,7 +174,7 @@ func (w *watcher) step() {
 }
 
 // handleExit records CMD's exit. Its descendants may linger under the lock, as the xz in "tee >(xz)" must.
-// If a signal killed CMD, they are terminated at once, unless it was a SIGTERM meant for all of them too.
+// If a signal killed CMD, they are terminated at once; for SIGTERM, handleDeathBySIGTERM decides.
 func (w *watcher) handleExit(status syscall.WaitStatus) {
 	now := bootTime()
 	w.exited, w.status, w.lingerDeadline = true, status, now+w.job.Linger
@@ -187,7 +189,7 @@ func (w *watcher) handleExit(status syscall.WaitStatus) {
 	case status.Signal() != syscall.SIGTERM || w.job.Linger == 0:
 		w.lingerDeadline, w.lingerSkipped = now, true
 	case w.sigterm == sigtermNone: // when a systemd unit is stopped, CMD can die before its supervisors get the signal
-		w.filter.hold(noSignal)
+		w.filter.hold(noSignal) // decide after a delay
 	default:
 		w.handleDeathBySIGTERM()
 	}
@@ -354,7 +356,6 @@ func (p *signalFilter) addDirect(s syscall.Signal, now time.Time) {
 	p.direct[s] = now
 }
 
-// ticks returns the ticker's channel, or nil if there is no ticker.
 func (p *signalFilter) ticks() <-chan time.Time {
 	if p.ticker == nil {
 		return nil

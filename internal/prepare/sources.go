@@ -19,6 +19,7 @@ import (
 func (p *preparation) checkSources() error {
 	for _, name := range []string{CommonFile, SecretsFile, AdminTokenFile, readTokenFile, nodesCAFile, ClientsCAFile} {
 		copied := p.findCopy(name)
+		// Only on the first run may a source be absent.
 		if exists(p.path(name)) || len(p.record.Files) == 0 && copied == "" {
 			continue
 		}
@@ -66,6 +67,7 @@ func (p *preparation) adviseOnCommon() string {
 			defaults["ACCESS_FILE"], defaults["ADMIN_REQUIRE_TOKEN"] = Etc+"/"+accessFile, "true"
 		}
 		last := p.lastSettings(m)
+		// Drop what does not come from common.env: the node's own settings, defaults, and generated values.
 		maps.DeleteFunc(last, func(variable, value string) bool {
 			_, isOwn := own[variable]
 			usual, hasDefault := defaults[variable]
@@ -80,7 +82,8 @@ func (p *preparation) adviseOnCommon() string {
 	return ", or create it with the settings of the nodes' folders, one per line: " + strings.ReplaceAll(strings.TrimSpace(common.Lines()), "\n", " ")
 }
 
-// checkAccessRules refuses to drop the access rules unless the operator has turned them off explicitly.
+// checkAccessRules refuses to drop the access rules unless the operator has turned them off explicitly. It
+// sets record.Teams: whether the nodes have rules.
 func (p *preparation) checkAccessRules() error {
 	had := p.record.Teams || slices.ContainsFunc(p.record.Nodes, func(m *member) bool {
 		return p.record.Files[m.Name+"/"+accessFile] != "" || p.lastSettings(m)["ACCESS_FILE"] != ""

@@ -37,7 +37,7 @@ func transfer(call uintptr, fd int, b []byte) (int, syscall.Errno) {
 	return 0, errno
 }
 
-// ShutdownWrite half-closes the socket: it sends a FIN after the data already written.
+// ShutdownWrite sends a FIN after the data already written.
 func ShutdownWrite(fd int) { _ = unix.Shutdown(fd, unix.SHUT_WR) }
 
 // Close closes a descriptor of any kind, which also removes it from its Poller.

@@ -51,7 +51,7 @@ type file struct {
 	started    bool // receive and send were started
 	eof        bool // no input follows the bytes in the in buffer
 	broken     bool
-	finPending bool // send must half-close after it has written out
+	finPending bool // send must half-close once the out buffer is written
 	closed     bool
 
 	poller   *Poller // nil if not registered
@@ -157,7 +157,7 @@ func Write(fd int, b []byte) (int, syscall.Errno) {
 	return n, 0
 }
 
-// ShutdownWrite half-closes the socket: it sends a FIN after the data already written.
+// ShutdownWrite sends a FIN after the data already written.
 func ShutdownWrite(fd int) {
 	f := lockFile(fd)
 	defer table.Unlock()

@@ -53,7 +53,7 @@ func callers(server *process, count, keys int, newPair func() (pairFunc, error))
 		time.Sleep(warmup)
 		p.recording.Store(true)
 		began := time.Now()
-		t := &trial{cpu: -cpu(), pairs: -p.pairs.Load(), latency: newHistogram()}
+		t := &trial{cpu: -cpu(), pairs: -p.pairs.Load(), latency: newHistogram()} // the end readings are added below
 		time.Sleep(d)
 		servertest.Until(func() bool { return p.pairs.Load()+t.pairs > 0 || p.over.Load() }) // a busy machine needs longer
 		t.wall, t.cpu, t.pairs = time.Since(began), t.cpu+cpu(), t.pairs+p.pairs.Load()

@@ -10,8 +10,8 @@ import (
 	"ticketing.example/codec"
 )
 
-// This file benchmarks lock servers through their Go client libraries. A pair is one acquire and its release;
-// trials.go defines rig, load and contestant.
+// This file benchmarks lock servers through their Go client libraries. A pair is one acquire and its release.
+// A contestant starts servers on a rig, and returns the load that measures them (trials.go).
 
 // library starts the servers for one client library. Its result, newPair, gives each calling goroutine a
 // function that acquires and releases a key through that library.
@@ -51,7 +51,7 @@ func (o *options) libraries() (titles []string, libraries []library) {
 // measureLibraries calls each server through its usual Go library.
 func measureLibraries(o *options, out *figures) error {
 	long := o.longer(5) // redsync retries after up to 250 ms
-	long.starts = 1
+	long.starts = 1     // start the servers only once
 	for _, use := range []struct {
 		title       string
 		count, keys int
@@ -86,7 +86,7 @@ func measureGoClient(o *options, out *figures) error {
 		title, program string
 		nodes, callers int
 		library
-		target float64
+		target float64 // the least acceptable ratio of Hold's rate to the peer's; 0: none
 	}{
 		{"a bare socket", o.binary, 1, 1, bareSocket, .8},
 		{"PostgreSQL", postgresProgram("initdb"), 1, 1, advisoryLock, 1.1},
@@ -138,7 +138,7 @@ func bareSocket(r *rig) (func() (pairFunc, error), error) {
 			return err
 		}
 		return func(key string, granted func()) error {
-			request = codec.AppendAcquire(request[:0], 0, 30, 1, key)
+			request = codec.AppendAcquire(request[:0], 0, 30, 1, key) // owner 0, wait 30 s, lease 1 s
 			if err := exchange(codec.OpGranted); err != nil {
 				return err
 			}
@@ -177,7 +177,7 @@ func (r *rig) connect(cfg client.Config, nodes ...*process) (*client.Client, err
 	return locks, err
 }
 
-// goClient has all callers share one client.
+// goClient returns Ticketing's Go client as a library. All callers share one client.
 func goClient(nodes int, calls func(*client.Client) pairFunc) library {
 	return func(r *rig) (func() (pairFunc, error), error) {
 		servers, err := r.deploy(nodes)

@@ -7,14 +7,16 @@ import (
 	"time"
 )
 
-// Event records a finished hold or a wait that timed out. A normal release is recorded only if the hold or its
-// wait lasted at least a second. The hold of a key set has one event for each key.
+// Event records a finished hold (a granted lock) or a wait that timed out. A normal release is recorded only if
+// the hold or its wait lasted at least a second. Keys that were locked together, as a set, have one event each.
 type Event struct {
-	Time          time.Time `json:"time"` // when it ended
-	Key           string    `json:"key"`
-	Name          string    `json:"name"`           // the client's name, or else its address; empty if unknown
-	User          string    `json:"user,omitempty"` // the user in ACCESS_FILE
-	Ended         string    `json:"ended"`          // released, expired, kept, freed, canceled or timeout
+	Time time.Time `json:"time"` // when it ended
+	Key  string    `json:"key"`
+	Name string    `json:"name"`           // the client's name, or else its address; empty if unknown
+	User string    `json:"user,omitempty"` // the user in ACCESS_FILE
+	// Ended is released, expired, timeout, kept (left to expire on purpose), freed (by an operator) or canceled
+	// (the grant never reached its client).
+	Ended         string    `json:"ended"`
 	WaitedSeconds float64   `json:"waited_seconds"`
 	HeldSeconds   float64   `json:"held_seconds"`
 	Granted       time.Time `json:"granted,omitzero"` // zero for a timeout

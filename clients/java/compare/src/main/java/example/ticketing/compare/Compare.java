@@ -103,6 +103,7 @@ public final class Compare {
     };
   }
 
+  /** Returns the pairs per second of one time slice. A contender maps a thread's number to its pair. */
   private static double runSlice(ExecutorService pool, IntFunction<Pair> contender, int threads) throws Exception {
     long begun = System.nanoTime();
     List<Future<Long>> counts = new ArrayList<>();
@@ -123,6 +124,7 @@ public final class Compare {
     return total * 1e9 / (System.nanoTime() - begun);
   }
 
+  /** Each round has the rates of hold, RLock, the fair lock and, if it ran, the bare socket, in that order. */
   private static void print(int threads, int keys, double[][] rounds) {
     boolean hasBare = rounds[0].length > 3;
     System.out.println(String.join(" | ", "| " + threads, "" + keys,
