@@ -19,20 +19,20 @@ const replyBatchSize = 64
 type run struct {
 	cfg      Config
 	epoch    time.Time
-	interval int64 // length of one Point, in ns
+	interval int64 // length of a reporting interval, in ns
 	addr     string
 	bridges  sync.WaitGroup // the goroutines that copy TLS connections (see bridge)
 
 	stopping   atomic.Bool
-	tokenFloor atomic.Uint64 // the greatest token that any thread has received
-	tallies    chan *tally   // carries tallies from the workers to the collector
+	tokenFloor atomic.Uint64 // the greatest token received; later acquires must get greater ones
+	tallies    chan *tally   // the workers' counts per interval, for the collector
 	spare      chan *tally   // emptied tallies, for reuse
 
 	violations violations
 
 	mu           sync.Mutex
 	fatalErr     error // first failure of the generator itself
-	ends         Ends
+	ends         Ends  // connections that closed early
 	noSessionErr error // error of the first connection that closed before any reply
 }
 
@@ -70,7 +70,6 @@ func Run(ctx context.Context, cfg Config) (*Result, error) {
 	return r.drive(ctx, workers)
 }
 
-// drive runs the workers and collects their tallies.
 func (r *run) drive(ctx context.Context, workers []*worker) (*Result, error) {
 	result := r.newResult()
 	begun := r.clock()
@@ -197,6 +196,7 @@ func (w *worker) begin(now int64) {
 	if cfg.Duration > 0 {
 		w.stop = w.start + int64(cfg.Duration)
 	}
+	// The first interval ends at the first boundary after now; boundaries align with w.start.
 	w.nextTick = w.start - int64(cfg.Warmup)/w.run.interval*w.run.interval
 	if w.nextTick <= now {
 		w.nextTick += w.run.interval

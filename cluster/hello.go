@@ -36,44 +36,44 @@ type hello struct {
 	Cluster          string `json:"cluster"`
 	Node             string `json:"node"`
 	ID               uint64 `json:"id,string"`
-	Peer             string `json:"peer"`
-	Client           string `json:"client"`
-	Peers            string `json:"peers"` // CLUSTER_PEERS
-	Empty            bool   `json:"empty"` // the node has no cluster data
-	ForceBootstrap   bool   `json:"found"` // CLUSTER_FORCE_BOOTSTRAP
-	CheckingDisk     bool   `json:"waits"` // the node requests helloAnswer.Seen (diskcheck.go)
-	Term             uint64 `json:"term"`  // the term on the node's disk at startup
-	SupportsPeerConn bool   `json:"wire"`
+	Peer             string `json:"peer"`   // address
+	Client           string `json:"client"` // address
+	Peers            string `json:"peers"`  // CLUSTER_PEERS
+	Empty            bool   `json:"empty"`  // the node has no cluster data
+	ForceBootstrap   bool   `json:"found"`  // CLUSTER_FORCE_BOOTSTRAP
+	CheckingDisk     bool   `json:"waits"`  // the node needs helloAnswer.Seen, to check that its disk is no old copy
+	Term             uint64 `json:"term"`   // the term on the node's disk at startup
+	SupportsPeerConn bool   `json:"wire"`   // the node accepts a transport.PeerConn
 
-	Format     int               `json:"format,omitempty"` // the newest record format that the node can apply
+	Format     int               `json:"format,omitempty"` // the newest log record format that the node can apply
 	Settings   *replica.Settings `json:"settings,omitempty"`
-	Slot       *uint8            `json:"slot,omitempty"`
+	Slot       *uint8            `json:"slot,omitempty"`        // index in a protocol 3 client's address list
 	SlotChosen bool              `json:"slot_chosen,omitempty"` // maybeChooseSlot picks the slot, not the settings
 	FirstToken uint64            `json:"first_token,string"`
 	Started    int64             `json:"started,string"` // start time, which distinguishes the node's processes
 
-	Supersedes  []uint64 `json:"supersedes,omitempty"`   // see storage.Notes
-	NoBootstrap string   `json:"no_bootstrap,omitempty"` // see Node.noBootstrap
-	ReloadError string   `json:"reload_error,omitempty"` // see ReportReload
+	Supersedes  []uint64 `json:"supersedes,omitempty"`   // member IDs of clusters that a recovery has replaced
+	NoBootstrap string   `json:"no_bootstrap,omitempty"` // why it forbids a bootstrap
+	ReloadError string   `json:"reload_error,omitempty"` // why the last reload failed
 
 	SecretShare []byte                `json:"secret_share,omitempty"` // lets members compare client secrets without revealing them
 	secrets     *credentials.Comparer // not sent
 
 	Sync    time.Duration  `json:"sync"`              // median duration of a disk write
 	Stalls  bool           `json:"stalls,omitempty"`  // the disk has stalled within stallWindow
-	Stalled *time.Duration `json:"stalled,omitempty"` // stalled time within stallWindow; nil up to release 0.4.0
+	Stalled *time.Duration `json:"stalled,omitempty"` // stalled time within stallWindow; nil up to version 0.4.0
 	Disk    diskSpace      `json:"disk"`
 }
 
+// isLegacy reports whether the sender runs version 0.1.0.
 func (h *hello) isLegacy() bool { return h.Format == 0 }
 
-// helloAnswer is the reply to a hello: the answering node's own hello, and its view of the cluster and of the
-// requester.
+// helloAnswer is the answering node's own hello, and its view of the cluster and the requester.
 type helloAnswer struct {
 	hello
 	Refused   string         `json:"refused,omitempty"` // why the requester is rejected, and what to do
 	Final     bool           `json:"final,omitempty"`   // the refusal stops a requester that has no data
-	Applied   uint64         `json:"applied"`
+	Applied   uint64         `json:"applied"`           // log index
 	Members   []state.Member `json:"members"`
 	MembersAt uint64         `json:"members_at"` // the log index that Members reflects; Applied may be later
 	Seen      core.Position  `json:"seen"`       // the position that the requester's disk must have reached
@@ -88,7 +88,6 @@ type helloAnswer struct {
 	Unresolved bool                  `json:"unresolved,omitempty"` // the node's DNS does not resolve to the requester
 }
 
-// hasMember reports whether the answering node knows id as a member.
 func (a *helloAnswer) hasMember(id uint64) bool { return (&view{Members: a.Members}).isMember(id) }
 
 func (n *Node) hello() hello {
@@ -146,6 +145,7 @@ func (n *Node) exchangeAddresses(v *view, m state.Member, h *hello, from string,
 		book.ConnectedFrom(m.Peer, source.Addr().Unmap())
 	}
 	a.Reaches = book.Working()
+	// A member that has restarted since its last answer counts as unresolved too.
 	a.Unresolved = !transport.IsLiteral(m.Peer) && (n.peers.Load().named(m.Name).Started != h.Started || !book.InDNS(m.Peer))
 	for _, id := range v.Voters {
 		if n.isConnected(id) {
@@ -171,8 +171,8 @@ func (l *links) helloClient() *http.Client {
 	}}
 }
 
-// maybeRedial makes the next hello use a new connection if the peer is not healthy, or after redialInterval.
-// Only dialing tries other addresses, queries DNS and checks certificates.
+// maybeRedial makes the next hello use a new connection after redialInterval, or if the peer has another ID, no Raft
+// connection or a stale DNS entry. Only dialing tries other addresses, queries DNS and checks certificates.
 func (l *links) maybeRedial(p *peer) {
 	id, addr := p.member.ID, p.member.Peer
 	steady := l.infoOf(p).ID == id && l.node.isConnected(id) && (transport.IsLiteral(addr) || l.book.InDNS(addr))
@@ -182,7 +182,6 @@ func (l *links) maybeRedial(p *peer) {
 	}
 }
 
-// sendHello posts h to the node at the URL base, and returns its answer.
 func sendHello(ctx context.Context, client *http.Client, base string, h hello) (a helloAnswer, err error) {
 	body, err := json.Marshal(h)
 	if err != nil {

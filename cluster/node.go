@@ -37,21 +37,21 @@ type Node struct {
 	inbox         *inbox
 	ln            net.Listener
 	view          atomic.Pointer[view]
-	checkingDisk  atomic.Bool   // peers have yet to confirm that the disk is not an old copy (diskcheck.go)
-	redirect      atomic.Uint64 // the ID of the node that clients are redirected to, or 0
-	wasReady      atomic.Bool
-	meter         meter
-	traits        traits
+	checkingDisk  atomic.Bool                          // peers have yet to confirm that the disk is not an old copy (diskcheck.go)
+	redirect      atomic.Uint64                        // the ID of the node that clients are redirected to, or 0
+	wasReady      atomic.Bool                          // ready at least once
+	meter         meter                                // metrics
+	traits        traits                               // how the members' settings differ
 	secrets       atomic.Pointer[credentials.Comparer] // nil if clients need no secret
-	writing       writeMonitor
-	latestConns   sync.Map // peer ID -> its newest *transport.PeerConn
+	writing       writeMonitor                         // detects disk stalls
+	latestConns   sync.Map                             // peer ID -> its newest *transport.PeerConn
 
 	lastCounts   atomic.Pointer[replica.Counts] // counters of the last Status that the core answered, or nil
 	space        atomic.Pointer[diskSpace]
-	peers        atomic.Pointer[peerTable]
-	notesChanged chan struct{} // wakes persistNotes
+	peers        atomic.Pointer[peerTable] // the peers' reports (hello.go)
+	notesChanged chan struct{}             // wakes persistNotes, which saves peers' reports
 
-	tunnels       tunnels
+	tunnels       tunnels                      // client connections that other nodes relay
 	adminHandler  atomic.Pointer[http.Handler] // nil without an admin endpoint
 	adminRequests atomic.Int32                 // forwarded admin requests in flight
 
@@ -63,18 +63,18 @@ type Node struct {
 	identity storage.Identity
 	server   replica.Server
 	notifier *leadershipNotifier
-	links    *links
+	links    *links         // the peer port and its HTTP traffic
 	saving   sync.WaitGroup // background snapshot writes
 
-	// The Raft goroutine owns these fields. The heartbeater borrows them during a slow write.
+	// The Raft goroutine owns these fields. runHeartbeater borrows them during a slow disk write.
 	core             *core.Core
-	mesh             *transport.Mesh
+	mesh             *transport.Mesh   // the Raft connections
 	received         []*raftpb.Message // messages from peer connections that the core has not seen yet
 	receivedBytes    int               // size of the entries in received
-	arrivals         arrivals
+	arrivals         arrivals          // the last batch from inbox
 	unsavedHardState *raftpb.HardState // a deferred update of the commit index (see save), or nil
 	snapshotIndex    uint64            // index of the last snapshot on disk
-	snapshotting     bool              // a snapshot is being written
+	snapshotting     bool
 	sinceSnapshot    logGrowth
 }
 
@@ -113,7 +113,7 @@ func Open(cfg Config) (*Node, error) {
 	return n, nil
 }
 
-// Submit queues the decisions of one event loop turn for replication. It never blocks.
+// Submit queues an event loop's decisions about one event for replication. It never blocks.
 func (n *Node) Submit(t replica.Turn) { n.inbox.addTurn(t) }
 
 // Run takes part in the cluster, and tells server when to serve, until ctx is done or the node fails. The
@@ -173,7 +173,7 @@ func (n *Node) stop(err error) {
 func (n *Node) drive() {
 	defer n.stopOnPanic()
 	for {
-		tick, err := n.mesh.Poll(!n.core.HasReady() && len(n.received) == 0)
+		tick, err := n.mesh.Poll(!n.core.HasReady() && len(n.received) == 0) // blocks only without work
 		select {
 		case <-n.stopped:
 			return
@@ -210,8 +210,7 @@ func (n *Node) stopOnPanic() {
 	}
 }
 
-// feedCore adds new connections to the mesh, and hands the pending messages, calls and submitted turns
-// (replica.Turn) to the core.
+// feedCore adds new connections to the mesh, and hands the pending messages, calls and decisions to the core.
 func (n *Node) feedCore() error {
 	n.arrivals = n.inbox.take(n.arrivals)
 	for _, w := range n.arrivals.conns {
@@ -235,8 +234,8 @@ func (n *Node) feedCore() error {
 	return nil
 }
 
-// handleReady handles one core.Ready. It sends messages and notifies the server, writes to disk, and then sends the
-// messages that had to wait for the write.
+// handleReady sends a core.Ready's messages and notifies the server, writes to disk, and then sends the messages
+// that had to wait for the write.
 func (n *Node) handleReady() error {
 	r, err := n.core.Ready(time.Since(n.started))
 	if errors.Is(err, core.ErrDefect) {

@@ -16,14 +16,14 @@ import (
 // only the long leases are on disk, so the server pauses: it grants no key until all other leases must have
 // expired. persister.go keeps the state directory up to date while the server runs.
 
-// restore loads the previous server's state, before the loops run: the token counter, the saved locks, whose
-// leases start anew, and after a crash the pause in which no key is granted.
+// restore loads the previous server's token counter and locks, whose leases start anew, and after a crash begins
+// the pause. It precedes the loops.
 func (srv *Server) restore(dir *statedir.Dir) error {
 	// A token of an earlier run must not release a lock of this one, even without saved state. So tokens start
 	// at the Unix time in nanoseconds; no server grants a billion keys per second.
 	tokens := uint64(min(max(0, time.Now().UnixNano()), math.MaxInt64/2))
 	if srv.cfg.FirstToken != 0 {
-		tokens = srv.cfg.FirstToken - 1
+		tokens = srv.cfg.FirstToken - 1 // the counter holds the last token issued
 	}
 	srv.budgets.Tokens.Reset(tokens)
 	if dir == nil {
@@ -48,12 +48,14 @@ func (srv *Server) restore(dir *statedir.Dir) error {
 	}
 	locks := 0
 	_, _, err = dir.Read(func(lock statedir.Lock) {
+		// A lock either stays on disk, or the pause after the next crash must cover its lease.
 		store := lock.StaysStored(plan)
 		if !store && lock.Lease > srv.persister.wantedLease.Load() {
 			srv.persister.wantedLease.Store(lock.Lease)
 		}
 		l := srv.loops[srv.address(&message{}, lock.Key)]
 		l.shard.Restore(firstInstant, &shard.Restored{Keys: lock.Key, Token: lock.Token, Lease: lease.Seconds(lock.Lease), Terms: lock.Terms, Store: store})
+		// No loop runs yet, so deliver the mail that a multi-key lock needs between shards.
 		l.shard.Deliver(firstInstant)
 		l.submitChanges()
 		for _, mail := range l.shard.TakeMail() {
@@ -119,7 +121,7 @@ func (p *persister) saveLocks() error {
 	defer p.writeMu.Unlock()
 	locks := 0
 	plan := statedir.Plan{Tokens: srv.budgets.Tokens.Last(), Pause: srv.pauseLeft()}
-	plan.Unused = p.dirUnused && plan.Tokens == p.startTokens
+	plan.Unused = p.dirUnused && plan.Tokens == p.startTokens // no key was ever granted
 	err := p.dir.Write(plan, srv.locks(&locks))
 	if err == nil {
 		srv.log.Info("the locks are saved for the next start", "locks", locks, "took", time.Since(begun))
@@ -127,8 +129,8 @@ func (p *persister) saveLocks() error {
 	return err
 }
 
-// releaseUnsent releases the grants that the drain cut off before their clients got them (§3.10), and executes
-// the releases that are still in mailboxes. The loops must have stopped.
+// releaseUnsent releases the grants that the shutdown cut off before their clients got them (§3.10), and executes
+// the releases that are still in the loops' mailboxes. The loops must have stopped.
 func (srv *Server) releaseUnsent() {
 	free := func(keys []byte, token uint64) {
 		m := message{Command: codec.Command{Token: token}}
@@ -150,6 +152,7 @@ func (srv *Server) releaseUnsent() {
 		}
 		for b := l.mail.takeAll(); b != nil; b = b.next {
 			for _, m := range b.msgs {
+				// An undelivered grant is freed, and a release request (outcome 0) executed.
 				if m.outcome == shard.Granted || m.outcome == 0 && (m.kind == fromClient && m.Verb == codec.VerbRelease || m.kind == grantUnsent) {
 					free(m.Keys, m.Token)
 				}

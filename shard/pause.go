@@ -18,8 +18,8 @@ import (
 // An adopted hold has one of these values as its owner, because the crash has lost the real one.
 const (
 	lostOwner uint64 = math.MaxUint64 - 1 + iota
-	// lostLimit: the extension stated no limit, so the hold counts as exclusive but may really be shared. A
-	// later token therefore does not displace it, and it does not rule out other holders.
+	// lostLimit marks a hold whose extension stated no holder limit. It counts as exclusive but may really be
+	// shared, so a later token does not displace it, and it does not rule out other holders.
 	lostLimit
 )
 
@@ -35,6 +35,7 @@ type freedHold struct {
 func (s *Shard) Pause(until lease.Instant, oldTokenBound uint64) {
 	s.pausedUntil, s.oldTokenBound, s.freed = until, oldTokenBound, map[freedHold]bool{}
 	s.entries.Live(0, math.MaxInt, func(i uint32) {
+		// A shared key may have unknown holders too, so its entry lasts through the pause.
 		if e := s.entries.At(i); e.kind == sharedKey {
 			s.setDeadline(i, e, until)
 		}
@@ -59,9 +60,9 @@ func (s *Shard) ResumeKey(now lease.Instant, key []byte, hash uint64) {
 	}
 }
 
-// Free releases a hold for an operator. In a pause its keys stay locked, because they may have unknown
-// holders. Only a hold that rules those out passes its key to the first waiter: one on a single key, known to
-// be exclusive, and extended since the crash.
+// Free releases a hold for an operator; set has all its keys if there are several. In a pause the keys stay
+// locked, because they may have unknown holders. The exception is a hold on a single key that is known to be
+// exclusive and was extended since the crash: its key goes to the first waiter.
 func (s *Shard) Free(now lease.Instant, key []byte, hash uint64, set []byte, token uint64) bool {
 	s.catchUp(now)
 	_, _, i, e := s.findHold(now, key, hash, set, token)
@@ -111,8 +112,8 @@ func (s *Shard) deferForQuota(now lease.Instant, i uint32, e *entry) bool {
 	return true
 }
 
-// hasReserved reports whether part (0 for none) belongs to a set that has already reserved other keys. Such a
-// set must not wait for a quota: waiting sets could hold all its permits, and deadlock.
+// hasReserved reports whether part, one key of a multi-key acquire (0 for none), belongs to a set that has already
+// reserved other keys. Such a set must not wait for a quota: waiting sets could hold all its permits, and deadlock.
 func (s *Shard) hasReserved(part uint32) bool {
 	if part == 0 {
 		return false
@@ -130,7 +131,8 @@ func (s *Shard) maybeForget(i uint32, e *entry) {
 	}
 }
 
-// timeoutOutcome distinguishes a timeout behind a holder from one that only the pause or a quota caused.
+// timeoutOutcome distinguishes a timeout behind a holder from one that only the pause or a quota caused. For
+// limit and mix, see isBelowLimit.
 func (s *Shard) timeoutOutcome(at lease.Instant, e *entry, limit uint16, mix bool) Outcome {
 	if e.lacksPermit() {
 		return BusyQuota
@@ -141,8 +143,8 @@ func (s *Shard) timeoutOutcome(at lease.Instant, e *entry, limit uint16, mix boo
 	return TimedOut
 }
 
-// mayAdopt reports whether x may adopt its key. It is false in a cluster, whose log rejects grants with old
-// tokens.
+// mayAdopt reports whether x may adopt its key. x needs a pre-crash token that no operator has freed, and either a
+// holder limit or protocol extensions of level 2. A cluster never adopts: its log rejects grants with old tokens.
 func (s *Shard) mayAdopt(now lease.Instant, x *Extension) bool {
 	return s.journal == nil && now < s.pausedUntil && 0 < x.Token && x.Token < s.oldTokenBound && (x.Limit != 0 || x.Level2) && !s.freed[freedHold{x.Token, string(x.Key)}]
 }
@@ -153,12 +155,12 @@ func (s *Shard) mayAdopt(now lease.Instant, x *Extension) bool {
 func (s *Shard) adopt(now lease.Instant, x *Extension) (uint32, *entry, Outcome) {
 	_, _, i, e := s.lookup(now, fragmentOf(x.Hash), x.Key)
 	switch {
-	case i != 0 && s.isBelowLimit(e, x.Limit, true):
+	case i != 0 && s.isBelowLimit(e, x.Limit, true): // x joins the shared holders
 		if o := s.takeAdoptionPermit(now, x.Key); o != Granted {
 			return 0, nil, o
 		}
 		s.ensureExtra(e).extraPermits++
-	case i != 0 && e.kind == exclusive && e.token < x.Token && s.setOf(e) == nil && s.entries.holders.At(i).owner != lostLimit:
+	case i != 0 && e.kind == exclusive && e.token < x.Token && s.setOf(e) == nil && s.entries.holders.At(i).owner != lostLimit: // x displaces an older holder
 		s.counters.Unknown++
 		s.unstore(e)
 		s.clients.release(s.entries.holders.At(i).client)
@@ -183,8 +185,8 @@ func (s *Shard) holdAdopted(now lease.Instant, a *Attempt, i uint32, e *entry, t
 	return i, e
 }
 
-// claimUnknown prepares a key that only the pause locks for an adoption. It returns the entry and Granted, or
-// a refusal.
+// claimUnknown prepares a key without a known holder for an adoption. It returns the entry and Granted, or a
+// refusal.
 func (s *Shard) claimUnknown(now lease.Instant, key []byte, hash uint64) (uint32, *entry, Outcome) {
 	t, pos, i, e := s.lookup(now, fragmentOf(hash), key)
 	switch {
@@ -192,7 +194,7 @@ func (s *Shard) claimUnknown(now lease.Instant, key []byte, hash uint64) (uint32
 		return 0, nil, NotHeld
 	case i != 0 && !s.claimQuota(e):
 		return 0, nil, NotStored // the quota is full, so the client should retry
-	case i != 0: // the entry already has its permit
+	case i != 0: // the entry already counts toward Budgets.Keys
 		s.counters.Unknown++
 		return i, e, Granted
 	}
@@ -203,6 +205,7 @@ func (s *Shard) claimUnknown(now lease.Instant, key []byte, hash uint64) (uint32
 	return i, e, o
 }
 
+// beginAdoption starts to adopt a multi-key hold, one key at a time.
 func (s *Shard) beginAdoption(now lease.Instant, x *Extension) {
 	st := s.newSet(now, &x.Attempt)
 	st.adoption = &Extension{Token: x.Token, Seconds: x.Seconds, Keep: x.Keep, Store: x.Store, Renew: x.Renew, Level2: x.Level2}

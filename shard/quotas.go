@@ -7,9 +7,9 @@ import (
 	"ticketing.example/lease"
 )
 
-// A quota limits the holds and the waiters of all keys with one prefix. Each permit of Budgets.Keys or
-// Budgets.Waiters comes with a permit of the key's quota. The quota is checked first, so that a prefix at its
-// limit cannot close the server-wide admission for all others.
+// A quota limits the holds and the waiters of all keys with one prefix. Each active key or waiter needs two
+// permits: one of its quota, and one of the server-wide Budgets.Keys or Budgets.Waiters. The quota is checked
+// first, so that a prefix at its limit cannot use up the server-wide budget.
 //
 // The exception is an unclaimed key, one that has had only waiters in the pause after a crash (pause.go). It
 // takes its quota permit with its first holder (claimQuota), so that waiters cannot keep pre-crash holders
@@ -36,7 +36,7 @@ func (s *Shard) countInQuotas(sign int) {
 		if e := s.entries.At(i); e.kind != vacant && e.kind != sharedHold {
 			if q, x := s.quotaOf(e), s.readExtra(e); q != nil {
 				if !e.isUnclaimed() {
-					q.Holds.Add(sign * (1 + int(x.extraPermits)))
+					q.Holds.Add(sign * (1 + int(x.extraPermits))) // extraPermits: further shared holders
 				}
 				q.Waiters.Add(sign * int(x.waiters))
 			}
@@ -75,8 +75,8 @@ func (s *Shard) takeKeyPermit(now lease.Instant, key []byte) Outcome {
 	return BusyKeys
 }
 
-// takeAdoptionPermit is takeKeyPermit for a hold that is adopted after a crash. Waiters may have closed the
-// admission of keys, so it ignores that, up to twice the limit.
+// takeAdoptionPermit is takeKeyPermit for a pre-crash hold that its client reclaims (pause.go). Waiters may have
+// used up Budgets.Keys, so it may exceed that budget, up to twice the limit.
 func (s *Shard) takeAdoptionPermit(now lease.Instant, key []byte) Outcome {
 	if s.budgets.Keys.Used() >= 2*s.budgets.Keys.Limit() {
 		return NotHeld

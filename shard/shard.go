@@ -13,16 +13,15 @@ import (
 // maxQueue is the hard cap of Config.MaxWaiters (§7).
 const maxQueue = 16384
 
-// Config configures a shard.
 type Config struct {
 	MaxWaiters int           // the longest queue of one key (§7), 1..16384
 	Budgets    *Budgets      // shared by all shards of the server
 	Loops      int           // the number of event loops; Session.Loop is below it
 	MaxHold    time.Duration // the longest total hold time that extensions may reach; 0 disables them
 	Journal    bool          // decisions are replicated: record them, and start leases with Confirm
-	Gate       replica.Gate  // says whether names, sets, shared holds and mixed limits may be recorded; nil allows all but names
+	Gate       replica.Gate  // says which newer features the cluster's log may record; nil allows all but holder names
 	Index      int           // this shard's number in Locator and Mail
-	Locator    Locator       // needed for key sets, Restore and Revert
+	Locator    Locator       // finds a key's shard; needed for key sets, Restore and Revert
 	Observer   Observer      // may be nil
 }
 
@@ -33,27 +32,27 @@ type Shard struct {
 	index       index // the hash table of entries
 	entries     entries
 	budgets     *Budgets
-	quotas      *quota.Table // may be nil
-	lastQuota   *quota.Quota // caches the last lookup; may be nil
-	quotaQueues []quotaQueue
+	quotas      *quota.Table  // may be nil
+	lastQuota   *quota.Quota  // caches the last lookup; may be nil
+	quotaQueues []quotaQueue  // keys that wait for room in a quota
 	retryAt     lease.Instant // when to retry quotaQueues; Never if there are none
 	maxWaiters  uint16
 	maxHold     time.Duration
 	observer    Observer
 
 	keys        keyStore
-	extras      slab.Slab[extra]
-	tallies     slab.Slab[tally]
-	sharedHolds int // the number of sharedHold entries
+	extras      slab.Slab[extra] // the entries' rarely needed fields
+	tallies     slab.Slab[tally] // semaphores' holder counts, by limit
+	sharedHolds int              // the number of sharedHold entries
 	waiters     slab.Slab[waiter]
 	sessions    [][]sessionAttempts // indexed by loop and slot
 	clients     clients
 	byOwner     index // the waiters and shared holds that can be cancelled
 
-	// Key sets.
+	// A key set locks several keys, its parts, at once; their shards exchange Mail (set.go).
 	self          int // Config.Index
 	locator       Locator
-	parts         refs[*part] // the parts whose key is in this shard, from the first mail until the drop
+	parts         refs[*part] // the parts whose key is in this shard
 	spareSets     []*set
 	ownMail, mail []Mail // unsent mail, to this shard and to others
 
@@ -62,17 +61,18 @@ type Shard struct {
 	longestLease  uint8       // seconds; see TakeLongestLease
 	awaitedLeases [256]uint32 // the number of waiters, by the seconds of their lease
 
-	pausedUntil   lease.Instant      // the end of the pause after a crash (pause.go)
+	pausedUntil   lease.Instant      // no key is granted until then, after a crash (pause.go)
 	oldTokenBound uint64             // greater than every token issued before that crash
 	freed         map[freedHold]bool // holds that an operator has freed in the pause
 
+	// The sweep is a periodic scan that removes expired keys.
 	sweepAt   lease.Instant  // when the sweep's next batch is due
 	sweepNow  lease.Instant  // the instant of the running batch
-	sweepFrom uint32         // the sweep's cursor; 0 begins a pass
+	sweepFrom uint32         // the sweep's cursor; 0 begins a scan
 	sweepOne  func(i uint32) // sweepEntry, bound once
 
-	events   []Event
-	arena    []byte // keys of events
+	events   []Event // results for the event loop
+	arena    []byte  // keys of events
 	counters Counters
 	journal  *journal // nil on a single node
 }
@@ -109,7 +109,7 @@ func (s *Shard) Counters() *Counters { return &s.counters }
 // Keys returns how many keys have an entry.
 func (s *Shard) Keys() int { return s.index.count - s.sharedHolds }
 
-// Waiters returns how many attempts are parked.
+// Waiters returns how many acquires wait in a queue.
 func (s *Shard) Waiters() int { return s.waiters.Len() }
 
 // Fetch prefetches the table slot for a key's hash into the CPU cache. The result has no meaning.
@@ -119,8 +119,8 @@ func (s *Shard) Fetch(hash uint64) uint64 {
 	return t.at(t.home(fragment))
 }
 
-// find returns a key's entry e and its index i, or nil and 0. pos of t is the slot that the key has or would
-// get. The results are valid until the table changes.
+// find returns a key's entry e and its index i, or nil and 0. The key's slot, or the one that it would get, is
+// pos in t. fragment is 32 bits of the key's hash. The results are valid until the table changes.
 func (s *Shard) find(fragment uint32, key []byte) (t *table, pos, i uint32, e *entry) {
 	t = s.index.tableOf(fragment)
 	for pos = t.home(fragment); ; pos = t.next(pos) {

@@ -19,22 +19,21 @@ type Frame struct {
 	Op      codec.Op
 	Wait    uint8  // seconds; acquire only
 	Lease   uint8  // seconds; acquire only
-	Seconds uint32 // extension only
+	Seconds uint32 // lease extension only
 	ID      uint64 // owner of an acquire, token of a release or an extension
-	Key     string // the key, or the keys of a set separated by spaces
+	Key     string // the key, or several separated by spaces
 
-	// Set with Server.Extensions. The extended acquire (Q) and extend (X) frames have Op OpAcquire and
-	// OpExtend.
+	// These need Server.Extensions. The extended acquire (Q) and extend (X) frames have Op OpAcquire and OpExtend.
 	LongWait uint32 // full wait in seconds; Wait is capped at 255
 	Limit    uint16 // maximum number of holders
-	Keep     bool   // the extension marks the key as kept
-	Name     string // holder name in the last hello
+	Keep     bool   // the key stays locked after the work
+	Name     string // holder name from the client's last hello frame
 
-	// Set with Server.Level2. The level 2 acquire frame (W) has Op OpAcquire.
+	// These need Server.Level2, the second level of protocol extensions. Its acquire (W) has Op OpAcquire.
 	Waited    time.Duration // time that the caller waited in earlier attempts
 	MixLimits bool          // the acquire may join semaphore holders with other limits
 	Renew     bool          // the extension must not shorten the lease
-	Channel   uint32        // the connection's channel number
+	Channel   uint32        // a connection number that survives reconnects
 }
 
 // Server is a fake lock server whose reaction to each frame a test can script with Orders. Create one with New.
@@ -43,7 +42,7 @@ type Server struct {
 
 	mu        sync.Mutex
 	cond      sync.Cond
-	scripts   [][]Order
+	scripts   [][]Order // one for each future connection
 	otherwise Order
 	secrets   *auth.Secrets
 	greeting  []byte
@@ -114,9 +113,9 @@ func (s *Server) Extensions() {
 
 // dialOrder is the scripted fault for one call of DialContext.
 type dialOrder struct {
-	err  error // the dial fails with this error
-	hang bool  // the dial blocks until its context is done
-	full bool  // the dial succeeds, and the connection closes at once
+	err  error
+	hang bool // the dial blocks until its context is done
+	full bool // the dial succeeds, and the connection closes at once
 }
 
 // ErrRefused is what RefuseDials fails with.
@@ -128,8 +127,7 @@ func (s *Server) RefuseDials(n int) { s.orderDials(n, dialOrder{err: ErrRefused}
 // HangDials makes the next n calls of DialContext block until their context is done.
 func (s *Server) HangDials(n int) { s.orderDials(n, dialOrder{hang: true}) }
 
-// CloseDials makes the next n calls of DialContext get a connection that is closed, as from a
-// server that is full.
+// CloseDials makes the next n calls of DialContext get a closed connection, as from a full server.
 func (s *Server) CloseDials(n int) { s.orderDials(n, dialOrder{full: true}) }
 
 func (s *Server) orderDials(n int, o dialOrder) {
@@ -183,9 +181,8 @@ func (s *Server) Serve(l net.Listener) error {
 	}
 }
 
-// Accept serves a connection that was made in another way, for example the
-// server's side of TLS. It takes the connection over and reports false, having
-// closed it, when the server is closed.
+// Accept takes over and serves a connection made elsewhere, such as the server's side of TLS. If the server is
+// closed, it closes conn and returns false.
 func (s *Server) Accept(conn net.Conn) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -203,7 +200,7 @@ func (s *Server) Accept(conn net.Conn) bool {
 		c.script, s.scripts = s.scripts[0], s.scripts[1:]
 	}
 	for _, o := range append([]Order{c.otherwise}, c.script...) {
-		c.exact = c.exact || o.read >= 0
+		c.exact = c.exact || o.read >= 0 // an order reads only part of a frame
 	}
 	s.conns = append(s.conns, c)
 	s.wg.Go(c.write)
@@ -219,8 +216,8 @@ func (s *Server) Frames() []Frame {
 	return append([]Frame(nil), s.frames...)
 }
 
-// Await waits until n requests have arrived and returns the n-th. In virtual
-// time synctest.Wait and Frames do as well.
+// Await waits until n requests have arrived and returns the n-th. A synctest test can call synctest.Wait and
+// Frames instead.
 func (s *Server) Await(ctx context.Context, n int) (Frame, error) {
 	stop := context.AfterFunc(ctx, func() {
 		s.mu.Lock()
@@ -239,7 +236,7 @@ func (s *Server) Await(ctx context.Context, n int) (Frame, error) {
 	return s.frames[n-1], nil
 }
 
-// Conns returns every connection so far, the first one first.
+// Conns returns every connection so far, oldest first.
 func (s *Server) Conns() []*Conn {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -277,11 +274,10 @@ func (s *Server) record(f Frame) {
 	s.cond.Broadcast()
 }
 
-// Network connects to scripted servers by address. One server may have several.
+// Network maps addresses to scripted servers. One server may have several addresses.
 type Network map[string]*Server
 
-// DialContext has the type of client.Config.DialContext. An address that is
-// not in the network refuses.
+// DialContext has the type of client.Config.DialContext. Unknown addresses refuse.
 func (n Network) DialContext(ctx context.Context, network, addr string) (net.Conn, error) {
 	srv, ok := n[addr]
 	if !ok {

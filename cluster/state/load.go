@@ -21,7 +21,7 @@ func corrupt(format string, args ...any) error {
 // Load decodes and validates a snapshot, whose layout is in snapshot.go. Its errors wrap ErrSnapshot, or
 // ErrVersion for an unknown format.
 func Load(data []byte) (*Machine, error) {
-	const head, tail = len(snapshotMagic) + 4, 4
+	const head, tail = len(snapshotMagic) + 4, 4 // magic and version; checksum
 	if len(data) < head || string(data[:len(snapshotMagic)]) != snapshotMagic {
 		return nil, corrupt("%d bytes do not begin like one", len(data))
 	}
@@ -111,7 +111,7 @@ func (m *Machine) readHold(r *reader) (h Held, ok bool) {
 	}
 	keys := r.take(length | int(r.byte()))
 	h.Key = string(keys)
-	if strings.Contains(h.Key, " ") {
+	if strings.Contains(h.Key, " ") { // a multi-key hold
 		return h, m.extended && h.Allow(keys)
 	}
 	return h, 1 <= len(keys) && len(keys) <= codec.MaxKey

@@ -17,7 +17,8 @@ import (
 func main() {
 	p := &process{stdin: os.Stdin, stdout: os.Stdout, stderr: os.Stderr, environ: os.Environ()}
 	code := p.main(context.Background(), os.Args[1:])
-	// After Ctrl-C, the process must die of SIGINT, or a calling shell script would continue.
+	// After Ctrl-C, the process must die of SIGINT, or a calling shell script would continue. StopScript does
+	// that if p.keyboard saw Ctrl-C; InterruptShell covers the other commands.
 	interrupted := code == exitSignal+int(syscall.SIGINT)
 	p.keyboard.StopScript(!interrupted)
 	if interrupted {
@@ -32,7 +33,7 @@ type process struct {
 	stdout, stderr io.Writer
 	environ        []string            // "NAME=value"
 	buffers        []*logbuffer.Writer // flushed before the process exits
-	keyboard       guard.Keyboard      // detects Ctrl-C for the commands that wait for a key
+	keyboard       guard.Keyboard      // detects Ctrl-C for the commands that wait for a lock
 }
 
 const (
@@ -48,8 +49,8 @@ func (p *process) unblockOutput() (dropped func() uint64) {
 	return stderr.Dropped
 }
 
-// main runs the command that args name, or the guard process of ticketing lock. It prints any error, and
-// returns the exit code.
+// main runs the command that args name, prints any error, and returns the exit code. If this process is the
+// guard, the helper that supervises the command of ticketing lock, it runs that instead.
 func (p *process) main(ctx context.Context, args []string) int {
 	var err error
 	if guard.IsMain() {

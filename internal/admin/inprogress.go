@@ -24,7 +24,6 @@ func ignoreNotLeader(err error) error {
 	return err
 }
 
-// eachWait calls f for the waits in progress that match.
 func (s *Server) eachWait(ctx context.Context, q *history.Query, now time.Time, f func(api.Event)) error {
 	return ignoreNotLeader(s.source.Waiters(ctx, func(key string, w *loop.Waiting) {
 		if name := s.holderName(w.Name, w.Connection); q.Matches(key, name, w.Since, now) {
@@ -50,6 +49,7 @@ func (s *Server) addInProgress(ctx context.Context, q *history.Query, all *api.E
 		}
 	}
 	addHold := func(h *loop.Lock) {
+		// Skip reservations of waiting multi-key acquires, and holders that are only assumed after a crash.
 		if name := s.holderName(h.Name, h.Connection); !h.Reserved && !h.Granted.IsZero() && q.Matches(string(h.Key), name, h.Granted, now) {
 			add(api.Event{
 				Time: now.UTC(), Key: string(h.Key), Name: name, User: h.User, Granted: h.Granted.UTC(),

@@ -15,14 +15,14 @@ import (
 const (
 	pollInterval     = 250 * time.Millisecond
 	progressInterval = 5 * time.Second
-	briefWaitTimeout = 5 * time.Second
+	briefWaitTimeout = 5 * time.Second // for a wait that may be futile
 )
 
 // ErrNewInitialMembers aborts a run before any change. The caller should make all nodes initial members, which
 // bootstrap the cluster, and run again.
 var ErrNewInitialMembers = errors.New("an initial member was removed before the first start, so the present nodes bootstrap the cluster")
 
-// Config describes a run.
+// Config describes a run of "cluster apply" or "cluster install".
 type Config struct {
 	Options
 	Wanted   plan.Wanted
@@ -43,13 +43,13 @@ type run struct {
 
 // waitState tracks how long the run has waited for a node since the last step.
 type waitState struct {
-	began, shown time.Time
+	began, shown time.Time // shown: the last progress line
 	brief        bool
 }
 
-// Run locks all nodes, has each check its new files, and then executes the planner's steps until none is
-// left. It returns nil if every member serves with the wanted files, or in a dry run, if the plan would
-// achieve that.
+// Run locks all nodes against other runs, has each check its new files, and then executes the planner's steps
+// until none is left. It returns nil if every member serves with the wanted files, or in a dry run, if the plan
+// would achieve that.
 func Run(cfg Config) error {
 	r := &run{Config: cfg, agents: map[string]Agent{}, waiting: map[string]*waitState{},
 		actual: plan.Actual{Nodes: map[string]*plan.State{}, Refused: map[string]string{}}}
@@ -143,7 +143,7 @@ func (r *run) call(node string, request Request) Response {
 		done <- result{response, err}
 	}()
 	var got result
-	limit := 5*r.Timeout + 2*MaxSilence // a restart that is rolled back waits four times
+	limit := 5*r.Timeout + 2*MaxSilence // a rolled-back restart waits up to four Timeouts; the rest is margin
 	select {
 	case got = <-done:
 	case <-time.After(limit):
@@ -154,7 +154,7 @@ func (r *run) call(node string, request Request) Response {
 		got.Error, state.Unreachable = got.err.Error(), got.err.Error()
 	case got.Report != nil:
 		state.Observe(*got.Report, r.Wanted.Bootstrapped && slices.Contains(got.Report.Changed, prepare.EnvFile))
-	case request.Lock == nil:
+	case request.Lock == nil: // only Lock normally gets no report
 		state.Unreachable = got.Error
 	}
 	return got.Response
@@ -249,6 +249,7 @@ func (r *run) converge() error {
 	}
 }
 
+// await prints the progress of Wait steps, records those that have timed out, and sleeps briefly.
 func (r *run) await(steps []plan.Step) {
 	now := time.Now()
 	for _, step := range steps {

@@ -9,6 +9,8 @@ import (
 )
 
 // level2Cases test level 2 of the protocol extensions: repeated attempts, ordered cancels, refusals and inspect.
+// serveAt takes the server's level, and r.hold runs work under the key k, given a wait and a lease. A channel is a
+// connection number that survives reconnects.
 var level2Cases = []Case{
 	{
 		Name: "a repeated attempt says how long it has waited, and its cancel uses the lost channel",
@@ -73,7 +75,7 @@ var level2Cases = []Case{
 			s := r.serveAt(2)
 			full := scripted.Refuse(codec.RefusalUnavailable)
 			s.Otherwise(inSequence(codec.OpExtend, full, scripted.Honest(), full))
-			c := r.hold(request{Keep: 600}, 30, 60)
+			c := r.hold(request{Keep: 600}, 30, 60) // k stays locked after the work
 			c.want(granted)
 			r.until("the extension is tried again", func() bool { return len(s.framesForK(codec.OpExtend)) > 1 })
 			r.wantHeldFor(s, "k", c, 100*time.Millisecond)

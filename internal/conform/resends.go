@@ -12,7 +12,7 @@ const resendPause = 1500 * time.Millisecond
 
 var noLeader = scripted.Error("no_leader")
 
-// endUnanswered lets the work return, and makes the job's release indeterminate. Later releases get laterAnswer.
+// endUnanswered lets the work return, and leaves its release's outcome unknown. Later releases get laterAnswer.
 func (j *job) endUnanswered(laterAnswer scripted.Order) {
 	j.setAnswers(stepRelease, append(slices.Clone(unanswered), laterAnswer)...)
 	j.end(stepReturn, j.outcome(stepReturn, j.finalRequest(stepReturn) == stepRelease))
@@ -22,8 +22,9 @@ func (j *job) awaitFree(key string) {
 	j.r.until(j.what+": the key is released in the background", func() bool { return j.server.Held(key) == 0 })
 }
 
-// resendCases test the final release of a job (see jobrig.go). If it gets no answer, the client must retry it in
-// the background until the lease expires (§9.3).
+// resendCases test the final release of a job: work under a lock, run by the client API (form) hold, lock or lead.
+// If the release gets no answer, the client must retry it in the background until the lease expires (§9.3). A kept
+// key stays locked after the work.
 var resendCases = []Case{
 	{
 		Name: "a job that ends during an outage frees its key when the service is back",
@@ -33,7 +34,7 @@ var resendCases = []Case{
 			j := r.startJob(formHold, 30)
 			j.setAnswers(stepRelease, noLeader)
 			j.end(stepReturn, releaseFailed)
-			time.Sleep(6 * time.Second) // longer than any other compensating release lasts
+			time.Sleep(6 * time.Second) // other releases are retried for only 5 s
 			j.setAnswers(stepRelease)
 			j.awaitFree("k")
 		},
@@ -56,7 +57,7 @@ var resendCases = []Case{
 			j.awaitFree("k")
 
 			j = r.newJob(formHold)
-			j.begin(request{Keep: 1}, 30) // a keep whose time is over is a release
+			j.begin(request{Keep: 1}, 30) // the keep time ends during the work, so the job releases
 			j.step(request{Step: stepSleep, Wait: new(seconds(1.2))})
 			j.endUnanswered(scripted.Honest())
 			j.awaitFree("k")
@@ -89,7 +90,7 @@ var resendCases = []Case{
 						j.inject(e)
 					}
 					j.endUnanswered(scripted.Honest())
-					time.Sleep(shortestDeadline) // the next job replaces the client
+					time.Sleep(shortestDeadline) // lets a wrong release arrive before the client is replaced
 					jobs = append(jobs, j)
 				}
 			}

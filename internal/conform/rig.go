@@ -19,8 +19,8 @@ const defaultTimeout = 10 * time.Second
 // shortestDeadline is below every deadline that a case gives a client, so a quicker failure is never a timeout.
 const shortestDeadline = 500 * time.Millisecond
 
-// run is the context of one running case: its driver and its scripted servers. A failed check in any of its
-// methods aborts the case by a panic (see fail).
+// run is the context of one case: its scripted servers, and the driver, a child process that wraps the tested
+// client. A failed check aborts the case by a panic: fail, or failSlow if a slow machine may be the cause.
 type run struct {
 	*driver
 	servers []*server
@@ -107,7 +107,7 @@ type call struct {
 
 	key                *string // the key of an acquire; otherwise nil
 	acquiresBefore     int     // acquires of key that had arrived when the call began
-	wantsIndeterminate bool    // the case expects an indeterminate result, so the request must not be resent
+	wantsIndeterminate bool    // the case expects the result "outcome unknown", so the request must not be resent
 }
 
 func (r *run) dispatch(q request, what string) *call {
@@ -211,7 +211,7 @@ func (r *run) openWith(q request) {
 	r.dispatch(q, what).wantWithin(6*defaultTimeout, done) // the driver may still be starting
 }
 
-// acquireParams are an acquire's durations. The budget is the least lease left when the acquire returns.
+// acquireParams are an acquire's durations. budget is how much of the lease must be left when it returns.
 type acquireParams struct{ wait, lease, budget seconds }
 
 // defaultParams are long enough that nothing times out or expires during a case.
@@ -223,6 +223,7 @@ func (r *run) acquireFor(key string, t acquireParams) *call {
 	return r.dispatch(request{Do: "acquire", Key: &key, Wait: &t.wait, Lease: &t.lease, Budget: &t.budget}, fmt.Sprintf("acquire %.20q", key))
 }
 
+// lock acquires key and requires a grant. The returned call serves as the lock's ticket (handle).
 func (r *run) lock(key string, t acquireParams) *call {
 	c := r.acquireFor(key, t)
 	c.want(granted)

@@ -10,16 +10,16 @@ import (
 	"ticketing.example/codec"
 )
 
-// slowHandshake is above every client's usual timeout, and below the server's.
+// slowHandshake is above every client's usual handshake timeout, and below the server's.
 const slowHandshake = 6 * time.Second
 
 // searchStepTimeout bounds one step of a leader search. It is below the 8 s from a client's first poll until it
-// declares the silent server hung (§2.12), and below the 10 s for which a poll may wait. Each step has its own
-// timeout, so that the delays of a slow machine do not add up.
+// declares the silent server hung (§2.12), and below the 10 s for which a poll may wait. A timeout per step keeps
+// the delays of a slow machine from adding up.
 const searchStepTimeout = 7 * time.Second
 
 // searchCases test the leader search: when the leader freezes, a waiting client polls the other addresses to find
-// its successor (§2.13). In each case, a hold waits for the key k.
+// its successor (§2.13). In each case a job, a call of the client's hold API, waits for the key k.
 var searchCases = []Case{
 	slowSuccessorCase("a waiter does not repeat its handshake with a slow successor", false, false),
 	slowSuccessorCase("a waiter follows a redirect to a slow successor, and keeps that connection", true, false),
@@ -82,6 +82,8 @@ var searchCases = []Case{
 	},
 }
 
+// slowSuccessorCase lists a redirecting follower before the successor if followerFirst is set. For idle, see
+// freezeLeader.
 func slowSuccessorCase(name string, followerFirst, idle bool) Case {
 	return Case{
 		Name: name,
@@ -100,6 +102,7 @@ func slowSuccessorCase(name string, followerFirst, idle bool) Case {
 			if n := f.connections.Load(); n > maxConns { // on a busy machine, a handshake can time out
 				r.failSlow("the client opened %d connections to the other nodes, want %d at most", n, maxConns)
 			}
+			// A channel is a connection number that survives reconnects.
 			lost, cancel := r.awaitFirst(leader, codec.OpAcquire, "free"), r.awaitFirst(successor, codec.OpCancel, "k")
 			if cancel.Channel != lost.Channel {
 				r.fail("the silent connection had channel %d, and the cancel came on %d", lost.Channel, cancel.Channel)
@@ -125,6 +128,7 @@ func (r *run) newFailover() *failover {
 	return f
 }
 
+// relayedNode starts a node behind a simulated network that can pause or freeze.
 func (f *failover) relayedNode() (*server, *relay) {
 	network := &relay{}
 	f.r.closers = append(f.r.closers, network.shutDown)
@@ -182,8 +186,8 @@ func (f *failover) follower(leader string) string {
 	})
 }
 
-// freezeLeader connects a client, and starts a job whose attempt the leader never answers. If idle is set, the
-// attempt is the first on an idle connection, which the client gives up without asking the others (§8.4).
+// freezeLeader connects a client, and starts a job whose acquire the leader never answers. If idle is set, that
+// acquire is the first on an idle connection, which the client gives up without polling other nodes (§8.4).
 func (f *failover) freezeLeader(idle bool, others ...string) (leader *server, job *call) {
 	leader, network := f.relayedNode()
 	f.open(leader, others...)
@@ -192,7 +196,7 @@ func (f *failover) freezeLeader(idle bool, others ...string) (leader *server, jo
 		network.freeze()
 		return leader, job
 	}
-	time.Sleep(1500 * time.Millisecond)
+	time.Sleep(1500 * time.Millisecond) // idle means over 1 s
 	network.freeze()
 	return leader, f.r.hold(request{}, 1200, 30)
 }

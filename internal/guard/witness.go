@@ -34,7 +34,7 @@ const (
 const (
 	exitSawCtrlC = 1    // the exit code of a witness
 	fromKernel   = 0x80 // SI_KERNEL, the sender of a terminal's signals
-	sigsetSize   = 8
+	sigsetSize   = 8    // bytes
 )
 
 // start forks the witness in this process's group. If that fails, Ctrl-C goes undetected.
@@ -67,7 +67,7 @@ func forkWitness(parent uintptr) int {
 	}
 	syscall.RawSyscall6(unix.SYS_PRCTL, unix.PR_SET_PDEATHSIG, uintptr(syscall.SIGKILL), 0, 0, 0, 0)
 	syscall.RawSyscall6(unix.SYS_PRCTL, unix.PR_SET_NAME, uintptr(unsafe.Pointer(unsafe.StringData(witnessName))), 0, 0, 0, 0)
-	if now, _, _ := syscall.RawSyscall6(unix.SYS_GETPPID, 0, 0, 0, 0, 0, 0); now != parent {
+	if now, _, _ := syscall.RawSyscall6(unix.SYS_GETPPID, 0, 0, 0, 0, 0, 0); now != parent { // the parent has already died
 		syscall.RawSyscall6(unix.SYS_EXIT, 0, 0, 0, 0, 0, 0)
 	}
 	awaited := uint64(1<<(syscall.SIGINT-1) | 1<<(witnessCtrlC-1) | 1<<(witnessExit-1))
@@ -120,8 +120,8 @@ func (w *witness) finish() bool {
 	}
 }
 
-// notifyWitnesses tells the witnesses of other ticketing lock processes in a group that the next SIGINT
-// stands for Ctrl-C. This carries Ctrl-C through nested locks.
+// notifyWitnesses reports Ctrl-C to the witnesses of other ticketing lock processes in a group, because they
+// ignore a SIGINT that a process forwards. This matters when one ticketing lock runs another.
 func notifyWitnesses(group int) {
 	byParent, _ := scanChildren()
 	delete(byParent, os.Getpid())

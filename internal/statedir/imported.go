@@ -35,7 +35,7 @@ func Imported(path string) bool { return hasFile(path, importedFile) }
 // refuseCluster returns an error if the directory has a cluster member's data or was imported into a cluster,
 // so that a single node must not use it.
 func refuseCluster(path string) error {
-	if hasFile(path, "wal") || hasFile(path, "staged.tmp") {
+	if hasFile(path, "wal") || hasFile(path, "staged.tmp") { // a member's files
 		return explain(path, errCluster)
 	}
 	for _, mark := range []string{importedFile, importingFile} {
@@ -52,7 +52,7 @@ func errImported(path, mark string) error {
 }
 
 // Import calls write, which copies the state to a cluster, and marks the directory as imported. It can be
-// repeated after a crash.
+// repeated after a crash. ErrTargetUsed then counts as written, but is still returned.
 func (d *Dir) Import(write func() error) error {
 	if Imported(d.path) {
 		return errImported(d.path, importedFile)
@@ -71,7 +71,7 @@ func (d *Dir) Import(write func() error) error {
 	if err := errors.Join(os.Rename(d.file(importingFile), d.file(importedFile)), d.dir.Sync()); err != nil {
 		return explain(d.path, err)
 	}
-	_ = os.Remove(d.file(reserveFile)) // no single node starts here again
+	_ = os.Remove(d.file(reserveFile)) // only a single node needs this preallocated space
 	_ = os.Remove(d.file(secondReserveFile))
 	return err
 }

@@ -1,10 +1,8 @@
-// Command image makes the container image of a release without a Docker daemon:
-// a static binary, its licences, and a directory for data, and nothing else, not
-// even a shell.
+// Command image builds the container image of a version without a Docker daemon. The image has only a static
+// binary, its licences and a directory for data.
 //
-// It writes an image layout as the Open Container Initiative defines it, with one name
-// for the images of all platforms, and the manifest.json that "docker load" reads.
-// release/dist.sh calls it.
+// It writes an OCI image layout, with one name for the images of all platforms, and the manifest.json that
+// "docker load" reads. release/dist.sh calls it.
 package main
 
 import (
@@ -41,7 +39,7 @@ var config = v1.Config{
 	// admin endpoint stays on loopback, where the health check reaches it; expose it only to monitoring. Held
 	// locks outlive the container if a volume is mounted at /data.
 	Env:          []string{"LISTEN_ADDR=0.0.0.0:5225", "ADMIN_ADDR=127.0.0.1:5280", "LOG_FORMAT=json", "STATE_DIR=/data", "MAX_HOLD=24h"},
-	ExposedPorts: map[string]struct{}{"5225/tcp": {}, "5290/tcp": {}},
+	ExposedPorts: map[string]struct{}{"5225/tcp": {}, "5290/tcp": {}}, // the client port and the peer port
 	Healthcheck: &v1.HealthConfig{
 		Test:     []string{"CMD", "/ticketing", "status", "--json"},
 		Interval: 10 * time.Second, Timeout: 5 * time.Second, StartPeriod: 10 * time.Second, Retries: 3,

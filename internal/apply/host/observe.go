@@ -40,11 +40,12 @@ type observation struct {
 	unit    unit
 	process prepare.Settings // the running server's environment; nil if none runs
 	target  prepare.Settings // the environment that the server would get from the bundle
-	loaded  loadedFiles
+	loaded  loadedFiles      // startupFiles as the running server read them
 
-	settingsDiffer bool
+	settingsDiffer bool // between process and target
 }
 
+// observe fills in an observation; plan.Report explains most fields.
 func (h *Host) observe() (*observation, error) {
 	u, err := showUnit()
 	if err != nil {
@@ -104,8 +105,8 @@ func (h *Host) isSetting(name string) bool {
 	return slices.Contains(h.variables, name) || strings.HasPrefix(name, "GO")
 }
 
-// findOutdated lists the settings and files that only a restart would change. It lists no values, which may
-// be secret.
+// findOutdated lists in obs.Outdated the settings and files that only a restart would change. It lists no
+// values, which may be secret.
 func (h *Host) findOutdated(obs *observation) {
 	both := maps.Clone(obs.process)
 	maps.Copy(both, obs.target)
@@ -113,7 +114,7 @@ func (h *Host) findOutdated(obs *observation) {
 		running, isSet := obs.process[name]
 		wanted, isWanted := obs.target[name]
 		switch {
-		case !h.isSetting(name), name == plan.Join && obs.HasData:
+		case !h.isSetting(name), name == plan.Join && obs.HasData: // a node with data ignores CLUSTER_JOIN
 			continue
 		case running != wanted || isSet != isWanted:
 			obs.Outdated, obs.settingsDiffer = append(obs.Outdated, name), true
@@ -124,12 +125,12 @@ func (h *Host) findOutdated(obs *observation) {
 		}
 		obs.OldSecrets = obs.OldSecrets || isSet && slices.Contains(accessSettings, name)
 	}
-	if h.record.Fallback != nil && !obs.Ready && obs.Outdated == nil {
+	if h.record.Fallback != nil && !obs.Ready && obs.Outdated == nil { // Fallback is set until a restart has succeeded
 		obs.Outdated = []string{"an interrupted restart"}
 	}
 }
 
-// loadedBy returns what the process read at its start. Without a record of that, it trusts only files whose
+// loadedBy returns what the process read at its start. If h.record does not say, it trusts only files whose
 // ctime is before the start, because tar and cp can backdate a file's mtime but not its ctime.
 func (h *Host) loadedBy(obs *observation) loadedFiles {
 	if h.record.Loaded.Invocation == obs.unit["InvocationID"] {
@@ -169,7 +170,7 @@ func (h *Host) wantedFile(path string) []byte {
 	if name, ok := h.inBundle(path); ok {
 		return h.bundle.Files[name]
 	}
-	data, _ := os.ReadFile(path) // the check reports a missing file
+	data, _ := os.ReadFile(path) // Host.check reports a missing file
 	return data
 }
 
@@ -192,7 +193,7 @@ func certificates(text []byte) (all []string) {
 // inspectDataDir returns the member ID in a data directory, and whether it has the data of a cluster. Every
 // member has a snapshot, since a cluster begins with one; a node that waits for its cluster has only a WAL.
 func inspectDataDir(dir string) (id string, hasData bool) {
-	snapshots, _ := fileutil.ReadDir(filepath.Join(dir, "snap"), fileutil.WithExt(".snap")) // the check reports damage
+	snapshots, _ := fileutil.ReadDir(filepath.Join(dir, "snap"), fileutil.WithExt(".snap")) // Host.check reports damage
 	logs, _ := fileutil.ReadDir(filepath.Join(dir, "wal"), fileutil.WithExt(".wal"))
 	for _, name := range logs { // try each segment, because a running node may delete or create one meanwhile
 		id = readMemberID(filepath.Join(dir, "wal", name))

@@ -15,12 +15,13 @@ import (
 	"ticketing.example/internal/prepare"
 )
 
-// This file executes the steps that reload, start and restart the systemd service. obs is the node's state
-// just before the step (observe.go), and h.wanted has the settings to put into effect.
+// This file reloads, starts and restarts the systemd service. obs is the node's state just before the step, and
+// h.wanted has the new settings. h.record.Fallback has those to roll back to, until a restart succeeds.
 
 // reload installs the files, and has a running node load them even if none has changed. If the files are
 // installed but the reload fails or is not confirmed, reloadError says why.
 func (h *Host) reload(obs *observation) (reloadError string, err error) {
+	// Changed settings are not installed: they wait for a restart.
 	if err := h.install(obs, obs.Running && !obs.settingsDiffer); err != nil {
 		return "", err
 	}
@@ -44,6 +45,7 @@ func (h *Host) reload(obs *observation) (reloadError string, err error) {
 			_, _ = runWithTimeout("systemctl", "kill", "--kill-who=main", fmt.Sprintf("--signal=%d", syscall.SIGHUP), unitName) // an unconfirmed reload is better than none
 		}
 	}
+	// Remove obsolete files unless the process or a rollback may need them.
 	if reloadError == "" && !obs.settingsDiffer && h.record.Fallback == nil {
 		if err := h.prune(); err != nil {
 			return "", err
@@ -71,7 +73,7 @@ func (h *Host) restart(obs *observation, step plan.Step) error {
 		return err
 	}
 	previous := installedSettings()
-	if step.Action == plan.Start && !obs.HasData { // an initial member's old settings would bootstrap a second cluster
+	if step.Action == plan.Start && !obs.HasData { // old settings without CLUSTER_JOIN would bootstrap a second cluster
 		previous, h.record.Fallback = nil, nil
 	}
 	if step.Action == plan.Restart && obs.Running && h.record.Fallback == nil {
@@ -91,14 +93,14 @@ func (h *Host) restart(obs *observation, step plan.Step) error {
 		return errors.Join(h.prune(), h.enable(obs.unit))
 	case h.record.Fallback != nil:
 		return h.fallBack(cause, step.AwaitReady)
-	case previous["CLUSTER_NODE_ID"] == h.wanted["CLUSTER_NODE_ID"]:
+	case previous["CLUSTER_NODE_ID"] == h.wanted["CLUSTER_NODE_ID"]: // the old settings are this node's
 		return errors.Join(h.stopAfterFailure(cause), h.restore(previous))
 	}
 	return h.stopAfterFailure(cause)
 }
 
-// processSettings returns the running process's settings, without those that the unit supplies. The
-// environment file cannot be used instead, because it may have changed since the start.
+// processSettings returns the running process's settings, except AUTH_SECRET and those that the unit supplies.
+// The environment file cannot be used instead, because it may have changed since the start.
 func (h *Host) processSettings(obs *observation) (prepare.Settings, error) {
 	ofUnit, err := obs.unit.environment(nil)
 	own := maps.Clone(obs.process)
@@ -138,7 +140,7 @@ func (h *Host) launch(awaitReady bool) error {
 	})
 }
 
-// fallBack starts a member with the settings that it had before.
+// fallBack starts a member with its previous settings. It always returns an error.
 func (h *Host) fallBack(cause error, awaitReady bool) error {
 	err := h.restore(h.record.Fallback)
 	if err == nil {
@@ -171,7 +173,7 @@ func (h *Host) restore(previous prepare.Settings) error {
 }
 
 // withoutOldAccess returns previous with its access settings replaced by the wanted ones, so that a rollback
-// does not bring back revoked secrets or rules.
+// does not bring back revoked secrets or rules. Of those that previous lacks, it adds only AUTH_SECRET_FILE.
 func withoutOldAccess(previous, wanted prepare.Settings) prepare.Settings {
 	s := maps.Clone(previous)
 	for _, name := range accessSettings {
