@@ -7,7 +7,8 @@ import (
 	"io"
 )
 
-// The greeting is the server's first line: one of these prefixes, a nonce and '\n' (§8.1).
+// The greeting is the server's first line: one of these prefixes, a nonce and '\n' (§8.1). The client answers
+// with a digest of the secret and the nonce.
 const (
 	secretPrefix = "SHA-256 " // the server has a secret
 	openPrefix   = "none "    // the server has no secret

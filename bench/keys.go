@@ -31,7 +31,7 @@ type keyNames struct {
 func newKeyNames(n, size int, random *rand.Rand) *keyNames {
 	k := &keyNames{digits: digitsFor(n), count: uint32(n)}
 	var prefix strings.Builder
-	if size-k.digits >= 14 { // there is room for a recognizable label
+	if size-k.digits >= 14 { // the label leaves at least 8 random characters
 		prefix.WriteString("bench:")
 	}
 	for prefix.Len() < size-k.digits {
@@ -41,7 +41,6 @@ func newKeyNames(n, size int, random *rand.Rand) *keyNames {
 	return k
 }
 
-// appendKey appends the name of key i.
 func (k *keyNames) appendKey(dst []byte, i uint32) []byte {
 	dst = append(dst, k.prefix...)
 	for d := k.digits - 1; d >= 0; d-- {
@@ -64,7 +63,7 @@ func (k *keyNames) number(text []byte) uint32 {
 		digit := digitOf[letter]
 		i, allDigits = i<<6|uint32(digit), allDigits|digit
 	}
-	if allDigits >= noDigit || i >= k.count {
+	if allDigits >= noDigit || i >= k.count { // any invalid byte sets noDigit's bit in allDigits
 		return unknownKey
 	}
 	return i
@@ -91,7 +90,7 @@ type reply struct {
 	key uint32
 }
 
-// Header sizes of replies. A grant has op, token and owner; the others have the op and one of the two.
+// Header sizes of replies. A grant has op, token(8) and owner(8); the others have only one of the two numbers.
 const (
 	grantedHead = codec.MaxGranted - codec.MaxKey - 1
 	answerHead  = grantedHead - 8
@@ -101,7 +100,7 @@ const (
 // their length is known and the key needs no other validation.
 func (k *keyNames) parse(b []byte, r *reply) (n int, err error) {
 	end := answerHead + len(k.prefix) + k.digits
-	if len(b) > end+8 {
+	if len(b) > end+8 { // long enough for a grant
 		switch op := codec.Op(b[0]); op {
 		case codec.OpGranted:
 			end += 8

@@ -25,7 +25,7 @@ type verifier struct {
 	keys       []keyState
 	locks      *keyLocks // nil if there is only one worker
 	violations *violations
-	sets       bool // the run uses key sets, which are FIFO only on their first key; checkOrder covers that
+	sets       bool // the run locks sets of keys, which are FIFO only on their first key; checkOrder covers that
 
 	recent recentTokens
 }
@@ -36,6 +36,7 @@ const clockDrift = 1000
 // expiryTolerance is how late the server may expire a lease (§3.6).
 const expiryTolerance = int64(10 * time.Millisecond)
 
+// newVerifier returns a verifier for up to attempts acquires in flight.
 func newVerifier(names *keyNames, keys int, wait, lease time.Duration, threads, attempts int, found *violations) *verifier {
 	v := &verifier{
 		names:      names,
@@ -55,9 +56,9 @@ func newVerifier(names *keyNames, keys int, wait, lease time.Duration, threads, 
 // keyState describes the grant of a key with the greatest token so far. Two fit in a cache line.
 type keyState struct {
 	token    uint64 // 0: never granted
-	owner    uint64
-	received int64
-	span     int64 // the state of the hold, encoded by heldSince or releasedAt
+	owner    uint64 // the acquire's ID; it grows within a connection
+	received int64  // when the grant was received
+	span     int64  // the state of the hold, encoded by heldSince or releasedAt
 }
 
 // heldSince and releasedAt encode keyState.span. While the key is held, span is a lower bound on the start of
@@ -71,7 +72,6 @@ type keyLocks [256]struct {
 	_ [56]byte
 }
 
-// lockKey locks and returns the state of a key.
 func (v *verifier) lockKey(key uint32) *keyState {
 	if v.locks != nil {
 		v.locks[key%uint32(len(v.locks))].Lock()
@@ -85,7 +85,6 @@ func (v *verifier) unlockKey(key uint32) {
 	}
 }
 
-// grant is a received grant of one key.
 type grant struct {
 	key          uint32
 	owner, token uint64
@@ -132,7 +131,7 @@ func (v *verifier) checkGrant(g *grant, k *keyState) (leaseStart int64) {
 		return leaseStart
 	case g.token <= g.floor:
 		v.reportNotAboveFloor(g)
-	case connOf(k.owner) == connOf(g.owner) && g.owner < k.owner && !v.sets:
+	case connOf(k.owner) == connOf(g.owner) && g.owner < k.owner && !v.sets: // a later acquire came first
 		g.overtaken = true
 		v.reportOutOfOrder(g, k.owner, k.token)
 	}
@@ -150,7 +149,6 @@ func (v *verifier) releasing(key uint32, token uint64, now int64) {
 	v.unlockKey(key)
 }
 
-// releaseReply describes an answered release.
 type releaseReply struct {
 	key        uint32
 	conn       uint32
@@ -270,7 +268,7 @@ type recentToken struct {
 	key, conn uint32
 }
 
-// checkRepeats checks the grants of one worker's round against the recent tokens.
+// checkRepeats checks the grants from one pass of a worker's loop against the recent tokens.
 func (v *verifier) checkRepeats(round []grant) {
 	r := &v.recent
 	r.mu.Lock()

@@ -11,7 +11,7 @@ import (
 	"time"
 )
 
-// Config configures a node. The field comments name the corresponding server settings.
+// Config configures a node. The field comments name the server settings.
 type Config struct {
 	Node    string // CLUSTER_NODE_ID: the node's unique name
 	Cluster string // CLUSTER_NAME: nodes with different cluster names reject each other
@@ -22,20 +22,22 @@ type Config struct {
 	Join    bool   // CLUSTER_JOIN: a node without data waits to be added to a running cluster
 	Found   bool   // CLUSTER_FORCE_BOOTSTRAP: bootstrap even if a minority of Peers is unreachable
 
-	StateDir string // STATE_DIR: a single node's state there, or in Dir, prevents a bootstrap
+	StateDir string // STATE_DIR: the node refuses to bootstrap if a single-node server left state there or in Dir
 
 	CertFile, KeyFile, CAFile string // CLUSTER_TLS_*: all or none
 	AllowInsecure             bool   // ALLOW_INSECURE: permits peer traffic without TLS on non-loopback addresses
 
-	FirstToken uint64        // FIRST_TOKEN: a new cluster starts at the highest value among its nodes; 0 means 1
-	Slot       *uint8        // V3_SLOT (slots.go); nil means an initial member's index in Peers, or else a vacant slot
-	Auth       bool          // clients need a secret; members compare this and MaxHold
-	MaxHold    time.Duration // MAX_HOLD
+	FirstToken uint64 // FIRST_TOKEN: a new cluster's fencing tokens start at the highest value among its nodes; 0 means 1
+	// Slot (V3_SLOT) is the node's index in the address list of a client of the older protocol 3. By default an
+	// initial member takes its index in Peers, and any other node a vacant one.
+	Slot    *uint8
+	Auth    bool          // clients need a secret; members compare this and MaxHold
+	MaxHold time.Duration // MAX_HOLD
 
 	AdminRequireToken, ClientTLS string // only compared between members, as in replica.Settings
 
 	Loops         int          // number of event loops that call Submit
-	SnapshotEvery uint64       // entries between two snapshots; 0 means 20,000
+	SnapshotEvery uint64       // log entries between two snapshots; 0 means 20,000
 	Logger        *slog.Logger // nil disables logging
 
 	requestTimeout, diskCheckTimeout time.Duration // test overrides; 0 means the constant of the same name
@@ -51,7 +53,7 @@ const (
 	maxName = 64  // bytes of a node's or a cluster's name
 	maxAddr = 255 // bytes of an address
 
-	maxClientAddr = 191 // bytes of the address in the redirect frames M and L (§1.2)
+	maxClientAddr = 191 // bytes of the address in a redirect to a client (§1.2)
 )
 
 // ParsePeers parses CLUSTER_PEERS, a comma-separated list of name=host:port.
@@ -146,7 +148,6 @@ func (c *Config) peersText() string {
 	return strings.Join(text, ",")
 }
 
-// peerAddr returns the address at which the other nodes reach this one.
 func (c *Config) peerAddr() string {
 	for _, p := range c.Peers {
 		if p.Name == c.Node {

@@ -12,11 +12,12 @@ import (
 // diskCheckTimeout is how long a starting node waits for members that do not answer.
 const diskCheckTimeout = 2 * time.Second
 
-// maybeFinishDiskCheck lets a restarted node take part in Raft once the peers have confirmed that they have seen
-// no later state of its disk, or have not answered for diskCheckTimeout. They report what they have seen in
-// their hello answers (hello.go). A disk that is an old copy, or that lost its last writes, has forgotten votes
-// and acknowledgements, so its vote could undo committed entries. Such a node stops, as does a node that finds a
-// rival: another cluster of the same name (successor.go).
+// maybeFinishDiskCheck ends the check that keeps a restarted node out of Raft. A disk that is an old copy, or
+// that lost its last writes, has forgotten votes and acknowledgements, so its vote could undo committed entries.
+//
+// Each peer answers this node's periodic hello (hello.go) with the term and index that this disk must have
+// reached. The node stops if its disk is behind, or if it finds a rival: another cluster of the same name
+// (successor.go). Otherwise it takes part once every peer has answered or timed out.
 func (l *links) maybeFinishDiskCheck() {
 	n := l.node
 	if !n.checkingDisk.Load() {
@@ -27,7 +28,7 @@ func (l *links) maybeFinishDiskCheck() {
 	absentNewMember := func(p *peer) bool { return p.member.ID == 0 && p.failures > 0 && len(n.view.Load().Members) != 0 }
 	for _, p := range l.known {
 		switch seen := l.infoOf(p).Seen; {
-		case l.infoOf(p).ID == 0 && !absentNewMember(p):
+		case l.infoOf(p).ID == 0 && !absentNewMember(p): // no answer yet
 			if time.Since(p.lastAnswer) < cmp.Or(n.cfg.diskCheckTimeout, diskCheckTimeout) {
 				return
 			}

@@ -14,9 +14,9 @@ import (
 	"ticketing.example/internal/credentials"
 )
 
-// traits is the state derived from the record formats, slots and settings that members report in their hellos
-// (hello.go, peers.go). Differences between members are logged and shown in the status. A voter whose settings
-// are weaker than the majority's is "unfit": it votes, but must not serve clients.
+// traits is derived from what members report in periodic hellos (hello.go): their log record formats, settings
+// and slots (indexes in a client's address list). Differences are logged and shown in the status. A voter whose
+// settings are weaker than the majority's is "unfit": it votes, but must not serve clients.
 type traits struct {
 	mu         sync.Mutex // also serializes updates of the peerTable
 	unfit      []uint64   // the unfit voters, as last given to the core
@@ -25,7 +25,7 @@ type traits struct {
 
 	access   atomic.Value // string: see CompareAccess
 	reload   atomic.Value // string: see ReportReload
-	extended atomic.Bool  // extended records may be written
+	extended atomic.Bool  // records of key sets and shared holds may be written
 	mixed    atomic.Bool  // grants with mixed semaphore limits may be written
 }
 
@@ -92,9 +92,9 @@ func (n *Node) applyTraits(peers *peerTable, v *view) {
 
 const shortMaxHold = "its MAX_HOLD is below that of the majority"
 
-// whyUnfit returns why a voter must not serve clients, or "" if it may. Voters with unknown settings count as
-// stricter, provided that at least one voter is known to be stricter. A short MAX_HOLD makes a voter unfit
-// only while a reachable voter with a longer one could replace it.
+// whyUnfit returns why a voter must not serve clients, or "" if it may. It is unfit if a majority of voters has
+// an AUTH_SECRET or an ACCESS_FILE that it lacks, or a longer MAX_HOLD. Voters with unknown settings count
+// toward that majority, provided that at least one known voter does.
 func (t *peerTable) whyUnfit(v *view, id uint64) string {
 	own := t.of(id).Settings
 	if own == nil {
@@ -111,11 +111,13 @@ func (t *peerTable) whyUnfit(v *view, id uint64) string {
 		if other.Settings.Auth {
 			auth++
 		}
+		// A voter that is weaker in AUTH_SECRET does not count.
 		if other.Settings.Access != "" && (other.Settings.Auth || !own.Auth) {
 			withAccess++
 		}
 		if other.Settings.MaxHoldSeconds > own.MaxHoldSeconds {
 			longer++
+			// A short MAX_HOLD counts only while a reachable voter, no weaker in the other two settings, could lead.
 			replaceable = replaceable || time.Since(other.traitsAt) < unreachableAfter && (other.Settings.Auth || !own.Auth) &&
 				(other.Settings.Access != "" || own.Access == "")
 		}
@@ -131,13 +133,12 @@ func (t *peerTable) whyUnfit(v *view, id uint64) string {
 	return ""
 }
 
-// mismatches describes every disagreement between members.
 func (n *Node) mismatches(t *peerTable, v *view) []string {
 	return append(n.otherClusters(t, v), t.settingMismatches(v, n.cfg.Node)...)
 }
 
-// settingMismatches describes each setting that differs between members.
 func (t *peerTable) settingMismatches(v *view, self string) (all []string) {
+	// show returns "" for a value that is unknown.
 	compare := func(name string, show func(*replica.Settings) string) {
 		var each []string
 		values := map[string]bool{}
@@ -169,7 +170,7 @@ func (t *peerTable) settingMismatches(v *view, self string) (all []string) {
 	compare("ACCESS_FILE", func(s *replica.Settings) string { return cmp.Or(s.Access, "unset") })
 	for _, m := range v.Members {
 		own, _ := v.named(self)
-		if h, s := t.of(m.ID), t.of(own.ID).Settings; s != nil && s.Access != "" && !h.answeredAt.IsZero() && h.Format < mixedFormat {
+		if h, s := t.of(m.ID), t.of(own.ID).Settings; s != nil && s.Access != "" && !h.answeredAt.IsZero() && h.Format < mixedFormat { // the member predates ACCESS_FILE
 			all = append(all, fmt.Sprintf("ACCESS_FILE: %s runs an older release, which serves without users and quotas; upgrade it", m.Name))
 		}
 	}
@@ -193,7 +194,6 @@ func (n *Node) WhyUnfitForCallers() string {
 	return ""
 }
 
-// describeTraits adds the members' settings, slots and mismatches to a status.
 func (n *Node) describeTraits(s *replica.Status) {
 	peers, v := n.peers.Load(), n.view.Load()
 	s.Mismatches, s.ExtendedRecords = n.mismatches(peers, v), n.ExtendedRecords()

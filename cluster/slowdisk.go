@@ -7,15 +7,16 @@ import (
 	"ticketing.example/cluster/core"
 )
 
-// Every grant waits for the leader's disk, so a leader with a slow disk gives up leadership. There are four
-// triggers, in this order:
+// Every grant waits for the leader's disk, so a leader with a slow disk gives up leadership. A stall is a write
+// that takes minStall or longer. A write lags if it takes several times as long as on a quorum of followers.
+// Voters report their timings in periodic hellos (hello.go). There are four triggers, in this order:
 //
 //  1. One write exceeds leaderWriteTimeout. Heartbeats stop, and the followers elect another leader
 //     (heartbeater.go). Only this works while a write hangs, because a transfer needs the leader's disk.
 //  2. The disk is stalling, and another voter's has recently stalled much less. Leadership is transferred to
 //     that voter (steadierDisk in stalls.go).
-//  3. The disk has lagged behind a quorum of followers for maxDiskLag. Leadership is transferred to the voter
-//     with the longest log. The median of trigger 4 reacts too slowly if every write takes long.
+//  3. Consecutive writes have lagged for maxDiskLag. Leadership is transferred to the voter with the longest
+//     log. The median of trigger 4 reacts too slowly if every write takes long.
 //  4. Another voter's median sync time has been clearly lower for minSlowChecks. Leadership is transferred to
 //     that voter (fasterDisk).
 
@@ -36,8 +37,8 @@ func isFaster(sync, than time.Duration) bool {
 	return sync > 0 && sync*3 < than && sync+fasterBy < than
 }
 
-// fasterDisk returns the fastest candidate that is clearly faster than the leader, or nil. It skips a
-// candidate that stalls much more, which would soon transfer leadership back.
+// fasterDisk returns the fastest candidate that is clearly faster than the leader, or nil. It skips one whose
+// recent stalls exceed the leader's by maxDiskLag/2 or more, which would soon transfer leadership back.
 func fasterDisk(ownSync, ownStalled time.Duration, candidates []*hello) (best *hello) {
 	for _, c := range candidates {
 		if isFaster(c.Sync, ownSync) && (c.Stalled == nil || *c.Stalled < ownStalled+maxDiskLag/2) && (best == nil || c.Sync < best.Sync) {
@@ -47,7 +48,7 @@ func fasterDisk(ownSync, ownStalled time.Duration, candidates []*hello) (best *h
 	return best
 }
 
-// candidates returns the latest hellos of the other voters that are reachable and fit to lead.
+// candidates returns the latest hellos of the other voters that are reachable and fit to lead (settings.go).
 func (l *links) candidates(v *view) (all []*hello) {
 	for name, p := range l.known {
 		if at, failed := l.failedTransfers.Load(name); failed && time.Since(at.(time.Time)) < transferBackoff {
@@ -60,7 +61,7 @@ func (l *links) candidates(v *view) (all []*hello) {
 	return all
 }
 
-// maybeTransferForSlowDisk checks triggers 2 to 4. links.run calls it once per round of hellos (hello.go).
+// maybeTransferForSlowDisk checks triggers 2 to 4, once per round of hellos.
 func (l *links) maybeTransferForSlowDisk() {
 	n, v := l.node, l.node.view.Load()
 	if v.Role != core.Leading || l.transferring.Load() {

@@ -14,7 +14,7 @@ const (
 	// statusTimeout is how long Status waits for the Raft goroutine, which blocks during disk writes.
 	statusTimeout = time.Second
 
-	// hashesShown is how many earlier state hashes a status includes.
+	// hashesShown is how many earlier hashes of the replicated state a status includes.
 	hashesShown = 8
 )
 
@@ -64,7 +64,7 @@ func (n *Node) coreStatus(c *core.Core) replica.Status {
 		Commit: c.Commit(), Applied: m.Index(), SnapshotIndex: n.snapshotIndex, Keys: m.Len(), Token: m.Counter(), Counts: *c.Counts(),
 	}
 	if until, ok := m.Pause(); ok {
-		s.Keys, s.PauseSeconds = s.Keys-1, max(0, until-c.Clock()).Seconds() // the pause is stored as a held key
+		s.Keys, s.PauseSeconds = s.Keys-1, max(0, until-c.Clock()).Seconds() // the pause in grants after a recovery is stored as a held key
 	}
 	at := map[uint64]*replica.Member{}
 	members := m.Members()

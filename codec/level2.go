@@ -6,10 +6,10 @@ import (
 	"strings"
 )
 
-// Level 2 of the protocol extensions makes it safe to repeat requests, keeps a waiter's queue position across
-// a failover, and adds inspection of keys. A client requests it with a second hello.
+// Level (version) 2 of the protocol extensions makes it safe to repeat requests, keeps a waiter's queue position
+// across a failover, and adds inspection of keys. A client requests it with a second hello (handshake frame).
 
-// Ops of level 2 of the extensions (docs/reference/protocol-extensions.md, E7).
+// Ops of level 2 (docs/reference/protocol-extensions.md, E7).
 const (
 	OpAttempt Op = 'W' // an acquire with the header Attempt
 	OpInspect Op = 'I'
@@ -33,7 +33,7 @@ const (
 	refusedHead    = 1 + 8 + 1 + 1                 // op id request refusal
 	inspectionHead = 2 + 2 + 2 + 2 + 8 + 1         // holders waiters limit largest left flags
 
-	modeKeep, modeRenew = 1, 2 // values of the keep byte of OpExtendWith
+	modeKeep, modeRenew = 1, 2 // values of the last header byte of OpExtendWith
 )
 
 // Refusal is why a request was answered with OpRefused.
@@ -41,7 +41,7 @@ type Refusal uint8
 
 // A client treats any other value as a permanent error.
 const (
-	RefusalUnavailable Refusal = 1 // the server cannot store the extension now
+	RefusalUnavailable Refusal = 1 // the server cannot store the extended lease now
 	RefusalMaxHold     Refusal = 2 // the hold would exceed MAX_HOLD
 	RefusalDenied      Refusal = 3 // the connection's user may not use one of the keys
 )
@@ -90,7 +90,7 @@ func AppendAttempt[K ~string | ~[]byte](dst []byte, a *Attempt, keys K) []byte {
 	return append(append(dst, keys...), '\n')
 }
 
-// AppendRenew appends an extension that never shortens the lease.
+// AppendRenew appends a lease extension that never shortens the lease.
 func AppendRenew[K ~string | ~[]byte](dst []byte, token uint64, seconds uint32, limit uint16, keys K) []byte {
 	mode := len(dst) + extendWithHead - 1
 	dst = AppendExtendWith(dst, token, seconds, limit, false, keys)
@@ -112,15 +112,15 @@ func AppendRefused[K ~string | ~[]byte](dst []byte, id uint64, request Op, why R
 // Inspection is the state of a key (E11).
 type Inspection struct {
 	Names        []string // names of the oldest MaxInspected holders; unnamed holders are omitted
-	LeftMillis   uint64   // time until the last lease of those holders expires; if Reserved, the set's remaining wait
+	LeftMillis   uint64   // time until those oldest holders' leases have all expired; if Reserved, the set's remaining wait
 	Holders      uint16
 	Waiters      uint16
 	Limit        uint16 // smallest limit among the holders: 1 if exclusive, 0 without a holder
 	LargestLimit uint16
 	Kept         bool // those holders are done, and keep the key locked on purpose
-	Reserved     bool // the key has no holder, but is reserved by a waiting key set, whose client is in Names
+	Reserved     bool // no holder, but a waiting acquire of several keys (a set) has claimed it; Names has its client
 	Own          bool // one of those holders, or that set, belongs to the asking client
-	Paused       bool // the server is in its pause after a crash, and may not know all holders
+	Paused       bool // the server may not know all holders, as after a crash
 }
 
 func (i *Inspection) flags() [4]*bool { return [4]*bool{&i.Kept, &i.Reserved, &i.Own, &i.Paused} }

@@ -6,14 +6,15 @@ import (
 	"errors"
 )
 
-// This file has the client's side of protocol 3 (docs/reference/protocol-3.md), for the load generator and tests.
+// This file has the client's side of the older protocol 3 (docs/reference/protocol-3.md), for the load generator
+// and tests. keys is one key, or a key set: several, separated by spaces.
 
-// AppendV3Acquire appends an acquire of protocol 3, for a key or a key set.
+// AppendV3Acquire appends an acquire. wait and lease are in seconds.
 func AppendV3Acquire(dst []byte, id uint64, wait, lease uint8, keys []byte) []byte {
 	return appendV3Request(dst, OpAcquire, OpAcquireSet, id, []byte{wait, lease}, keys)
 }
 
-// AppendV3Release appends a release of protocol 3, for a key or a key set.
+// AppendV3Release appends a release.
 func AppendV3Release(dst []byte, id, token uint64, keys []byte) []byte {
 	var fields [8]byte
 	binary.BigEndian.PutUint64(fields[:], token)
@@ -27,6 +28,7 @@ func appendV3Request(dst []byte, keyOp, setOp Op, id uint64, fields, keys []byte
 	if count == 1 {
 		return append(append(appendV3Head(dst, keyOp, len(fields)+len(keys), id), fields...), keys...)
 	}
+	// Length bytes replace the spaces; the 2 is the count and one more length.
 	dst = append(append(appendV3Head(dst, setOp, len(fields)+2+len(keys), id), fields...), uint8(count))
 	for key := []byte(nil); len(keys) > 0; {
 		key, keys = CutKey(keys)
@@ -53,9 +55,9 @@ func ParseV3Reply(b []byte, r *V3Reply) (n int, err error) {
 		return 0, nil
 	}
 	*r = V3Reply{Op: Op(b[0])}
-	var length int
+	var length int // the body has id(8), except in OpLeader, then any token(8), slot(1) or code(1)
 	switch r.Op {
-	case OpGranted, OpAcquireSet:
+	case OpGranted, OpAcquireSet: // a set's answer has the request's op
 		length = 16
 	case OpReleased, OpReleaseSet, OpTimeout, OpBusy, OpNotHeld, OpIndeterminate:
 		length = 8

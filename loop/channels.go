@@ -12,21 +12,20 @@ import (
 
 // Two TCP connections have no order between them. A request that a client gave up on one connection could
 // therefore execute after a request on its replacement: a delayed acquire after its own cancel, for example.
-// Channels prevent that (E8).
+// Channels prevent that (docs/reference/protocol-extensions.md, E8).
 //
 // A channel is a series of connections of one client. Each connection names the channel and an increasing
-// generation in its second hello, the frame that asks for level 2 of the protocol extensions. Before the
-// server answers that hello or serves any later frame, it closes the channel's earlier connections. A
+// generation in its second hello, the handshake frame that asks for level (version) 2 of the protocol extensions.
+// Before the server answers that hello or serves any later frame, it closes the channel's earlier connections. A
 // connection whose successor has already arrived is closed itself.
 //
 // The invariant: when a connection is served, every request that was dispatched for its predecessors has been
 // executed, or is in the mailbox of its shard's loop. Mailboxes are FIFO, so an old request executes before
-// all new ones, or never. A thread posts its outboxes before it runs a task, so one more task on the
-// predecessor's loop, after the close, establishes the invariant.
+// all new ones, or never. A loop's buffered messages are posted to the mailboxes before it runs a task (loop.do).
+// So one more task on the predecessor's loop, after the close, establishes the invariant.
 
-// channelID identifies a channel among those of all clients.
 type channelID struct {
-	client string // the client id
+	client string
 	number uint32
 }
 
@@ -38,7 +37,7 @@ type channelEntry struct {
 
 	// Only the session's loop accesses these fields.
 	served     bool          // the predecessors are closed, and the second hello is answered
-	refArrival lease.Instant // when the least delayed recent attempt arrived; 0 if none has (delayMillis)
+	refArrival lease.Instant // when the least delayed recent attempt (acquire) arrived; 0 if none has (delayMillis)
 	refClock   uint32        // the client's clock in that attempt, in milliseconds
 }
 
@@ -49,7 +48,7 @@ type channels struct {
 	entries map[channelID][]*channelEntry
 }
 
-// join adds t to its channel and returns its predecessors. It fails if the channel has a later generation.
+// join adds entry to its channel and returns its predecessors. It fails if the channel has a later generation.
 func (c *channels) join(entry *channelEntry) (predecessors []*channelEntry, ok bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -91,11 +90,12 @@ func (l *loop) handleHello2(s *session, m *message) bool {
 			return false
 		}
 	}
-	if s.channelEntry.served {
+	if s.channelEntry.served { // the hello was sent twice
 		l.endSession(s, EndBadRequest)
 		return true
 	}
 	s.channelEntry.served = true
+	// m becomes the answer, which carries MAX_HOLD in seconds and the user's name.
 	if m.ID, m.Keys = uint64(l.srv.cfg.MaxHold/time.Second), nil; s.user != nil {
 		m.Keys = []byte(s.user.Name)
 	}
@@ -128,8 +128,8 @@ func (l *loop) closePredecessors(predecessors []*channelEntry, s *session) {
 const clockSampleTTL = 10 * time.Second
 
 // delayMillis estimates how long an attempt has spent in socket buffers, from the client's clock reading sent.
-// The reference is the least delayed recent attempt. A repeated attempt is credited with that time, so that it
-// keeps its position in the queue (E10.3).
+// The reference is the least delayed recent attempt. A stale reference or an out-of-range delay makes this attempt
+// the new reference. A repeated attempt is credited with the delay, so that it keeps its queue position (E10.3).
 func (entry *channelEntry) delayMillis(now lease.Instant, sent uint32) uint32 {
 	passed := now.Sub(entry.refArrival)
 	delay := passed.Milliseconds() - int64(int32(sent-entry.refClock))

@@ -22,20 +22,20 @@ import (
 type member struct {
 	loop *loop
 
-	epoch      uint64       // the leadership epoch in which requests are taken; 0 unless this node is the leader
+	epoch      uint64       // the epoch (one period of leadership) in which requests are taken; 0 unless this node leads
 	deciding   uint64       // the epoch in which the shard is active; set on all loops before any sets epoch
 	leader     string       // the client address of the leader, if that is another node; empty if unknown
-	leaderSlot uint8        // the leader's position in the address list of a protocol 3 client
-	gate       replica.Gate // says whether all members support the newer records; nil means no
+	leaderSlot uint8        // the leader's index in a client's address list (protocol 3, an older one)
+	gate       replica.Gate // says which record formats all members can read; nil means only the oldest
 
 	decidesSince lease.Instant // when deciding was set
 
 	// Withheld answers.
-	answers    []*batch                 // this turn's answers, indexed by their session's loop; nil where there are none
-	needsProof bool                     // an answer of this turn reveals state without a record, so leadership must be confirmed
-	seq        uint64                   // the number of the last submitted turn
-	turns      queue.Queue[pendingTurn] // submitted and not confirmed
-	spare      [][]byte                 // record buffers for reuse
+	answers    []*batch // this turn's answers, indexed by their session's loop; nil where there are none
+	needsProof bool     // an answer of this turn reveals state without a record, so leadership must be confirmed
+	seq        uint64   // the number of the last submitted turn
+	turns      queue.Queue[pendingTurn]
+	spare      [][]byte // record buffers for reuse
 
 	// Stepping down (leadership.go).
 	steppingDown bool          // this loop has stepped down, and has not yet heard that all others have
@@ -48,19 +48,18 @@ type member struct {
 	confirmedChanged atomic.Bool   // confirmed has changed since the loop last read it
 }
 
-// leaderTimeouts says how long a closing session waits for the leader's address: movedTimeout and
-// lostLeaderTimeout, except in tests.
+// leaderTimeouts says how long a closing session waits for the new leader's address: moved before a redirect,
+// lost if its requests may have been executed. Only tests change them.
 type leaderTimeouts struct{ moved, lost time.Duration }
 
 // pendingTurn is a turn that is submitted and not yet confirmed.
 type pendingTurn struct {
 	seq     uint64
-	grants  uint64 // Shard.Grants at the end of the turn
+	grants  uint64 // Shard.Grants at the end of the turn: the leases to start
 	answers *batch // linked by next
 	records []byte // owned by the log until the turn is confirmed
 }
 
-// keptRecordBuffers is how many record buffers a loop keeps for reuse.
 const keptRecordBuffers = 64
 
 func newMember(l *loop) *member {
@@ -80,7 +79,7 @@ func (m *member) decides() bool { return m == nil || m.deciding != 0 }
 // withholds reports whether answers wait for the log.
 func (m *member) withholds() bool { return m != nil }
 
-// hasExtendedRecords reports whether key sets and shared holds can be recorded.
+// hasExtendedRecords reports whether the log can record locks on several keys, and locks with several holders.
 func (m *member) hasExtendedRecords() bool {
 	return m == nil || m.gate != nil && m.gate.ExtendedRecords()
 }
@@ -105,6 +104,7 @@ func (m *member) withhold(answer *message) bool {
 		m.answers[home].to = m.loop.srv.loops[home]
 	}
 	m.answers[home].add(answer)
+	// These outcomes may write no record, so no commit proves that this node still leads.
 	switch answer.outcome {
 	case shard.TimedOut, shard.NotHeld, shard.OtherKeys, shard.Cancelled, shard.Inspected, shard.AboveMaxHold:
 		m.needsProof = true
@@ -112,7 +112,6 @@ func (m *member) withhold(answer *message) bool {
 	return true
 }
 
-// takeAnswers returns the answers that this turn has withheld.
 func (m *member) takeAnswers() (all *batch) {
 	for i, b := range m.answers {
 		if b != nil {
@@ -123,8 +122,8 @@ func (m *member) takeAnswers() (all *batch) {
 	return all
 }
 
-// submit gives the decisions of this turn to the log. Only then does it send the shard's mail, so that the
-// records which that mail causes on other shards come later in the log.
+// submit gives the decisions of this turn to the log. Only then does it send the shard's messages to other
+// shards, so that the records which they cause there come later in the log.
 func (m *member) submit() {
 	if m != nil {
 		m.submitTurn()

@@ -17,10 +17,9 @@ import (
 // plaintextBuffer is the size of loop.plaintext: room for a partial frame, followed by one record's data.
 const plaintextBuffer = tlsrecord.MaxData + maxFrame
 
-// tlsConn is the TLS state of a session.
 type tlsConn struct {
 	tlsrecord.Conn
-	plaintext []byte // decrypted input that is a partial frame, or that has to wait
+	plaintext []byte // decrypted input that is not served yet
 }
 
 // consumeRecords decrypts the complete records in b and serves their frames. It returns the length of those
@@ -30,7 +29,7 @@ func (l *loop) consumeRecords(s *session, b []byte) (used int, whole bool) {
 	if len(t.plaintext) > 0 {
 		whole = l.consumePlaintext(s, append(l.plaintext[:0], t.plaintext...))
 	}
-	for s.state <= open && s.pause == running {
+	for s.state <= open && s.pause == running { // not closing, and input is not paused
 		if s.isFull() { // checked here too, for a client that sends only TLS key updates
 			s.pause = untilRead
 			l.markDirty(s)
@@ -77,10 +76,10 @@ func (l *loop) consumePlaintext(s *session, plaintext []byte) (whole bool) {
 // no data.
 func (l *loop) decrypt(s *session, record []byte) ([]byte, error) {
 	plaintext := append(l.plaintext[:0], s.tls.plaintext...)
-	l.parsing = true
+	l.parsing = true // a panic now concerns only this client
 	n, err := s.tls.Open(plaintext[len(plaintext):cap(plaintext)], record)
 	l.parsing = false
-	if s.tls.Buffered() > 0 {
+	if s.tls.Buffered() > 0 { // TLS itself has output to send
 		l.markDirty(s)
 	}
 	if n == 0 {
@@ -97,14 +96,14 @@ func (l *loop) nextRecord(s *session) []byte {
 		if err := s.tls.Seal(s.out.frames.B[s.out.sent:]); err != nil {
 			l.breakTLS(s, err)
 		}
-	case s.state == flushing:
+	case s.state == flushing: // the session is closing
 		s.tls.SealCloseNotify()
 	}
 	return s.tls.Unsent()
 }
 
-// speaksTLS reports whether b begins a TLS handshake on a plaintext connection. No digest or frame begins with
-// that byte.
+// speaksTLS reports whether b begins a TLS handshake on a plaintext connection. No login digest or frame begins
+// with that byte.
 func speaksTLS(s *session, b []byte) bool { return s.tls == nil && b[0] == tlsrecord.Handshake }
 
 // hintTLS logs that a refused client speaks TLS, if it seems to.

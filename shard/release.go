@@ -8,8 +8,9 @@ import (
 )
 
 // This file ends holds, by release or by expiry, and hands the key over to its waiters. A key's state is an
-// entry (entry.go), which is passed around as its index i and its pointer e. The pause is the time after a
-// crash in which a key may have holders that the server has forgotten (pause.go).
+// entry (entry.go), which is passed around as its index i (0 for none) and its pointer e. For a while after a
+// crash, the pause, a key may have a holder that the server has forgotten, an unknownHolder (pause.go). A permit
+// is one unit of the limit on keys, or of a quota.
 
 // Release frees a key if token holds it and its lease has not expired, and reports whether it did (§4). The
 // first waiter is granted the key in the same step.
@@ -23,7 +24,7 @@ func (s *Shard) ReleaseSet(now lease.Instant, key []byte, hash uint64, set []byt
 	t, pos, i, e := s.findHold(now, key, hash, set, token)
 	if i == 0 || e.kind == unknownHolder && how != ByOperator {
 		if set != nil {
-			s.stopAdoption(key, hash, token)
+			s.stopAdoption(key, hash, token) // the client may still be reclaiming this pre-crash hold
 		}
 		if token != 0 { // token 0 is a client's probe, not a failure (§4.5)
 			s.counters.NotHeld++
@@ -34,7 +35,7 @@ func (s *Shard) ReleaseSet(now lease.Instant, key []byte, hash uint64, set []byt
 		return true
 	}
 	s.endHold(now, i, e, how)
-	if e.extra == 0 && now >= s.pausedUntil {
+	if e.extra == 0 && now >= s.pausedUntil { // fast path: no waiters, set or sharing, and no pause
 		s.releaseKeyPermits(e, 1)
 		s.remove(t, pos, i, e)
 	} else {
@@ -43,7 +44,8 @@ func (s *Shard) ReleaseSet(now lease.Instant, key []byte, hash uint64, set []byt
 	return true
 }
 
-// findHold is like find, for the unexpired hold that token has on exactly these keys.
+// findHold returns the unexpired hold that token has on exactly these keys, and its position in the hash table
+// t. If it meets an expired entry, it expires it.
 func (s *Shard) findHold(now lease.Instant, key []byte, hash uint64, set []byte, token uint64) (t *table, pos, i uint32, e *entry) {
 	if t, pos, i, e = s.find(fragmentOf(hash), key); i != 0 && e.kind == sharedKey {
 		t, pos, i, e = s.findSharedHold(i, e, token)
@@ -71,7 +73,6 @@ func (s *Shard) Holds(now lease.Instant, key []byte, hash, token uint64) bool {
 	return ok && h.Token == token
 }
 
-// expire handles an entry whose deadline has passed.
 func (s *Shard) expire(now lease.Instant, i uint32, e *entry) {
 	if e.kind == sharedKey { // the pause is over
 		s.setDeadline(i, e, lease.Never)
@@ -118,7 +119,7 @@ func (s *Shard) endHold(at lease.Instant, i uint32, e *entry, how Ending) {
 		s.clients.release(s.entries.holders.At(i).client)
 	}
 	if st := s.setOf(e); st != nil {
-		st.parts[0].entry = 0
+		st.parts[0].entry = 0 // hides this entry from dropSet
 		s.dropSet(st)
 	}
 }
@@ -134,7 +135,7 @@ func (s *Shard) vacate(now lease.Instant, i uint32, e *entry) {
 		x := s.ensureExtra(e)
 		x.part, x.limit, x.gaveUp, x.waited = 0, 0, 0, 0
 	}
-	if now < s.pausedUntil && e.token < s.oldTokenBound { // a forgotten client may have a later token (pause.go)
+	if now < s.pausedUntil && e.token < s.oldTokenBound { // a forgotten client may have a later token than this pre-crash one
 		s.makeUnknown(i, e)
 	}
 	s.promote(now, i, e)
@@ -159,16 +160,17 @@ func (s *Shard) promote(now lease.Instant, i uint32, e *entry) {
 			s.waitForQuota(now, i, e)
 			break
 		}
-		if o == BusyKeys { // the waiter inherits the permit of the next holder that leaves, or the sweep retries
+		if o == BusyKeys { // the key limit is reached; the next holder to leave, or sweep.go, retries
 			break
 		}
-		if o == Granted && w.part == 0 {
+		if o == Granted && w.part == 0 { // the waiter is not a key set
 			s.counters.Handovers++
 			s.counters.WaitNanos.Observe(int64(now.Sub(w.since)))
 			s.noteWait(now, e, now.Sub(w.since))
 		}
 		s.endWait(j, w, e, o, token)
 	}
+	// Each shared hold needs a permit, and the key's own permit covers the first.
 	if needed := max(x.holders, 1) - 1; x.extraPermits > needed {
 		s.releaseKeyPermits(e, int(x.extraPermits-needed))
 		x.extraPermits = needed
@@ -178,7 +180,7 @@ func (s *Shard) promote(now lease.Instant, i uint32, e *entry) {
 		s.scheduleExpiry(i, e)
 	case e.kind != vacant:
 		s.maybeForget(i, e)
-	case now < s.pausedUntil && s.oldTokenBound != 0: // freed by an operator: no pre-crash token may adopt it
+	case now < s.pausedUntil && s.oldTokenBound != 0: // freed by an operator: no pre-crash token may reclaim it
 		s.makeUnknown(i, e)
 	default:
 		s.forget(i, e)

@@ -14,11 +14,11 @@ import (
 // Change is the new state of a stored hold. It owns its memory.
 type Change struct {
 	Token    uint64
-	Keys     []byte
+	Keys     []byte // separated by spaces
 	Terms    replica.Terms
 	Deadline lease.Instant // 0 if the hold is no longer stored
 	Former   lease.Instant // the previous deadline, for Revert
-	WasKept  bool          // the previous kept flag, for Revert
+	WasKept  bool          // the previous value of the flag kept (entry.go), for Revert
 }
 
 // Changes returns the changes since the last TakeChanges, in order.
@@ -31,7 +31,7 @@ func (s *Shard) TakeChanges() []Change {
 	return changes
 }
 
-// Revert undoes an extension that could not be stored, unless the hold has changed since.
+// Revert undoes a lease extension that could not be stored, unless the hold has changed since.
 func (s *Shard) Revert(now lease.Instant, c *Change) {
 	a := s.attemptOn(c.Keys)
 	if _, _, i, e := s.findHold(now, a.Key, a.Hash, a.Set, c.Token); i != 0 && e.deadline == c.Deadline {
@@ -56,8 +56,8 @@ func (s *Shard) unstore(e *entry) {
 	}
 }
 
-// TakeLongestLease returns the longest lease, in seconds, that a waiter asks for, or that has begun since the
-// last call and is not stored. The caller sizes the pause by it.
+// TakeLongestLease returns the longest lease, in seconds, that the pause must cover: among those that waiters
+// ask for, and those that have begun since the last call and are not stored.
 func (s *Shard) TakeLongestLease() uint8 {
 	longest := s.longestLease
 	s.longestLease = 0

@@ -17,6 +17,7 @@ import redis.asyncio
 
 import ticketing
 
+# LOCKS and REDIS are the addresses of Ticketing and Redis.
 LOCKS, REDIS, SECONDS, ROUNDS = sys.argv[1], sys.argv[2], float(sys.argv[3]), int(sys.argv[4])
 
 
@@ -31,7 +32,7 @@ def threads(name: str, callers: int, pair: Callable[[str], None]) -> None:
 
     def run(i: int) -> None:
         key = f"compare-clients-{i:08}"
-        pair(key)
+        pair(key)  # warm-up
         begin.wait()
         while time.perf_counter() < end:
             pair(key)
@@ -58,7 +59,7 @@ async def tasks(name: str, callers: int, pair: Callable[[str], Awaitable[None]])
             await pair(key)
             counts[i] += 1
 
-    await asyncio.gather(*(run(i, 0.1 + time.perf_counter()) for i in range(callers)))
+    await asyncio.gather(*(run(i, 0.1 + time.perf_counter()) for i in range(callers)))  # warm-up
     counts = [0] * callers
     cpu, start = time.process_time(), time.perf_counter()
     await asyncio.gather(*(run(i, start + SECONDS) for i in range(callers)))

@@ -18,7 +18,7 @@ func (c *Core) changeRole() {
 	if s := c.rd.SoftState; s != nil {
 		c.isLeader, c.lead = s.RaftState == raft.StateLeader, s.Lead
 		if c.lead != 0 && c.lead != c.lostLeader {
-			c.lostLeader = 0
+			c.lostLeader = 0 // a new leader is known
 		}
 	}
 	if h := c.rd.HardState; !raft.IsEmptyHardState(h) {
@@ -33,13 +33,13 @@ func (c *Core) changeRole() {
 	if c.role == Follower && c.isLeader {
 		c.role, c.leadTerm = Elected, c.term
 		c.counts.Elections++
-		c.beginMargin()
+		c.beginMargin() // see maybeStartTransfer
 	}
 	switch {
-	case c.isUnfit(c.id): // a node with unfit settings never serves (unfit.go)
+	case c.isUnfit(c.id): // a node with weaker settings than the majority never serves (unfit.go)
 	case c.role == Elected && c.machine.Term() == c.term:
 		c.serve() // every entry of earlier leaders is applied
-	case c.role == Deposed && c.turns.appliedSeq == c.turns.seq:
+	case c.role == Deposed && c.turns.appliedSeq == c.turns.seq: // all its own proposals are applied
 		c.serve()
 	}
 	c.announceLeader()
@@ -58,8 +58,8 @@ func (c *Core) serve() {
 	c.notice(Notice{Kind: NoticeLead, Epoch: c.epoch})
 }
 
-// depose ends the epoch and drops its unconfirmed turns (turns.go). The role stays Deposed while Raft still has this
-// node as leader.
+// depose ends the epoch, and drops the unconfirmed turns, the server's batches of decisions (turns.go). The role
+// stays Deposed while Raft still has this node as leader.
 func (c *Core) depose() {
 	pending := c.transfer
 	c.role = Deposed
@@ -155,8 +155,8 @@ func (c *Core) successor(wanted uint64) uint64 {
 // Transferring reports whether a leadership transfer is in progress.
 func (c *Core) Transferring() bool { return c.transfer.to != 0 }
 
-// maybeStartTransfer starts Raft's part of a transfer once nothing is unconfirmed, and the margin that follows
-// an early election (early.go) has passed.
+// maybeStartTransfer starts Raft's part of a transfer once no turn or leadership check (verifySeq) is in flight.
+// A leader elected early also waits out the margin, in which its predecessor may still confirm grants (early.go).
 func (c *Core) maybeStartTransfer() {
 	if t := &c.transfer; t.to != 0 && !t.started && c.turns.unconfirmed() == 0 && c.verifySeq == 0 && !c.inMargin() {
 		t.started = true
@@ -164,7 +164,6 @@ func (c *Core) maybeStartTransfer() {
 	}
 }
 
-// tickTransfer aborts a transfer that takes too long.
 func (c *Core) tickTransfer() {
 	t := &c.transfer
 	if t.to == 0 || c.inMargin() {

@@ -19,7 +19,7 @@ const CheckpointEvery = checkpointEvery
 // checkpoint is the hash after the entry at index. Index 0 marks an unused one.
 type checkpoint struct{ index, hash uint64 }
 
-// Hash returns a hash of the holds, counters, clock and members. It is equal on machines that applied the
+// Hash returns a hash of the holds, token counters, clock and members. It is equal on machines that applied the
 // same entries, whatever their Go version or CPU architecture. It is not cryptographic.
 func (m *Machine) Hash() uint64 {
 	h := mix(m.holds.hash, m.counter)
@@ -55,8 +55,8 @@ func (m *Machine) maybeCheckpoint() {
 	}
 }
 
-// hashHold returns a hold's contribution to the hash. For zero Terms the result is what releases with format 3
-// compute, so that old and new members agree during an upgrade.
+// hashHold returns a hold's contribution to the hash. For an anonymous exclusive lock (zero Terms) it is what
+// versions with snapshot format 3 compute, so that old and new members agree during an upgrade.
 func hashHold(h *Held) uint64 {
 	sum := mixText(mix(mix(h.Token, uint64(h.Lease)), uint64(h.Ends)), h.Key)
 	if h.Terms == (replica.Terms{}) {
@@ -69,7 +69,6 @@ func hashHold(h *Held) uint64 {
 	return mixText(mix(mix(sum, h.Owner), flags), string(h.Client))
 }
 
-// mixText mixes a string and its length into h.
 func mixText[K string | []byte](h uint64, text K) uint64 {
 	h = mix(h, uint64(len(text)))
 	for ; len(text) >= 8; text = text[8:] { // the compiler merges the eight byte loads into one
@@ -86,7 +85,6 @@ func mixText[K string | []byte](h uint64, text K) uint64 {
 	return mix(h, last)
 }
 
-// mix combines two values into one hash.
 func mix(h, v uint64) uint64 {
 	high, low := bits.Mul64(h^0x9e3779b97f4a7c15, v^0xbf58476d1ce4e5b9)
 	return high ^ low ^ bits.RotateLeft64(h, 29) ^ v

@@ -18,7 +18,7 @@ type Member struct {
 	// and has no vote. It is 0 for a member that was added but has not joined yet.
 	ID     uint64
 	Peer   string // host:port for the other nodes
-	Client string // host:port that the redirect frames M and L give to clients (§9)
+	Client string // host:port that clients are redirected to (§9)
 }
 
 // Members returns the members in the order of their names.

@@ -14,10 +14,10 @@ import (
 // pause as a hold replicates and times it like any lease.
 const PauseKey = "\npause"
 
-// MaxPlainLease is the longest lease that needs no extension.
+// MaxPlainLease is the longest lease that an acquire can ask for.
 const MaxPlainLease = codec.MaxLease * time.Second
 
-// KindResume is the kind of an entry that ends the pause, if there is one.
+// KindResume is the kind of a log entry that ends the pause, if there is one.
 const KindResume byte = 'r'
 
 // EncodeResume appends an entry of KindResume.
@@ -43,7 +43,7 @@ func (m *Machine) resume() {
 // Seed is the state that a new cluster inherits from a single node or from a lost cluster.
 type Seed struct {
 	Counter uint64        // new tokens are greater than this
-	Holds   []Held        // Ends counts from the start of the cluster
+	Holds   []Held        // Ends, a lease's expiry, counts from the start of the cluster
 	Pause   time.Duration // how long the new cluster grants nothing
 }
 
@@ -67,10 +67,12 @@ func NewFrom(s Seed) (*Machine, error) {
 	if s.Pause > 0 {
 		m.counter++
 		m.holds.add(&hold{Held: Held{Key: PauseKey, Token: m.counter, Lease: max(s.Pause, time.Second), Ends: s.Pause}})
-		m.extended = true // an older release would ignore the pause
+		m.extended = true // selects the newer format, because an older version would ignore the pause
 	}
 	for _, h := range s.Holds {
 		one := &hold{Held: h}
+		// Choose the format: mixed if a semaphore's holders have different limits, extended for anything but
+		// anonymous exclusive locks on one key.
 		m.mixed = m.mixed || m.holds.check(one, false) != nil
 		if err := m.holds.check(one, m.mixed); err != nil {
 			return nil, fmt.Errorf("a cluster cannot take over these %d locks: %w", len(s.Holds), err)

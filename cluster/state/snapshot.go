@@ -16,13 +16,15 @@ import (
 //	keys(4)    × token(8) ends(8) lease(8) length(1) key sorted by key
 //	CRC-32C of all preceding bytes (4)
 //
-// In the extended version a hold is token(8) ends(8) lease(8) terms length(2) keys, sorted by keys and token.
+// counter is the greatest token granted, termCounter its value when the term began, and ends a lease's expiry.
+// From version 4 on, a hold is token(8) ends(8) lease(8) terms length(2) keys, sorted by keys and token; see
+// replica.AppendTerms.
 const snapshotMagic = "TKSN"
 
-// The versions of snapshots. The extended one is written once Machine.Extended is true.
+// The versions of snapshots; Machine.Format chooses one.
 const (
 	SnapshotVersion         = 3
-	ExtendedSnapshotVersion = 4
+	ExtendedSnapshotVersion = 4 // adds locks on several keys, shared holds and holder names
 	MixedSnapshotVersion    = 5 // like version 4, but the holders of a semaphore may have different limits
 )
 
@@ -32,7 +34,7 @@ var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 func (m *Machine) Snapshot() []byte {
 	all := slices.AppendSeq(make([]Held, 0, m.Len()), m.holds.all())
 	slices.SortFunc(all, snapshotOrder)
-	size := 64 + (8+3*256)*len(m.members)
+	size := 64 + (8+3*256)*len(m.members) // an estimate
 	for i := range all {
 		size += 40 + len(all[i].Key) + len(all[i].Client)
 	}
@@ -53,7 +55,7 @@ func (m *Machine) Snapshot() []byte {
 		b = binary.BigEndian.AppendUint64(b, uint64(h.Ends))
 		b = binary.BigEndian.AppendUint64(b, uint64(h.Lease))
 		if m.extended {
-			b = append(replica.AppendTerms(b, &h.Terms), uint8(len(h.Key)>>8))
+			b = append(replica.AppendTerms(b, &h.Terms), uint8(len(h.Key)>>8)) // the high byte of length(2)
 		}
 		b = append(append(b, uint8(len(h.Key))), h.Key...)
 	}

@@ -83,7 +83,7 @@ func (c *clusterStatusCmd) Run(ctx context.Context, p *process) error {
 			failed = &exitError{exitNoSession, fmt.Errorf("cluster status of %s: %w", addrs[i], withAdminAddrHint(answer.err))}
 			if len(addrs) > 1 {
 				p.printError(failed)
-				failed = silentExit(exitNoSession)
+				failed = silentExit(exitNoSession) // already printed
 			}
 			continue
 		}
@@ -260,7 +260,7 @@ func writeCluster(out io.Writer, s *replica.Status) error {
 			switch {
 			case m.Name == s.Leader:
 				role = "leader"
-			case m.ID == "":
+			case m.ID == "": // added, but not joined yet
 				role = "awaited"
 			case !m.Voter:
 				role = "learner"

@@ -60,9 +60,9 @@ func (s *Server) handleFreeMatching(w http.ResponseWriter, r *http.Request) {
 	writeJSON(w, http.StatusOK, answer)
 }
 
-// matchingHolds counts the holds that match, and returns as many as one request frees. A key set matches if
-// any of its keys does. Keys that a waiting set has only reserved never match, nor do the unknown holders in
-// the pause after a crash.
+// matchingHolds counts the holds that match, and returns as many as one request frees. A key set (keys locked
+// together) matches if any of its keys does, and counts at its first key. Keys that a waiting set has only
+// reserved never match, nor do placeholders for holders forgotten in a crash (Granted is zero).
 func (s *Server) matchingHolds(ctx context.Context, want *api.FreeMatching) (answer api.Matching, holds []loop.Lock, err error) {
 	matches := func(key string) bool {
 		return strings.HasPrefix(key, want.Prefix) && (want.Key == "" || key == want.Key)

@@ -172,6 +172,7 @@ func (s sink) state(snap *loop.Snapshot) {
 	s.gauge(limitDesc, float64(snap.MaxWaiters), waitersPerKey)
 }
 
+// access sends the denials and quotas of ACCESS_FILE.
 func (s sink) access(snap *loop.Snapshot) {
 	s.counter(deniedDesc, snap.Denials)
 	for _, q := range snap.Quotas.All() {
@@ -185,6 +186,7 @@ func (s sink) access(snap *loop.Snapshot) {
 	}
 }
 
+// work sends the outcomes and durations of lock requests.
 func (s sink) work(snap *loop.Snapshot, total *totals) {
 	c := &total.shard
 	s.counter(acquiresDesc, c.Granted, "granted")
@@ -258,8 +260,8 @@ func (s *Server) registry() *prometheus.Registry {
 	return reg
 }
 
-// metricsHandler leaves out the series that name keys if the Host is unknown, because a web page
-// may be reading (DNS rebinding).
+// metricsHandler leaves out the series that name lock keys if the Host header is not an allowed one, because a
+// web page may be reading (DNS rebinding).
 func (s *Server) metricsHandler() http.Handler {
 	registry := s.registry()
 	options := promhttp.HandlerOpts{

@@ -12,9 +12,9 @@ import (
 	"time"
 )
 
-// Guard is the fallback for macOS and Windows, which have no guard process (doc.go): ticketing lock itself
-// kills the command before the lease expires. It cannot kill the command's descendants, and the command keeps
-// running if ticketing lock is killed. The build tag plainlock selects this file on Linux, for tests.
+// Guard runs the command of "ticketing lock", and kills it before the lease expires. On Linux a separate guard
+// process does that (doc.go). This fallback for macOS and Windows cannot kill the command's descendants, and the
+// command keeps running if ticketing lock is killed. The build tag plainlock selects it on Linux, for tests.
 type Guard struct{ warn func(error) }
 
 // Keyboard does nothing here: the command shares ticketing lock's process group, so Ctrl-C reaches both.
@@ -40,7 +40,7 @@ func Start(_ []string, _ *Keyboard, warn func(error)) (*Guard, error) { return &
 // Close does nothing.
 func (g *Guard) Close() {}
 
-// bootTime returns the wall clock, which keeps running while the machine is suspended.
+// bootTime stands in for Linux's boot clock. It returns the wall clock, which also runs during a suspend.
 func bootTime() time.Duration { return time.Duration(time.Now().UnixNano()) }
 
 // clockPoll is how often the clock is read: a timer would be late by the time for
@@ -55,11 +55,11 @@ func (g *Guard) Run(job Job, leaseExpiry func() time.Time, caught chan os.Signal
 		Stdin: os.Stdin, Stdout: os.Stdout, Stderr: os.Stderr,
 	}
 	if err := cmd.Start(); err != nil {
-		if script := shellCommand(job.Path, job.Argv, err); script != nil && job.Path != script[0] {
+		if script := shellCommand(job.Path, job.Argv, err); script != nil && job.Path != script[0] { // a script without "#!"
 			job.Path, job.Argv = script[0], script
 			return g.Run(job, leaseExpiry, caught)
 		}
-		report.Failure = syscall.EINVAL
+		report.Failure = syscall.EINVAL // unless err has an errno
 		errors.As(err, &report.Failure)
 		return report, nil
 	}

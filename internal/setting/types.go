@@ -10,7 +10,7 @@ import (
 	"github.com/alecthomas/kong"
 )
 
-// Count is an integer setting, with a range tag such as "1..256".
+// Count is an integer setting, whose field has a struct tag such as range:"1..256".
 type Count int
 
 // Decode implements kong.MapperValue.

@@ -3,10 +3,11 @@ package main
 import "ticketing.example/internal/test/servertest"
 
 // measureHistory measures the CPU and heap overhead of the server's lock history, relative to HISTORY=false.
-// It measures CPU per pair (an uncontended acquire and release) and per hand-over of a contended key.
+// It measures CPU per pair (an uncontended acquire and release) and per hand-over of a contended key, with 16
+// connections × 64 requests in flight.
 func measureHistory(o *options, out *figures) error {
 	contended := pipelined.work()
-	contended.wait, contended.contended = 255, 16
+	contended.wait, contended.contended = 255, 16 // wait up to 255 s for one of 16 keys
 	for i, w := range []workload{pipelined.work(), contended} {
 		all, err := compareSubjects(o, w, ticketing(1), ticketing(1, "HISTORY=false"))
 		if err != nil {

@@ -42,7 +42,7 @@ const (
 	roleHolder    = iota // holds a key with a lease of one second
 	roleSuccessor        // waits for that key until the lease expires
 	roleTimeout          // waits one second for the blocker's key, and times out
-	roleBlocker          // holds one key throughout
+	roleBlocker          // holds the key "kept" throughout
 )
 
 // sampleLateness returns the lateness of n lease expiries and n wait timeouts. The values are upper bounds,
@@ -59,7 +59,7 @@ func sampleLateness(p *process, n int) (leases, waits []time.Duration, err error
 	if err := auth.Login(conn, nil); err != nil {
 		return nil, nil, err
 	}
-	const second = 1
+	const second = 1 // waits and leases are in seconds
 	sent := make([]time.Time, n)
 	written := make(chan error, 1)
 	go func() {
@@ -98,7 +98,7 @@ func sampleLateness(p *process, n int) (leases, waits []time.Duration, err error
 
 // readOutcome reads the reply to an acquire: a grant or a timeout.
 func readOutcome(in *bufio.Reader) (op codec.Op, owner uint64, err error) {
-	var head [17]byte
+	var head [17]byte // op, token (only in a grant), owner
 	if _, err := io.ReadFull(in, head[:9]); err != nil {
 		return 0, 0, err
 	}

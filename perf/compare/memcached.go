@@ -11,6 +11,7 @@ type memcachedProtocol struct{}
 
 func newMemcached() protocol { return memcachedProtocol{} }
 
+// appendAcquire appends "add KEY FLAGS EXPIRY_SECONDS LENGTH", and the acquire's ID as the value.
 func (memcachedProtocol) appendAcquire(dst []byte, c *conn, s *slot) []byte {
 	c.expect(s)
 	dst = append(dst, "add "...)

@@ -29,7 +29,7 @@ func (ticketingProtocol) appendRelease(dst []byte, c *conn, s *slot) []byte {
 // errLeadershipLost means that the node redirected the client, or has no leader.
 var errLeadershipLost = errors.New("the node does not lead any more")
 
-// The sizes of replies about keys of keySize.
+// The sizes of replies: op, token, owner (the acquire's ID; only in a grant), key and '\n'.
 const (
 	grantedSize  = 1 + 8 + 8 + keySize + 1
 	releasedSize = 1 + 8 + keySize + 1
@@ -45,7 +45,7 @@ func (ticketingProtocol) parse(c *conn, b []byte) (used int, err error) {
 				return used, nil
 			}
 			token, owner := binary.BigEndian.Uint64(f[1:]), binary.BigEndian.Uint64(f[9:])
-			if i := int(owner & 4095); i < len(c.slots) {
+			if i := int(owner & 4095); i < len(c.slots) { // the low 12 bits are the slot's index
 				s = &c.slots[i]
 			}
 			if s == nil || s.state != awaitingGrant || s.owner != owner || token == 0 || key(f[17:17+keySize]) != s.key || f[grantedSize-1] != '\n' {

@@ -20,8 +20,8 @@ import (
 // errDamaged means that data is missing from the WAL although it had been synced.
 var errDamaged = errors.New("damaged")
 
-// errMaybeIntact reports a short segment that ends with a complete record. Either records are lost, or
-// release 0.1.0, which sets no reopenMarker, was killed while it opened the WAL.
+// errMaybeIntact reports a short segment that ends with a complete record. Either records are lost, or version
+// 0.1.0, which leaves no marker file (reopen.go), was killed while it opened the WAL.
 var errMaybeIntact = fmt.Errorf("possibly %w", errDamaged)
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
@@ -32,11 +32,12 @@ var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 // But disk damage can look the same: etcd's reader takes a corrupt record length or a zeroed sector for the end of
 // the log or for a torn write. Dropping everything after it would forget acknowledged entries and votes.
 //
-// So Open examines the segment before etcd's reader does, and refuses it in two cases (check). One is a file
-// shorter than its preallocated size, unless an interrupted start explains that (reopen.go). The other is
-// evidence of a later write after the first broken record (hasLaterWrite), which proves that the broken
-// record had been synced. Otherwise etcd's reader runs. If it reports a torn write, Open zeroes the bytes
-// after the valid prefix and reads again.
+// So Open examines the segment before etcd's reader does, and refuses it in two cases (check):
+//   - The file is shorter than its preallocated size, and no interrupted start explains that (reopen.go).
+//   - A later write follows the first broken record (hasLaterWrite), so that record had been synced.
+//
+// Otherwise etcd's reader runs. If it reports a torn write, Open zeroes the bytes after the valid prefix and
+// reads again.
 //
 // The repair thus never changes the valid prefix, and never discards data that is provably synced. Damage
 // within the last write may still pass for a torn write.
@@ -109,7 +110,6 @@ func (t *tail) restoreSize() error {
 	return t.Truncate(t.size)
 }
 
-// zeroTornWrite overwrites the remains of the last write with zeros.
 func (t *tail) zeroTornWrite() error {
 	used := len(bytes.TrimRight(t.rest, "\x00"))
 	if used == 0 {
@@ -139,12 +139,13 @@ func validPrefix(data []byte) (end int) {
 }
 
 // hasLaterWrite reports whether data, which starts at a broken record, proves that another write followed the
-// sync of that record. A crash can leave any part of what was written since the last sync: hard states that
-// only advance the commit index, which are not synced, followed by the entries and the hard state of one
-// write. So the sequence entry, hard state, entry never results from a crash.
+// sync of that record. Between two syncs the log gets, in this order: hard states that only advance the commit
+// index and need no sync, then the entries of one write, then its hard state. So the sequence entry, hard state,
+// entry always spans a sync.
 func hasLaterWrite(data []byte) bool {
 	used := len(bytes.TrimRight(data, "\x00"))
 	for at := 0; at < used; at += 8 { // records are aligned to 8 bytes
+		// state means a hard state after an entry, in the chain that starts here.
 		r, size := decodeRecord(data[at:])
 		entries, state := false, false
 		for next := at; r != nil; {
@@ -186,7 +187,7 @@ func decodeRecord(data []byte) (*walpb.Record, int) {
 	if proto.Unmarshal(data[frame:frame+size], &r) != nil {
 		return nil, 0
 	}
-	if field>>63 == 1 {
+	if field>>63 == 1 { // there is padding
 		size += field >> 56 & 7
 	}
 	if size > uint64(len(data)-frame) {

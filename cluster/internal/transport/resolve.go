@@ -57,8 +57,8 @@ func (a *addresses) candidates() (all []netip.Addr) {
 	if i := slices.Index(all, a.failed); i >= 0 && a.failed != a.good {
 		all = slices.Concat(all[i+1:], all[:i+1]) // rotate, so that each address eventually comes first
 	}
-	// A peer whose name has only IPv4 addresses may connect from IPv6, or the reverse. That is no
-	// sign that it has moved, so such an address comes last even if it has worked.
+	// A peer whose name has only IPv4 addresses may connect from IPv6, or the reverse. That is no sign that it
+	// has moved, so an address of a family that DNS did not return comes last, even if it has worked.
 	var named, others []netip.Addr
 	for _, ip := range all {
 		if slices.ContainsFunc(a.resolved, func(r netip.Addr) bool { return r.Is4() == ip.Is4() }) {

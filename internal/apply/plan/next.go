@@ -16,16 +16,16 @@ import (
 // Action is a kind of step.
 type Action string
 
-// All actions but Wait are requests to a node's agent.
+// All actions but Wait are requests to the agent on the node's host.
 const (
 	Install Action = "install" // install all files, without a reload or restart
-	Reload  Action = "reload"  // install all files but changed settings, and reload if the node runs
-	Start   Action = "start"   // install the settings, start and enable; do not wait for the cluster
+	Reload  Action = "reload"  // install all files except changed settings, and reload if the node runs
+	Start   Action = "start"   // install the settings, start and enable the service; do not wait for the cluster
 	Restart Action = "restart" // like Start, but roll back to the previous settings on failure
 	Stop    Action = "stop"    // stop the service of a node that exited after its start, and report the cause
-	Add     Action = "add"     // add a member
-	Remove  Action = "remove"  // remove a member
-	Wait    Action = "wait"    // observe again; after a timeout, the node is marked TimedOut
+	Add     Action = "add"
+	Remove  Action = "remove"
+	Wait    Action = "wait" // observe again; after a timeout, the node is marked TimedOut
 )
 
 // Step is an action on one node.
@@ -48,8 +48,8 @@ type Member struct {
 	ID     string `json:"id"` // Remove spares a member with a different ID
 }
 
-// Refuse returns an error if the configuration directory is older than a node's files, or belongs to another
-// cluster.
+// Refuse returns an error if the configuration directory is older than a node's files, or has another cluster's
+// CA. AllowRollback overrides both, unless a node with the other CA is running.
 func Refuse(w Wanted, a Actual) error {
 	var otherCA, later []string
 	otherCARuns := false
@@ -63,7 +63,7 @@ func Refuse(w Wanted, a Actual) error {
 			otherCA, otherCARuns = append(otherCA, n.Name+" reaches a node that has another CA"), true
 		case r.Number > len(w.Revisions):
 			later = append(later, fmt.Sprintf("%s has revision %d, which is later than %d", n.Name, r.Number, len(w.Revisions)))
-		case r.Number > 0 && w.Revisions[r.Number-1] != r.ID:
+		case r.Number > 0 && w.Revisions[r.Number-1] != r.ID: // revisions count from 1
 			later = append(later, fmt.Sprintf("%s has revision %d of another copy", n.Name, r.Number))
 		}
 	}
@@ -160,14 +160,15 @@ func (s *planner) awaitReady() (steps []Step) {
 			continue
 		case s.needsRestart(*n, state): // the restart may be what makes it ready
 			outage, _ := s.outage(name)
+			// The wait is brief if the restart causes no outage, or the quorum is lost already.
 			step.Brief = outage == "" || state.Status != nil && state.Status.QuorumLost
 		case state.Status != nil && state.Status.QuorumLost && (s.LocalOnly || len(running) <= len(s.voters())/2):
-			continue
-		case s.Bootstrapped:
-		case s.LocalOnly:
+			continue // this run cannot restore the quorum
+		case s.Bootstrapped: // a normal wait
+		case s.LocalOnly: // a new cluster, whose other hosts this run does not see
 			step.Brief = len(n.InitialMembers) > 1
 		case slices.ContainsFunc(n.InitialMembers, func(other string) bool { return !slices.Contains(running, other) }):
-			continue
+			continue // a new cluster needs all its initial members
 		}
 		steps = append(steps, step)
 	}
@@ -181,8 +182,7 @@ func (s *State) whyNotReady() string {
 	return s.Status.NotReady
 }
 
-// failedNode returns a node whose failure stops further restarts, since the next node might fail alike; or
-// "".
+// failedNode returns a node whose failure stops further restarts, since the next node might fail alike; or "".
 func (s *planner) failedNode() string {
 	for _, n := range s.Wanted.Nodes {
 		state := s.state(n.Name)
@@ -253,6 +253,7 @@ func (s *planner) outage(name string) (why string, recovers bool) {
 	return why, ready+1 >= quorum
 }
 
+// isReady reports whether a voter counts toward a quorum. A wanted node must also run with that member's disk.
 func (s *planner) isReady(name string) bool {
 	m := s.member(name)
 	if s.wanted(name) != nil {

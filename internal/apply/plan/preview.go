@@ -16,7 +16,7 @@ func Preview(w Wanted, now Actual) (all []Step, end []Outcome) {
 		a.Nodes[name] = new(*state)
 	}
 	for {
-		w.Removals = Learn(w, a).Removals
+		w.Removals = Learn(w, a).Removals // drops the removals that are done
 		steps := Next(w, a)
 		if steps == nil {
 			return all, Outcomes(w, a)
@@ -33,9 +33,9 @@ func Preview(w Wanted, now Actual) (all []Step, end []Outcome) {
 }
 
 // predict updates the nodes' reports as if the steps had succeeded. All simulated members share one cluster
-// status.
+// status, view. A zero Health means that the member has just answered.
 func (s *planner) predict(steps []Step) {
-	view := replica.Status{Applied: 1}
+	view := replica.Status{Applied: 1} // newPlanner ignores a status with Applied 0
 	if s.view != nil {
 		view = replica.Status{Applied: s.view.Applied + 1, Leader: s.view.Leader, QuorumLost: s.view.QuorumLost, Members: slices.Clone(s.view.Members)}
 	}
@@ -63,10 +63,12 @@ func (s *planner) predict(steps []Step) {
 			}
 		}
 		if len(view.Members) == 0 || !s.LocalOnly && slices.ContainsFunc(view.Members, func(m replica.Member) bool { return !slices.Contains(running, m.Name) }) {
-			return
+			return // no cluster forms yet
 		}
 	}
 	s.view = &view
+	// A node that joins gets the made-up ID "new". A member becomes ready once this run has started it, or when
+	// any node starts.
 	for _, name := range running {
 		state, m := s.state(name), s.member(name)
 		if m != nil && m.ID == "" && !state.HasData {
