@@ -15,7 +15,7 @@ const byteOrderMark = "\ufeff"
 // unchanged.
 func DecodeText(file []byte) []byte {
 	for _, order := range []binary.ByteOrder{binary.LittleEndian, binary.BigEndian} {
-		if len(file) < 4 || len(file)%2 != 0 || !slices.Contains(file, 0) {
+		if len(file) < 4 || len(file)%2 != 0 || !slices.Contains(file, 0) { // not UTF-16
 			break
 		}
 		units := make([]uint16, len(file)/2)
@@ -58,7 +58,7 @@ func ParseSecrets(file []byte) (*Secrets, error) {
 }
 
 // First returns the first secret, which is the one that a client uses. If the file began with a byte order
-// mark directly before that secret, withBOM is the mark and the secret together, which older releases treat as
+// mark directly before that secret, withBOM is the mark and the secret together, which older versions treat as
 // the secret. Otherwise withBOM is nil.
 func (s *Secrets) First() (secret, withBOM Secret) {
 	if s.Len() == 0 {

@@ -1,10 +1,10 @@
 package bench
 
-// schedule gives the start times of one worker's attempts in open-loop mode. Attempt n is due at first +
-// n*gap, however late the earlier attempts were.
+// schedule gives the start times of one worker's acquire attempts in open-loop (fixed-rate) mode. Attempt n is due
+// at first + n*gap, however late the earlier attempts were.
 type schedule struct {
 	first float64 // ns
-	gap   float64 // ns between two attempts of this thread
+	gap   float64 // ns between two attempts of this worker
 	n     int64   // attempts that were begun
 }
 
@@ -25,7 +25,7 @@ func (s *schedule) missed(before int64) (n int64) {
 		return 0
 	}
 	n = int64(late / s.gap)
-	if int64(s.first+s.gap*float64(s.n+n)) < before {
+	if int64(s.first+s.gap*float64(s.n+n)) < before { // round up
 		n++
 	}
 	return n

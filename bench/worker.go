@@ -16,7 +16,7 @@ import (
 //	warming ──warm-up over──▶ measuring ──Duration, Ops, or cancelled──▶ draining ──▶ done
 //
 // While draining, no attempt starts and held grants are released. The drain is over when no request is in
-// flight, or when all that remain are overdue.
+// flight, or when all that remain are overdue, that is, past their reply timeout.
 type phase uint8
 
 const (
@@ -39,9 +39,9 @@ type worker struct {
 	engine  *engine.Engine
 	conns   []*conn
 
-	wait, lease uint8
-	hold        int64
-	rate        float64
+	wait, lease uint8   // seconds
+	hold        int64   // time from a grant to its release
+	rate        float64 // attempts per second
 
 	phase            phase
 	now              int64
@@ -53,17 +53,17 @@ type worker struct {
 	inFlight         int   // attempts in flight
 	measuredInFlight int64
 	openConns        int
-	tokenFloor       uint64 // greatest token that this worker knows to have been received
+	tokenFloor       uint64 // greatest token known to have been received; later acquires must exceed it
 	sched            schedule
 	idleSlots        queue.Queue[idleSlot]  // open-loop mode only
 	holds            queue.Queue[heldGrant] // grants that wait for their release, earliest first
 
-	grants       []grant // grants received in this round
+	grants       []grant // grants received in this round of work's loop
 	keyText      []byte
 	replies      []reply // buffer for one batch of replies
 	prefetchSink int64   // result of prefetchKeyStates; never read
 
-	tally         *tally
+	tally         *tally        // the current interval's figures
 	nextTick      int64         // when the current interval ends
 	indeterminate int64         // requests whose connection closed before their reply
 	unanswered    int64         // requests in flight at the end of the run that were not overdue
@@ -148,8 +148,9 @@ func (w *worker) advance() bool {
 	}
 	if w.phase == warming && w.now >= w.start {
 		w.phase = measuring
-		w.cpuStart, w.processCPU = threadCPU(), -cpuTime(unix.RUSAGE_SELF)
+		w.cpuStart, w.processCPU = threadCPU(), -cpuTime(unix.RUSAGE_SELF) // beginDrain adds the end value
 	}
+	// Drain if the run is cancelled, all connections have closed, or measuring is over.
 	if w.phase != draining && (w.run.stopping.Load() || w.openConns == 0 ||
 		w.phase == measuring && (w.stop != 0 && w.now >= w.stop || w.opsDone())) {
 		w.beginDrain()
@@ -194,7 +195,8 @@ func (w *worker) beginDrain() {
 	}
 }
 
-// mayBegin reports whether an attempt may start now. If so, it deducts a measured attempt from opsLeft.
+// mayBegin reports whether an attempt may start now. If so, it deducts a measured attempt from opsLeft. due is
+// the scheduled start, or 0 in closed-loop mode.
 func (w *worker) mayBegin(due int64) bool {
 	if w.phase == draining || w.run.stopping.Load() {
 		return false
@@ -209,7 +211,7 @@ func (w *worker) mayBegin(due int64) bool {
 	return true
 }
 
-// isMeasured reports whether an attempt that starts now counts toward the result. due is 0 in closed-loop mode.
+// isMeasured reports whether an attempt that starts now counts toward the result.
 func (w *worker) isMeasured(due int64) bool {
 	return w.phase == measuring && (due == 0 || due >= w.start)
 }
@@ -260,8 +262,8 @@ func (w *worker) releaseHeld(h heldGrant) {
 	h.conn.release(h.slot, w.releaseDueAt(min(h.releaseAt, w.now)), w.keyText)
 }
 
-// releaseDueAt returns the start of a release's latency: in open-loop mode at, when it should have been sent,
-// and otherwise 0, which means when it is sent.
+// releaseDueAt returns the time from which a release's latency counts: in open-loop mode at, when it should have
+// been sent, and otherwise 0, which stands for the actual send time.
 func (w *worker) releaseDueAt(at int64) int64 {
 	if w.rate > 0 {
 		return at
@@ -293,7 +295,6 @@ func (w *worker) waitTimeout() int {
 	return int((max(until-w.now, 0) + int64(time.Millisecond) - 1) / int64(time.Millisecond))
 }
 
-// threadCPU is the CPU time of the calling thread.
 func threadCPU() time.Duration { return cpuTime(unix.RUSAGE_THREAD) }
 
 func cpuTime(who int) time.Duration {

@@ -13,15 +13,15 @@ import (
 // member's address.
 const maxPeerInfos = 4 * state.MaxMembers
 
-// peerTable holds what each node, including this one, last reported about itself in a hello (hello.go). The
-// table is copy-on-write: a published table and its entries never change, so readers take no lock.
+// peerTable holds what each node, including this one, last reported about itself in a hello, the regular status
+// exchange outside Raft (hello.go). A published table and its entries never change, so readers take no lock.
 type peerTable struct {
 	byID     map[uint64]*peerInfo
 	idByName map[string]uint64 // the ID that last answered at a member's address; it may differ from the member's ID
 
-	slot         *uint8   // the slot that this node has chosen (slots.go), or nil
-	supersedes   []uint64 // see storage.Notes
-	supersededBy string   // see storage.Notes
+	slot         *uint8   // this node's index in a protocol 3 client's address list (slots.go), or nil
+	supersedes   []uint64 // member IDs of the clusters that this one was recovered from
+	supersededBy string   // a node that reported this cluster as replaced by a recovery
 }
 
 // peerInfo is a node's last hello answer, which is kept while the node is down. Hello requests from that node
@@ -96,7 +96,7 @@ func (n *Node) noteAnswer(name string, a *helloAnswer) {
 		}
 		h.helloAnswer, h.answeredAt, h.traitsAt, h.behind = *a, now, now, n.commitLag(a.Applied)
 		t.idByName[name] = a.ID
-		if n.view.Load().isMember(a.ID) || a.hasMember(n.id) {
+		if n.view.Load().isMember(a.ID) || a.hasMember(n.id) { // the answer is from this cluster
 			t.mergeTraits(a.Traits)
 			t.supersedes = union(t.supersedes, a.Supersedes)
 		}

@@ -37,6 +37,7 @@ func (l *links) checkLeader(leader uint64) {
 		time.Sleep(leaderCheckInterval)
 		v := n.view.Load()
 		m, ok := v.member(leader)
+		// Stop if the leader was removed, has reconnected, or has a successor (Lead 0: none).
 		if !ok || ctx.Err() != nil || n.isConnected(leader) || v.Lead != leader && v.Lead != 0 {
 			return
 		}
@@ -55,8 +56,8 @@ func isConnRefused(conn net.Conn, err error) bool {
 	return errors.Is(err, syscall.ECONNREFUSED)
 }
 
-// maybeCheckLeader starts checkLeader if the connection that closed was to the leader. It runs on the Raft
-// goroutine, or on the heartbeater during a slow write.
+// maybeCheckLeader starts checkLeader if the node to, whose connection has closed, is the leader. It runs on the
+// Raft goroutine, or on the one that stands in for it during a slow disk write (heartbeater.go).
 func (n *Node) maybeCheckLeader(to uint64) {
 	if to != n.core.Leader() {
 		return

@@ -13,7 +13,7 @@ import (
 )
 
 // Import and Recover write the data directory of a new cluster's first node. That node is the only voter and
-// has a new ID, so no node of an earlier cluster talks to it. The other members are listed without an ID, and
+// has a new ID, so no node of an earlier cluster talks to it. The other members are listed with ID 0, and
 // join when they start with an empty directory.
 
 // Import initializes cfg.Dir as the first node of a cluster of cfg.Peers, with the locks and the token
@@ -27,6 +27,7 @@ func Import(cfg Config, seed state.Seed) error {
 		return err
 	}
 	defer lock.Close()
+	// Refuse a used directory, even if only its snapshots are left.
 	if lostLog := k == nil && storage.HasSnapshots(cfg.Dir) && storage.CheckFinished(cfg.Dir, nil) == nil; lostLog || !k.IsBlank() {
 		return fmt.Errorf("%s %w: if an earlier import wrote it, that import is complete, and the nodes can be started; "+
 			"a cluster that was bootstrapped without the import cannot take it over. That data was not changed", cfg.Dir, statedir.ErrTargetUsed)
@@ -59,8 +60,8 @@ func lockAndRead(dir, purpose string) (k *storage.Contents, lock io.Closer, err 
 	return k, lock, err
 }
 
-// writeInitialState replaces the data in dir with a new cluster's first snapshot. For a recovery it keeps the
-// old data, and returns its directory.
+// writeInitialState replaces the data in dir with a new cluster's first snapshot. In a recovery (id.Supersedes
+// is not empty) it keeps the old data, in the directory backup.
 func writeInitialState(dir string, id storage.Identity, members []state.Member, seed state.Seed) (backup string, err error) {
 	members = slices.Clone(members)
 	for i := range members {

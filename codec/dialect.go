@@ -25,9 +25,10 @@ func (d *Dialect) ParseRequest(b []byte, r *Request) (n int, reason Reason) {
 	if *d == PreferStandard {
 		_, reason = parseRequest(b, r, false)
 	}
+	// Try Wide, unless the bytes are valid as Standard and that is preferred.
 	if looksWide(b) && (*d == Undecided || reason != ReasonNone) {
 		switch n, reason = parseRequest(b, r, true); {
-		case n > 0 || reason == ReasonBadLease:
+		case n > 0 || reason == ReasonBadLease: // Wide, even if its lease is refused
 			*d = Wide
 			return n, reason
 		case reason == ReasonNone: // the frame is incomplete
@@ -41,8 +42,8 @@ func (d *Dialect) ParseRequest(b []byte, r *Request) (n int, reason Reason) {
 	return n, reason
 }
 
-// looksWide reports whether b begins like a Wide acquire whose wait and lease are below 256. Read as Standard,
-// the same bytes are a wait of 0 and an owner in 2^48..2^56.
+// looksWide reports whether b begins like a Wide acquire whose wait (bytes 1-2, big-endian) and lease (bytes 3-4)
+// are below 256. Read as Standard, the same bytes are a wait of 0 and an owner in 2^48..2^56.
 func looksWide(b []byte) bool {
 	return len(b) > 4 && Op(b[0]) == OpAcquire && b[1] == 0 && b[3] == 0 && b[4] != 0
 }

@@ -60,7 +60,7 @@ func slot1(tick int64) uint16 { return level1 + slot0(tick>>nearBits) }
 func slot2(tick int64) uint16 { return level2 + uint16(tick>>(2*nearBits)&(farSize-1)) }
 
 // slotOf returns the slot for a timer that fires at tick, which is after done, and the tick at which the wheel
-// must process that slot.
+// must process that slot. It chooses the lowest level that reaches tick, or else the farthest slot of level 2.
 func slotOf(tick, done int64) (slot uint16, start int64) {
 	if tick-done <= nearSize {
 		return slot0(tick), tick
@@ -109,16 +109,16 @@ func (s *slots) earliest(done int64) (tick int64, ok bool) {
 // nextUsed returns the first non-empty slot after the given one, wrapping around within its level, or noSlot.
 // words is the number of elements of s.used that the level occupies.
 func (s *slots) nextUsed(slot uint16, words uint16) uint16 {
-	base := slot >> 6 &^ (words - 1)
-	level := s.usedWords >> base & (1<<words - 1)
+	base := slot >> 6 &^ (words - 1)              // the level's first word in s.used
+	level := s.usedWords >> base & (1<<words - 1) // a bit for each of its non-empty words
 	if level == 0 {
 		return noSlot
 	}
-	if rest := s.used[slot>>6] >> (slot & 63) >> 1; rest != 0 {
+	if rest := s.used[slot>>6] >> (slot & 63) >> 1; rest != 0 { // later slots in the same word
 		return slot + 1 + uint16(bits.TrailingZeros64(rest))
 	}
 	i := slot>>6 - base + 1
-	if rest := level >> i << i; rest != 0 {
+	if rest := level >> i << i; rest != 0 { // later words; if there are none, wrap around
 		level = rest
 	}
 	w := base + uint16(bits.TrailingZeros64(level))

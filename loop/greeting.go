@@ -10,9 +10,9 @@ import (
 	"ticketing.example/codec"
 )
 
-// greet starts the authentication handshake of s. In both protocols the server speaks first, with a nonce. If
-// the server has a secret, the client answers with a digest of the secret and the nonce (§8). Protocol 3 calls
-// that answer a proof, and requires it even without a secret.
+// greet starts the authentication handshake of s. In both client protocols, 1 and 3, the server speaks first. If
+// it has a secret, it sends a nonce, and the client answers with a digest of both (§8). Protocol 3 calls that
+// answer a proof, and requires it even without a secret.
 func (l *loop) greet(s *session) {
 	var text [auth.V3HelloSize]byte
 	switch {
@@ -61,8 +61,8 @@ func (srv *Server) v3Node() *auth.V3Node {
 	return &node
 }
 
-// firstDialect returns the initial dialect of a client that has sent a digest. It may be a third-party client
-// up to version 0.3, whose acquires have another format; its first acquire decides (§1.11).
+// firstDialect returns the initial dialect, or acquire format, of a client that has sent a digest. It may be a
+// third-party client up to version 0.3, which uses codec.Wide; its first acquire decides (§1.11).
 func (srv *Server) firstDialect() codec.Dialect {
 	if srv.cfg.LegacyClients {
 		return codec.Undecided
@@ -71,7 +71,7 @@ func (srv *Server) firstDialect() codec.Dialect {
 }
 
 // hintLegacy logs a warning if the first acquire of s may come from a 0.3 client. Read in the standard format,
-// such a client's key begins with the end of its owner id, which is often a NUL.
+// its wait is 0, and its key begins with the end of the owner id, which is often a NUL.
 func (l *loop) hintLegacy(s *session, first *codec.Command) {
 	if s.parser.Dialect == codec.Wide || first.WaitMillis == 0 && first.Keys[0] == 0 {
 		l.srv.logLimited(&l.srv.legacyLog, slog.LevelWarn, "this looks like a 0.3 client; set LEGACY_CLIENTS=true, or its acquires "+
@@ -101,8 +101,8 @@ func (l *loop) consumeDigest(s *session, b []byte) int {
 }
 
 // skipDigest handles the first bytes on a server without a secret, where a client may still send the digest of
-// the empty secret (§8.6). It returns that digest's length if b begins with it, and otherwise 0. While b is a
-// prefix of the digest, the session stays fresh.
+// the empty secret (§8.6). It returns that digest's length if b begins with it, and otherwise 0. The session
+// enters state open, unless b may still grow into that digest.
 func (l *loop) skipDigest(s *session, b []byte) int {
 	if len(b) < len(auth.OpenResponse) && strings.HasPrefix(auth.OpenResponse, string(b)) {
 		return 0

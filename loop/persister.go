@@ -18,9 +18,9 @@ import (
 //
 // Writing each grant would be too slow, so two bounds are written ahead of time. One is a block of reserved
 // tokens. The other is the longest lease in use: after a crash, the server pauses for that long and grants
-// nothing (shard/pause.go). A lease is covered if it is no longer than that pause. So requests do not wait for
-// the disk, with two exceptions (diskqueue.go): an acquire whose lease is not covered yet, and a request about
-// a hold that is stored with its key, because an extension made its lease longer than the pause.
+// nothing (shard/pause.go). A lease is covered if it is no longer than that pause. A hold (a granted lock) that an
+// extension makes longer than the pause is stored individually instead. Only two kinds of request wait for the
+// disk (diskqueue.go): an acquire whose lease is not covered yet, and a request about a stored hold.
 //
 // Without STATE_DIR the persister is nil, and its methods do nothing.
 type persister struct {
@@ -30,14 +30,14 @@ type persister struct {
 	dirUnused   bool   // no earlier server has granted a key with this directory
 	startTokens uint64 // the token counter when this server started
 
-	coveredLease atomic.Uint32         // the longest lease, in seconds, that acquires may have; covered by the disk while granting is set
+	coveredLease atomic.Uint32         // the longest lease, in seconds, that acquires may have; on disk once granting is set
 	wantedLease  atomic.Uint32         // the longest lease that was asked for; at least coveredLease
 	failing      atomic.Bool           // the last write failed, or the current one has exceeded diskTimeout
 	lastErr      atomic.Pointer[error] // the result of the last write, for operators
 	work         chan struct{}         // signals that there is something to write
 
-	// granting is false for most of the pause after a crash. No token is reserved then, so the disk need not
-	// cover the leases of waiters, and a second crash costs only the rest of the pause.
+	// granting is set once the disk is prepared for grants, which after a crash is near the end of the pause. Until
+	// then no token is reserved and waiters' leases need no cover, so a second crash costs only the rest of the pause.
 	granting atomic.Bool
 
 	inbox struct {
@@ -47,10 +47,10 @@ type persister struct {
 	}
 
 	writeMu      diskLock             // held during a write; guards the fields below
-	mustGrant    bool                 // the pause is nearly over, or an operator cuts it short
+	mustGrant    bool                 // writes must prepare for grants: the pause is nearly over, or was cut short
 	writeTime    time.Duration        // the duration of the last write
-	recentLeases [leaseHistory]uint32 // the longest lease at each of the last checks, newest first
-	formerWanted uint32               // wantedLease before the last check: acquires that it admitted may still be in flight
+	recentLeases [leaseHistory]uint32 // the longest lease in each of the last checkIntervals, newest first
+	formerWanted uint32               // wantedLease before it was last lowered; such acquires may still be in flight
 }
 
 // diskLock is a mutex that is held across writes. It blocks on a channel, because the virtual time of tests
@@ -77,7 +77,7 @@ const (
 	// client does.
 	checkInterval = time.Minute
 
-	// leaseHistory is how many checks together outlast the longest lease of an acquire.
+	// leaseHistory is a number of checkIntervals that together outlast the longest lease of an acquire.
 	leaseHistory = 5
 
 	// diskTimeout is how long a request waits for one write. Clients allow a request 5 s.
@@ -90,7 +90,7 @@ const (
 var errSlowDisk = errors.New("a write takes longer than " + diskTimeout.String())
 
 func newPersister(srv *Server, dir *statedir.Dir) *persister {
-	srv.budgets.Tokens.Reserve(0)
+	srv.budgets.Tokens.Reserve(0) // no token may be issued until a write has reserved some
 	return &persister{srv: srv, dir: dir, work: make(chan struct{}, 1)}
 }
 
@@ -140,9 +140,9 @@ func (p *persister) run(ctx context.Context) {
 	}
 }
 
-// nextCountdown returns the delay until the remaining pause is written again. That is normally the next whole
-// second, since the pause is stored in seconds. A slow disk is written less often, which leaves it free for
-// the extensions of pre-crash holders.
+// nextCountdown returns the delay until the remaining pause is written again. That is normally when it reaches a
+// whole second, since it is stored in seconds. A slow disk rests for 8 times its write time, which leaves it free
+// for the extensions of pre-crash holders, but not beyond the time to prepare for grants.
 func (p *persister) nextCountdown() time.Duration {
 	p.writeMu.Lock()
 	defer p.writeMu.Unlock()

@@ -21,8 +21,8 @@ import (
 type state uint8
 
 const (
-	// authenticating: the client must prove that it knows the secret (§8). The right digest leads to open; the
-	// session closes 10 s after the accept.
+	// authenticating: the client must prove that it knows the secret (§8). The right digest leads to open; without
+	// it the session closes 10 s after the accept.
 	authenticating state = iota
 	// fresh: the server has no secret, and the client has sent nothing. It may still send the digest of the
 	// empty secret (§8.6). Its first bytes lead to open.
@@ -32,8 +32,8 @@ const (
 	// halfClosed: the client has sent EOF, and still gets the answers that are due (§1.8). The session goes on
 	// to flushing when all have arrived, or closes after 10 s.
 	halfClosed
-	// ending: no more requests are taken. The last frame follows the answers that are due (§6). The session
-	// then goes on to flushing, or closes after 10 s.
+	// ending: no more requests are taken. The answers that are due are sent, and then a last frame, such as an error
+	// (§6). The session goes on to flushing, or closes after 10 s.
 	ending
 	// flushing: the output is complete, and waits for the kernel to take it.
 	flushing
@@ -54,12 +54,12 @@ type session struct {
 	holderNumber uint32        // the number for its holds and waiters: number, or an HTTP user's alias (callers.go)
 	addr         netip.AddrPort
 	client       replica.Client // the id and name from its last hello
-	channelEntry *channelEntry  // nil below level 2 of the protocol extensions (channels.go)
+	channelEntry *channelEntry  // orders a client's successive connections; nil below extension level 2 (channels.go)
 
 	user     *access.User   // nil if the client may use all keys
 	prefix   *quota.Pattern // caches the allowed prefix of the last key; a reload that revokes it closes the session
-	identity *identity      // nil without ACCESS_FILE
-	tenant   *tenant        // nil if the client has no budgets of its own (budgets.go)
+	identity *identity      // the login; nil without ACCESS_FILE
+	tenant   *tenant        // the owner of its share of the requests in flight; may be nil (budgets.go)
 	callers  *callers       // only for the HTTP API; nil until it names a user
 
 	state          state
@@ -67,7 +67,7 @@ type session struct {
 	endReason      EndReason  // the first reason for closing
 	pause          pause
 	watched        socket.Interest // the events that the poller reports
-	doubt          doubt           // used only in a cluster
+	doubt          doubt           // cluster only: whether requests may have run before leadership was lost
 	mayHaveWaiters bool            // the client has sent an acquire that may be queued
 	dismissed      bool            // the server shuts down, and answers each of its waiters
 	trusted        bool            // an in-process connection (Dial), which needs no secret
@@ -78,7 +78,7 @@ type session struct {
 
 	inFlight     int32         // requests that went to a shard and are not answered
 	awaitingDisk int32         // those in inFlight that got the interim answer Pending
-	parked       int32         // queued attempts that have no outcome yet
+	parked       int32         // acquires that wait in a key's queue
 	discarded    int32         // bytes discarded while lingering
 	timer        lease.Timer   // the timeout of the state, or of a partial frame
 	since        lease.Instant // when the state began; in flushing, when closing began
@@ -96,10 +96,10 @@ type pause uint8
 
 const (
 	running       pause = iota
-	untilRead           // too many replies are due (isFull). Every other pause ends by becoming this one
-	untilPermit         // the request needs a permit of a budget (budgets.go)
+	untilRead           // too many replies are due (isFull); endPause turns every other pause into this one
+	untilPermit         // too many requests are in flight: this one needs a permit (budgets.go)
 	untilReplaced       // the connection that it replaces is being closed (channels.go, surplus.go)
-	untilWritten        // the disk does not cover so long a lease yet (persister.go)
+	untilWritten        // the lease is longer than the state on disk allows yet (persister.go)
 )
 
 // endPause lets flushSession resume the input of s, as soon as s is not full.
@@ -141,8 +141,8 @@ func (l *loop) markDirty(s *session) {
 func (s *session) isOpen() bool { return s.state == fresh || s.state == open }
 
 // isFull reports whether the next request of s has to wait because maxDue replies are in flight or unsent
-// (§7.5). Outcomes of waits can exceed that limit. With TLS, too many buffered bytes count as well, because a
-// client's key updates are answered too.
+// (§7.5). Replies to queued acquires can exceed that limit. With TLS, too many buffered bytes count as well,
+// because a client's KeyUpdate messages are answered too.
 func (s *session) isFull() bool {
 	due := int(s.inFlight) + s.out.replies
 	if s.trusted { // the HTTP API bounds its callers, and those that wait for the disk must not stall the others

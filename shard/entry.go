@@ -7,8 +7,8 @@ import (
 	"ticketing.example/lease"
 )
 
-// kind says what an entry stands for. The shard has one entry for each active key, and one more for each
-// holder of a semaphore or read lock.
+// kind says what an entry stands for. The shard has one entry for each active key, and one more for each hold
+// (a granted lock) of a semaphore or read lock.
 type kind uint8
 
 const (
@@ -22,8 +22,8 @@ const (
 	sharedKey
 	// reserved: a key set has the key, until the set's home shard drops the reservation (set.go).
 	reserved
-	// unknownHolder: a client may still hold the key from before a crash. The state lasts until the pause is
-	// over or that client extends its lease (pause.go); longer if the key's quota is full.
+	// unknownHolder: a client may still hold the key from before a crash, so grants pause (pause.go). The state
+	// lasts until the pause is over or that client extends its lease; longer if the key's quota is full.
 	unknownHolder
 )
 
@@ -33,12 +33,12 @@ type flags uint8
 const (
 	scheduled      flags = 1 << iota // the deadline is in the expiry heap
 	extended                         // the lease was extended, so leaseSeconds no longer gives the deadline
-	kept                             // the holder has finished its work, and lets the lease expire
+	kept                             // the holder has finished its work, and lets the lease expire instead of releasing
 	stored                           // the state directory lists the hold (stored.go)
-	adoptionBarred                   // unknownHolder: no pre-crash token may take the key, as a hold has ended in this pause
+	adoptionBarred                   // unknownHolder: no pre-crash holder may reclaim the key, as a hold has ended in this pause
 	cancellable                      // the hold's client and owner are known (cancel.go)
-	restored                         // loaded and not extended since; in a pause, the key may have an unknown later holder
-	unclaimed                        // unknownHolder: the key has only had waiters in this pause, and has no permit of its quota's Holds
+	restored                         // loaded from saved state and not extended since; in a pause, a later holder may be unknown
+	unclaimed                        // unknownHolder: the key has only had waiters in this pause, and does not count against its quota
 )
 
 // entry is the state of a key, or of one shared hold. It has 64 bytes, one cache line, and no pointers:
@@ -62,7 +62,7 @@ func (e *entry) isHold() bool { return e.kind == exclusive || e.kind == sharedHo
 // isUnclaimed reports whether only the waiters of a paused key need its entry.
 func (e *entry) isUnclaimed() bool { return e.kind == unknownHolder && e.flags&unclaimed != 0 }
 
-// lacksPermit reports whether the pause is over for the key, and only a full quota keeps it from its waiters.
+// lacksPermit reports whether the key's pause is over (deadline Never), and only a full quota blocks its waiters.
 func (e *entry) lacksPermit() bool { return e.isUnclaimed() && e.deadline == lease.Never }
 
 // extra has the fields of an entry that an uncontended exclusive lock does not need.
@@ -75,11 +75,11 @@ type extra struct {
 	part         uint32 // index in Shard.parts, if a set has the key; else 0
 	group        uint32 // sharedHold: the index of its sharedKey entry
 	next, prev   uint32 // the ring that links a sharedKey and its holds
-	tallies      uint32 // sharedKey: the first tally (mixing.go)
+	tallies      uint32 // sharedKey: the first of its counts of holders per limit (mixing.go)
 	waiters      uint16 // length of the queue
 	limit        uint16 // sharedHold: the holder limit that it asked for; sharedKey: the smallest of those
 	holders      uint16 // sharedKey: the number of holds
-	extraPermits uint16 // sharedKey: permits of Budgets.Keys beyond the key's own
+	extraPermits uint16 // sharedKey: what it counts against Budgets.Keys, beyond 1 for the key itself
 	inQuotaQueue bool   // the key is in Shard.quotaQueues
 }
 
@@ -102,7 +102,7 @@ func (s *Shard) ensureExtra(e *entry) *extra {
 	return s.extras.At(e.extra)
 }
 
-// add creates a vacant entry in slot pos of t.
+// add creates a vacant entry in slot pos of the hash table t. The shard's first entry starts the periodic sweep.
 func (s *Shard) add(now lease.Instant, t *table, pos, fragment uint32, key []byte) (uint32, *entry) {
 	if s.index.count == 0 {
 		s.sweepFrom, s.sweepAt = 0, now.Add(sweepInterval)
@@ -136,7 +136,7 @@ type entries struct {
 	holders slab.SideTable[holder]
 }
 
-// holder identifies who made an attempt. A hold's holder is stored beside its entry, because few requests need
+// holder identifies who sent an acquire. A hold's holder is stored beside its entry, because few requests need
 // it. 16 bytes.
 type holder struct {
 	owner      uint64

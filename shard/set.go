@@ -7,8 +7,9 @@ import (
 	"ticketing.example/lease"
 )
 
-// A key set is up to 16 keys that are granted together or not at all (E4). The keys may live on different
-// shards, which share no lock. So the shard of the first key, the set's home, coordinates by mail (mail.go).
+// A key set is up to 16 keys that are granted together or not at all (protocol-extensions.md, E4). The keys may
+// live on different shards, which share no mutex. So the shard of the first key, the set's home, coordinates them
+// by messages (mail.go).
 //
 // The home asks for one key at a time, in ascending order, which rules out deadlock. The key's shard queues
 // the request like any attempt, and then reserves the key. A reservation blocks other clients, but has no
@@ -18,25 +19,25 @@ import (
 // When the hold ends or the attempt fails, the home sends a drop for each key that it has requested. The set's
 // memory is reused only after all drops are confirmed.
 
-// set is an attempt on several keys, and after the grant their hold.
+// set is an attempt (an acquire) on several keys, and after the grant their hold.
 type set struct {
 	// Any shard may read these fields; they are constant until the set is reused.
 	Attempt
 	parts    []part
 	since    lease.Instant
-	adoption *Extension // non-nil if this is no acquire, but the adoption of a pre-crash hold (pause.go)
+	adoption *Extension // non-nil if this is no acquire: a holder reclaims its set after a crash (pause.go)
 
 	// The hold as the home last published it, for the shards of the other keys.
 	token             atomic.Uint64 // 0 while the set is not held
 	granted, deadline atomic.Int64
-	kept              atomic.Bool
+	kept              atomic.Bool // the holder has finished, and lets the lease expire
 
 	// Only the home accesses these fields.
 	state      setState
-	requested  int  // parts that were asked to reserve, and have not confirmed a drop
-	answered   bool // the request has had its first event
-	departure  departure
-	next, prev *set // links in the session's list, while the set is reserving and the session is open
+	requested  int       // parts that were asked to reserve, and have not confirmed a drop
+	answered   bool      // the request has had its first answer, which may be Parked (queued)
+	departure  departure // present, unless the session has closed
+	next, prev *set      // links in the session's list, while the set is reserving and the session is open
 }
 
 type setState uint8
@@ -132,7 +133,7 @@ func (s *Shard) linkSet(st *set) {
 }
 
 func (s *Shard) unlinkSet(st *set) {
-	if st.departure != present {
+	if st.departure != present { // leaveSet has already unlinked it
 		return
 	}
 	if st.prev == nil {
@@ -180,7 +181,7 @@ func (s *Shard) advanceSet(now lease.Instant, st *set, o Outcome) {
 }
 
 func (s *Shard) grantSet(now lease.Instant, st *set) {
-	if s.journal.forbidsExtendedRecords() {
+	if s.journal.forbidsExtendedRecords() { // some cluster member could not apply the grant's record
 		s.refuseSet(st, Unsupported)
 		return
 	}
@@ -216,7 +217,7 @@ func (s *Shard) refuseSet(st *set, o Outcome) bool {
 	return true
 }
 
-// leaveSet drops the set of a closed session. If the set has had no answer yet, advanceSet finishes the job.
+// leaveSet drops the set of a closed session. If the set has had no answer yet, advanceSet drops it later.
 func (s *Shard) leaveSet(st *set, how departure) {
 	s.unlinkSet(st)
 	if st.departure = how; !st.answered {

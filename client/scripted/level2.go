@@ -6,16 +6,16 @@ import (
 	"ticketing.example/codec"
 )
 
-// Level2 is like Extensions, and adds level 2 of the protocol extensions: channels, renewals, refusals and
-// inspect. The order Honest records Frame.Waited and Frame.MixLimits without acting on them, and rounds waits
-// up to seconds.
+// Level2 is like Extensions, and adds the second group of protocol extensions: channels, renewals, refusals and
+// inspect (protocol-extensions.md, from E7). The script step Honest records Frame.Waited and Frame.MixLimits
+// without acting on them, and rounds waits up to seconds.
 func (s *Server) Level2() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.extended, s.level2 = true, true
 }
 
-// User sets the user name that new connections report in their reply to the second hello.
+// User sets the user name that new connections report when they accept level 2.
 func (s *Server) User(name string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -30,12 +30,12 @@ func Refuse(why codec.Refusal) Order {
 // channel identifies a series of connections of one client, in which each replaces the one before.
 type channel struct{ number, generation uint32 }
 
-// hello2 answers the second hello, which asks for level 2 (E7). Of two connections of one client in the same
-// channel, it closes the one with the lower generation (E8).
+// hello2 answers a client's second hello frame, which asks for level 2 (E7). Of two connections of one client in
+// the same channel, it closes the one with the lower generation (E8).
 func (c *Conn) hello2(text []byte) {
 	number, generation, _ := codec.ParseHello2(text)
 	if c.parser.Level2 = c.parser.Level2 && c.level2; !c.parser.Level2 {
-		c.Send(codec.AppendNotHeld(nil, codec.Hello2Token, text))
+		c.Send(codec.AppendNotHeld(nil, codec.Hello2Token, text)) // an older server's answer
 		return
 	}
 	t, others := c.srv.table, c.srv.Conns()

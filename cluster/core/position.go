@@ -27,7 +27,7 @@ func (c *Core) notePosition(m *raftpb.Message) {
 		if c.isLeader && m.GetTerm() == c.term && !m.GetReject() {
 			p.Index = max(p.Index, min(m.GetIndex(), c.Commit()))
 		}
-	case raftpb.MsgVoteResp:
+	case raftpb.MsgVoteResp: // proves only the term
 	default:
 		return
 	}
@@ -35,12 +35,12 @@ func (c *Core) notePosition(m *raftpb.Message) {
 	c.seen[m.GetFrom()] = p
 }
 
-// Seen returns the position that the disk of node id is known to have reached. term is the term that this other
-// node reports for itself. A disk that is behind the result is an old copy, or has lost writes.
+// Seen returns the position that the disk of node id is known to have reached. A disk that is behind it is an old
+// copy, or has lost writes. term is the term that node id reports for itself.
 func (c *Core) Seen(id, term uint64) Position {
 	p := c.seen[id]
 	for other := range c.Others() {
-		if other.ID == id && c.term >= term { // otherwise a later leader may have truncated its log
+		if other.ID == id && c.term >= term { // otherwise a later leader may have truncated that node's log
 			p.Index = max(p.Index, other.Match)
 		}
 	}

@@ -16,14 +16,13 @@ type Log interface {
 	Submit(t Turn)
 }
 
-// Gate is implemented by a Log that may accept extended records (see ExtendedRecord). Any other Log gets none.
+// Gate is implemented by a Log that may accept the newer record kinds (ExtendedRecord). Any other Log gets none.
 type Gate interface {
-	// ExtendedRecords reports whether every member can apply them. Loops call it for
-	// each request, so it takes no lock.
+	// ExtendedRecords reports whether every member can apply them. Loops call it per request, so it takes no lock.
 	ExtendedRecords() bool
 }
 
-// MixingGate is like Gate, for RecordGrantMixed.
+// MixingGate is like Gate, for RecordGrantMixed, which grants a semaphore with differing limits.
 type MixingGate interface{ MixedLimits() bool }
 
 // Server serves the clients of a node. *loop.Server implements it.
@@ -39,7 +38,7 @@ type Server interface {
 	Follow(leader string)
 }
 
-// Turn holds the decisions of one pass of an event loop: its shard's records, in order. Each turn is submitted once.
+// Turn is a group of decisions of one event loop, such as grants, as records in order. It is submitted once.
 type Turn struct {
 	Loop  int
 	Seq   uint64 // increases by one with each turn that the loop submits, over the life of the process
@@ -60,16 +59,16 @@ type State struct {
 
 // Held is a granted lock in the replicated state.
 type Held struct {
-	Key     string // a key set has spaces between its keys
+	Key     string // several keys granted together are separated by spaces
 	Token   uint64
 	Lease   time.Duration // total duration from the grant to the expiry
 	Elapsed time.Duration // time since the lease began; it may exceed Lease, or be negative if the lease may not have begun
 	Terms
 }
 
-// Deposed describes the unconfirmed turns of an epoch that has ended.
+// Deposed describes the turns of an ended epoch for which Confirm was not called.
 type Deposed struct {
-	// Proposed is each loop's highest Seq that was ever proposed. Unconfirmed turns up to it may or may not
+	// Proposed is each loop's highest Seq that was proposed to Raft. Unconfirmed turns up to it may or may not
 	// commit. Later turns certainly will not.
 	Proposed []uint64
 	Leader   string // the new leader's client address; empty while unknown

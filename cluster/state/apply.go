@@ -28,9 +28,9 @@ type undo struct {
 	added bool
 }
 
-// Apply applies the entry at index. An entry without data advances only the index and the term. After ErrMisfit
-// the node continues, unless the entry is a batch that it proposed itself. After ErrVersion or ErrOrder nothing
-// has changed, and the node must stop.
+// Apply applies the Raft log entry at index. An entry without data advances only the index and the term. After
+// ErrMisfit the node continues, unless it proposed that batch of lock records itself. After ErrVersion or ErrOrder
+// nothing has changed, and the node must stop.
 func (m *Machine) Apply(index, term uint64, data []byte) error {
 	if index != m.index+1 || term < m.term {
 		return fmt.Errorf("entry %d of term %d after entry %d of term %d: %w", index, term, m.index, m.term, ErrOrder)
@@ -44,7 +44,7 @@ func (m *Machine) Apply(index, term uint64, data []byte) error {
 	}
 	termCounter := m.termCounter
 	if term > m.term {
-		m.termCounter = m.counter // tokens that an earlier leader had not proposed are lost
+		m.termCounter = m.counter // this term's tokens must exceed it; earlier ones that were never proposed are lost
 	}
 	if err == nil && len(data) != 0 {
 		before := m.clock
@@ -116,7 +116,7 @@ func (m *Machine) applyBatch(records []byte) error {
 		m.counter, m.extended, m.mixed = counter, extended, mixed
 		m.rollBack()
 	}
-	for _, u := range m.undo {
+	for _, u := range m.undo { // recycle the removed holds
 		if err == nil && !u.added && len(m.spare) < maxSpareHolds {
 			m.spare = append(m.spare, u.hold)
 		}
@@ -136,6 +136,7 @@ func (m *Machine) applyRecord(r *replica.Record) error {
 	}
 	m.undo = append(m.undo, undo{hold: h})
 	m.holds.remove(h)
+	// Both put the hold back with a new expiry. Keep means that the holder has finished, and lets the lease expire.
 	if r.Kind == replica.RecordExtend || r.Kind == replica.RecordKeep {
 		next, ends := m.newHold(), m.leaseEnd(r.Lease)
 		next.Held = h.Held
@@ -148,7 +149,7 @@ func (m *Machine) applyRecord(r *replica.Record) error {
 func (m *Machine) applyGrant(r *replica.Record) error {
 	h := m.newHold()
 	h.Key, h.Token, h.Lease, h.Ends, h.Terms = string(r.Key), r.Token, seconds(r.Lease), m.leaseEnd(r.Lease), r.Terms
-	if r.Kind == replica.RecordGrant && strings.IndexByte(h.Key, ' ') >= 0 {
+	if r.Kind == replica.RecordGrant && strings.IndexByte(h.Key, ' ') >= 0 { // a space would make it a key set
 		return misfit("grant of key %q, which has a space", h.Key)
 	}
 	if err := m.holds.check(h, m.mixed); err != nil {
@@ -162,7 +163,8 @@ func (m *Machine) applyGrant(r *replica.Record) error {
 	return nil
 }
 
-// leaseEnd returns the expiry, in cluster time, of a lease that starts with the current entry.
+// leaseEnd returns the expiry of a lease that starts with the current entry, on the clock that stamps the entries.
+// AgreeWithin allows for the commit.
 func (m *Machine) leaseEnd(lease uint32) time.Duration { return m.clock + AgreeWithin + seconds(lease) }
 
 func seconds(n uint32) time.Duration { return time.Duration(n) * time.Second }

@@ -26,6 +26,7 @@ type clusterInstallCmd struct {
 // reloads or restarts the service. With --stdio it is instead the remote end of cluster apply.
 func (c *clusterInstallCmd) Run(p *process, command *kong.Context) error {
 	commands := command.Model.Children
+	// The agent performs the steps on this host.
 	agent := host.New(variablesOf(commands[slices.IndexFunc(commands, func(n *kong.Node) bool { return n.Name == "serve" })]))
 	defer agent.Close()
 	signal.Ignore(syscall.SIGHUP, syscall.SIGPIPE) // a lost ssh connection must not abort a restart halfway
@@ -42,7 +43,7 @@ func (c *clusterInstallCmd) Run(p *process, command *kong.Context) error {
 	if os.Geteuid() != 0 {
 		return errors.New("cluster install must run as root")
 	}
-	defer apply.Every(apply.Heartbeat, agent.ShowAlive)()
+	defer apply.Every(apply.Heartbeat, agent.ShowAlive)() // shows other runs that this one is alive
 	node := bundle.Node()
 	return c.run(p, apply.Config{
 		Wanted:  plan.Wanted{Nodes: []plan.Node{node}, LocalOnly: true, Revisions: bundle.Manifest.Revisions, Bootstrapped: bundle.Manifest.Bootstrapped},

@@ -47,7 +47,7 @@ func checkPrepared(settings prepare.Settings, complete bool) error {
 	}
 	c := &commands.Serve
 	if c.History {
-		c.HistoryLog = setting.Text{}
+		c.HistoryLog = setting.Text{} // the file is on the node
 	}
 	for _, addr := range []*setting.HostPort{&c.ListenAddr, &c.AdminAddr, &c.HTTPAddr, &c.V3Addr} {
 		if host, port, err := net.SplitHostPort(string(*addr)); err == nil && net.ParseIP(host) == nil {
@@ -56,7 +56,7 @@ func checkPrepared(settings prepare.Settings, complete bool) error {
 	}
 	_, err = c.config(context.Background(), slog.New(slog.DiscardHandler))
 	if refused, ok := errors.AsType[*setting.Error](err); ok && refused.Machine {
-		return nil
+		return nil // only this machine cannot support the value
 	}
 	return err
 }

@@ -42,7 +42,7 @@ const (
 
 // Source is the lock server as this package sees it. *loop.Server implements it.
 type Source interface {
-	// Snapshot asks the event loops for their figures, and for up to queues of each loop's longest queues. A
+	// Snapshot asks the event loops for their figures. queues is how many of its longest queues each loop lists. A
 	// loop that does not answer in time contributes its previous figures. No loop is blocked.
 	Snapshot(ctx context.Context, queues int) loop.Snapshot
 	// Ready reports whether new work is accepted: not starting, not draining.
@@ -55,7 +55,7 @@ type Source interface {
 	Locks(ctx context.Context, f func(*loop.Lock)) error
 	// Waiters calls f for every queued acquire.
 	Waiters(ctx context.Context, f func(key string, w *loop.Waiting)) error
-	// Lock returns a held key and the first of its waiters.
+	// Lock returns a held key, and at most waiters entries of its queue.
 	Lock(ctx context.Context, key string, waiters int) (lock loop.Lock, queue []loop.Waiting, held bool, err error)
 	// Holders returns the oldest holders of a key.
 	Holders(ctx context.Context, key string, most int) ([]loop.Lock, error)
@@ -91,7 +91,7 @@ type Config struct {
 	Reload      func(context.Context) error // reads secrets and certificates again; nil: there is no such route
 	ReloadError func() string               // returns why the last reload failed, or ""; may be nil
 
-	OldSecretRequests func() uint64 // counts HTTP API requests with an old secret; may be nil
+	OldSecretRequests func() uint64 // counts HTTP API requests with a secret being rotated out; may be nil
 }
 
 // Validate reports the first missing field.
@@ -126,7 +126,7 @@ type Server struct {
 	sampler    sampler
 	history    *history.Recorder            // may be nil
 	blocked    atomic.Pointer[[]blockedKey] // the latest result of watchBlocked; nil before its first check
-	lastGaveUp uint64                       // acquires that had timed out or left at that check; owned by watchBlocked
+	lastGaveUp uint64                       // acquires that had timed out or disconnected by that check; owned by watchBlocked
 	panics     atomic.Uint64                // recovered handler panics
 
 	reload            func(context.Context) error
@@ -137,7 +137,6 @@ type Server struct {
 // timeouts are the HTTP server's timeouts. Tests lengthen them.
 type timeouts struct{ header, read, write, idle, shutdown time.Duration }
 
-// New makes a Server; Serve starts it.
 func New(cfg Config) (*Server, error) {
 	if err := cfg.Validate(); err != nil {
 		return nil, err

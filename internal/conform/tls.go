@@ -52,13 +52,14 @@ func refusePlaintext(conn net.Conn) {
 	go func() {
 		defer conn.Close()
 		_ = conn.SetDeadline(time.Now().Add(defaultTimeout))
-		if _, err := io.ReadFull(conn, make([]byte, 5)); err == nil {
+		if _, err := io.ReadFull(conn, make([]byte, 5)); err == nil { // a record header
 			_, _ = conn.Write([]byte{0x15, 3, 1, 0, 2, 2, 70}) // fatal, protocol_version
 		}
 	}()
 }
 
-// tlsCases test certificate verification, and that the rules for acquires also hold over TLS.
+// tlsCases check that the client library under test verifies certificates, and also follows the rules for
+// acquires over TLS. Waits and leases are in seconds.
 var tlsCases = []Case{
 	{
 		Name: "everything works over TLS, a secret too",

@@ -24,8 +24,8 @@ type request struct {
 	arrived                          time.Time
 	keys                             []string
 	token                            uint64
-	waitSeconds, leaseSeconds, limit int
-	shared, mixLimits                bool
+	waitSeconds, leaseSeconds, limit int  // limit: a semaphore's size
+	shared, mixLimits                bool // a read lock; holders' limits may differ
 	name                             string
 }
 
@@ -69,7 +69,7 @@ func (req *request) parse(body []byte, op operation) error {
 		return badRequest.because("the body must be a JSON object")
 	}
 	var given []string
-	var emptyKeys []byte // generated clients send an unset array as []
+	var emptyKeys []byte // an empty "keys" counts as absent, because generated clients send an unset array as []
 	for field, value := range objectMembers(body) {
 		switch {
 		case !slices.Contains(op.fields, field):
@@ -88,7 +88,7 @@ func (req *request) parse(body []byte, op operation) error {
 		}
 	}
 	if emptyKeys != nil && req.keys == nil {
-		return req.setOrRefuse("keys", emptyKeys, op)
+		return req.setOrRefuse("keys", emptyKeys, op) // no "key" either: refuse the empty array
 	}
 	return req.validate(given, op)
 }
@@ -130,7 +130,7 @@ func (req *request) set(field string, value []byte, op operation) (ok bool, rule
 		return decode(&req.mixLimits), "true or false"
 	case "shared":
 		return decode(&req.shared), "true or false"
-	default:
+	default: // "name"
 		return setString(&req.name, value) && codec.CheckName(req.name), "a string of 0..96 bytes without control characters"
 	}
 }

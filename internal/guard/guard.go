@@ -36,7 +36,7 @@ const expiryPollInterval = time.Second
 type updateMessage struct {
 	Signal  syscall.Signal
 	IsCtrlC bool          // Signal is a SIGINT from the terminal
-	Expiry  time.Duration // a bootTime, or 0 if the message carries a signal
+	Expiry  time.Duration // a CLOCK_BOOTTIME reading, or 0 if the message carries a signal
 }
 
 // Start starts the guard process. Call it before the key is acquired, so that the guard is ready at the
@@ -118,6 +118,7 @@ func (g *Guard) Run(job Job, leaseExpiry func() time.Time, caught chan os.Signal
 			reports <- report
 		}
 	}()
+	// The guard kills CMD KillMargin before the expiry. This alarm is the backstop, in case it does not report.
 	alarm.set(expiry - job.KillMargin/4)
 	poll := time.NewTicker(min(expiryPollInterval, job.KillMargin))
 	defer poll.Stop()

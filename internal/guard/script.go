@@ -21,7 +21,7 @@ func shellCommand(path string, argv []string, failure error) []string {
 	defer file.Close()
 	var start [128]byte
 	n, _ := file.Read(start[:])
-	if line, _, _ := bytes.Cut(start[:n], []byte("\n")); bytes.IndexByte(line, 0) >= 0 {
+	if line, _, _ := bytes.Cut(start[:n], []byte("\n")); bytes.IndexByte(line, 0) >= 0 { // a NUL marks a binary
 		return nil
 	}
 	return append([]string{"/bin/sh", "--", path}, argv[1:]...)

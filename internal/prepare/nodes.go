@@ -24,7 +24,8 @@ func isMistypedIP(host string) bool {
 }
 
 // updateNodes applies the request's removals, additions and address changes to the nodes that earlier runs
-// recorded (see member in record.go). Nodes that one run adds share a round; round 0 bootstraps the cluster.
+// recorded (see member in record.go). The nodes that one run adds get the same number, their round; those of
+// round 0 bootstrap the cluster. Unseen marks a node that replaces one of the same name and has not joined yet.
 func (p *preparation) updateNodes() error {
 	r, round := p.record, 0
 	for _, m := range r.Nodes {

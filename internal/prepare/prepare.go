@@ -147,7 +147,7 @@ func (p *preparation) createSources() error {
 func (p *preparation) collectFiles() error {
 	for _, f := range append(slices.Clone(p.Result.Nodes), p.Client) {
 		f.files, f.complete = map[string][]byte{EnvFile: f.Settings.render(f.Name)}, true
-		local := Settings{}
+		local := Settings{} // for Check: paths lead into Dir instead of Etc
 		for _, variable := range f.Settings.names() {
 			value := f.Settings[variable]
 			local[variable] = value
@@ -165,7 +165,7 @@ func (p *preparation) collectFiles() error {
 			}
 		}
 		if f == p.Client {
-			break
+			break // the checks below are for nodes
 		}
 		if err := p.collectUsers(f); err != nil {
 			return InputError{err}

@@ -37,14 +37,14 @@ var parts = []struct {
 	{"lateness", measureLateness},
 }
 
-// options holds the command line and the settings derived from it. A trial is one
-// short measurement of one server.
+// options holds the command line and the settings derived from it. A trial is one short measurement of one
+// server, and a pair is one acquire and its release.
 type options struct {
 	binary   string
 	before   string // an earlier binary, or empty
 	quick    bool
 	servers  []string      // the servers whose pairs are measured; nil: all
-	shape    string        // the only connections×depth to measure; empty: all
+	shape    string        // the only connections×pipeline depth to measure; empty: all
 	warmup   time.Duration // unmeasured start of each trial
 	duration time.Duration // measured part of each trial
 	rounds   int           // trials of each server per start
@@ -127,6 +127,7 @@ func run() error {
 	if *profiles != "" {
 		return o.withRig(func(r *rig) error { return profile(r, *loops, *profiles) })
 	}
+	// A partial run only prints, except -only with -update.
 	if *quick || *servers != "" || *shape != "" || *only != "" && !*update {
 		*docs = ""
 	}
@@ -163,7 +164,7 @@ func measure(o *options, chosen []string, docs string) error {
 		}
 		if table := all.table(); docs != "" && table != "" {
 			err := publish(docs, part.name, table)
-			if err == nil && part.name == "libraries" { // only this part publishes the versions: a run of another may find a different etcd
+			if err == nil && part.name == "libraries" { // only this part publishes the machine and versions: a run of another may find a different etcd
 				err = errors.Join(publish(docs, "machine", machine()), publishIn(filepath.Join(docs, "../../README.md"), "headlines", headlines(all)))
 			}
 			if err == nil && part.name == "failover" {

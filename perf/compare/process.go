@@ -21,7 +21,7 @@ func (r *rig) launch(name string, cmd *exec.Cmd) (*process, error) {
 	return r.startProcess(name, func() (*servertest.Process, error) { return servertest.Launch(cmd) }, (*servertest.Process).Kill)
 }
 
-// launchAt starts a server of another project.
+// launchAt starts a server of another project, which listens at addr.
 func (r *rig) launchAt(addr string, cmd *exec.Cmd) (*process, error) {
 	return r.startProcess(cmd.Args[0], func() (*servertest.Process, error) { return servertest.LaunchAt(addr, cmd) }, (*servertest.Process).Kill)
 }
@@ -41,7 +41,6 @@ func (r *rig) startProcess(name string, start func() (*servertest.Process, error
 // dataDir creates a temporary directory next to this program, because /tmp may not be on a real disk.
 func (r *rig) dataDir() (string, error) { return r.tempDir(filepath.Dir(os.Args[0]), "compare-data-") }
 
-// tempDir makes a directory that is removed with the rig.
 func (r *rig) tempDir(parent, prefix string) (dir string, err error) {
 	err = r.create(func() (_ func(), err error) {
 		dir, err = os.MkdirTemp(parent, prefix)

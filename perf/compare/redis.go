@@ -11,9 +11,9 @@ import (
 
 // setDelProtocol is the usual Redis lock, acquired by SET with NX and PX. It is released by DEL, which is
 // cheapest but does not check the owner, or by a Lua script that does.
-type setDelProtocol struct{ script string } // SHA-1 of the script; empty: DEL
+type setDelProtocol struct{ script string } // the script's SHA-1, or "load" before prepare; empty: use DEL
 
-// compareAndDelete is the release that Redis' documentation recommends.
+// compareAndDelete is the unlock script that Redis' documentation recommends.
 const compareAndDelete = `if redis.call("get",KEYS[1])==ARGV[1] then return redis.call("del",KEYS[1]) else return 0 end`
 
 func newSetDel() protocol { return &setDelProtocol{} }
@@ -43,7 +43,7 @@ func (p *setDelProtocol) appendAcquire(dst []byte, c *conn, s *slot) []byte {
 	dst = append(dst, "\r\n$8\r\n"...)
 	dst = binary.BigEndian.AppendUint64(dst, s.owner)
 	dst = append(dst, "\r\n$2\r\nNX\r\n$2\r\nPX\r\n$6\r\n"...)
-	dst = strconv.AppendInt(dst, 1000*int64(max(c.g.lease, 100)), 10) // must have six digits to match the $6 above
+	dst = strconv.AppendInt(dst, 1000*int64(max(c.g.lease, 100)), 10) // ms; must have six digits to match the $6 above
 	return append(dst, "\r\n"...)
 }
 
@@ -98,7 +98,7 @@ func parseInOrder(c *conn, b []byte, granted, released string) (used int, err er
 }
 
 // blpopProtocol builds a queueing lock from a Redis list with one element: BLPOP acquires it, and RPUSH hands
-// it over. BLPOP blocks its connection, so each slot needs its own.
+// it over. BLPOP blocks its connection, so a connection has only one slot (request in flight).
 type blpopProtocol struct{}
 
 func newBlpop() protocol { return blpopProtocol{} }
@@ -129,7 +129,7 @@ func (blpopProtocol) appendRelease(dst []byte, c *conn, s *slot) []byte {
 }
 
 func (blpopProtocol) parse(c *conn, b []byte) (used int, err error) {
-	const popped = len("*2\r\n$24\r\n") + keySize + len("\r\n$1\r\n1\r\n")
+	const popped = len("*2\r\n$24\r\n") + keySize + len("\r\n$1\r\n1\r\n") // BLPOP's reply; the key starts at byte 9
 	s := &c.slots[0]
 	switch {
 	case s.state == awaitingRelease && len(b) >= 4:

@@ -71,7 +71,7 @@ func (a adminClient) status() (ready bool, cluster *replica.Status) {
 	return err == nil, nil
 }
 
-// oldConnections counts the connections with an old or removed secret, which a reload leaves open.
+// oldConnections counts the connections whose secret is being rotated out or was removed. A reload leaves them open.
 func (a adminClient) oldConnections() int {
 	var all api.Connections
 	body, err := api.Do(context.Background(), a.addr, a.token, http.MethodGet, "/connections?limit=1", nil)
@@ -103,6 +103,7 @@ func (h *Host) changeMember(obs *observation, step plan.Step) error {
 			return false, errors.New("the node that was to ask the leader is not ready")
 		}
 		i := slices.IndexFunc(status.Members, func(other replica.Member) bool { return other.Name == m.Name })
+		// An add is done when the name is there; a removal, when it is gone or has another ID.
 		if step.Action == plan.Add && i >= 0 || step.Action == plan.Remove && (i < 0 || status.Members[i].ID != m.ID) {
 			return true, nil
 		}
@@ -111,6 +112,7 @@ func (h *Host) changeMember(obs *observation, step plan.Step) error {
 			return false, errors.New("the change has not reached this node")
 		}
 		refused, ok := errors.AsType[*api.Refusal](err)
+		// Only the leader's definite refusal ends the retries early.
 		return ok && !refused.NotLeader && !refused.Unknown && time.Since(began) > refusalRetryTimeout, err
 	})
 }

@@ -19,7 +19,7 @@ import (
 )
 
 // This file installs a bundle, the configuration files that "cluster prepare" generated for this node, in
-// /etc/ticketing.
+// /etc/ticketing. The agent (Host) is the part of "cluster apply" that runs on the node.
 
 // Root owns all installed files, and only the service's group may read them.
 const (
@@ -32,12 +32,12 @@ const (
 // and its digests and token never leave the node.
 type record struct {
 	Revision     plan.Revision `json:"revision"`
-	Bootstrapped bool          `json:"bootstrapped"`
-	Files        []string      `json:"files"` // the files that the agent has installed, and may therefore remove
+	Bootstrapped bool          `json:"bootstrapped"` // the cluster is known to exist
+	Files        []string      `json:"files"`        // the files that the agent has installed, and may therefore remove
 	Loaded       loadedFiles   `json:"loaded"`
 
-	// Fallback has the settings that the member last ran with. It is saved before a restart, and cleared once
-	// that succeeds.
+	// Fallback has the settings that the member last ran with, in case a restart fails. It is saved before the
+	// restart, and cleared once that succeeds.
 	Fallback prepare.Settings `json:"fallback,omitempty"`
 }
 
@@ -155,8 +155,8 @@ func (h *Host) install(obs *observation, settings bool) error {
 	return h.writeFiles(prepare.Etc, files)
 }
 
-// withWantedJoin adds CLUSTER_JOIN to an earlier environment file, unless the wanted settings bootstrap a
-// cluster.
+// withWantedJoin adds CLUSTER_JOIN, which forbids bootstrapping a cluster, to the installed environment file's
+// text, unless the wanted settings bootstrap one.
 func (h *Host) withWantedJoin(text []byte) []byte {
 	if h.wanted.Bootstraps() {
 		return text
@@ -174,7 +174,7 @@ func (h *Host) prune() error {
 		if err := os.Remove(inEtc(name)); err != nil && !errors.Is(err, os.ErrNotExist) {
 			return err
 		}
-		for dir := filepath.Dir(name); dir != "." && syscall.Rmdir(inEtc(dir)) == nil; {
+		for dir := filepath.Dir(name); dir != "." && syscall.Rmdir(inEtc(dir)) == nil; { // remove empty parents
 			dir = filepath.Dir(dir)
 		}
 	}

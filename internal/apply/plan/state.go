@@ -11,7 +11,7 @@ import (
 	"ticketing.example/cluster/replica"
 )
 
-// Join is the setting that keeps a node without data from bootstrapping. A member ignores it.
+// Join is the setting that keeps a node without data from bootstrapping a cluster. A member ignores it.
 const Join = "CLUSTER_JOIN"
 
 // Wanted is the cluster that a directory describes, and what the operator allows.
@@ -22,17 +22,17 @@ type Wanted struct {
 	Bootstrapped bool     // the cluster is known to exist
 
 	LocalOnly     bool // "cluster install": Nodes has only the local node, and the membership is not changed
-	NoStart       bool
-	AllowOutage   bool
-	AllowRollback bool
+	NoStart       bool // only install the files
+	AllowOutage   bool // restart a node even if quorum is lost
+	AllowRollback bool // install even over a later revision or another CA
 }
 
 // Node is a wanted member.
 type Node struct {
 	Name, Peer, Client string
 	InitialMembers     []string // the initial members that the node bootstraps the cluster with; nil if it joins
-	TakesSlot          bool     // the node serves wire protocol 3, and takes a vacant slot number when it joins
-	Readded            bool     // the node was last named without --remove, which may cancel a pending removal
+	TakesSlot          bool     // the node serves client protocol 3, and takes a vacant index in those clients' address list
+	Readded            bool     // the node is no pending replacement (--remove), so its removal may be cancelled
 	Expired            string   // the name of an expired certificate in the node's folder, if any
 }
 
@@ -60,7 +60,7 @@ type Report struct {
 
 	Disk    string `json:"disk"`     // the member ID in the data directory, if any
 	HasData bool   `json:"has_data"` // false while the node waits for its cluster, although it has an ID
-	Fresh   bool   `json:"fresh"`    // always set: otherwise apply of release 0.5.0 may remove a replacement
+	Fresh   bool   `json:"fresh"`    // always set; otherwise "cluster apply" of version 0.5.0 may remove a replacement
 
 	// OtherNode names a different node that runs on this host, or whose settings and data the host has.
 	OtherNode string `json:"other_node,omitempty"`
@@ -75,7 +75,7 @@ type Report struct {
 	Status     *replica.Status `json:"status"` // nil if the admin port does not answer
 }
 
-// Answers is what a node learned from the other nodes' peer ports during its check.
+// Answers is what a node learned from the other nodes' peer ports while checking its files.
 type Answers struct {
 	Awaited     bool `json:"awaited"`       // the cluster lists this node, and waits for it to join
 	Isolated    bool `json:"isolated"`      // no node with data answered
@@ -114,8 +114,7 @@ type planner struct {
 	// view is the best cluster status that a node reports: from a ready node if possible, and then with the
 	// highest applied index. It is nil if no node knows the members.
 	view *replica.Status
-	// viewIsCurrent is set if view is from a ready node. Only then does a missing name prove that it is no
-	// member.
+	// viewIsCurrent is set if view is from a ready node. Only then is a name that view lacks certainly no member.
 	viewIsCurrent bool
 }
 
@@ -129,6 +128,7 @@ func newPlanner(w Wanted, a Actual) *planner {
 		// A node whose disk hangs reports no index, and members without their ids.
 		knowsMembers := state.Status != nil && state.Status.Applied > 0
 		s.Bootstrapped = s.Bootstrapped || state.Bootstrapped || state.HasData || knowsMembers
+		// A ready node's status wins; between equally ready nodes, the higher applied index does.
 		if knowsMembers && (s.view == nil || state.Ready && !s.viewIsCurrent || state.Ready == s.viewIsCurrent && state.Status.Applied > s.view.Applied) {
 			s.view, s.viewIsCurrent = state.Status, state.Ready
 		}
