@@ -26,8 +26,8 @@ type Config struct {
 	// no secret, the client uses the last one and logs a warning. A pipe is read only once.
 	SecretFile string
 	// SecretFunc is like SecretFile, for a secret that is kept elsewhere. It returns what Secret would be.
-	// New calls it first; later calls run on a goroutine of their own, one at a time. A slow call serves
-	// a later connection. Close cancels the context, and does not wait for the call.
+	// New makes the first call. Later calls run one at a time on another goroutine; if one is slow, a later
+	// connection uses its result. Close cancels the context, and does not wait for the call.
 	SecretFunc func(ctx context.Context) ([]byte, error)
 	// TLS wraps the connections. Nil: plaintext. An empty ServerName is filled
 	// in from the address.

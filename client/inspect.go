@@ -21,14 +21,14 @@ type KeyInfo struct {
 	Limit        int           // smallest limit among the holders: 1 if exclusive; 0 for readers or a free key
 	LargestLimit int           // differs from Limit while limits are mixed
 	Shared       bool          // the holders are readers
-	Kept         bool          // the holders' work is done; see Keep
+	Kept         bool          // the holders' work is done, but the key stays locked; see Keep
 	Reserved     bool          // a key set that waits for another key has reserved this one; Names and Left describe that wait
-	Own          bool          // this client is one of those holders, or waits for that set
-	Paused       bool          // the server has crashed, and there may be holders that it does not know
+	Own          bool          // this client is one of the 16 oldest holders, or waits for the reserving set
+	Paused       bool          // the server has restarted after a crash, and may not know all holders
 }
 
 // Inspect returns who holds a key. It changes nothing, reveals no token, and times out after 5 s. A server of
-// 0.2.0 or older gives ErrUnsupported.
+// version 0.2.0 or older gives ErrUnsupported.
 func (c *Client) Inspect(ctx context.Context, key string) (KeyInfo, error) {
 	failed := func(err, cause error) (KeyInfo, error) {
 		return KeyInfo{}, &CallError{Op: "inspect", Key: key, Class: ClassNotExecuted, Err: err, Cause: cause}

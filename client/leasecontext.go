@@ -17,12 +17,12 @@ type leaseContext struct {
 	next   *leaseContext // link in Ticket.contexts; guarded by Ticket.mu
 	lazy   atomic.Pointer[cancelable]
 
-	renews        bool // the expiry moves, so the context has no deadline, and poll also runs at the current expiry
+	renews        bool // the lease is renewed, so the context has no deadline, and poll also runs at each expiry
 	detailedCause bool // the cause wraps ErrLeaseExpired with the reason for the loss
 }
 
-// cancelable is the standard context inside a leaseContext. It is created on first use, which short work may
-// never make.
+// cancelable is the standard context inside a leaseContext. It is created on first use, so that work that ignores
+// its context does not pay for it.
 type cancelable struct {
 	context.Context
 	cancel context.CancelCauseFunc
@@ -114,8 +114,8 @@ func (l *leaseContext) Value(key any) any {
 	return l.inner().Value(key)
 }
 
-// heldByCaller reports whether ctx derives from a ticket that conflicts with acquiring keys, so that the caller
-// would wait for itself (§8.3).
+// heldByCaller reports whether ctx derives from a held ticket that has one of the space-separated keys, while that
+// ticket or the new acquire is exclusive (limit 1). The caller would then wait for itself (§8.3).
 func (c *Client) heldByCaller(ctx context.Context, keys string, limit uint16) bool {
 	for {
 		l, ok := ctx.Value(leaseContextKey{}).(*leaseContext)
@@ -140,7 +140,7 @@ func (l *leaseContext) Err() error {
 	}
 	if l.inner().Err() == nil && !l.ticket.inLease() {
 		if deadline, _ := l.Deadline(); l.renews || time.Now().Before(deadline) {
-			l.end(l.ticket.lost()) // there is no timer, or the machine was suspended
+			l.end(l.ticket.lost()) // l has no deadline timer, or a suspension has delayed it
 		} else {
 			<-l.Done() // the timer is about to fire
 		}

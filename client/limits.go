@@ -14,7 +14,7 @@ const (
 
 	maxLongWait = codec.MaxLongWait * time.Second
 
-	maxKeep = 10 * 365 * 24 * time.Hour // the longest MAX_HOLD
+	maxKeep = 10 * 365 * 24 * time.Hour // the largest MAX_HOLD, the server's limit on a hold's total time
 
 	noMaxHold time.Duration = -1 // value of Client.maxHold for a server whose MAX_HOLD is 0
 
@@ -35,8 +35,8 @@ const (
 	stallThreshold = 50 * time.Millisecond
 	// releaseTimeout bounds a release, including reconnects and retries (§3.1).
 	releaseTimeout = 5 * time.Second
-	// drainTimeout is how long a session is still read after a failed Write. The server may have said before
-	// closing that it executed nothing.
+	// drainTimeout is how long a session is still read after a failed Write, in case the server has said that
+	// it executed nothing.
 	drainTimeout = 20 * time.Millisecond
 	// minLinger is the least time for which a half-closed session is read for late grants (§2.7). A server
 	// closes it within a round trip, but after packet loss TCP may need as long again as the loss has lasted.
@@ -47,8 +47,8 @@ const (
 	// pingAfter is how long a request waits before the server is pinged. While pings are answered, the request
 	// is slow but not lost, and is not resent.
 	pingAfter = resendAfter / 2
-	// diagnosisTimeout is the extra time that a failed wait takes to learn whether its cancels were executed,
-	// or who holds the key.
+	// diagnosisTimeout is the extra time that a failed acquire takes to learn whether the server has cancelled
+	// its attempts, or who holds the key.
 	diagnosisTimeout = time.Second
 	// storeTimeout replaces resendAfter for a lease above maxLease, which the server writes to disk first.
 	storeTimeout = 5 * time.Second
@@ -58,12 +58,11 @@ const (
 	maxExpiryMargin = 500 * time.Millisecond
 	// contextPollInterval is how often a ticket's context checks its expiry, in case the machine was suspended.
 	contextPollInterval = time.Second
-	// suspensionMin is the shortest suspension that counts. Machines take longer
-	// to suspend and resume.
+	// suspensionMin is the shortest suspension of the machine that the clock counts; less is measurement noise.
 	suspensionMin = 10 * time.Millisecond
 	// silenceCheckInterval is how often a session with calls in flight is checked for input. After
-	// silentChecksBeforeProbe without any, a server that is not being pinged is probed; after as many
-	// again, the server counts as hung (§2.12).
+	// silentChecksBeforeProbe checks without input, the server is probed, unless it is being pinged. After as many
+	// again, it counts as hung (§2.12).
 	silenceCheckInterval    = time.Second
 	silentChecksBeforeProbe = 5
 	// outlastsHang is the shortest wait that leaves time for another attempt after a hung server is detected.
@@ -82,10 +81,9 @@ const (
 	maxCompensations = 1024
 	// maxCancels bounds the cancellations that are queued or unanswered (§7.3).
 	maxCancels = 1 << 16
-	// maxAbandoned is the number of abandoned attempts at which a session without pings is retired. Each may
-	// still be granted, and delay other clients; closing the connection removes them.
-	maxAbandoned = 1024
-	// defaultSessions and maxSessions are the default and the maximum of Config.Sessions.
+	// maxAbandoned is how many acquires whose callers have left make a session without pings stop taking calls.
+	// Each may still be granted, and delay other clients; closing the connection removes them.
+	maxAbandoned    = 1024
 	defaultSessions = 2
 	maxSessions     = 1024
 	// defaultSessionCalls is how many calls one session carries, by default, before a second is opened. Calls
@@ -95,18 +93,18 @@ const (
 
 // Sizes of the session's buffers.
 const (
-	// batchFrames is how many frames one Write carries at most: enough that
-	// the system call is a small part of their cost, and few enough that the
+	// batchFrames is the most frames in one Write: enough to amortize the system call, and few enough that the
 	// buffer (at most 36 KiB) stays in the cache.
 	batchFrames = 256
-	// wakeFrames is the backlog per woken writer beyond which another writer
-	// is woken too: below it one Write for all is cheaper than two.
+	// wakeFrames is how many queued calls per woken writer goroutine it takes to wake another. Below that, one
+	// Write is cheaper than two.
 	wakeFrames = 64
-	// directBytes is the most unanswered bytes with which a caller may write directly (direct.go). Together
-	// with the largest frames, they fit the smallest send buffer.
+	// directBytes is the most bytes of unanswered requests with which a caller may write to the socket itself
+	// (direct.go). Together with the largest frames, they fit the smallest send buffer.
 	directBytes = 1024
-	// lendInterval limits direct reads: the reader goroutine takes over after a caller's Read, or a gap between
-	// calls, has lasted one to two intervals. A cancellation or a closed connection is noticed that much later.
+	// lendInterval limits how long callers read the socket themselves. The reader goroutine takes over once such
+	// a Read, or a gap between calls, has lasted one to two intervals. A cancellation or a closed connection is
+	// noticed that much later.
 	lendInterval = 2 * time.Millisecond
 	// readBuffer holds some 300 replies of usual size in one Read.
 	readBuffer = 16 << 10
@@ -118,17 +116,16 @@ const (
 	// dead host does not use up immediateTimeout.
 	connectTimeout        = 5 * time.Second
 	clusterConnectTimeout = 2 * time.Second
-	// greetingTimeout bounds the wait for the server's greeting. A server sends it
-	// as soon as it has accepted.
+	// greetingTimeout bounds the wait for the greeting, which a server sends on accepting.
 	greetingTimeout = 3 * time.Second
-	// helloTimeout bounds the wait for the answer to a hello, if a call depends on it.
+	// helloTimeout bounds the wait for the server's protocol level (hello.go), if a call depends on it.
 	helloTimeout = 3 * time.Second
 	// tlsNudgeDelay is how long a plaintext client waits for the greeting before it tests whether the server
 	// expects TLS.
 	tlsNudgeDelay = 250 * time.Millisecond
 
-	// pollInterval is the sleep between two rounds of leader polls, and the head start of each poll over the
-	// next (search.go).
+	// pollInterval is the sleep between two rounds of polls, which ask other servers whether they lead
+	// (search.go). It is also the head start of each poll over the next.
 	pollInterval = 250 * time.Millisecond
 	// maxPolls is the number of polls in flight at which the search waits. With two, one frozen address causes
 	// no delay.

@@ -25,7 +25,7 @@ func (e *MaxHoldError) Error() string {
 // Is matches ErrNoExtensions.
 func (e *MaxHoldError) Is(target error) bool { return target == ErrNoExtensions }
 
-// anyMaxHold is the requirement that every MAX_HOLD above 0 satisfies.
+// anyMaxHold, 1 ns, is the required MAX_HOLD of a call that only needs lease extensions to be enabled.
 const anyMaxHold time.Duration = 1
 
 // errMaxHoldUnknown fails a call unsent. Its caller then queries MaxHold, and submits the call again.
@@ -53,7 +53,7 @@ func (s *session) checkMaxHold(k *call) error {
 		return nil
 	}
 	maxHold := s.maxHold
-	if s.level.Load() == level0 {
+	if s.level.Load() == level0 { // the base protocol does not report MAX_HOLD
 		var known bool
 		if maxHold, known = s.c.knownMaxHold(); !k.queriedMaxHold && (!known || s.c.maxHoldOutdated.Load()) {
 			return errMaxHoldUnknown
@@ -77,8 +77,8 @@ func (s *session) firstLease(k *call) uint8 {
 	return k.leaseSeconds
 }
 
-// AtMaxHold reports whether renewals have reached the server's MAX_HOLD, so that the lease cannot be extended
-// further.
+// AtMaxHold reports whether renewals have brought the lease to within a second of the server's MAX_HOLD, so that
+// it cannot be extended further.
 func (t *Ticket) AtMaxHold() bool {
 	t.mu.Lock()
 	extended := t.renewer != nil
@@ -102,8 +102,8 @@ func (e maxHoldReached) Error() string {
 	return fmt.Sprintf("the server's MAX_HOLD of %v has ended the lock", time.Duration(e))
 }
 
-// lastMaxHold is MaxHold, but never queries a server with protocol extensions: each of its hello replies
-// updates the value.
+// lastMaxHold is MaxHold, but never queries a server with protocol extensions, which reports the value on every
+// connection.
 func (c *Client) lastMaxHold(ctx context.Context) (time.Duration, error) {
 	if maxHold, _ := c.knownMaxHold(); c.level.Load() >= level1 {
 		return maxHold, nil
@@ -181,7 +181,7 @@ func (c *Client) learnMaxHold(ctx context.Context) (time.Duration, error) {
 		switch next {
 		case "":
 			err = c.dialer.handleFailureLocked(addr, err)
-		case addr:
+		case addr: // the server redirects to itself
 			c.dialer.restoreOrderLocked(addr)
 		}
 		c.mu.Unlock()
@@ -228,7 +228,7 @@ func (c *Client) queryMaxHold(ctx context.Context, addr string) (maxHold time.Du
 			}
 			continue
 		case r.Op == codec.OpExtended:
-			return time.Duration(r.Token) * time.Second, "", nil
+			return time.Duration(r.Token) * time.Second, "", nil // this reply's token field carries MAX_HOLD
 		case r.Op == codec.OpMoved, r.Op == codec.OpLeader:
 			next = string(r.Text)
 		case r.Op == codec.OpError && string(r.Text) == codec.ReasonBadOp.String():

@@ -1,16 +1,16 @@
 package client
 
-// queue holds the calls that wait for a session's writer. It is guarded by Client.mu. Releases go first,
-// because they free keys. Calls whose caller has left (callDropped) are removed lazily.
+// queue holds the calls that wait for a connection's writer goroutine. It is guarded by Client.mu. Releases go
+// first, because they free keys. Calls whose caller has left (callDropped) are removed lazily.
 type queue struct {
 	releases     fifo // every call that is neither an acquire nor a cancel
 	cancels      fifo
 	acquires     fifo
 	dropped      int     // upper bound on the entries in state callDropped
-	nextDeadline instant // no entry's deadline is earlier; never when empty
+	nextDeadline instant // no entry's deadline is earlier; the constant never if the queue is empty
 
 	holdCancels bool // cancels must wait, because they could overtake their acquires (channels.go)
-	urgent      bool // a lease extension may be queued, which must not be delayed for batching
+	urgent      bool // releases may contain a lease extension, which must not be delayed for batching
 }
 
 func (q *queue) len() int { return q.releases.len() + q.cancels.len() + q.acquires.len() }
@@ -47,7 +47,7 @@ func (q *queue) pushFront(calls []*call) {
 	}
 }
 
-// take appends up to n calls to batch.
+// take moves up to n calls to batch, which must be empty.
 func (q *queue) take(batch []*call, n int) []*call {
 	batch = q.releases.take(batch, n)
 	q.urgent = q.urgent && q.releases.len() > 0
@@ -85,8 +85,9 @@ type fifo struct {
 func (f *fifo) len() int { return len(f.items) - f.head }
 
 func (f *fifo) push(k *call) {
+	// Compact instead of growing if most of a full slice is consumed.
 	if f.head > 32 && f.head*2 > len(f.items) && len(f.items) == cap(f.items) {
-		n := copy(f.items, f.items[f.head:]) // reuse the front instead of growing
+		n := copy(f.items, f.items[f.head:])
 		clear(f.items[n:])
 		f.items, f.head = f.items[:n], 0
 	}

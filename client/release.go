@@ -5,7 +5,7 @@ import (
 	"sync/atomic"
 )
 
-// Release releases a key whose token was kept elsewhere: in a file, or by another process. It returns nil once
+// Release releases a key whose token was stored elsewhere: in a file, or by another process. It returns nil once
 // the server confirms that the token held the key. It times out after 5 s, including reconnects and retries.
 //
 // The release is sent even if ctx is done: ctx only stops the wait for the reply. ErrNotHeld means that the
@@ -68,14 +68,14 @@ type compensations struct {
 	unsent      atomic.Int64  // outstanding, and not yet written
 }
 
-// compensate queues a compensating release. If too many are outstanding, it is dropped with a warning, and the
-// lease expires instead.
+// compensate queues a compensating release. If too many are outstanding, it warns and lets the lease expire.
 func (c *Client) compensate(key string, token uint64) {
 	c.submitCompensation(c.newCall(kindCompensation, token, key, c.now().add(releaseTimeout)))
 }
 
-// maybeResendRelease keeps resending the unanswered release of Hold or Lead in the background (§9.3). It stops
-// when the lease expires, because a new cluster may then have given the token to another holder.
+// maybeResendRelease goes on resending the unanswered release of Hold or Lead in the background (§9.3), unless
+// Keep may have left the key locked on purpose. It stops when the lease expires, because a new cluster may then
+// have given the token to another holder.
 func (t *Ticket) maybeResendRelease() {
 	t.mu.Lock()
 	unanswered := t.state == ticketDoubtfulRelease && ClassOf(t.releaseErr) == ClassIndeterminate

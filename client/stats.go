@@ -7,7 +7,7 @@ import "sync/atomic"
 type Stats struct {
 	InFlight  int // calls that may have been sent and are unanswered, without abandoned ones
 	Queued    int // calls that are certainly unsent
-	Abandoned int // attempts whose caller has left; what is still granted to them is released
+	Abandoned int // acquires whose caller has left; a late grant to one is released
 	Sessions  int // open connections
 
 	Connects  uint64 // connections that became sessions, since New
@@ -20,7 +20,7 @@ type Stats struct {
 	CompensationsDropped uint64 // such releases that were never sent, so their leases had to expire
 }
 
-// counters are the parts of Stats that nothing else needs.
+// counters are the statistics that the client tracks only for Stats.
 type counters struct {
 	connects, writes, frames, unmatched atomic.Uint64
 }

@@ -7,13 +7,13 @@ import (
 )
 
 // When a server is lost, all its clients reconnect at once, and with TLS the next server needs seconds for
-// their handshakes. A client that times out and redials only adds to that load. So for stormDuration after such
-// a loss, the client opens fewer connections and, with TLS, uses longer timeouts (§4.3).
+// their handshakes. A client that times out and redials only adds to this storm. So for stormDuration after such
+// a loss, the client opens fewer sessions (connections) and, with TLS, uses longer timeouts (§4.3).
 const (
 	stormDuration = 30 * time.Second
 
-	// stormSessionCalls is how many calls per session justify another session during a storm. That connection
-	// could displace another client's only one.
+	// stormSessionCalls is how many calls per session justify another session during a storm, when an extra
+	// connection could displace another client's only one.
 	stormSessionCalls = 8
 
 	// stormResendAfter replaces resendAfter for lease extensions of at least stormMinLease.
@@ -24,7 +24,7 @@ const (
 // reconnectStorm records the latest loss of a server that had been answering.
 type reconnectStorm struct {
 	lostAddr string
-	silent   bool // the server closed no connection, so it may be frozen
+	silent   bool // the server left the connection open, so it may be frozen
 	until    instant
 }
 
@@ -40,7 +40,8 @@ func (c *Client) inStorm() bool {
 	return last != nil && c.now() < last.until
 }
 
-// expectsDelay reports whether a slow server is more likely busy with handshakes than gone.
+// expectsDelay reports whether a slow server is more likely busy with a storm's TLS handshakes than gone. That
+// excludes the lost server, unless it is the only address and has closed its connection.
 func (c *Client) expectsDelay(addr string) bool {
 	if c.cfg.TLS == nil || !c.inStorm() {
 		return false
@@ -49,8 +50,8 @@ func (c *Client) expectsDelay(addr string) bool {
 	return addr != last.lostAddr || len(c.cfg.Addrs) == 1 && !last.silent
 }
 
-// timeoutsFor returns the timeouts for a new connection. After a server has fallen silent, addr may be another
-// name for it, so addr gets more time only as the presumed leader: a redirect named it, or it answered.
+// timeoutsFor returns the timeouts for a new connection. presumedLeader means that a redirect named addr, or that
+// addr answered. If the lost server is silent, only such an address gets more time: any other may be its alias.
 func (c *Client) timeoutsFor(addr string, presumedLeader bool) timeouts {
 	if c.expectsDelay(addr) && (presumedLeader || !c.storm.Load().silent) {
 		return timeouts{connect: connectTimeout, tls: auth.Timeout, greeting: auth.Timeout, hello: auth.Timeout}

@@ -8,14 +8,14 @@ import (
 	"ticketing.example/codec"
 )
 
-// reservedToken reports whether the protocol uses the token for probes or hellos, so that no grant has it.
+// reservedToken reports whether the protocol uses the token for its own requests, so that no grant has it.
 func reservedToken(token uint64) bool {
 	return token == 0 || token == codec.HelloToken || token == codec.Hello2Token
 }
 
-// Extend sets the lease of a token that was kept elsewhere, such as in another process: it expires no earlier
-// than lease after the call began. ErrNotHeld means that the token does not hold the key, or that the hold
-// would exceed the server's MAX_HOLD; the old lease then stands. If MAX_HOLD is 0, the error is
+// Extend sets the lease of a token that was stored elsewhere, such as in another process: it expires no earlier
+// than lease after the call began. ErrNotHeld means that the token does not hold the key, or that the hold's total
+// time would exceed the server's MAX_HOLD; the old lease then stands. If MAX_HOLD is 0, the error is
 // ErrNoExtensions.
 //
 // Extensions of one token through one client execute in the order of their calls.
@@ -28,12 +28,12 @@ func (c *Client) ExtendSet(ctx context.Context, keys []string, token uint64, lea
 	return c.ExtendWith(ctx, keys, token, lease)
 }
 
-// ExtendWith is ExtendSet with the options Limit, Shared and Name of the original acquire. A single node that
-// has crashed needs them to restore the hold as it was; Limit(1) states an exclusive lock.
+// ExtendWith is ExtendSet with the options Limit, Shared and Name of the original acquire. After a crash, a
+// standalone server needs them to restore the hold as it was. For an exclusive lock, pass Limit(1).
 func (c *Client) ExtendWith(ctx context.Context, keys []string, token uint64, lease time.Duration, opts ...Option) error {
 	set, params, err := validateKeys(keys, 0, opts, acquireFlags{})
 	if !params.limitGiven && len(keys) == 1 {
-		params.limit = 0
+		params.limit = 0 // tells the server that the limit is not stated
 	}
 	failed := func(class Class, err, cause error) error {
 		return &CallError{Op: "extend", Key: set, Class: class, Err: err, Cause: cause}
@@ -53,6 +53,7 @@ func (c *Client) ExtendWith(ctx context.Context, keys []string, token uint64, le
 		return failed(ClassNotGranted, ErrNotHeld, r.cause)
 	case r.outcome == outcomeClosed, r.outcome == outcomeRefused:
 		return failed(ClassNotExecuted, r.cause, nil)
+	// A stored maxHold of 0 means that no server has ever reported it.
 	case r.outcome == outcomeUnavailable, c.maxHold.Load() == 0 && errors.Is(r.cause, ErrNotSent):
 		return failed(ClassNotExecuted, ErrUnavailable, r.cause)
 	default:
@@ -60,9 +61,9 @@ func (c *Client) ExtendWith(ctx context.Context, keys []string, token uint64, le
 	}
 }
 
-// setLease sends an extension once no earlier extension of the hold can still execute (order.go). It succeeds
-// only when no resent copy of its own can execute either, because the holder's next extension may go through
-// another client.
+// setLease sends an extension once no earlier one of the hold can still execute (order.go). If it had to be
+// resent, it succeeds only when none of its copies can still execute either: the holder's next extension may go
+// through another client, and a late copy would undo it.
 func (c *Client) setLease(ctx context.Context, key string, token uint64, lease time.Duration, params *acquireParams) (r request) {
 	seq, before := c.seqs.begin(holdID{token, key})
 	if !c.awaitSeq(ctx, before, c.now().add(2*storeTimeout)) {

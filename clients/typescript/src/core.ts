@@ -64,7 +64,7 @@ export class Core extends Leases implements SessionHost {
 
   /** Compensations that were not sent; their leases expire. */
   dropped = 0;
-  /** A session has closed since maxHold was learnt. */
+  /** A session has closed since maxHold, the server's limit on a lock's total time, was learnt. */
   maxHoldOutdated = false;
   /** Set by abort. Nothing is sent afterwards. */
   closed = false;
@@ -77,11 +77,9 @@ export class Core extends Leases implements SessionHost {
   /** All sessions that are not closed. */
   private readonly sessions = new Set<Session>();
   private connectAt = 0;
-  /** The last generation given to a session. */
   private generation = 0;
   /** The channel of the latest current session. */
   private channel = 0;
-  /** The channels that need a takeover. */
   private readonly staleChannels = new Set<number>();
   /** Closed sessions whose keep may still arrive, and until when (§5.5). */
   private readonly broken = new Map<Session, number>();
@@ -117,7 +115,7 @@ export class Core extends Leases implements SessionHost {
 
   // Calls
 
-  /** Queue one attempt. `lease` is in seconds, `immediate` means wait 0, and `long` requires level 1. */
+  /** Queue one acquire. `lease` is in seconds; `immediate` means wait 0; a `long` wait needs protocol level 1. */
   acquire(key: string, immediate: boolean, lease: number, deadline: number, holderLimit = 1, long = false): Call {
     this.checkOpen();
     const call = new Call("acquire", codec.encodeOwner(++this.lastOwner), key, deadline);
@@ -150,7 +148,7 @@ export class Core extends Leases implements SessionHost {
     return call;
   }
 
-  /** Return a call that completes at `until`, or when the client closes. */
+  /** Return a call that completes at `until`, or on close. */
   sleep(until: number): Call {
     const call = new Call("group", "", "", until);
     this.park(call, until);
@@ -174,6 +172,7 @@ export class Core extends Leases implements SessionHost {
 
   private checkCancelWaits(now: number): void {
     const unsent = [...this.queue].some((call) => call.kind === "compensation");
+    // Keys whose abandoned acquires a half-close or cancel will settle.
     const undecided = new Set(
       [...this.sessions].flatMap((session) =>
         session.lingering || session.hasLevel1 ? [...session.abandoned.values()] : [],
@@ -235,7 +234,7 @@ export class Core extends Leases implements SessionHost {
   explainLoss(lease: Lease, now: number): string {
     this.noteStall(lease, now);
     const outage = this.current?.responsive ? undefined : (this.route.mismatch ?? this.route.error);
-    if (lease.lossNote === FREED_NOTE || lease.maxExpiry === 0) return lease.lossNote;
+    if (lease.lossNote === FREED_NOTE || lease.maxExpiry === 0) return lease.lossNote; // 0: never renewed
     return lease.lossNote + (this.closing ? "; the client is closed" : outage ? `; ${outage.message}` : "");
   }
 
@@ -277,6 +276,7 @@ export class Core extends Leases implements SessionHost {
     this.closing = true;
     this.scheduledLeases.clear();
     for (const call of this.queue) {
+      // Releases, keeps and cancels stay queued, except background ones.
       if (!isUnexecutedIfQueued(call) && !call.renewedLease && call.keepAliveUntil > 0) continue;
       this.queue.delete(call);
       this.complete(call, new ClientClosedError("the client was closed"));
@@ -372,7 +372,7 @@ export class Core extends Leases implements SessionHost {
     return [...this.sessions, ...this.broken.keys()].some((session) => session !== own && session.mayShorten(call));
   }
 
-  /** Resend a call at `until`, or once no late copy can undo it. At its deadline, call.error is its outcome. */
+  /** Resend a call at `until`, or later if hasLateCopy is true. At its deadline, call.error is its outcome. */
   park(call: Call, until: number): void {
     call.replyDeadline = Math.min(until, call.deadline);
     this.parked.add(call);
@@ -482,7 +482,7 @@ export class Core extends Leases implements SessionHost {
     }
     this.route.maybeResetBackoff(now - this.connectAt);
     const { target } = this.route;
-    // While another server is silent, dial a leader poll (search.ts): it can take over that session's channel.
+    // While another server is silent, dial a poll (search.ts), which takes over a channel only if it finds the leader.
     const isPoll = [...this.sessions].some((one) => one.retiredForSilence && one.address !== target);
     const session = this.search.pollForCalls() ?? this.dial(target, now, isPoll);
     session.presumedLeader ||= this.route.targetIsPresumedLeader;
@@ -501,7 +501,7 @@ export class Core extends Leases implements SessionHost {
     session.isPoll = isPoll;
     session.lastReadAt = now;
     session.failedPeer = this.route.failedPeers.get(address);
-    session.channel = isPoll ? session.generation : this.nextChannel();
+    session.channel = isPoll ? session.generation : this.nextChannel(); // a generation is unused as a channel
     this.sessions.add(session);
     this.changed.push(session);
     this.scheduleTick(session.deadline);
@@ -521,13 +521,14 @@ export class Core extends Leases implements SessionHost {
 
   /** Close a session whose deadline has passed. If its server may just be busy, keep it as a leader poll (§4.3). */
   handleSessionTimeout(session: Session, now: number): void {
-    const delaysExit = !session.tcpConnected && !this.busy;
+    const delaysExit = !session.tcpConnected && !this.busy; // a pending connect would keep an idle process alive
     if (delaysExit || !this.search.mayWait(session, now)) {
       this.closeSession(session, session.timeoutError(), now);
       return;
     }
     session.deadline = now + CLUSTER_CONNECT_TIMEOUT;
     this.scheduleTick(session.deadline);
+    // Try the next address, unless this is the presumed leader or another poll is open.
     if (session === this.current && !session.presumedLeader && this.search.polls.every((one) => one === session)) {
       session.isPoll = true;
       this.route.handleFailure(session.timeoutError(), session.peer);
@@ -615,6 +616,7 @@ export class Core extends Leases implements SessionHost {
       session.retiredForSilence = false;
       this.maybeReinstate(session, now);
     }
+    // Close the current session only if the client is closing, or to drop abandoned acquires.
     if (session !== this.current || ((this.closing || session.abandoned.size > 0) && this.queue.size === 0)) {
       this.closeIfIdle(session, now);
     }
@@ -694,7 +696,7 @@ export class Core extends Leases implements SessionHost {
     this.connectAt = now + this.route.backoff();
   }
 
-  /** Close a session on which no caller waits. If a late grant may arrive, half-close it and let it linger. */
+  /** Close a session on which no caller waits. If a late grant may arrive, half-close it and read on (linger). */
   private closeIfIdle(session: Session, now: number): void {
     if (session.busy || session.isPoll || session.takeoverOnly || session.closed || !session.open) return;
     // This session will send the queued cancels.
@@ -702,7 +704,7 @@ export class Core extends Leases implements SessionHost {
     if (session === this.current) this.retireCurrent(now);
     this.markStale(session, now);
     if (session.abandoned.size === 0) {
-      if (session.resendables.size === 0) this.discard(session); // otherwise it stays open for its tombstones
+      if (session.resendables.size === 0) this.discard(session); // else it stays open for an abandoned extension
       return;
     }
     session.lingering = session.halfClose = true; // the half-close makes the server drop the session's waiters
@@ -725,7 +727,7 @@ export class Core extends Leases implements SessionHost {
     if (!session.lingering) this.maxHoldOutdated = true; // the server may have been restarted with another MAX_HOLD
     this.discard(session);
     const mayDeliver = session.level === 2 && !how.unexecuted && !session.takeoverDone;
-    // Longer keeps wait for a takeover (§5.5).
+    // An unanswered keep may still execute, so a longer one must wait for a takeover (§5.5).
     if (mayDeliver && session.hasUnansweredKeep) this.broken.set(session, now + TOMBSTONE_TTL);
     this.markStale(session, now);
     if (session.dnsFailure && !session.responsive) {

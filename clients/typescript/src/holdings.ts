@@ -1,10 +1,10 @@
 /** An index of the leases that the callers of one client hold. */
 import type { Lease } from "./state.js";
 
-/** Maps each key to its leases. A lease on a key set, whose keys are joined by spaces, is under each key. */
+/** Maps each key to its leases. A lease on several keys (a set, joined by spaces) is listed under each. */
 export class Holdings {
   private readonly byKey = new Map<string, Set<Lease>>();
-  /** Additions left until expired leases, which may never be released, are removed. */
+  /** Calls of add left until the next sweep for expired leases, which their holders may never release. */
   private untilPrune = 0;
 
   add(lease: Lease, now: number): void {
@@ -28,7 +28,7 @@ export class Holdings {
     return false;
   }
 
-  /** Return the leases that hold any key of this set. */
+  /** Return the unexpired leases on any of the space-separated keys. */
   of(keys: string, now: number): Lease[] {
     return keysOf(keys).flatMap((key) => [...(this.byKey.get(key) ?? [])].filter((lease) => now < lease.expiry));
   }

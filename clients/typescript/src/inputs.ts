@@ -5,19 +5,20 @@ import { encodeText, MAX_KEY, SHARED } from "./codec.js";
 import { InvalidInputError } from "./errors.js";
 import type { HoldOptions, WorkOptions } from "./options.js";
 
+// The limits on durations are in milliseconds.
 export const MAX_WAIT = 255_000;
 export const MAX_LONG_WAIT = 86_400_000;
-const MAX_SET = 16;
+const MAX_SET = 16; // keys
 export const MAX_LEASE = 250_000;
 const MAX_SLOTS = 64;
-const MAX_NAME = 96;
-/** The longest MAX_HOLD. */
+const MAX_NAME = 96; // bytes
+/** 10 years: the longest that a server lets a key stay locked. */
 const MAX_KEEP = 87_600 * 3_600_000;
 
 const ANY_TEXT = "; key(text) makes a key of any text";
 const LONG_JOB = "; hold() keeps a lock for as long as the work takes";
 
-/** Return the key in its wire format. */
+/** Return the key in its wire format: one character per UTF-8 byte. */
 export function checkKey(key: string): string {
   if (typeof key !== "string") throw new InvalidInputError(`key is a ${typeof key}, want a string`);
   if (key.length <= MAX_KEY && /^[!-~]+$/.test(key)) return key; // most are ASCII
@@ -94,16 +95,17 @@ export interface AcquireParams {
   /** Whole seconds, rounded up, as is the lease. */
   wait: number;
   lease: number;
+  /** The lease is renewed automatically. */
   extend: boolean;
   /** Milliseconds after the grant for which the key stays locked if the work succeeds. */
   keep: number;
   /** The size of a semaphore of the keys key/1, key/2... 0 locks the key itself. */
   slots: number;
   isLead: boolean;
-  /** 1 is exclusive, and SHARED is a reader. */
+  /** The maximum number of holders: 1 is exclusive, and SHARED is a reader. */
   holderLimit: number;
   isHold: boolean;
-  /** An attempt whose outcome is lost is followed by another (§8.4). */
+  /** An acquire whose outcome is unknown, as after a lost connection, is repeated (§8.4). */
   survives: boolean;
   /** The holder's name; empty means the client's name. */
   name: string;
@@ -116,7 +118,7 @@ export function checkParams(options: WorkOptions, isHold = false): AcquireParams
   if (signal && !signal.addEventListener) throw new InvalidInputError("signal must be an AbortSignal");
   checkFlag("extend", extend);
   checkKeep(keepMs);
-  // A caller that waits longer than keepMs would do the work again.
+  // A caller that waits longer than keepMs would do the work again, so the default is a third of it, up to 30 s.
   const { waitMs = keepMs > 0 ? Math.min(30, Math.floor(keepMs / 3000)) * 1000 : 30_000 } = options;
   if (isHold) checkDuration("waitMs", waitMs, MAX_LONG_WAIT);
   else checkDuration("waitMs", waitMs, MAX_WAIT, "; hold() and longWaitMs wait up to 24 h");

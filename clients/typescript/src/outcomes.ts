@@ -1,7 +1,8 @@
 /**
  * Turns a reply into the outcome of the call that it answers: a result, an error, or a retry.
  *
- * A *keep* is a ticket's last lease extension; unlike a renewal, it has no renewedLease. § cites client-rules.md.
+ * A *keep* is a ticket's last lease extension; unlike a renewal, it has no renewedLease. A *copy* is one transmission
+ * of a call. MAX_HOLD is the server's limit on a lock's total time. § cites client-rules.md.
  */
 import * as codec from "./codec.js";
 import type { Connection } from "./connection.js";
@@ -54,15 +55,16 @@ export function completeResendable(
   call.token = reply.token;
   call.confirmed = reply.op !== "N";
   if (call.kind === "cancel") {
-    // The cancel is unconfirmed if it may have overtaken its acquire: same server, but another connection's channel.
+    // On the same server, a cancel may have overtaken an acquire that was sent on another channel (see core.ts).
     call.confirmed = call.sentOn?.address !== session.address || call.sentOn.channel === session.channel;
     core.complete(call);
   } else if (call.confirmed && call.racesLateCopy) {
+    // A shorter extension in flight elsewhere may undo this keep, so resend it afterwards.
     call.resent = true;
     call.error = new IndeterminateError("an earlier extension is unanswered, and may still shorten the lease");
     core.park(call, now);
   } else if (call.confirmed || (call.resent && now < call.expiry)) {
-    core.complete(call); // after N, an earlier copy has probably released it (§3.2)
+    core.complete(call); // a resent release that gets N within the lease: an earlier copy probably succeeded (§3.2)
   } else if (call.kind === "extend" && session.level < 2 && now + call.seconds * SECOND > call.maxExpiry) {
     handleAboveMaxHold(core, session, call, now); // N may only mean that MAX_HOLD is reached (§5.3)
   } else {
@@ -96,8 +98,8 @@ export function completeRefused(core: Completer, session: Connection, call: Call
 
 /** Handle an extension that was refused, probably because it would exceed the server's MAX_HOLD. */
 function handleAboveMaxHold(core: Completer, session: Connection, call: Call, now: number): void {
-  const shorter = call.seconds - 1 - Math.floor((now - call.sentAt) / SECOND);
-  if (now + call.seconds * SECOND <= call.maxExpiry) {
+  const shorter = call.seconds - 1 - Math.floor((now - call.sentAt) / SECOND); // expires up to a second earlier
+  if (now + call.seconds * SECOND <= call.maxExpiry) { // within the known MAX_HOLD, so that was lowered
     core.complete(call, new NoExtensionsError(`the server's MAX_HOLD is ${session.maxHold / SECOND} s now`));
   } else if (!call.renewedLease && shorter > 0) {
     call.seconds = shorter; // a keep takes what MAX_HOLD still allows

@@ -5,7 +5,7 @@ import { type Call, SECOND } from "./state.js";
 
 /**
  * Encode an acquire. `wait` is in milliseconds; below level 2 it must be whole seconds. A call that may be retried
- * (`survives`) uses the newest frame. At level 2, a retry reports how long it has waited.
+ * (`survives`) uses the server's newest frame. At level 2, a retry reports how long it has waited, to keep its place.
  */
 export function acquireRequest(call: Call, wait: number, level: number, now: number): string {
   if (level === 2 && (call.survives || call.isRetry)) {
@@ -24,6 +24,7 @@ export function resendableRequest(call: Call, level: number): string {
   if (call.kind === "inspect") return codec.inspectFrame(call.id, call.key);
   if (call.kind !== "extend" && call.kind !== "maxHold") return codec.releaseFrame(call.id, call.key);
   if (level === 0) return codec.extendFrame(call.id, call.seconds, call.key);
+  // Only level 2 has RENEW, which never shortens a lease. KEEP is a ticket's last extension, after its work.
   const renew = level === 2 ? codec.RENEW : codec.SET;
   return codec.extendWithFrame(
     call.id,

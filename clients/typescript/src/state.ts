@@ -3,13 +3,13 @@
  *
  * A *keep* is a ticket's last lease extension, which leaves the key locked for a set time. A *job* is work that the
  * client runs under a lock. A *session* is one connection; core.ts explains its *channel*, and session.ts its *probes*
- * and *pings*.
+ * and *pings*. Protocol *levels* 1 and 2 are optional additions to the base protocol.
  */
 import type { TicketingError } from "./errors.js";
 
 export const SECOND = 1000;
 export const RELEASE_TIMEOUT = 5 * SECOND; // the total time of a release, with resends (§3.1)
-/** Also the server's limit for a handshake (protocol.md §8.5). */
+/** Equals the server's limit for a handshake (protocol.md §8.5). */
 export const HANDSHAKE_TIMEOUT = 10 * SECOND;
 /** The time before an unanswered release is resent. It doubles with each resend (§3.4). */
 export const RESEND_AFTER = SECOND;
@@ -46,7 +46,7 @@ export class Call {
   replyDeadline = 0;
   completed = false;
   error: TicketingError | undefined;
-  /** 1 is exclusive; extensions repeat their acquire's limit. */
+  /** The maximum number of holders; 1 is exclusive. Extensions repeat their acquire's limit. */
   holderLimit = 1;
   /** The holder's name. Empty means the client's name. */
   name = "";
@@ -66,7 +66,7 @@ export class Call {
   immediate = false;
   /** The call was given extra time once, after the process stalled. */
   stallGraceUsed = false;
-  /** The send time, also of other calls. Answered probes advance it. A lease starts no earlier (§2.11). */
+  /** When the call (of any kind) was sent. A lease starts no earlier; answered probes advance this (§2.11). */
   sentAt = 0;
   /** When to send the next probe. */
   probeAt = Infinity;
@@ -106,7 +106,7 @@ export class Call {
   renewedLease: Lease | undefined;
   /** When the session was last pinged for this call (§7.8). */
   pingedAt = 0;
-  /** When this keep was sent, a late copy (a shorter extension) was in flight elsewhere (§5.5). */
+  /** When this keep was sent, a shorter extension that could undo it was in flight on another session (§5.5). */
   racesLateCopy = false;
 
   constructor(
@@ -128,7 +128,6 @@ export class Call {
 /** The client's record of a grant. A ticket is its public view. */
 export class Lease {
   holderLimit = 1;
-  /** The holder's name, as in Call. */
   name = "";
   /** Never later than the server's expiry. 0 once the lock is lost. */
   expiry: number;

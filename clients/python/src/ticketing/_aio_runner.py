@@ -29,11 +29,11 @@ class AsyncRunner(BaseRunner):
         super().__init__(core, resolver)
         self._loop: asyncio.AbstractEventLoop | None = None  # set when it is first used
         self._turn_scheduled = False
-        self._last_turn_completed_one = False  # if so, no other task is likely to add a request to the next packet
+        self._last_turn_completed_one = False  # exactly one call; then batching is unlikely to pay
         self._timer: Timer | None = None
         self._timer_at = NEVER
         self._dials: set[asyncio.Task[None]] = set()
-        self._drained: asyncio.Future[None] | None = None  # close waits on this for the last releases and blocks
+        self._drained: asyncio.Future[None] | None = None  # close waits on this for releases and `with` blocks
         self._closer: object = None  # the task that called close
 
     async def drive(self, steps: Steps[_Result]) -> _Result:
@@ -83,7 +83,7 @@ class AsyncRunner(BaseRunner):
         return loop
 
     async def wait_completed(self, call: Call, loop: asyncio.AbstractEventLoop, at_once: bool = True) -> None:
-        """Wait until the call completes. Several tasks may wait for one call."""
+        """Wait until the call completes; several tasks may. With `at_once`, a lone call is sent without batching."""
         if call.completed:
             return
         future = loop.create_future()  # one per task, so that a cancellation affects no other task
@@ -148,7 +148,7 @@ class AsyncRunner(BaseRunner):
 
     def _apply(self, session: Session, loop: asyncio.AbstractEventLoop) -> None:
         """Dial, write to or close the session's connection, as its state requires."""
-        connection = session.transport
+        connection = session.transport  # None, then the dial task, then a _Connection
         if isinstance(connection, _Connection):
             transport = connection.transport
             if session.closed:
@@ -178,7 +178,7 @@ class AsyncRunner(BaseRunner):
 
 
 async def _refresh_secret(secrets: Secrets) -> None:
-    if (read := secrets.refresh()) is not None:
+    if (read := secrets.refresh()) is not None:  # a future, and the seconds to wait for it
         try:
             await asyncio.wait_for(asyncio.wrap_future(read[0]), read[1])
         except asyncio.TimeoutError:
@@ -195,7 +195,7 @@ async def _connect(session: Session, resolver: Resolver, loop: asyncio.AbstractE
             raise
         found, session.dns_failure = unknown.previous, str(unknown)
     session.resolving = False
-    for i, (*kind, _, address) in enumerate(start_after(found, session.failed_peer)):
+    for i, (*kind, _, address) in enumerate(start_after(found, session.failed_peer)):  # kind: family, type, protocol
         session.peer = address
         last = i == len(found) - 1  # the last address is tried until the session is closed
         timeout = None if last else session.dial_timeout(len(found) - i, clock())

@@ -1,7 +1,7 @@
 """Decides which servers to poll for a lost leader's successor, and for how long (client-rules.md §2.13, §4.3).
 
-A *poll* is a session (a connection) that sends only the first of the handshake's two hellos. Only a leader answers that
-hello, and it displaces no older connection. The poll that finds the leader sends the second hello, and takes calls.
+A *poll* is a session (a connection) that sends only the first of the handshake's two hellos. Only a leader answers it.
+The second hello can close an older connection, so only the poll that finds the leader sends it, and takes calls.
 
 All clients of a lost leader reconnect at once, and each costs a node a TLS handshake. In this reconnect storm, a busy
 node looks like a frozen one. Redialling a busy node adds to its load; waiting for a frozen one loses time. So the
@@ -47,7 +47,7 @@ class LeaderSearch:
 
     def may_wait(self, session: Session, now: int) -> bool:
         """Tell whether a session stays open although its handshake is overdue."""
-        if session.lingering or now >= session.last_read_at + HANDSHAKE_TIMEOUT:
+        if session.lingering or now >= session.last_read_at + HANDSHAKE_TIMEOUT:  # lingering: half-closed
             return False
         return self._is_one_node(session) and self.expects_delay(session.address, now)
 
@@ -60,7 +60,7 @@ class LeaderSearch:
         return [session for session in self._sessions if session.is_poll]
 
     def _awaited_poll(self) -> Session | None:
-        """Return the poll to wait for, or None if another one may be dialled."""
+        """Return the poll to wait for instead of dialling: that of the presumed leader, or any one at _MAX_POLLS."""
         polls = self.polls
         return next((one for one in polls if one.presumed_leader), polls[0] if len(polls) >= _MAX_POLLS else None)
 
@@ -68,6 +68,7 @@ class LeaderSearch:
         """Return the address to poll while callers wait on a silent session, or None to wait for the open polls."""
         if self._awaited_poll() is not None:
             return None
+        # Skip the nodes whose hellos are still unanswered.
         asked = {
             session.address for session in self._sessions if session.has_level1 is None and self._is_one_node(session)
         }
@@ -81,6 +82,7 @@ class LeaderSearch:
         """Return the poll that queued calls should wait for, or None if they need a new session."""
         route = self._route
         poll = next((one for one in self.polls if one.address == route.target), None)
+        # Another address's poll will do, unless the target (the next address to dial) is the presumed or lost leader.
         if poll is None and not route.target_is_presumed_leader and route.target != self._lost_address:
             poll = self._awaited_poll()
         return poll if poll is not None and self._is_one_node(poll) else None

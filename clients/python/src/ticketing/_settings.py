@@ -29,7 +29,7 @@ class Settings:
         self._secrets = secret if isinstance(secret, Secrets) else Secrets(secret)
         self._context = _read_tls(tls)
         self._name = "" if name is None else check_name(name)
-        self._given = self._secrets, tls, name
+        self._given = self._secrets, tls, name  # for pickling
 
     def core(self, addresses: list[str] | None = None) -> Core:
         hello = hello_frame(os.urandom(16), self._name or _default_name())
@@ -67,7 +67,7 @@ def _read_addresses(given: Iterable[Addresses]) -> list[str]:
 
 
 def _is_certificate(block: str) -> bool:
-    """Detect a damaged PEM block, to skip it as the ticketing command does. OpenSSL would refuse the whole file."""
+    """Tell whether a PEM block is intact. OpenSSL would refuse the whole file for one damaged block."""
     try:
         ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT).load_verify_locations(cadata=block)
     except (ssl.SSLError, ValueError):
@@ -81,12 +81,13 @@ def _read_tls(tls: TlsSetting) -> ssl.SSLContext | None:
     if tls is True:
         return ssl.create_default_context()
     if isinstance(tls, (str, os.PathLike)):
+        # Concatenated files may contain byte order marks, or lack a newline between blocks.
         text = decode_text(Path(tls).read_bytes()).decode(errors="replace").replace("\ufeff", "\n")
         pem = text.replace("----------BEGIN", "-----\n-----BEGIN").encode("ascii", "replace").decode()
         if "-----BEGIN" not in pem:  # without any, the CAs of the system would be trusted
             raise ValueError(f"tls: {os.fspath(tls)!r} has no certificate in PEM")
         blocks = filter(_is_certificate, re.split("(?m)^(?=-----BEGIN)", pem))
-        return ssl.create_default_context(cadata="".join(blocks) or pem)
+        return ssl.create_default_context(cadata="".join(blocks) or pem)  # if all are damaged, let OpenSSL raise
     if not hasattr(tls, "wrap_bio"):
         raise TypeError(f"tls is a {type(tls).__name__}, must be True, the path of a CA file or an SSLContext")
     return tls

@@ -27,7 +27,7 @@ class Runtime:
         self.lock: Callable[[], threading.Lock] = threading.Lock
         self.select: ModuleType = select
         self.main = threading.main_thread().ident or -1  # the thread that runs signal handlers; -1 with greenlets
-        if not socket.socket.__module__.startswith("socket"):
+        if not socket.socket.__module__.startswith("socket"):  # monkey-patched
             self.main = -1
         if socket.socket.__module__.startswith("gevent"):  # threading and select may be left unpatched
             thread = importlib.import_module("gevent.thread")
@@ -43,7 +43,7 @@ class Dependents:
     """
 
     def __init__(self) -> None:
-        self.alive: set[weakref.ref[_ThreadMarker]] = set()  # one entry for each such thread
+        self.alive: set[weakref.ref[_ThreadMarker]] = set()  # the live threads, besides main, that used the client
         self._local = threading.local()
         self._has_other_tickets = False  # sampled at the main thread's last call
         self._may_have_handlers = True
@@ -51,6 +51,7 @@ class Dependents:
     def update_main_exclusion(self, has_other_tickets: bool) -> bool:
         """Recompute and return main_excluded. Only the main thread calls this, and only it can set a handler."""
         self._has_other_tickets = has_other_tickets
+        # Without dependents, skip the scan and assume handlers.
         self._may_have_handlers = not (self.alive or has_other_tickets) or _has_handlers()
         return self.main_excluded
 
@@ -80,7 +81,7 @@ class _ThreadMarker:
 
 
 class Waker:
-    """A one-shot event that wakes a thread: its call is completed, or it must become the reader."""
+    """A one-shot event that wakes a thread: its call is completed, or it must take over reading the sockets."""
 
     __slots__ = ("_lock", "signalled", "thread")
 
@@ -107,7 +108,7 @@ class Waker:
 
 
 class Mutex:
-    """The runner's lock. A thread that leaves it then sends the queued output, and runs deferred work."""
+    """The runner's lock. A thread that leaves it sends the queued output, and runs actions that others deferred."""
 
     def __init__(
         self, runtime: Runtime, send: Callable[[], None], run_deferred: Callable[[], None], recover: Callable[[], None]
@@ -124,7 +125,7 @@ class Mutex:
         self.lock.acquire()
 
     def __exit__(self, kind: type[BaseException] | None, *_: object) -> None:
-        if kind is not None and not issubclass(kind, (StopIteration, TicketingError)):
+        if kind is not None and not issubclass(kind, (StopIteration, TicketingError)):  # an unexpected exception
             self._recover()  # before another thread sees the half-updated state
         self.lock.release()
         self._send()

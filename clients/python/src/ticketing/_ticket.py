@@ -1,6 +1,7 @@
 """The parts of tickets and ``with`` blocks that the asyncio and threaded clients share.
 
-To *keep* a key is to leave it locked for a set time instead of releasing it. § cites client-rules.md.
+To *keep* a key is to leave it locked for a set time instead of releasing it. A *hold* is a block of hold(). MAX_HOLD is
+the server's limit on a lock's total time. § cites client-rules.md.
 """
 
 from __future__ import annotations
@@ -126,7 +127,7 @@ class BaseTicket:
             return "keep"
         if self._lease.state is State.KEEPING:  # no caller waits for this keep now, so renewals must not resume
             self._lease.in_block = False
-        doubtful = self._lease.state is State.DOUBTFUL_RELEASE
+        doubtful = self._lease.state is State.DOUBTFUL_RELEASE  # an earlier release got no reply
         return "release" if doubtful or self._unreleased else None
 
     def _release_in_background(self, core: Core) -> None:
@@ -166,8 +167,8 @@ def abandon_tickets(core: Core, tickets: Sequence[BaseTicket], keeps: bool) -> N
             ticket._release_in_background(core)
 
 
-# The tickets of the enclosing holds. A pool may run unrelated blocks on one thread, and a new task inherits its
-# parent's context, so a hold is nested only if both context and caller match.
+# The tickets of the enclosing holds. Pool threads run unrelated blocks, and a new task inherits its parent's context,
+# so a hold is nested only if it also runs in the thread or task (`caller`) that acquired the ticket.
 _enclosing: ContextVar[tuple[BaseTicket, ...]] = ContextVar("ticketing", default=())
 
 
@@ -186,7 +187,7 @@ def end_block(tickets: Sequence[BaseTicket]) -> None:
 
 
 def check_nesting(client: object, keys: bytes, terms: Terms, caller: object) -> None:
-    """Raise an error if a hold would wait for one that encloses it (§8.3)."""
+    """Raise an error if an enclosing hold has one of the keys, and either hold is exclusive: limit 1 (§8.3)."""
     for outer in _enclosing.get():
         lease = outer._lease
         if lease.block_ended or outer._client is not client:
@@ -204,6 +205,7 @@ def check_work(work: object) -> None:
 
 def check_max_hold(max_hold: int, terms: Terms) -> None:
     """Raise an error before the work begins if the server's MAX_HOLD is too small for this lock."""
+    # lead() works without renewals. Except in hold(), a keep up to MAX_LEASE is covered by the lease itself.
     if terms.extend and not terms.leads and max_hold == 0:
         raise NoExtensionsError(describe_max_hold(0) + ": set it, such as MAX_HOLD=24h, or use lock() with a budget")
     if terms.keep > max_hold and (terms.holds or terms.keep > MAX_LEASE):

@@ -1,7 +1,8 @@
 """The part of the core (_core.py) that moves a ticket through its states (client-rules.md §9.1).
 
 A holder finishes with a release, or with a *keep*: a last extension that leaves the key locked for a set time. The
-state follows the outcome of that call, whether or not its caller still waits.
+state follows the outcome of that call, whether or not its caller still waits, and is *doubtful* without a reply.
+MAX_HOLD is the server's limit, in seconds, on a lock's total time.
 """
 
 from __future__ import annotations
@@ -15,7 +16,7 @@ from ._state import FREED_NOTE, NEVER, RELEASE_STATES, RELIED_ON, Call, Lease, S
 
 
 def is_lost(lease: Lease, now: int) -> bool:
-    """Tell whether the lock is lost. Thread-safe. An expiry is latched, so that no late reply revives the lease."""
+    """Tell whether the lock is lost. Thread-safe. Sets a passed expiry to 0, so that no late reply revives it."""
     if lease.state in RELIED_ON and now >= lease.expiry:
         lease.expiry = 0
         return True
@@ -41,7 +42,7 @@ class TicketTransitions(Leases):
     def explain_loss(self, lease: Lease, now: int) -> str: ...
 
     def release_lease(self, lease: Lease, now: int) -> Call:
-        """Return the previous release, or start a new one if there is none or it failed without a definite outcome."""
+        """Return the previous release, unless there is none or it failed without a definite outcome: then start one."""
         call = lease.last_release
         if call is not None and (call.error is None or isinstance(call.error, NotHeldError)):
             return call
@@ -49,7 +50,7 @@ class TicketTransitions(Leases):
             self.check_open()
         resent, lost = lease.state in RELEASE_STATES, is_lost(lease, now)
         note = self.explain_loss(lease, now) if lost else lease.loss_note or FREED_NOTE
-        lease.resends_release &= resent or lease.state is State.HELD  # never resend for a key that may be kept
+        lease.resends_release &= resent or lease.state is State.HELD  # resend in the background only if not kept
         lease.state = State.LOST if lost else State.RELEASING
         self.forget(lease)
         call = lease.last_release = self.release(lease.key, lease.token, lease.expiry, resent, now, lease)
@@ -63,7 +64,7 @@ class TicketTransitions(Leases):
         """
         duration = round(seconds * SECOND)
         until = lease.received_at + duration  # counted from the reply, so that the key is never freed too early
-        if until <= now:
+        if until <= now:  # the time is over: release, which counts as the keep unless already lost or released
             completes = lease.state not in RELEASE_STATES and not is_lost(lease, now)
             release = self.release_lease(lease, now)
             release.kept_until = until if completes else 0
@@ -75,6 +76,7 @@ class TicketTransitions(Leases):
             raise NotHeldError("the lease has expired" + self.explain_loss(lease, now))
         if seconds > max_hold and lease.granted_after + duration > lease.expiry:
             raise NoExtensionsError(f"the key cannot stay locked for {seconds:g} s: {describe_max_hold(max_hold)}")
+        # The seconds to ask for: the time left, rounded up, but no more than MAX_HOLD still allows.
         whole = min(-(-(until - now) // SECOND), (lease.received_at + max_hold * SECOND - now) // SECOND)
         # If MAX_HOLD allows no extension, the current lease suffices: release the key when the time is over.
         if seconds > max_hold or whole == 0:
@@ -83,7 +85,7 @@ class TicketTransitions(Leases):
             return None
         call = self._new_extension(lease, whole, now)
         call.max_expiry, call.ticket_lease, call.kept_until = lease.granted_after + max_hold * SECOND, lease, until
-        if by_work and self.is_renewing(lease):
+        if by_work and self.is_renewing(lease):  # retry only while a third of the lease is left
             call.resumes_renewals, call.retry_until = True, lease.expiry - lease.seconds * SECOND // 3
         self._submit(call)
         self.stop_renewing(lease)
@@ -110,7 +112,7 @@ class TicketTransitions(Leases):
         elif call.error is None or isinstance(call.error, IndeterminateError):
             certain = call.error is None or lease.state is State.KEPT
             self._mark_kept(lease, call.kept_until, State.KEPT if certain else State.DOUBTFUL_KEEP)
-        elif lease.state is State.KEEPING:
+        elif lease.state is State.KEEPING:  # the keep was refused
             lease.state = State.HELD
             if call.resumes_renewals and lease.in_block:
                 # A queued renewal may have been dropped for the keep, so schedule another.

@@ -9,16 +9,16 @@ import java.util.Map;
 import java.util.TreeMap;
 
 /**
- * Finds the leader and connects to it (§4). Its thread runs while the engine needs a session and has none, or only a
- * silent one (see {@link Session}). It follows redirects, and otherwise dials the configured addresses round robin,
- * with exponential backoff between rounds. A connection that completes the handshake goes to Engine.adopt.
+ * Finds the leader and connects to it (§4). Its thread runs while the engine needs a {@link Session} and has none, or
+ * only one that has stopped answering (is silent). It follows redirects, and otherwise dials the configured addresses
+ * in rounds, with exponential backoff between rounds. A connection that completes the handshake goes to Engine.adopt.
  */
 final class Connector {
   private static final int TIMEOUT_MILLIS = 3000;
-  private static final int SILENT_TIMEOUT_MILLIS = 500;
+  private static final int SILENT_TIMEOUT_MILLIS = 500; // for redialling a silent server
   private static final int REDIRECTS_WITHOUT_BACKOFF = 3;
-  private static final int ELECTION_ROUNDS = 30;
-  private static final int MISMATCH_ROUNDS = 6;
+  private static final int ELECTION_ROUNDS = 30; // rounds with a short backoff during an election
+  private static final int MISMATCH_ROUNDS = 6; // see MismatchStreak and handleFailure
   private static final long BACKOFF_RESET_DELAY = 2000 * MILLISECOND; // an idle time this long resets the backoff
 
   private final Engine engine;
@@ -31,7 +31,7 @@ final class Connector {
   private String problem = "no server has answered yet";
   private Thread thread;
   private Connection opening;
-  private String leaderAddress; // the address to dial next, or null
+  private String leaderAddress; // named by a redirect or hint, and dialled next; or null
   private int nextAddress;
   private int dials; // this field and the next three are reset when a request is answered
   private int redirects;
@@ -46,7 +46,7 @@ final class Connector {
   /** The next address to dial, after a sleep in nanoseconds. */
   private record Dial(String address, boolean redirected, long sleep) {}
 
-  /** An address's latest secret or TLS mismatch, and how many rounds in a row have had one. */
+  /** The latest rejection of the secret or TLS settings at an address, and how many rounds in a row had one. */
   private record MismatchStreak(String problem, int rounds) {}
 
   Connector(Engine engine, Settings settings) {
@@ -98,6 +98,7 @@ final class Connector {
     leaderAddress = notice.op() == 'E' ? null : notice.text();
     boolean electing = leaderAddress != null || notice.text().equals("no_leader");
     boolean isBalancer = notice.op() == 'M' && from.equals(leaderAddress); // a load balancer may pick the leader next
+    // Start the quick rounds at the first sign of an election, and again at a balancer's first redirect.
     if (isBalancer ? !sawBalancer : electing && lastQuickRound == 0) {
       lastQuickRound = dials / settings.addresses().size() + ELECTION_ROUNDS;
     }
@@ -127,8 +128,8 @@ final class Connector {
   }
 
   /**
-   * Resolves and dials one address. After "no such host", the previous IP addresses may be another server's. They are
-   * used only while a lock may be held, and only with TLS, which verifies the host name (§4.2).
+   * Resolves and dials one address. After "no such host", the IP addresses of the previous lookup may be another
+   * server's. They are used only while a lock may be held, and only with TLS, which verifies the host name (§4.2).
    */
   private void dial(Dial target) throws IOException {
     String host = Settings.parseAddress(target.address()).getHostString();
@@ -165,6 +166,7 @@ final class Connector {
       return new Dial(address, true, 0);
     }
     int round = dials / count;
+    // Sleep before each round but the first.
     boolean sleeps = dials++ % count == 0 && round > 0;
     long capMillis = round <= lastQuickRound ? 100 : engine.session() != null ? 250 : 1000;
     return new Dial(address, redirected, sleeps ? Math.min(capMillis, 25L << Math.min(round - 1, 6)) * MILLISECOND : 0);
@@ -204,7 +206,7 @@ final class Connector {
     }
   }
 
-  /** Returns the timeout of each step of the handshake, or 0 to skip this server. */
+  /** Returns each handshake step's timeout, or 0 to skip this server. A silent one is redialled only if urgent. */
   private int prepare(Connection connection) {
     opening = connection;
     Session silent = engine.session();

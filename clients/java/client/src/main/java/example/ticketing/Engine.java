@@ -20,8 +20,9 @@ import java.util.function.Predicate;
 import java.util.function.Supplier;
 
 /**
- * The core of a client. It routes calls to the current {@link Session}, queues them while the {@link Connector} looks
- * for one, and enforces deadlines in a periodic tick.
+ * The core of a client. It routes calls to the current {@link Session} (connection), queues them while the {@link
+ * Connector} looks for one, and enforces deadlines in a periodic tick. An {@link Attempt} is one acquire request. A
+ * call's {@code keys} are space-separated, and times are Clock nanoseconds.
  *
  * <p>One lock guards the engine and its sessions, calls and leases. Nothing blocks or runs user code under it. The
  * methods run, get, submit, submitAndRead, schedule and close take the lock; most others require it.
@@ -44,7 +45,7 @@ final class Engine {
   /** Like holdNesting, for acquire. Such tickets often move between threads, so this only enriches error texts. */
   final Nesting acquireNesting = new Nesting();
   final Map<FencedLock.ThreadKey, FencedLock.Entry> locks = new ConcurrentHashMap<>();
-  /** Counts callers inside an acquire, release or keep. Close waits for them, since they may have to release. */
+  /** Counts callers inside an acquire, release or keepFor. Close waits for them, since they may have to release. */
   final AtomicInteger activeCallers = new AtomicInteger();
 
   private final ReentrantLock lock = new ReentrantLock();
@@ -54,7 +55,7 @@ final class Engine {
       new ScheduledThreadPoolExecutor(1, body -> threads.createInternal("timer", body));
   private final List<Call> queued = new ArrayList<>();
   private final Set<Lease> leases = new LinkedHashSet<>();
-  /** The current session, and retired ones that still expect replies. */
+  /** The current session, and retired ones, which take no calls but still expect replies. */
   private final List<Session> sessions = new ArrayList<>();
   private Session current;
   private State state = State.OPEN;
@@ -235,7 +236,7 @@ final class Engine {
       return false;
     }
     if (current != null && current.connection.level < 2 && current.connection.remote.equals(connection.remote)) {
-      retire(current); // without channels (see Session), its requests can still execute
+      retire(current); // below protocol level 2, its requests can still execute (see Session)
     } else if (current != null) {
       current.close("silent, while " + connection.address + " answers", true);
     }
@@ -254,6 +255,7 @@ final class Engine {
     maybeTick();
   }
 
+  /** Removes a closed session. */
   void forget(Session session, String problem) {
     if (current == session) {
       connector.handleServerLoss(session.connection, problem);
@@ -285,6 +287,7 @@ final class Engine {
     } finally {
       lock.unlock();
     }
+    // A lone caller does its own I/O; concurrent callers batch their writes.
     if (reads) {
       session.inbox.readOnCallerThread();
     } else if (awake >= MIN_CALLERS_TO_BATCH) {
@@ -315,7 +318,7 @@ final class Engine {
     maybeTick();
   }
 
-  /** Whether the call must stay queued until an earlier request is answered. */
+  /** Whether the call must stay queued until an earlier cancel, or an extension that could undo it, is answered. */
   private boolean mustWait(Call call) {
     if (call instanceof Attempt attempt) { // a try-lock could find the key held by its own lost grant
       return attempt.wait.isOver()
@@ -328,7 +331,7 @@ final class Engine {
   private void cancel(Attempt attempt, Session session) {
     if (session.connection.level == 0) {
       if (session.isWritable() && session.liveCalls().isEmpty()) {
-        retire(session); // level 0 has no cancel, but a half-close removes the waiter
+        retire(session); // the base protocol has no cancel, but the half-close that follows removes the waiter
       }
       return;
     }

@@ -4,9 +4,9 @@ import static example.ticketing.Clock.MILLISECOND;
 import static example.ticketing.Clock.SECOND;
 
 /**
- * A request to change a lease's expiry (§5): a renewal, expireAfter, or a keep, which leaves the key locked after the
- * work. Each transmitted copy computes its relative seconds anew, capped by MAX_HOLD, the server's limit on a lock's
- * total duration.
+ * A request to change a lease's expiry (§5): a renewal, Ticket.expireAfter, or a keep, which leaves the key locked
+ * after the work. Each transmitted copy computes its seconds anew, capped by MAX_HOLD, the server's limit on a lock's
+ * total duration. Other times are Clock nanoseconds.
  */
 final class Extension extends Call {
   static final long TOTAL_TIMEOUT = 15 * SECOND;
@@ -22,7 +22,7 @@ final class Extension extends Call {
   private final long until;
   private final long maxSeconds;
 
-  /** A renewal ignores until, and asks for maxSeconds. */
+  /** Asks for the expiry {@code until}, within maxSeconds. A renewal ignores until, and asks for maxSeconds. */
   Extension(Lease lease, Wire.Mode mode, long until, long maxSeconds, long deadline) {
     super('K', lease.token, lease.keys, deadline);
     forLiveTicket = true;
@@ -41,10 +41,12 @@ final class Extension extends Call {
   @Override
   byte[] encode(Connection server, long now) {
     boolean renews = mode == Wire.Mode.RENEW;
+    // MAX_HOLD counts from the grant. A renewal assumes its earliest possible time, other modes its latest.
     long maxExpiry = (renews ? lease.grantedAfter : lease.arrivedAt) + server.maxHoldNanos;
     long wanted = renews ? maxSeconds : Math.max(1, Clock.roundUp(until - now, SECOND));
     seconds = Math.min(Math.min(wanted, maxSeconds), (maxExpiry - now) / SECOND);
     long end = now + seconds * SECOND;
+    // Give up if no second is left, the lease would shrink unasked, or until is over 1 s past MAX_HOLD.
     boolean pointless = seconds < 1 || (renews || seconds < wanted) && end < lease.expires();
     if (pointless || !renews && until > maxExpiry + SECOND) {
       throw aboveMaxHold(keys, server.maxHoldNanos);
@@ -60,10 +62,10 @@ final class Extension extends Call {
 
   @Override
   long resendTimeout() {
-    return seconds > Wire.MAX_LEASE_SECONDS ? TIMEOUT : SECOND;
+    return seconds > Wire.MAX_LEASE_SECONDS ? TIMEOUT : SECOND; // the server writes a longer lease to disk first
   }
 
-  /** Whether a retry with fewer seconds may succeed. Below level 2, the reply N (not held) may also mean MAX_HOLD. */
+  /** Whether a retry with fewer seconds may succeed. Below protocol level 2, N (not held) may also mean MAX_HOLD. */
   boolean mayExceedMaxHold() {
     Connection server = session.connection;
     return reply.refuses(Reply.ABOVE_MAX_HOLD) || reply.op() == 'N' && server.level < 2

@@ -4,8 +4,8 @@ import java.security.SecureRandom;
 import java.util.HexFormat;
 
 /**
- * The client ID and holder name that a connection announces in its hello frame. The random ID is generated at the
- * first connection. Otherwise processes restored from one snapshot would share it, and cancel each other's attempts
+ * The client ID and holder name that a connection announces in its hello frame. The random ID is generated only at the
+ * first connection, so that processes restored from one snapshot do not share it and cancel each other's acquires
  * (§7.1).
  */
 final class Identity {

@@ -4,7 +4,10 @@ import java.util.Arrays;
 import java.util.Map;
 import java.util.concurrent.ConcurrentHashMap;
 
-/** Tracks which thread holds which keys, to reject a nested hold that would deadlock on itself (§8.3). */
+/**
+ * Tracks which thread holds which keys, to reject a nested hold that would deadlock on itself (§8.3). {@code keys} is
+ * space-separated. {@code limit} is the maximum number of holders; 1 is exclusive.
+ */
 final class Nesting {
   private final Map<Claim, Holds> claims = new ConcurrentHashMap<>();
 

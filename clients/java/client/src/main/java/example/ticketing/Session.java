@@ -47,7 +47,7 @@ final class Session {
   final Inbox inbox;
 
   private final Engine engine;
-  /** Calls by ID, in the order sent. An abandoned call stays as a tombstone, to match its late reply. */
+  /** Calls by ID, in the order sent. A call that was given up stays, to match its late reply. */
   private final Map<Long, List<Call>> unanswered = new LinkedHashMap<>();
   /** The probe in flight for each key or set. */
   private final Map<String, Probe> probes = new HashMap<>();
@@ -60,10 +60,10 @@ final class Session {
   private long lastSentAt = Clock.now();
   /** The holder name in the last hello frame (§7.11). Empty means the client's. */
   private String name = "";
-  /** The latest attempt that needs a ping check. Any reply clears it. */
+  /** The latest attempt that makes the session urgent, to detect a dropped connection (§8.4). Any reply clears it. */
   private Attempt pingCheckAttempt;
   private boolean urgent;
-  private boolean hasWaiters;
+  private boolean hasWaiters; // an acquire is pending
   private boolean closed;
 
   /**
@@ -84,7 +84,7 @@ final class Session {
     return unanswered.isEmpty();
   }
 
-  /** Whether close should wait for a reply. The reply to an abandoned call may be a grant to release. */
+  /** Whether Engine.close should wait for a reply. The reply to an abandoned call may be a grant to release. */
   boolean needsReply() {
     return unanswered.values().stream().flatMap(List::stream).anyMatch(call -> !call.background || !call.isDone());
   }
@@ -105,12 +105,13 @@ final class Session {
     return isSilent() && (urgent || inCluster());
   }
 
+  /** Returns the calls that are neither done nor resent elsewhere. */
   List<Call> liveCalls() {
     return unanswered.values().stream().flatMap(List::stream)
         .filter(call -> !call.isDone() && call.session == this).toList();
   }
 
-  /** Whether an earlier extension of the token could still execute after next. Channels rule that out (§5.5). */
+  /** Whether an earlier extension of the token could still execute after {@code next}. Level 2 prevents it (§5.5). */
   boolean hasLateCopy(Extension next) {
     return connection.level < 2
         && unanswered.getOrDefault(next.id, List.of()).stream().anyMatch(call -> call.kind == 'K' && call != next);
@@ -168,8 +169,8 @@ final class Session {
   }
 
   /**
-   * Skips the check while an acquire that cannot be repeated waits: a replacement would fail it, and its probes keep
-   * a NAT's entry alive anyway.
+   * Whether pingCheckAttempt still waits. False while an acquire that cannot be repeated waits too: replacing the
+   * session would fail that acquire, and its probes keep a NAT's entry alive anyway.
    */
   private boolean needsPingCheck(List<Call> live) {
     return pingCheckAttempt != null && !pingCheckAttempt.isDone()
@@ -226,7 +227,7 @@ final class Session {
 
   private boolean inCluster() {
     List<String> addresses = engine.settings.addresses();
-    return addresses.size() > 1 || !addresses.contains(connection.address);
+    return addresses.size() > 1 || !addresses.contains(connection.address); // or a redirect led here
   }
 
   private Probe sendProbe(String keys, long now) {
@@ -326,6 +327,7 @@ final class Session {
       call.refuse(new DeniedException(
           "user \"" + connection.user + "\" may not " + call + "; see the prefixes in the server's ACCESS_FILE"),
           call.copies - 1);
+    // F is a refusal. An extension's (K) sender handles two reasons itself.
     } else if (reply.op() != 'F'
         || call.kind == 'K' && (reply.refuses(Reply.UNAVAILABLE) || reply.refuses(Reply.ABOVE_MAX_HOLD))) {
       answered.add(call);

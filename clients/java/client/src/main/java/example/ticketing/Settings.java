@@ -17,6 +17,7 @@ import javax.net.ssl.SSLContext;
  */
 record Settings(List<String> addresses, Secrets secrets, SSLContext tls, String name) {
   private static final int MAX_NAME_BYTES = 96;
+  // [IPv6]:port or host:port
   private static final Pattern ADDRESS = Pattern.compile("(?:\\[(.+)]|([^:/\\s]+)):(\\d{1,5})");
 
   static InetSocketAddress parseAddress(String address) {
@@ -40,6 +41,7 @@ record Settings(List<String> addresses, Secrets secrets, SSLContext tls, String 
     if (name != null) {
       return name;
     }
+    // The jar or main class, without its directory or package.
     String program = System.getProperty("sun.java.command", "java").split(" ", 2)[0]
         .replaceFirst("\\.jar$", "").replaceFirst(".*([/\\\\]|\\.(?=[A-Z][a-z]))", "");
     long pid = ProcessHandle.current().pid();
