@@ -8,20 +8,20 @@ import "slices"
 // execute after later requests on a new connection. An acquire that executes after its own cancel locks the key
 // for a whole lease. A late lease extension can shorten a lease that its holder relies on.
 //
-// So each session states a channel number and a generation in its second hello. Sessions that are open side by
-// side have different channels, and each new session has a higher generation. Before the server answers that
-// hello, it closes the client's older connection in the same channel. This is a takeover: once the hello is
-// answered, every request of the older connection has either executed or never will.
+// So each session (connection) states a channel number and a generation in its second hello, a handshake frame.
+// Sessions that are open side by side have different channels, and each new session has a higher generation.
+// Before the server answers that hello, it closes the client's older connection in the same channel. This is a
+// takeover: once the hello is answered, every request of the older connection has either executed or never will.
 //
-// A session that closes with acquires or extensions unanswered leaves a staleConn behind. Until its channel is
-// taken over, the client sends no queued cancel, and Keep and Extend treat its extensions as still able to
-// execute (order.go). The next session gets that channel. If no new session is needed for calls, the connector
-// opens one only for the takeover. serverfull.go handles a server that is too full to accept it.
+// A session that closes with acquires or lease extensions unanswered leaves a staleConn behind. Until its channel
+// is taken over, the client holds back queued cancels, and Keep and Extend assume that those extensions may still
+// execute (order.go). The next session gets that channel. If calls need no new session, the client opens one only
+// for the takeover. serverfull.go handles a server that is too full to accept it.
 
 // staleConn is a connection that the client has closed, but that may still be open at the server.
 type staleConn struct {
 	channel, generation uint32
-	seqs                []*extensionSeq // one reference for each unanswered extension
+	seqs                []*extensionSeq // one reference per unanswered lease extension (order.go)
 	serverFull          bool            // a full server has refused the takeover; cancels no longer wait for it
 }
 
@@ -43,7 +43,8 @@ func (c *Client) nextTakeoverLocked() *staleConn {
 	return nil
 }
 
-// isAwaitedLocked reports whether an extension or a cancel depends on the takeover of stale.
+// isAwaitedLocked reports whether a lease extension or a cancel depends on the takeover of stale. Once a full
+// server has refused the takeover, only calls that wait behind an earlier extension count.
 func (c *Client) isAwaitedLocked(stale *staleConn) bool {
 	if stale.serverFull {
 		return c.seqWaits > 0
@@ -70,10 +71,11 @@ func (c *Client) assignChannelLocked(s *session) {
 	stale := c.nextTakeoverLocked()
 	free := slices.IndexFunc(c.staleConns, func(stale *staleConn) bool { return !taken[stale.channel] })
 	if stale == nil && free >= 0 {
-		// The call that wanted a takeover may have left during the dial. s must then still be takeoverOnly.
+		// The call that wanted a takeover may have left during the dial. s still takes over a channel.
 		stale = c.staleConns[free]
 	}
 	if stale != nil {
+		// s takes no calls if the live sessions can carry the load.
 		s.channel, s.takeoverOnly = stale.channel, len(c.live) > 0 && !c.isOverloadedLocked()
 		return
 	}
@@ -82,8 +84,8 @@ func (c *Client) assignChannelLocked(s *session) {
 }
 
 // takeoverDone runs when the hellos of s are answered. It forgets the stale connections of that channel, and
-// retires s if it is surplus. A server below level 2 closes no older connection, but offers no better
-// proof than its answer, so the answer counts as a takeover too.
+// retires s (gives it no more calls) if other sessions suffice. A server below level 2 closes no older connection,
+// but offers no better proof than its answer, so the answer counts as a takeover too.
 func (c *Client) takeoverDone(s *session) {
 	c.mu.Lock()
 	c.staleConns = slices.DeleteFunc(c.staleConns, func(stale *staleConn) bool {

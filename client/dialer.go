@@ -161,23 +161,23 @@ func (d *dialer) resolve(ctx context.Context, host string) ([]string, error) {
 }
 
 // mayUse reports whether the addresses of a may be dialed. After "no such host" they may belong to another
-// server, so TLS must verify the server, and a lease must still be at stake (§4.2).
+// server, so they are dialed only if TLS verifies the server and one of the client's leases may still run (§4.2).
 func (d *dialer) mayUse(a dnsAnswer) bool {
 	verified := d.c.cfg.TLS != nil && !d.c.cfg.TLS.InsecureSkipVerify
 	return a.notFound == nil || verified && d.c.now() < instant(d.c.heldUntil.Load())
 }
 
-// restoreOrderLocked returns to the resolver's order once addr has answered a request or redirected to itself,
-// because its other IP addresses may be unreachable. When that connection closes, its IP address is not marked
-// as failed.
+// restoreOrderLocked undoes startAfter's rotation once addr has answered a request or redirected to itself,
+// because its other IP addresses may be unreachable. The IP address in use is then no longer marked as failed
+// when its connection closes.
 func (d *dialer) restoreOrderLocked(addr string) {
 	delete(d.reached, addr)
 	delete(d.failed, addr)
 }
 
 // handleFailureLocked records a failed connection to addr, and returns the error to report. After "no such
-// host", the old IP address may belong to an unrelated server. Its rejection is therefore reported as a DNS
-// failure, which does not fail waiting calls early.
+// host", the old IP address may belong to an unrelated server. A failure there is reported as a DNS failure,
+// because a rejected secret or certificate would fail the waiting calls early.
 func (d *dialer) handleFailureLocked(addr string, err error) error {
 	d.failed[addr] = d.reached[addr]
 	host, _, _ := net.SplitHostPort(addr)

@@ -11,7 +11,7 @@ import (
 	"ticketing.example/codec"
 )
 
-// Class answers "did it happen?". Every error of a call has exactly one.
+// Class says whether a failed call was executed. Every error of a call has exactly one.
 type Class uint8
 
 const (
@@ -41,7 +41,7 @@ func (c Class) String() string {
 }
 
 // ClassOf returns the class of the CallError in err, or ClassNone if there is none. For an error of Do or Hold,
-// the class may be that of the release, or of a call that fn has made.
+// the class may be that of the release, or of a call that the caller's function has made.
 func ClassOf(err error) Class {
 	if call, ok := errors.AsType[*CallError](err); ok {
 		return call.Class
@@ -80,7 +80,7 @@ var (
 	// LongWait, a name, a key set or Inspect. Class: certainly not executed.
 	ErrUnsupported = errors.New("the server does not support this")
 
-	// ErrNoExtensions: the server does not extend leases, because its MAX_HOLD is 0.
+	// ErrNoExtensions: the server extends no leases, because its MAX_HOLD, the longest total time of a hold, is 0.
 	ErrNoExtensions = errors.New("the server's MAX_HOLD is 0: it extends no lease")
 
 	// ErrDenied: the server's access rules do not allow this client's user to use the key. Retrying does not
@@ -91,8 +91,8 @@ var (
 	// certainly not executed.
 	ErrNested = errors.New("the caller holds the key itself, and locks are not reentrant")
 
-	// ErrLeaseExpired is the cause of a Ticket's context at its deadline. It
-	// has no class. Hold returns it if the lock was lost while the work ran.
+	// ErrLeaseExpired is the context.Cause of a Ticket's context that has reached its deadline. It has no class.
+	// Hold returns it if the lock was lost while the work ran.
 	ErrLeaseExpired = errors.New("ticketing: the lease has expired")
 
 	// ErrNotGranted stands for ClassNotGranted in errors.Is.
@@ -115,7 +115,7 @@ func (paused) Error() string { return "the server is unavailable: paused after a
 
 func (paused) Unwrap() error { return ErrUnavailable }
 
-// notStored is the ErrUnavailable of a lease extension that the server has refused, for its disk or a quota.
+// notStored is the ErrUnavailable of a lease extension refused because of the server's disk or a quota.
 type notStored struct{}
 
 func (notStored) Error() string {
@@ -180,9 +180,9 @@ func (e *CallError) Is(target error) bool {
 	return false
 }
 
-// ReleaseError is what Do returns if fn ran and the release failed. fn's own error, if any, is joined to it.
-// The key may stay held until its lease expires; or, with ErrNotHeld, the lease expired before the work
-// finished. A ReleaseError matches the class of Err, so test for it before you retry by class.
+// ReleaseError is what Do returns if the caller's function ran and the release failed. The function's own error,
+// if any, is joined to it. The key may stay held until its lease expires; or, with ErrNotHeld, the lease expired
+// before the work finished. A ReleaseError matches the class of Err, so test for it before you retry by class.
 type ReleaseError struct{ Err error }
 
 func (e *ReleaseError) Error() string {
@@ -216,9 +216,9 @@ func (e UnsupportedDurationError) Error() string {
 // As fills in a target of the value type.
 func (e *UnsupportedDurationError) As(target any) bool { return asValue(*e, target) }
 
-// InsufficientLeaseError: the lease does not cover the min work budget. If Left equals Lease, the inputs
-// contradict each other and nothing was sent (class: certainly not executed). Otherwise the grant arrived with
-// too little lease left, and is being released (class: indeterminate).
+// InsufficientLeaseError: the lease does not cover the min work budget, the time that the caller needs under the
+// lock. If Left equals Lease, the inputs contradict each other and nothing was sent (class: certainly not
+// executed). Otherwise the grant arrived with too little lease left, and is being released (class: indeterminate).
 type InsufficientLeaseError struct {
 	Lease, Budget, Left time.Duration
 }
@@ -284,7 +284,7 @@ func asValue[T any](value T, target any) bool {
 	return ok
 }
 
-// Causes of failed calls and closed sessions. They have no class; the CallError that wraps them does.
+// Causes of failed calls and closed sessions (connections). They have no class; the CallError that wraps them does.
 var (
 	errLateGrant      = errors.New("the grant came after the deadline and is being released")
 	errReplyTimeout   = errors.New("timed out waiting for the server's reply")

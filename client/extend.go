@@ -47,7 +47,7 @@ func (t *Ticket) beginRenewals() error {
 	return t.maybeRenewLocked()
 }
 
-// maybeRenew starts the renewer if Hold has deferred that (see jobs). It reports whether renewals are enabled.
+// maybeRenew starts the renewer, whose start Hold defers (job.go). It reports whether renewals are enabled.
 func (t *Ticket) maybeRenew() bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -87,8 +87,8 @@ func (t *Ticket) maybeRenewLocked() error {
 	return nil
 }
 
-// maxExpiry returns when the hold reaches MAX_HOLD, or never if that is unknown. Usually the value is cached.
-// After a server restart, querying it may take up to half of the remaining lease.
+// maxExpiry returns when the hold reaches MAX_HOLD, or never if that is unknown. Usually MAX_HOLD is cached.
+// After a server restart it may be queried, with a timeout of half the remaining lease.
 func (t *Ticket) maxExpiry(ctx context.Context) instant {
 	ctx, cancel := context.WithTimeout(ctx, t.expiry().sub(t.c.now())/2)
 	defer cancel()
@@ -152,15 +152,14 @@ func (t *Ticket) renewalInterval() time.Duration {
 	return t.lease / 3
 }
 
-// noteRenewal records the result of a renewal. end is the expiry before it, and until the expiry that it asked
-// for.
+// noteRenewal records a renewal's result. end is the ticket's previous expiry, and until is the requested one.
 func (t *Ticket) noteRenewal(end, until instant, err error) {
 	t.mu.Lock()
 	if !errors.Is(err, errNoAnswer) || t.renewalErr == nil { // a timeout does not replace a more telling error
 		t.renewalErr = err
 	}
-	// The state is not checked, because a Keep may be waiting for this reply. If that Keep has set another
-	// expiry, the swap fails.
+	// The state is not checked, because Ticket.Keep may be waiting for this reply. If Keep has set another expiry,
+	// the swap fails. The ticket expires t.margin before the server's lease.
 	if err == nil && t.inLease() {
 		t.expiresAt.CompareAndSwap(int64(end), int64(max(end, until.add(-t.margin))))
 	}
@@ -170,8 +169,8 @@ func (t *Ticket) noteRenewal(end, until instant, err error) {
 	}
 }
 
-// raiseExpiry records that the lease lasts at least until the given instant. A late reply to a renewal that was
-// given up counts too, because an older server with a slow disk answers none in time.
+// raiseExpiry records that the lease lasts at least until the given instant. A reply that arrives after its
+// renewal has timed out counts too, because an older server with a slow disk answers no renewal in time.
 func (t *Ticket) raiseExpiry(until instant) {
 	t.c.noteLease(until)
 	t.mu.Lock()
@@ -184,7 +183,7 @@ func (t *Ticket) raiseExpiry(until instant) {
 // newExtension returns a call that sets the remaining lease, rounded up to whole seconds.
 func (c *Client) newExtension(key string, token uint64, lease time.Duration, limit uint16, name string) *call {
 	timeout := releaseTimeout
-	if lease > maxLease || c.level.Load() == level2 { // the server may write it to disk first
+	if lease > maxLease || c.level.Load() == level2 { // the server may write the extension to disk first
 		timeout = 3 * storeTimeout
 	}
 	k := c.newCall(kindExtend, token, key, c.now().add(timeout))

@@ -8,12 +8,12 @@ import (
 )
 
 // Keep leaves the key locked until d after its grant, and then frees it. If d has passed already, it releases
-// the key. So a scheduled job runs only once although clocks differ: a host that starts a little later finds
+// the key. So a scheduled task runs only once although clocks differ: a host that starts a little later finds
 // the key locked. d is 10 years at most.
 //
-// If the server extends leases (MAX_HOLD is set), Keep sets the expiry and returns at once. Otherwise it blocks
-// until d is over and releases the key, unless the lease expires then anyway; if ctx is done first, the key is
-// free when its lease expires. After an error, the key may be free before d is over.
+// If the server extends leases (its MAX_HOLD, the longest total time of a hold, is set), Keep sets the expiry and
+// returns at once. Otherwise it blocks until d is over and releases the key, unless the lease expires then anyway;
+// if ctx is done first, the key is free when its lease expires. After an error, the key may be free before d is over.
 //
 // Call Keep last. The ticket is no longer renewed, and expires with its current lease even if the key stays
 // locked for longer. Work that still runs then is cancelled.
@@ -36,7 +36,7 @@ func (t *Ticket) keepError(class Class, err error) error {
 // keep is Keep without the blocking. If left > 0, the server cannot free the key at the right time, and the
 // caller must release it after left.
 func (t *Ticket) keep(ctx context.Context, d time.Duration) (left time.Duration, err error) {
-	j := t.job.Load()
+	j := t.job.Load() // the work that Hold, Lead or Do runs under this ticket, or nil
 	if j == nil {
 		defer t.endRenewals() // outside a job, the ticket may never be released, and renewals would go on up to MAX_HOLD
 	}
@@ -101,7 +101,7 @@ func (t *Ticket) endKeep(before ticketState, err error) {
 }
 
 // sendKeep sets the expiry by a lease extension if maxHold allows. Otherwise it relies on the current lease,
-// and returns the delay until a release is due, if one is. maxHoldErr is the error of the MAX_HOLD query.
+// and returns the delay until a release is due, or 0 if none is. maxHoldErr is the error of the MAX_HOLD query.
 func (t *Ticket) sendKeep(ctx context.Context, d, maxHold time.Duration, maxHoldErr error) (time.Duration, error) {
 	c, until, extends := t.c, t.receivedAt.add(d), maxHoldErr == nil && d <= maxHold
 	t.mu.Lock()
@@ -116,7 +116,7 @@ func (t *Ticket) sendKeep(ctx context.Context, d, maxHold time.Duration, maxHold
 		case <-ctx.Done():
 		}
 	}
-	end := t.expiry()
+	end := t.expiry() // the server's lease lasts t.margin longer
 	switch {
 	case extends && c.exactNow() < end:
 		var doubtful bool
@@ -133,7 +133,7 @@ func (t *Ticket) sendKeep(ctx context.Context, d, maxHold time.Duration, maxHold
 		default:
 			return 0, t.keepError(ClassNotExecuted, err)
 		}
-	case t.grantedAfter.add(d) > end.add(t.margin):
+	case t.grantedAfter.add(d) > end.add(t.margin): // no extension is possible, and the current lease does not cover d
 		if extends {
 			maxHoldErr = ErrNotHeld // the ticket has expired, and must not be extended (protocol §3.11)
 		}
@@ -151,8 +151,8 @@ func (t *Ticket) extendForKeep(ctx context.Context, until instant, maxHold time.
 	end := t.expiry()
 	seq, before := t.c.seqs.begin(holdID{t.token, t.key})
 	defer t.c.seqs.unref(seq)
-	// An earlier extension that is still unanswered could undo this one (order.go). Send it anyway, but report
-	// no success.
+	// An earlier extension that is still unanswered could undo this one (order.go). Wait for it for half of the
+	// remaining lease. After that, send this one anyway, but report no success.
 	inOrder := t.c.awaitSeq(ctx, before, end.add(-end.sub(t.c.now())/2))
 	now := t.c.now()
 	lease := time.Duration(ceilSeconds(max(0, until.sub(now)))) * time.Second

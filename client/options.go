@@ -12,7 +12,7 @@ import (
 // Option changes one acquire. The zero Option changes nothing.
 type Option struct {
 	field optionField
-	value time.Duration
+	value time.Duration // or the n of Slots and Limit
 	text  string
 }
 
@@ -32,7 +32,7 @@ const (
 	optionMixLimits
 	optionNameHolder
 	optionShortLease
-	optionSurvive
+	optionSurvive // sets acquireFlags.survives; only Lead uses it
 )
 
 // Wait is how long the acquire may wait for the key: 0 to 255 s, rounded up to whole seconds; 30 s by default.
@@ -48,13 +48,12 @@ func Lease(d time.Duration) Option { return Option{field: optionLease, value: d}
 // ErrNoExtensions before it is sent.
 func AutoExtend() Option { return Option{field: optionExtend} }
 
-// Keep is for a job that must run only once, although several hosts start it. If fn of Do returns nil, the key
-// stays locked until d after its grant, see [Ticket.Keep]. If fn fails, the key is released at once, so that
-// another client can try. The lease is at least d, up to 250 s; more needs the server's MAX_HOLD. With Acquire,
-// the option only makes the lease that long: call [Ticket.Keep] after the work.
+// Keep is for work that must run only once, although several hosts start it. If the function given to Do returns
+// nil, the key stays locked until d after its grant, see [Ticket.Keep]. If it fails, the key is released at once,
+// so that another client can try. The lease is at least d, up to 250 s; more needs the server's MAX_HOLD. With
+// Acquire, the option only makes the lease that long: call [Ticket.Keep] after the work.
 //
-// A caller that waits for d or longer does the work again. So the default wait is a third
-// of d, 30 s at most.
+// A caller that waits for d or longer repeats the work. So the default wait is a third of d, 30 s at most.
 func Keep(d time.Duration) Option { return Option{field: optionKeep, value: d} }
 
 // Slots lets up to n clients have the key at a time: the ticket is for one of the keys key/1 to key/n (§6). All
@@ -82,7 +81,7 @@ func Name(name string) Option { return Option{field: optionName, text: name} }
 // use. An older server ignores it. Hold always mixes.
 func MixLimits() Option { return Option{field: optionMixLimits} }
 
-// NameHolder has a timeout say who holds the key, as a *HolderError. That takes one more request.
+// NameHolder makes a timeout error name the key's holder, in a *HolderError. That takes one more request.
 // Hold always does it, and so does an acquire with Limit that has waited.
 func NameHolder() Option { return Option{field: optionNameHolder} }
 
@@ -94,7 +93,7 @@ func ShortFirstLease() Option { return Option{field: optionShortLease} }
 // acquireFlags select how a caller waits. The last three are set by MixLimits, NameHolder and ShortFirstLease.
 type acquireFlags struct {
 	isHold     bool // the call is Hold or HoldSet
-	survives   bool // the wait survives a lost connection: an indeterminate attempt is cancelled and repeated
+	survives   bool // the wait survives a lost connection: an unanswered attempt is cancelled and repeated
 	mixLimits  bool
 	nameHolder bool
 	shortLease bool
@@ -111,10 +110,11 @@ type acquireParams struct {
 	holderName string
 	flags      acquireFlags
 
-	limitGiven bool
+	limitGiven bool // Limit or Shared was given
 }
 
-// validateParams applies opts to the defaults, and checks all inputs (§1).
+// validateParams applies opts to the defaults, and checks all inputs (§1). budget is the min work budget: how much
+// of the lease must be left when the grant arrives.
 func validateParams(key string, budget time.Duration, opts []Option, flags acquireFlags) (acquireParams, error) {
 	p := acquireParams{wait: defaultWait, lease: defaultLease, limit: 1, flags: flags}
 	waitGiven, longest, limited, shared := false, maxWait, false, false
@@ -168,7 +168,7 @@ func validateParams(key string, budget time.Duration, opts []Option, flags acqui
 	}
 	semaphore := limited && p.limit > 1
 	p.limitGiven = limited || shared
-	p.flags.survives = p.flags.survives || longest == maxLongWait
+	p.flags.survives = p.flags.survives || longest == maxLongWait // true for LongWait and Hold
 	p.flags.mixLimits = p.flags.mixLimits && semaphore
 	p.flags.nameHolder = p.flags.nameHolder || semaphore && p.wait > 0
 	return p.withRoundedDurations(key, budget, longest)

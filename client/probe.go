@@ -21,14 +21,15 @@ type probe struct {
 	owners []uint64 // owner IDs of the acquires that share this probe
 }
 
-// probeInterval returns the time between two probes. A ticket loses up to that much of its lease.
+// probeInterval returns the time between two probes, which grows with the number of calls, to limit the load.
+// A ticket loses up to that much of its lease.
 func (s *session) probeInterval(leaseSeconds uint8) time.Duration {
 	lease := time.Duration(leaseSeconds) * time.Second
 	return min(max(lease/10, time.Duration(s.active)*probeSpacing), lease/3)
 }
 
-// maybeProbe schedules a probe for an in-flight acquire if one is due or nearly due, so that acquires share
-// ticks and probes. It returns when k needs the next tick.
+// maybeProbe schedules a probe for the in-flight acquire k if one is due or nearly due, so that acquires share
+// timer wake-ups and probes. It returns when to call it again.
 func (s *session) maybeProbe(k *call, now instant) instant {
 	interval := s.probeInterval(k.firstLease)
 	if k.probeAt > now.add(interval/4) {
@@ -77,7 +78,7 @@ func (s *session) matchProbe(key []byte) (next instant, ok bool) {
 	next = never
 	for _, owner := range p.owners {
 		if k := s.acquires[owner]; k != nil {
-			k.sentAt = max(k.sentAt, p.sentAt)
+			k.sentAt = max(k.sentAt, p.sentAt) // the lease counts from k.sentAt
 			k.probeAt = p.sentAt.add(s.probeInterval(k.firstLease))
 			next = min(next, k.probeAt)
 		}

@@ -14,15 +14,15 @@ import (
 // addresses until one answers, and follows redirects to the leader. It is guarded by Client.mu.
 //
 // Several connections can fail for one cause. So each remembers the epoch in which it was opened, and only the
-// first failure of an epoch moves the route on.
+// first failure of an epoch advances to the next address.
 type route struct {
 	addrs                  []string // the configured addresses
 	target                 string   // the address to dial; a redirect may name one outside addrs
 	index                  int      // position in addrs of the last address tried
 	epoch                  int      // grows with each failure and each change of target
-	reinstatedEpoch        int      // epoch in which a retired session was last reinstated; older dials are discarded
+	reinstatedEpoch        int      // epoch that the last returnTo began; dials of earlier epochs are discarded
 	failures               int      // consecutive failed connections
-	full                   int      // connections that the target has refused while it served another
+	full                   int      // new connections that the target has refused, being full, while it served another
 	mismatches             int      // consecutive failures from wrong secret or TLS settings, weighted by mismatchWeight
 	redirects              int      // consecutive redirects
 	electionRound          int      // round, from 1, in which the cluster was found to have no leader; 0 if it was not
@@ -32,7 +32,7 @@ type route struct {
 	failed                 bool     // reason is a failure
 	lastMismatch           error    // kept until a server answers, so that a server that is down does not hide it
 
-	cancelDial func() // interrupts the connector's backoff or dial; nil before the first
+	cancelDial func() // interrupts the current backoff or dial; nil before the first
 
 	onFailure func(addr string, err error) error // optional; returns the error to record
 }
@@ -50,24 +50,25 @@ func (r *route) delay() time.Duration {
 	if r.electionRound != 0 && round < r.electionRound+electionRounds {
 		d = backoffElection
 	}
-	if round <= 6 {
+	if round <= 6 { // later rounds would exceed backoffMax
 		d = min(d, backoffMin<<(round-1))
 	}
 	return d/2 + rand.N(d/2)
 }
 
-// round returns how many rounds of the addresses have failed. Each excess redirect counts as a round.
+// round returns how many rounds of the addresses have failed. Each redirect beyond freeRedirects counts as a round.
 func (r *route) round() int {
 	return (r.failures+r.full)/len(r.addrs) + max(0, r.redirects-freeRedirects)
 }
 
-// dialFailed records a failed connection and moves on to the next address, unless the epoch is over.
+// dialFailed records a failed connection and moves on to the next address, unless a newer epoch has begun.
 func (r *route) dialFailed(epoch int, err error) {
 	if epoch != r.epoch {
 		return
 	}
 	r.epoch++
 	r.failures, r.full, r.targetIsPresumedLeader = r.failures+1, 0, false
+	// A failure after a redirect suggests that the named leader is dead, so an election is due.
 	if r.electionRound == 0 && (r.redirects > 0 || isNoLeader(err)) {
 		r.electionRound = 1 + r.round()
 	}
@@ -123,7 +124,7 @@ func (r *route) setTarget(addr string) {
 	}
 }
 
-// returnTo makes addr the target, because its server answers again.
+// returnTo makes addr the target, because its server answers again on a connection that had been silent.
 func (r *route) returnTo(addr string) {
 	if i := slices.Index(r.addrs, addr); i >= 0 {
 		r.index = i

@@ -19,10 +19,11 @@ import (
 // one. Hanging up on a busy node adds to its load, and waiting for a frozen one loses time. So the client
 // leaves the slow connection open, and polls one more address.
 //
-// Polls are started, and shared, by a silent session on which callers wait (pollOthers) and by the connector
-// (awaitPoll). An address has one poll at a time, and the poll that finds the leader becomes the next session.
-// A poll sends only the first hello, which takes over no channel (channels.go). So it harms no session if it
-// arrives late, or reaches the silent server under another name.
+// Polls are started, and shared, by a silent session on which callers wait (pollOthers) and by the connector, the
+// goroutine that dials sessions (awaitPoll). An address has one poll at a time, and the poll that finds the leader
+// becomes the next session. A poll sends only the first of a session's two hellos. The second would take over a
+// channel: have the server close an older connection (channels.go). So a poll harms no session if it arrives
+// late, or reaches the silent server under another name.
 type leaderSearch struct {
 	silentAddr string           // empty if no search is running
 	polls      map[string]*poll // the polls in flight, by address
@@ -39,8 +40,8 @@ type poll struct {
 	end   closeReason   // zero if the server leads or the poll was cancelled; only err is set if connecting failed
 }
 
-// blockingPoll returns the poll to wait for instead of starting another: one that is known to reach the leader,
-// or any if maxPolls are in flight. Otherwise it returns nil.
+// blockingPoll returns the poll to wait for instead of starting another: one whose server is presumed to lead, or
+// any if maxPolls are in flight. Otherwise it returns nil.
 func (q *leaderSearch) blockingPoll() (awaited *poll) {
 	for _, p := range q.polls {
 		if p.presumedLeader {
@@ -131,7 +132,7 @@ func (s *session) queryLeadership(ctx context.Context, timeout time.Duration) cl
 		}
 	}
 	switch {
-	case !stop():
+	case !stop(): // ctx is done, and has closed the connection
 		return closeReason{kind: endBroken, err: errSilent}
 	case err != nil:
 		return s.broken(err, false)
@@ -163,9 +164,9 @@ func readReply(r io.Reader, reply *codec.Reply2) error {
 	}
 }
 
-// offerLeader closes the silent sessions that found replaces, and offers found to the connector. It reports
-// whether the connector took it. The offer waits until those sessions have closed, so that found takes over a
-// channel and no further connection is needed for that (§7.7).
+// offerLeader offers found, the connection of poll p to the leader, to the connector, and reports whether the
+// connector took it. First it closes the silent sessions with other servers and waits until they are gone, so
+// that found takes over one of their channels and no further connection is needed for that (§7.7).
 func (c *Client) offerLeader(ctx context.Context, p *poll, found *session) bool {
 	c.mu.Lock()
 	sessions := c.sessionsLocked()
@@ -190,7 +191,7 @@ func (c *Client) offerLeader(ctx context.Context, p *poll, found *session) bool 
 	}
 	for _, s := range replaced {
 		s.markReplaced()
-		if s.level.Load() == level1 { // a level 1 session has no channel, and is still read for late grants
+		if s.level.Load() == level1 { // at protocol level 1, s has no channel, and stays open for late grants
 			continue
 		}
 		select {
@@ -236,8 +237,8 @@ func (c *Client) pollForTargetLocked() *poll {
 	return c.pollLocked(r.target, r.targetIsPresumedLeader)
 }
 
-// awaitPoll takes the place of the connector's dial during a search. If it gives up on the address, the poll
-// goes on.
+// awaitPoll takes the place of the connector's dial during a search. With TLS it gives up on a slow address once
+// there is room for another poll, but p goes on.
 func (c *Client) awaitPoll(ctx context.Context, p *poll, epoch int) {
 	for {
 		select {
@@ -265,8 +266,8 @@ func (c *Client) awaitPoll(ctx context.Context, p *poll, epoch int) {
 // pollEnded updates the route after a failed poll, as after a failed session.
 func (c *Client) pollEnded(p *poll, epoch int) {
 	switch {
-	case p.end.err == nil:
-	case p.end.kind == endNone:
+	case p.end.err == nil: // the server leads, or the poll was cancelled
+	case p.end.kind == endNone: // connecting failed
 		c.dialFailed(p.addr, epoch, p.end.err)
 	default:
 		c.logClosed(p.addr, p.end)
@@ -295,10 +296,10 @@ func (s *session) pollOthers() {
 	next := slices.Index(c.cfg.Addrs, s.addr) + 1
 	addrs := slices.Concat(c.cfg.Addrs[next:], c.cfg.Addrs[:next])
 	for i := 0; c.ctx.Err() == nil && s.isSuspect(); {
-		passed := true
+		passed := true // addrs[i] is dealt with
 		if successor := s.successor(); successor == nil {
 			passed = s.pollAndWait(addrs[i])
-		} else if successor.level.Load() != levelUnknown {
+		} else if successor.level.Load() != levelUnknown { // successor's hellos are answered, so it reaches the leader
 			s.markReplaced()
 		}
 		if passed {
@@ -318,9 +319,9 @@ func (s *session) pollOthers() {
 	s.mu.Unlock()
 }
 
-// pollAndWait starts a poll of addr and gives it a head start, unless addr is that of s or is being polled. It
-// returns false if there is no room for another poll. addr then stays next, so that slow addresses cannot
-// starve it.
+// pollAndWait starts a poll of addr and waits up to pollInterval for it, unless addr is that of s or is being
+// polled. It returns false if there is no room for another poll. The caller then tries addr again, so that slow
+// addresses cannot starve it.
 func (s *session) pollAndWait(addr string) bool {
 	c := s.c
 	c.mu.Lock()

@@ -11,15 +11,15 @@ import (
 
 // wait is one caller's wait for a key or a key set. A plain wait makes one attempt: one acquire request with
 // its own owner ID. The wait of Hold, Lead and LongWait survives lost connections (flags.survives): an attempt
-// that got no reply is lost, and is cancelled and repeated until the deadline (§8.4).
+// that got no reply is called lost, and is cancelled and repeated until the deadline (§8.4).
 type wait struct {
 	acquireParams
 	c               *Client
 	key             string
-	budget          time.Duration
+	budget          time.Duration // how much of the lease must be left at the grant
 	start, deadline instant
 
-	queriedMaxHold   bool
+	queriedMaxHold   bool            // run has queried MAX_HOLD, the longest hold allowed
 	isRetry          bool            // an attempt was repeated
 	cancelAcks       []chan struct{} // one per lost attempt, closed when its cancel is confirmed; nil if it cannot be cancelled
 	indeterminateErr error           // error of the last lost attempt
@@ -39,12 +39,12 @@ func (w *wait) run(ctx context.Context) (*Ticket, error) {
 			}
 			w.queriedMaxHold = true
 			continue
-		case len(w.cancelAcks) > lost:
+		case len(w.cancelAcks) > lost: // this attempt is lost
 			w.indeterminateErr = err
 		}
 		now := w.c.now()
 		if now.sub(tried) > backoffMax {
-			delay = 0 // this is a new outage
+			delay = 0 // the attempt took long, so this is a new outage
 		}
 		if over := now.add(delay) >= w.deadline; over && w.beginLastTry(ctx, err) {
 			delay = 0
@@ -58,9 +58,9 @@ func (w *wait) run(ctx context.Context) (*Ticket, error) {
 	}
 }
 
-// beginLastTry turns a short wait into a try-lock (wait 0) if a lost attempt has used up its time, and reports
-// whether it did. A try-lock has immediateTimeout to replace a connection, and a longer wait must not do worse
-// (§8.4).
+// beginLastTry gives a short wait one more attempt, as a try-lock (wait 0), if a lost attempt has used up its time.
+// It reports whether it did. A try-lock has immediateTimeout to replace a connection, and a wait above 0 must not
+// get less (§8.4). The lost attempts must first be confirmed as cancelled.
 func (w *wait) beginLastTry(ctx context.Context, err error) bool {
 	deadline := w.start.add(immediateTimeout)
 	unanswered := errors.Is(err, ErrIndeterminate) || errors.Is(err, errNeverSent) || errors.Is(err, ErrUnavailable) && !errors.Is(err, paused{})
@@ -78,7 +78,7 @@ func (w *wait) mayRepeat(ctx context.Context, err error) bool {
 	switch {
 	case !w.flags.survives, ctx.Err() != nil, refused, errors.Is(err, ErrClosed):
 		return false
-	case late:
+	case late: // too little lease was left: Hold waits again, others only if none was
 		return w.wait > 0 && (w.flags.isHold || short.Left == 0)
 	case errors.Is(err, ErrBusy): // after a failover, all waiters retry at once and may fill the server briefly
 		return w.isRetry && w.wait > 0

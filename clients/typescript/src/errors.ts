@@ -1,6 +1,9 @@
 const identities = new WeakMap<object, { name: string; brand: symbol }>();
 
-/** Give an error class a name, a code and a brand that survive minifying, and match across copies of this package. */
+/**
+ * Give an error class a name, a code and a brand (a global symbol that marks its instances). They survive minifying,
+ * and match across copies of this package.
+ */
 function identify(kind: { prototype: object }, name: string, code: string): void {
   const brand = Symbol.for(code);
   identities.set(kind, { name, brand });
@@ -12,7 +15,7 @@ function identify(kind: { prototype: object }, name: string, code: string): void
  * a failed call.
  */
 export class TicketingError extends Error {
-  /** Stays the same in every release and bundle, such as `TICKETING_WAIT_TIMEOUT`. */
+  /** Stays the same in every version and bundle, such as `TICKETING_WAIT_TIMEOUT`. */
   declare code: string;
 
   static {
@@ -143,14 +146,14 @@ export class DeniedError extends RefusedError {
   }
 }
 
-/** The server's MAX_HOLD is 0, or too small for this lease extension. */
+/** The server's MAX_HOLD, its limit on the total time of a hold, is 0 or too small for this lease extension. */
 export class NoExtensionsError extends NotExecutedError {
   static {
     identify(NoExtensionsError, "NoExtensionsError", "TICKETING_NO_EXTENSIONS");
   }
 }
 
-/** The grant arrived with less lease left than the work budget. It is being released. */
+/** The grant arrived with less lease left than the caller needs for its work. It is being released. */
 export class InsufficientLeaseError extends IndeterminateError {
   static {
     identify(InsufficientLeaseError, "InsufficientLeaseError", "TICKETING_INSUFFICIENT_LEASE");

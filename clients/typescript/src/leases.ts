@@ -2,7 +2,7 @@
  * The part of the core (core.ts) that renews leases and reports their loss (client-rules.md §5).
  *
  * A renewal is an automatic lease extension. The server's MAX_HOLD limits how long extensions can hold a key. A *keep*
- * is a ticket's last extension, which leaves the key locked for a set time.
+ * is a ticket's last extension, which leaves the key locked for a set time. Times are in milliseconds.
  */
 import { NoExtensionsError, NotHeldError, RefusedError } from "./errors.js";
 import { Holdings } from "./holdings.js";
@@ -15,7 +15,7 @@ const MAX_EXPIRY_MARGIN = 500;
 /** The base class of `Core`, which implements the abstract methods. */
 export abstract class Leases {
   readonly holdings = new Holdings();
-  /** The server's protocol level, from the last hello. */
+  /** The server's protocol level (0 to 2), from the last handshake. */
   level = 0;
   /** The server's MAX_HOLD in milliseconds. 0 means unknown, or that lease extensions are disabled. */
   maxHold = 0;
@@ -25,17 +25,19 @@ export abstract class Leases {
   protected readonly scheduledLeases = new Set<Lease>();
   /** The latest expiry of any lease so far. */
   protected heldUntil = 0;
-  /** When Core.advance is due. */
+  /** When the next tick, a run of Core.advance, is due. */
   nextTickAt = Infinity;
   /** The time of the last advance. */
   protected time = 0;
 
   abstract scheduleTick(time: number): void;
+  /** Release a grant in the background. */
   abstract compensate(key: string, token: string, now: number): void;
   protected abstract submit(call: Call): void;
 
   /** Start a call that makes the lease expire `seconds` from now. */
   extend(lease: Lease, seconds: number, now: number): Call {
+    // The server may write such an extension to disk first.
     const timeout = seconds * SECOND > MAX_LEASE || this.level === 2 ? 3 * STORE_TIMEOUT : RELEASE_TIMEOUT;
     const call = new Call("extend", lease.token, lease.key, Math.min(lease.expiry, now + timeout));
     call.holderLimit = lease.holderLimit;
@@ -54,7 +56,7 @@ export abstract class Leases {
     this.scheduleLease(lease);
   }
 
-  /** Change the length of a short first lease to `seconds`, and renew it at once (§8.5). */
+  /** Raise the lease to `seconds`, and renew it at once. Its acquire had asked for less (§8.5). */
   renewFirstLease(lease: Lease, seconds: number, now: number): Call | undefined {
     lease.seconds = seconds;
     return this.isRenewing(lease) ? this.handleDue(lease, now) : undefined;
@@ -133,7 +135,7 @@ export abstract class Leases {
 
   protected handleRenewalOutcome(call: Call, lease: Lease): void {
     if (lease.expiry === 0) {
-      this.forget(lease); // the loss was already reported
+      this.forget(lease); // 0 means lost, and the loss was already reported
     } else if (!call.error) {
       if (call.seconds === lease.seconds) lease.lossNote = "";
       lease.expiry = call.sentAt + call.seconds * SECOND - lease.expiryMargin;
@@ -154,7 +156,7 @@ export abstract class Leases {
     this.scheduleTick(lease.dueAt);
   }
 
-  /** Record a stall as the cause if the lease expired while a tick was late by a tenth of the lease (§9.4). */
+  /** Blame a stalled process if the lease has expired and the tick is late by a tenth of the lease or more (§9.4). */
   protected noteStall(lease: Lease, now: number): void {
     if (now < lease.expiry || !this.scheduledLeases.has(lease) || lease.lossNote.includes(STALLED_NOTE)) return;
     if (now - Math.max(this.nextTickAt, this.time) >= (lease.seconds * SECOND) / 10) lease.lossNote += STALLED_NOTE;

@@ -8,7 +8,7 @@ const LOOKUP_TIMEOUT = 250;
 
 /** DNS says "no such host" for a host that resolved before. Its `previous` addresses may be reassigned by now. */
 export class UnknownHostError extends Error {
-  /** Marks this as a network error, which the runner must not take for a TLS error. */
+  /** Marks this as a network error, so that runner.ts does not take it for a TLS error. */
   readonly syscall = "getaddrinfo";
   readonly code = "ENOTFOUND";
 
@@ -38,8 +38,8 @@ export class Resolver {
   private readonly previous = new Map<string, Answer>();
 
   /**
-   * Resolve the host, or use the previous answer if the lookup is slow. If the previous answer was "no such host", a
-   * caller without `mayUsePrevious` waits for the lookup instead.
+   * Resolve the host, or use the previous answer if the lookup is slow. After "no such host", that answer is thrown as
+   * an UnknownHostError. Only a caller that will dial it (`mayUsePrevious`) gets it early; others await the lookup.
    */
   async lookUp(host: string, options: dns.LookupOptions, mayUsePrevious = false): Promise<LookupAddress[]> {
     const pending = this.pending.get(host) ?? this.query(host, options).finally(() => this.pending.delete(host));

@@ -21,15 +21,16 @@ export interface TicketHost {
   explainLoss(lease: Lease): string;
 }
 
-/** In "keeping" and "releasing", that request is in flight. Doubtful means that it got no reply. */
+/** In "keeping" and "releasing", the keep or release is in flight. Doubtful means that it got no reply. */
 type State = "held" | "keeping" | "kept" | "doubtfulKeep" | "releasing" | "doubtfulRelease" | "released" | "lost";
 
 /** @internal One run of work under its tickets. */
 export interface Job {
-  /** A keep may have succeeded, so a leader's work is not repeated. */
+  /** A keep may have succeeded, so `lead` must not run the work again. */
   mayHaveKept: boolean;
 }
 
+/** MAX_HOLD is the server's limit on the total time of a hold. */
 export function describeMaxHold(maxHoldMs: number): string {
   return `the server's MAX_HOLD is ${maxHoldMs / 1000} s${maxHoldMs === 0 ? ", so no lease is extended" : ""}`;
 }
@@ -83,7 +84,7 @@ export class Ticket implements AsyncDisposable {
     return decodeToken(this.#lease.token);
   }
 
-  /** The sorted keys of a set, or the one key of any other ticket. */
+  /** The sorted keys of a key set, or the one key of any other ticket. */
   get keys(): string[] {
     return this.key.split(" ");
   }
@@ -231,7 +232,7 @@ export class Ticket implements AsyncDisposable {
     checkKeep(ms);
     while (this.state === "keeping") await this.keeping;
     const { job, lost } = this;
-    const completes = job && !lost && !this.releaseStarted;
+    const completes = job && !lost && !this.releaseStarted; // this keep can complete the job
     try {
       await (this.#lease.receivedAt + ms <= now() ? this.release() : this.keepOnce(ms));
     } catch (error) {
@@ -275,6 +276,7 @@ export class Ticket implements AsyncDisposable {
     const lease = this.#lease;
     const maxHold = await this.#client.maxHoldMs();
     if (now() >= lease.expiry) throw new NotHeldError(`the lease has expired${lease.lossNote}`);
+    // Neither an extension nor the current lease can cover `ms`.
     if (ms > maxHold && lease.grantedAfter + ms > lease.expiry) {
       throw new NoExtensionsError(`the key cannot stay locked for ${ms} ms: ${describeMaxHold(maxHold)}`);
     }
@@ -285,6 +287,7 @@ export class Ticket implements AsyncDisposable {
   finish(keepMs: number): Promise<void> | undefined {
     this.job = undefined;
     if (this.state === "keeping") return this.keeping!.then(() => this.finish(keepMs));
+    // For a lost lock that the work has not released, keep reports the loss.
     if (keepMs > 0 && (this.reliedOn || (this.lost && !this.released))) return this.keep(keepMs);
     const over = this.released || this.state === "kept" || this.state === "doubtfulKeep"; // the work has released or kept it
     return over ? undefined : this.release();

@@ -12,8 +12,12 @@ Events come in as method calls. Afterwards, attributes tell the runner what to d
 
 A *call* is one request. It is *queued* until a session takes it, then *sent*, and *completed* when its outcome is
 known. A *session* is one connection (_session.py). Only the *current* session takes calls; *retired* ones wait for
-their replies. A *compensation* releases a grant that no caller wants. A *keep* is a ticket's final lease extension,
-which can shorten the lease.
+their replies. A *lingering* one is half-closed, and read only for grants to *abandoned* acquires, whose callers have
+left. A *compensation* releases a grant that no caller wants. A *keep* is a ticket's final lease extension, which can
+shorten the lease. A *job* is work that the client runs under a lock.
+
+A session begins with two *hellos*, whose replies give the protocol *level*: 0 is the base protocol, and 1 and 2 extend
+it. A *poll* is a session that only asks whether its server is the leader (_search.py).
 
 Channels (E8). A request on a silent or broken session may still execute later, after a cancel or keep that was sent on
 the next session. So at protocol level 2, a session announces a channel number and a growing generation, and the server
@@ -92,7 +96,7 @@ class Core(TicketTransitions):
         self._pending: dict[Call, None] = {}  # all calls that are not completed; see recover
         self._parked: set[Call] = set()  # calls that are held back: a sleep, or a keep to resend; see park
         self._cancel_waits: dict[Call, list[Call]] = {}  # see wait_for_cancels
-        self._last_owner = 0
+        self._last_owner = 0  # an owner ID identifies an acquire or inspect
         self._compensations = 0  # how many are pending
         self._cancels = 0  # how many are pending
 
@@ -101,7 +105,7 @@ class Core(TicketTransitions):
     def acquire(
         self, key: bytes, immediate: bool, lease: int, deadline: int, holder_limit: int = 1, extended: bool = False
     ) -> Call:
-        """Queue one attempt. `lease` is in seconds, `immediate` means wait 0, and `extended` requires level 1."""
+        """Queue one attempt. `lease` is in seconds; `immediate` means wait 0; `extended` says that it needs level 1."""
         self.check_open()
         self._last_owner += 1
         call = Call(Kind.ACQUIRE, self._last_owner, key, deadline)
@@ -168,7 +172,10 @@ class Core(TicketTransitions):
         return call
 
     def query_max_hold(self, deadline: int, now: int, dedicated: bool = False) -> Call:
-        """Query the server's MAX_HOLD, for at most 5 s. The result is in the call's token."""
+        """Query the server's MAX_HOLD, for at most 5 s. The result is in the call's token.
+
+        `dedicated` means that this core has no other calls, so it may risk its connection.
+        """
         call = Call(Kind.MAX_HOLD, 0, b"max-hold", min(deadline, now + RELEASE_TIMEOUT))
         call.needs_level1 = not dedicated  # an older server may close the connection at the query (§5.1)
         self._submit(call)
@@ -198,7 +205,7 @@ class Core(TicketTransitions):
         )
         self._held_until = max(self._held_until, lease.expiry)
         try:
-            if now >= call.deadline and not call.survives:
+            if now >= call.deadline and not call.survives:  # survives: the wait retries (§8.4)
                 raise IndeterminateError("the grant came after the deadline and is being released")
             self.check_budget(lease, budget, now, call.hold_or_lead)
         except IndeterminateError:
@@ -230,7 +237,7 @@ class Core(TicketTransitions):
             if self._current is not None and self._current.responsive
             else self._route.mismatch or self._route.error
         )
-        if lease.loss_note == FREED_NOTE or not lease.max_expiry:
+        if lease.loss_note == FREED_NOTE or not lease.max_expiry:  # or it was never renewed
             return lease.loss_note
         return lease.loss_note + ("; the client is closed" if self.closing else f"; {outage}" if outage else "")
 
@@ -298,6 +305,7 @@ class Core(TicketTransitions):
             for session in self._sessions:
                 session.forget(call)
             self.complete(call, ClientClosedError("the client was closed"))
+        # ID 0 marks the MAX_HOLD query and the no-op cancel of _retire_current.
         for call in [call for call in self._queue if call.kind is Kind.ACQUIRE or call.renewed_lease or not call.id]:
             del self._queue[call]
             self.complete(call, ClientClosedError("the client was closed"))
@@ -391,7 +399,7 @@ class Core(TicketTransitions):
         self._compensate(Call(Kind.COMPENSATION, token, key, now + RELEASE_TIMEOUT))
 
     def resend_release(self, lease: Lease) -> None:
-        """Resend a job's unanswered release until the lease expires. Then the token may be another holder's (§9.3)."""
+        """Resend a job's unanswered release, but not after expiry, when the token may be another holder's (§9.3)."""
         if not self.closing:
             call = Call(Kind.COMPENSATION, lease.token, lease.key, lease.expiry)
             call.expiry, call.background = lease.expiry, True
@@ -423,7 +431,7 @@ class Core(TicketTransitions):
         return any(session.may_shorten(call) for session in [*self._sessions, *self._broken] if session is not own)
 
     def park(self, call: Call, until: int) -> None:
-        """Resend a call at `until`, or once no late copy can undo it. At its deadline, call.error is its outcome."""
+        """Hold a call back until `until`, and while has_late_copy is true. At its deadline, it ends with call.error."""
         call.reply_deadline = min(until, call.deadline)
         self._parked.add(call)
         self.schedule_tick(call.reply_deadline)
@@ -500,7 +508,7 @@ class Core(TicketTransitions):
     def requeue(self, calls: list[Call], now: int, resent: bool) -> None:
         """Queue resendable calls again, or fail them if it is too late. `resent`: a copy may have executed."""
         for call in calls:
-            if call.kind is Kind.TOMBSTONE:
+            if call.kind is Kind.TOMBSTONE:  # the record of an overdue extension
                 continue
             call.resent |= resent
             # A renewal that is resent after renewals have stopped could undo a keep (§5.4).
@@ -528,7 +536,7 @@ class Core(TicketTransitions):
         session = self._search.poll_for_calls()
         if session is None:
             target = self._route.target
-            # While another server is silent, dial a leader poll (_search.py): it can take over that session's channel.
+            # While another server is silent, dial a poll: if it finds the leader, it takes the silent one's channel.
             session = self._dial(
                 target, now, is_poll=any(one.retired_for_silence and one.address != target for one in self._sessions)
             )
@@ -565,12 +573,13 @@ class Core(TicketTransitions):
         return self._search.expects_delay(session.address, now)
 
     def handle_session_timeout(self, session: Session, now: int) -> None:
-        """Close a session that has timed out. If its server may just be busy, keep it as a leader poll (§4.3)."""
+        """Close a session that has timed out. If its server may just be busy, leave it open as a poll (§4.3)."""
         if not self._search.may_wait(session, now):
             self.close_session(session, session.timeout_error(), now)
             return
         session.deadline = now + _CLUSTER_CONNECT_TIMEOUT
         self.schedule_tick(session.deadline)
+        # Move on to the next address, unless this server is presumed to lead or another poll is open.
         if (
             session is self._current
             and not session.presumed_leader
@@ -662,7 +671,7 @@ class Core(TicketTransitions):
             self._close_if_idle(session, now)
 
     def handle_server_full(self, session: Session, now: int) -> None:
-        """Fall back to a retired session, which may be why the full server has closed this new one (§3.4)."""
+        """Fall back to a retired session, which may occupy the place that the full server denied this one (§3.4)."""
         for other in list(self._sessions):
             works = other.level == 2 and not other.retired_for_silence
             if self._current is None and other.address == session.address and works:
@@ -707,7 +716,7 @@ class Core(TicketTransitions):
     def _take_over_stale_channels(self, now: int) -> None:
         """Dial one session for each stale channel, whose old connection counts against max_connections (§7.7)."""
         session = self._current
-        if session is None or session.has_level1 is None or self.closing:
+        if session is None or session.has_level1 is None or self.closing:  # None: the hellos are unanswered
             return
         for channel in self._stale_channels - {
             other.channel for other in self._sessions if other is session or other.acquires
@@ -752,7 +761,7 @@ class Core(TicketTransitions):
             self._retire_current(now)
         self._mark_stale(session, now)
         if not session.abandoned:
-            if not session.resendables:  # otherwise it stays open for its tombstones
+            if not session.resendables:  # otherwise it stays open for overdue extensions
                 self._discard(session)
             return
         session.lingering = session.half_close = True  # the half-close makes the server drop the session's waiters
@@ -815,7 +824,7 @@ class Core(TicketTransitions):
             self._queue |= dict.fromkeys(acquires) | later
         else:
             for call in acquires:
-                if session.has_level1 is not False:
+                if session.has_level1 is not False:  # a level 0 server knows no cancel
                     self.cancel(call, now)
                 self.complete(call, IndeterminateError(f"the connection closed without an answer: {error}"), error)
             self.requeue(resendables, now, resent=not unexecuted)

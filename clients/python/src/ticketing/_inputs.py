@@ -8,13 +8,13 @@ from datetime import timedelta
 from ._codec import MAX_KEY, SHARED
 from ._errors import InvalidInputError
 
-MAX_WAIT = 255
+MAX_WAIT = 255  # seconds, like the other limits on durations
 MAX_LONG_WAIT = 24 * 3600
-MAX_SET = 16
-MAX_NAME = 96
+MAX_SET = 16  # keys in one atomic acquire
+MAX_NAME = 96  # bytes of a holder's name
 MAX_LEASE = 250
-MAX_SLOTS = 64
-MAX_KEEP = 87600 * 3600  # the longest MAX_HOLD
+MAX_SLOTS = 64  # slots are the keys key/1 to key/n, used as a semaphore
+MAX_KEEP = 87600 * 3600  # how long a key may stay locked after its grant
 
 Duration = float | timedelta  # a number is in seconds
 
@@ -50,7 +50,7 @@ def check_key(key: str) -> bytes:
 def check_duration(name: str, value: Duration, low: int, high: int, advice: str = "", shown_low: int = 0) -> float:
     """Return the value in seconds, if it is within low..high. `advice` is added to the error for a larger value.
 
-    The error names `shown_low` as the minimum, for callers that round smaller values up to it.
+    If callers round small values up, they pass the rounded minimum as `shown_low`, for the error message.
     """
     if isinstance(value, timedelta):
         value = value.total_seconds()

@@ -18,26 +18,27 @@ class KeyInfo:
     holders: int
     waiters: int
     names: list[str]
-    """The names of the 16 oldest holders, or of the client whose set reserves the key."""
+    """The names of the 16 oldest holders, or of the client that has reserved the key."""
     remaining: float
-    """Seconds until the last of their leases expires, unless it is extended."""
+    """Seconds until the last of the holders' leases expires, unless it is extended."""
     limit: int
-    """The smallest limit among the holders: 1 for an exclusive lock, 0 for readers or a free key."""
+    """The smallest holder limit among the holders: 1 for an exclusive lock, 0 for readers or a free key."""
     largest_limit: int
     shared: bool
     """The holders are readers."""
     kept: bool
     """The work is done, and the key stays locked on purpose."""
     reserved: bool
-    """The key has no holder, but a set that waits for another key has reserved it."""
+    """The key has no holder, but is reserved by an atomic acquire of a key set that waits for another key."""
     own: bool
-    """One of those holders, or that set, belongs to this client."""
+    """A holder, or the reserving key set, belongs to this client."""
     paused: bool
     """The server has crashed recently, and may not know all holders."""
 
 
 def parse_info(key: bytes, answer: bytes) -> KeyInfo:
     holders, waiters, limit, largest, left, flags = _HEAD.unpack_from(answer)
+    # A space within a name is sent as a tab.
     names = [name.replace("\t", " ") for name in answer[_HEAD.size :].decode(errors="replace").split(" ") if name]
     kept, reserved, own, paused = (bool(flags >> bit & 1) for bit in range(4))
     shared = limit == SHARED
@@ -49,13 +50,14 @@ def parse_info(key: bytes, answer: bytes) -> KeyInfo:
 
 
 def describe(info: KeyInfo, limit: int) -> str:
-    """Describe who blocks the key, for a timeout message. `limit` is the caller's holder limit; 1 omits limits."""
+    """Describe who blocks the key, for a timeout message. `limit` is the caller's holder limit."""
     named = info.names[:3]
     who = ", ".join(map(repr, named)) or "an unnamed client"
     if info.reserved:
         return f"{info.key!r} is reserved by a set of {who} that waits for another key"
     more = info.holders - max(len(named), 1)
     text = f"{info.key!r} is {'kept' if info.kept else 'held'} by {who}" + (f" and {more} more" if more > 0 else "")
+    # Mention a semaphore whose holders use a limit other than the caller's.
     other = info.largest_limit if info.limit == limit else info.limit
     if 1 < limit < SHARED and other not in (0, 1, limit):
         text += f" with limit {other}, which excludes limit {limit}; hold() mixes limits"

@@ -5,8 +5,8 @@ instant, and the lock would be left held and renewed.
 
 The guard relies on this: a ``with`` statement looks up ``__exit__`` before it calls ``__enter__``, and drops the result
 when it is over, however it ended. So each lookup returns a fresh callable, watched by a weak reference: the
-*finalizer*. When the callable is freed, the finalizer calls `_abandon`. Only the finalizer of the statement that has
-entered is armed, and an ``__exit__`` that runs to its end disarms it.
+*finalizer*. When the callable is freed, the finalizer calls `_abandon`, if it is *armed*. Entering the block arms the
+finalizer of that statement, and an ``__exit__`` that runs to its end disarms it.
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ class _ExitDescriptor:
         if block is None:
             return self._method
         bound = partial(self._method, block)
-        if block._vacancy:
+        if block._vacancy:  # the block has not been entered
             block._offered[threading.get_ident()] = weakref.ref(bound, block._finalize)
         return bound
 

@@ -36,7 +36,10 @@ class Resolver:
         self._unknown: dict[str, str] = {}  # the addresses whose lookup said "no such host", and its message
 
     def look_up(self, address: str, may_use_previous: bool = False) -> tuple[Future[AddrInfos], bool]:
-        """Start or join a lookup. Also return whether the caller may fall back to `previous` if it is slow."""
+        """Start or join a lookup. Also return whether the caller may fall back to `previous` if it is slow.
+
+        After "no such host", only a caller with `may_use_previous` may: it will dial the addresses in UnknownHostError.
+        """
         host, port = check_address(address)
         new: Future[AddrInfos] = Future()
         new.set_running_or_notify_cancel()  # no caller can cancel it
@@ -79,7 +82,7 @@ def start_after(found: AddrInfos, failed: object) -> AddrInfos:
     The first address family stays in front, because the other one may be unreachable.
     """
     for i, one in enumerate(found, 1):
-        if one[4] == failed:
+        if one[4] == failed:  # item 4 is the socket address, and item 0 the family
             return sorted(found[i:] + found[:i], key=lambda other: other[0] != found[0][0])
     return found
 

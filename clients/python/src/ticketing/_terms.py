@@ -47,7 +47,11 @@ def make_terms(
     long_wait: Duration | None = None,
     holds: bool = False,
 ) -> Terms:
-    """Validate and round the arguments. `leads` and `holds` mean that the caller is lead() or hold()."""
+    """Validate and round the arguments. `leads` and `holds` mean that the caller is lead() or hold().
+
+    `budget` is how much of the lease must be left at the grant. `keep` is how long after the grant the key stays
+    locked if the work succeeds. `Terms` explains the rest.
+    """
     check_slots(slots)
     keep = check_keep(keep)
     if long_wait is not None:
@@ -133,7 +137,7 @@ def check_keys(keys: Iterable[str], slots: int = 0) -> list[bytes]:
 
 
 def check_set(keys: Iterable[str]) -> list[bytes]:
-    """Return a key set in its wire format: one string, with spaces between the keys."""
+    """Return a key set, which is acquired atomically, in its wire format: the keys joined by spaces."""
     data = check_keys(keys)
     if len(data) > MAX_SET:
         raise InvalidInputError(f"a set has {len(data)} keys, must be 1..{MAX_SET}")

@@ -34,7 +34,7 @@ final class Event implements ForkJoinPool.ManagedBlocker {
     latch.countDown();
   }
 
-  /** Ignores an interrupt if the event is set. A ForkJoinPool adds a spare thread, so the lock's holder can run. */
+  /** Ignores an interrupt if the event is set. A ForkJoinPool adds a spare thread, so a key's holder can run. */
   void await() throws InterruptedException {
     try {
       ForkJoinPool.managedBlock(this);

@@ -92,7 +92,10 @@ final class Pem {
     return store;
   }
 
-  /** Reads the CERTIFICATE blocks, as the command does. Only if there are none, tries other labels, PKCS #7 and DER. */
+  /**
+   * Reads the CERTIFICATE blocks, as the command does. Only if there are none, tries other labels, PKCS #7 and DER.
+   * Blocks with PEM headers are skipped in a CA file, but not in the client's own chain (isChain).
+   */
   private static List<Certificate> certificates(Path path, boolean isChain)
       throws IOException, GeneralSecurityException {
     byte[] file = Files.readAllBytes(path);
@@ -155,11 +158,13 @@ final class Pem {
 
   /** Wraps a PKCS #1 or SEC 1 key in PKCS #8, the only encoding Java reads. The public key supplies the algorithm. */
   private static byte[] toPkcs8(byte[] key, byte[] publicKey) {
+    // The algorithm follows the outer tag and length. A length byte with its top bit set counts further length bytes.
     int start = publicKey[1] < 0 ? 2 + (publicKey[1] & 0x7f) : 2;
     byte[] algorithm = Arrays.copyOfRange(publicKey, start, start + 2 + publicKey[start + 1]);
-    return der(DER_SEQUENCE, der(0x02, new byte[1]), algorithm, der(0x04, key));
+    return der(DER_SEQUENCE, der(0x02, new byte[1]), algorithm, der(0x04, key)); // version 0, algorithm, key
   }
 
+  /** Encodes a DER value: tag, length, parts. 0x81 and 0x82 announce a length of one and two bytes. */
   private static byte[] der(int tag, byte[]... parts) {
     var out = new ByteArrayOutputStream();
     int size = Arrays.stream(parts).mapToInt(part -> part.length).sum();

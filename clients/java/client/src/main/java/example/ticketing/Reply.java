@@ -13,12 +13,13 @@ import java.util.Arrays;
  * cancelled, I inspected, H hello, F refused with a reason, M redirect, L leader hint and E error.
  */
 record Reply(char op, ByteBuffer header, String text) {
+  // The reasons of an F reply.
   static final int UNAVAILABLE = 1;
   static final int ABOVE_MAX_HOLD = 2;
   static final int DENIED = 3;
 
-  private static final int MAX_NOTICE_BYTES = 192;
-  private static final int MAX_BYTES = 2080;
+  private static final int MAX_NOTICE_BYTES = 192; // for M, L and E
+  private static final int MAX_BYTES = 2080; // a grant of the largest key set
 
   /** Consumes one frame, or returns null if it is incomplete. */
   static Reply parse(ByteBuffer in) throws ProtocolException {
@@ -41,6 +42,7 @@ record Reply(char op, ByteBuffer header, String text) {
     int text = start + 1 + headerSize;
     for (int end = text; end < in.limit(); end++) {
       if (in.get(end) == '\n') {
+        // Only I may have no text, and no grant has token 0.
         if (end == text && op != 'I' || op == 'A' && in.getLong(start + 1) == 0) {
           throw new ProtocolException("malformed reply " + op);
         }
@@ -55,7 +57,7 @@ record Reply(char op, ByteBuffer header, String text) {
     return null;
   }
 
-  /** The owner, token or id of the request. */
+  /** The owner ID, token or inspect ID that identifies the request. */
   long id() {
     return header.getLong(op == 'A' ? 8 : 0);
   }
@@ -68,6 +70,7 @@ record Reply(char op, ByteBuffer header, String text) {
     return op == 'F' && reason() == reason;
   }
 
+  /** The header of F is the id, the request's kind, and this reason. */
   int reason() {
     return header.get(9) & 0xff;
   }
