@@ -42,7 +42,8 @@ func (kind callKind) answeredBy(op codec.Op) bool {
 	return op == codec.OpReleased || op == codec.OpNotHeld
 }
 
-// outlastsClose reports whether k may still be submitted while Close drains the client.
+// outlastsClose reports whether k may still be submitted during Close: it has no caller, or belongs to a Do,
+// Hold or Lead that Close waits for.
 func (k *call) outlastsClose() bool {
 	if t := cmp.Or(k.ticket, k.extends); t != nil {
 		j := t.job.Load()
@@ -64,8 +65,8 @@ const (
 	// callCompleted: the outcome is set. The caller owns the call once it has received from done. If no caller
 	// waits, deliver frees the call.
 	callCompleted
-	// callAbandoned: an in-flight acquire whose caller has left, or a tombstone, which stands for a request
-	// that was given up. The session owns the call until the reply arrives or the session closes.
+	// callAbandoned: an in-flight acquire whose caller has left, or a tombstone, which absorbs the late reply to a
+	// timed-out request. The session owns the call until the reply arrives or the session closes.
 	callAbandoned
 	// callDropped: the caller of an acquire left while it was queued. The queue owns the call.
 	callDropped
@@ -108,7 +109,6 @@ func checkTransition(from, to callState) {
 	}
 }
 
-// outcome is the result of a call.
 type outcome uint8
 
 const (
@@ -127,16 +127,15 @@ const (
 	outcomeIndeterminate         // the request may have been executed; cause is set
 )
 
-// call is one request to the server, from its submission until its caller has the outcome. Calls are pooled,
-// and pass between the caller, the queue and a session; state says which of them owns the call.
+// call is one request to the server. Calls are pooled; state says which party owns one.
 type call struct {
 	request
 
 	state   atomicState
 	session atomic.Pointer[session] // set while in flight; changes only under that session's lock
 
-	// callerWaits decides who frees a call other than an acquire. A caller that leaves and deliver both try to
-	// clear it, and the one that comes second frees the call.
+	// callerWaits decides who frees a call other than an acquire. Two parties try to clear it: a caller that stops
+	// waiting, and deliver. Whichever finds it already cleared frees the call.
 	callerWaits   atomic.Bool
 	done          chan struct{} // capacity 1, one signal per use
 	directSession *session      // set if the caller wrote the request itself (direct.go); used by the caller only
@@ -156,8 +155,8 @@ type request struct {
 	key            string
 	deadline       instant // the call's own timeout (§2.1, §3.1)
 	ctxDeadline    instant // the server is not asked to queue an acquire beyond this
-	sentAt         instant // when the request was sent; probes advance it, because a grant's lease counts from it (probe.go)
-	probeAt        instant // when an acquire's next probe is due; never if one is pending, or with wait 0
+	sentAt         instant // a granted lease counts from it; probes advance it while an acquire waits (probe.go)
+	probeAt        instant // when an acquire's next probe is due; never while one is unanswered, or with wait 0
 	replyDeadline  instant // when an unanswered request is given up, resent or checked with a ping (overdue.go)
 	ticket         *Ticket // the ticket that this call releases, or nil
 	extends        *Ticket // the ticket that this call extends, or nil
@@ -165,10 +164,10 @@ type request struct {
 	frameOffset    int     // position of the frame in that Write
 	next           *call   // next call with the same id in session.resendable
 
-	background bool // Close does not wait for this release (maybeResendRelease)
+	background bool // a release that is resent after its caller has returned; Close does not wait for it
 
 	minLevel       int32         // the protocol level that the server must have (hello.go)
-	minMaxHold     time.Duration // the MAX_HOLD that the server must have
+	minMaxHold     time.Duration // the least MAX_HOLD (the server's limit on extending a hold) that the call needs
 	queriedMaxHold bool          // the caller has just queried MAX_HOLD, so the known value is current
 	limit          uint16        // maximum number of holders; 0 if unknown
 	holderName     string        // empty means the client's name
@@ -180,10 +179,10 @@ type request struct {
 	firstLease uint8         // the lease that was sent, in seconds: leaseSeconds or less
 	isRetry    bool          // this is a repeated attempt, so the caller may have lost a place in the server's queue
 	cancelled  bool          // the acquire is abandoned, and its cancel follows it on the same session
-	cancelAck  chan struct{} // closed when the server confirms the cancel; set on the acquire and its cancel if flags.survives
+	cancelAck  chan struct{} // closed once the cancel is confirmed; shared by a retrying acquire and its cancel
 
 	// Extensions only.
-	keep    bool          // sent by Keep
+	keep    bool          // sent by Keep, which leaves the key locked for a set time
 	renewal bool          // automatic, and not meant to shorten the lease
 	seq     *extensionSeq // position among the hold's extensions (order.go); nil if a late copy is harmless
 
@@ -194,7 +193,6 @@ type request struct {
 	info    *KeyInfo
 }
 
-// newCall returns a call from the pool, in state callQueued.
 func (c *Client) newCall(kind callKind, id uint64, key string, deadline instant) *call {
 	k, ok := c.calls.Get().(*call)
 	if !ok {
@@ -206,7 +204,7 @@ func (c *Client) newCall(kind callKind, id uint64, key string, deadline instant)
 	k.kind, k.id, k.key, k.deadline = kind, id, key, deadline
 	k.state.Store(callQueued)
 	k.callerWaits.Store(!kind.hasNoCaller())
-	if isSet(key) || kind == kindCancel {
+	if isSet(key) || kind == kindCancel { // isSet: key lists several keys
 		k.minLevel = level1
 	}
 	return k
@@ -324,7 +322,7 @@ func (c *Client) deliver(k *call) {
 }
 
 func (c *Client) deliverAll(calls []*call) {
-	if len(calls) > 1 { // the first caller may run before the second is woken
+	if len(calls) > 1 { // count one extra caller, so that wokenCallers cannot reach 0 before all are woken
 		c.wokenCallers.Add(1)
 		defer c.callerResumed()
 	}

@@ -14,7 +14,7 @@ func (s *session) cancelLocked(k *call) {
 	// The cancel is useful for as long as an unseen grant would block the key.
 	timeout := max(releaseTimeout, time.Duration(k.leaseSeconds)*time.Second)
 	cancel := s.c.newCall(kindCancel, k.id, k.key, s.c.now().add(timeout))
-	if k.flags.survives {
+	if k.flags.survives { // the caller retries until k.deadline, and needs the cancel's confirmation
 		k.cancelAck = make(chan struct{})
 		cancel.cancelAck, cancel.deadline = k.cancelAck, max(cancel.deadline, k.deadline)
 	}
@@ -63,17 +63,17 @@ func (s *session) submitCancels() {
 	}
 }
 
-// noteLease records that a ticket may be held until end.
+// noteLease raises heldUntil to end, the expiry of a ticket.
 func (c *Client) noteLease(end instant) {
 	for old := c.heldUntil.Load(); old < int64(end) && !c.heldUntil.CompareAndSwap(old, int64(end)); {
 		old = c.heldUntil.Load()
 	}
 }
 
-// maybeReconnectLocked makes the client reconnect if a lease may still run, so that operators see the holder as
-// connected (§7.6). The client connects only for a request, so this queues a dummy cancel: no attempt has its
-// owner ID 0, and no caller can have its key. The key matters, because after a crash a 0.2.0 server gives
-// restored holds owner ID 0.
+// maybeReconnectLocked makes the client reconnect after s closes if a lease may still run, so that operators see
+// the holder as connected (§7.6). The client connects only for a request, so this queues a cancel that matches
+// nothing. Owner ID 0, which no attempt has, is not enough: after a crash, a server of version 0.2.0 gives that
+// ID to restored holds. So the cancel also names a key that no caller can lock.
 func (s *session) maybeReconnectLocked() {
 	until := instant(s.c.heldUntil.Load())
 	if s.responsive && !s.closing && s.level.Load() >= level1 && s.c.now() < until {

@@ -50,7 +50,7 @@ func checkName(name string) error {
 	return nil
 }
 
-// appendHello appends a hello that sets the holder name for later requests, unless the session has that name.
+// appendHello appends a hello that sets the holder name for later requests, unless the last hello set that name.
 func (s *session) appendHello(out []byte, name string) []byte {
 	if name = cmp.Or(name, s.c.name); name == s.name {
 		return out
@@ -60,8 +60,8 @@ func (s *session) appendHello(out []byte, name string) []byte {
 }
 
 // matchHello handles the reply to a hello: a welcome (H), or "not held" (N) from a server that does not know
-// that hello. The level is known once both initial hellos are answered, or the first with N. Later hellos only
-// change the name, or are pings.
+// that hello. The level is known once both initial hellos are answered, or one gets N. Later hellos only
+// change the name, or are pings, which test that the server is alive (silence.go).
 func (s *session) matchHello(reply *codec.Reply, at instant, in *inbox) {
 	level, welcome := s.level.Load(), reply.Op == codec.OpWelcome
 	switch {
@@ -69,15 +69,15 @@ func (s *session) matchHello(reply *codec.Reply, at instant, in *inbox) {
 		s.silence.confirmedBatch = s.silence.pingBatch
 		in.pingAnswered = level == level2 && at.sub(s.negotiatedAt) >= pingAfter
 		return
-	case welcome && !strings.HasPrefix(string(reply.Text), codec.Level2):
+	case welcome && !strings.HasPrefix(string(reply.Text), codec.Level2): // the reply to the first hello
 		s.noteWelcome(reply)
 		return
 	case welcome:
 		level = level2
 		_, s.user, _ = strings.Cut(string(reply.Text), "=")
-	case s.helloAnswered: // only the second hello got N. A server without extensions may answer it before the first
+	case s.helloAnswered: // the first hello got H, and the second N
 		level = level1
-	default:
+	default: // N without an earlier H; a level 0 server may answer either hello first
 		level, s.cancels = level0, nil
 	}
 	if s.helloAnswered {
@@ -89,18 +89,19 @@ func (s *session) matchHello(reply *codec.Reply, at instant, in *inbox) {
 	s.encodeCancels()
 }
 
-// noteWelcome records the reply to the first hello, which carries the server's MAX_HOLD.
+// noteWelcome records the reply to the first hello, whose token is MAX_HOLD: the server's limit on extending a hold.
 func (s *session) noteWelcome(reply *codec.Reply) {
 	s.helloAnswered, s.maxHold = true, time.Duration(reply.Token)*time.Second
 }
 
-// awaitsHelloLocked reports whether s must take no calls yet, because a queued call or a channel takeover
-// depends on the replies to its hellos. If those time out, the session is replaced.
+// awaitsHelloLocked reports whether s must take no calls until its hellos are answered. That is so if a queued
+// call depends on the server's level or MAX_HOLD, or if a closed connection may still be open at the server
+// (staleConns, channels.go). It then starts a timeout for the hellos, which replaces the session.
 func (c *Client) awaitsHelloLocked(s *session) bool {
 	if s.level.Load() != levelUnknown {
 		return false
 	}
-	ordered := c.level.Load() == level2
+	ordered := c.level.Load() == level2 // retrying waits then need the level 2 frame
 	depends := func(k *call) bool {
 		return k != nil && (k.minLevel > level0 || k.minMaxHold > 0 || k.flags.mixLimits || k.flags.shortLease ||
 			ordered && (k.isRetry || k.flags.survives))

@@ -10,11 +10,12 @@ import (
 // restarts, extends the lease until fn has returned or panicked, and then releases the key. The
 // options are Wait (up to 24 h), Lease, Limit, Shared, Keep and Name. fn may also call Ticket.Keep.
 //
-// fn's context is cancelled with ctx, which does not unlock. It is also cancelled if the lock is lost, shortly
-// before another client can get the key. The error then matches ErrLeaseExpired, whatever fn returns.
+// fn's context is cancelled when ctx is, but the key stays locked until fn returns. If the lock is lost, the
+// context is cancelled shortly before another client can get the key, and Hold's error matches ErrLeaseExpired,
+// whatever fn returns.
 //
-// Hold fails with ErrNoExtensions before it acquires if the server does not extend leases (its MAX_HOLD is 0).
-// If ctx derives from a hold of the same key, it fails with ErrNested. Other errors are those of Do.
+// If the server does not extend leases (its setting MAX_HOLD is 0), Hold fails with ErrNoExtensions before it
+// acquires. If ctx derives from a hold of the same key, it fails with ErrNested. Other errors are those of Do.
 func (c *Client) Hold(ctx context.Context, key string, fn func(context.Context, *Ticket) error, opts ...Option) error {
 	return c.HoldSet(ctx, []string{key}, fn, opts...)
 }
@@ -34,7 +35,7 @@ func (c *Client) HoldSet(ctx context.Context, keys []string, fn func(context.Con
 		return withAdvice(err)
 	}
 	t.applyExpiryMargin()
-	t.renews = true // the timer loop starts the renewer if the work lasts long enough (see jobs)
+	t.renews = true // renewals start only if fn runs long enough (job.go)
 	return c.beginJob(ctx, formHold, t).run(params.keep, func(ctx context.Context) error { return fn(ctx, t) })
 }
 

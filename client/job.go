@@ -17,8 +17,8 @@ const (
 	formLead
 )
 
-// job is one run of the caller's function under its locks, by Do, Hold or Lead. The client itself releases or
-// keeps the locks when the function returns (§9).
+// job is one run of the caller's function (the work) under its locks, by Do, Hold or Lead. When the work returns,
+// the client releases the keys, or keeps them: it leaves them locked for a set time (§9).
 type job struct {
 	ctx     context.Context // the caller's context
 	form    jobForm
@@ -56,6 +56,7 @@ func (c *Client) beginJob(ctx context.Context, form jobForm, all ...*Ticket) *jo
 	if t := all[0]; form == formHold {
 		j.holdCtx.parent, j.holdCtx.ticket, j.holdCtx.renews, j.holdCtx.detailedCause = ctx, t, true, true
 		j.holdCtx.register()
+		// The job stays young until its context's first expiry check or its first renewal, whichever is due first.
 		due = min(t.receivedAt.add(contextPollInterval), t.expiry().add(t.renewalInterval()-t.lease))
 	}
 	c.jobs.mu.Lock()
@@ -87,8 +88,7 @@ func (c *Client) endJob(j *job) {
 	}
 }
 
-// startYoungJobs starts the renewals and expiry timers of young Hold jobs, if due. It returns when it is due
-// next.
+// startYoungJobs starts the renewals and expiry timers of young Hold jobs, if due. It returns jobs.next.
 func (c *Client) startYoungJobs(now instant) instant {
 	var holds []*job
 	c.jobs.mu.Lock()
@@ -166,7 +166,7 @@ func (j *job) run(keep time.Duration, work func(context.Context) error) (err err
 func (j *job) finish(keep time.Duration) (failed error) {
 	ctx := context.Background() // these requests have their own timeouts, even if the caller's context is done
 	switch first := j.tickets[0]; {
-	case j.form == formHold && first.is(ticketKept):
+	case j.form == formHold && first.is(ticketKept): // Do and Lead release even a key that the work has kept (§9.8)
 		return nil
 	case keep == 0:
 		return j.tickets.Release(ctx)
@@ -178,7 +178,7 @@ func (j *job) finish(keep time.Duration) (failed error) {
 			continue
 		}
 		left, err := t.keep(ctx, keep)
-		if left > 0 {
+		if left > 0 { // the server cannot time the unlock
 			t.c.spawn(func() { _ = t.releaseAfter(ctx, left) }) // if the client is closed, the lease expires instead
 		}
 		failed = errors.Join(failed, err)

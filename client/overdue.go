@@ -6,17 +6,18 @@ import (
 	"ticketing.example/codec"
 )
 
+// At each tick, the timer loop looks for requests whose reply is overdue on a session (one connection). An
+// overdue acquire is abandoned as indeterminate, because it must not be sent twice. Other requests are resent on
+// another connection. A ping is a request that a live server answers at once; silence.go explains pings, and
+// when a server counts as hung. channels.go explains how a new session takes over an old one's channel.
+
 // tickResult is what one tick of a session decides under session.mu; actOn carries it out after unlocking.
-//
-// At each tick, the timer loop looks for requests whose reply is overdue. An overdue acquire is abandoned as
-// indeterminate, because it must not be sent twice. Other requests are resent on another connection. A ping
-// is a request that a live server answers at once; silence.go explains pings, and when a server counts as hung.
 type tickResult struct {
 	hung            bool // the server has failed, so all calls leave the session (§2.12)
-	pingCheckFailed bool // attempts that may never have arrived are abandoned (needsPingCheck)
-	silent          bool // a reply is overdue, so the session gets no more calls (§3.4)
+	pingCheckFailed bool // a ping is unanswered, so acquires that may never have arrived are abandoned (needsPingCheck)
+	silent          bool // a reply is overdue, so the session is retired: it gets no more calls (§3.4)
 	dropped         bool // a NAT may have dropped this connection, and the client's idle ones too (§8.4)
-	probes          bool // probes are waiting to be sent (probe.go)
+	probes          bool // probes (no-op requests, probe.go) are waiting to be sent
 
 	next               instant // no remaining call is due earlier
 	completed, requeue []*call
@@ -59,7 +60,7 @@ func (s *session) tickAcquires(result *tickResult, now instant) {
 		}
 		cause := errReplyTimeout
 		switch {
-		case result.pingCheckFailed && s.needsPingCheck(k):
+		case result.pingCheckFailed && s.needsPingCheck(k): // abandoned below
 		case result.hung:
 			cause = errHung
 		case k.replyDeadline > now || s.postponeAcquire(k, now):
@@ -87,7 +88,7 @@ func (s *session) tickResendable(result *tickResult, now instant) {
 		for k := first; k != nil; {
 			after := k.next
 			switch {
-			case k.state.Load() == callAbandoned:
+			case k.state.Load() == callAbandoned: // a tombstone
 			case !resendAll && (k.replyDeadline > now || s.keepWaiting(k, now)):
 				result.next = min(result.next, k.replyDeadline)
 			case k.deadline > now:
@@ -152,9 +153,10 @@ func (s *session) shouldResendAll(now instant) bool {
 	return false
 }
 
-// checksByPing reports whether the acquire k is abandoned as soon as a ping is unanswered. That applies to the
-// first attempt of a try-lock (wait 0) that may be repeated, so that time remains for another attempt if the
-// connection was dropped silently (§8.4).
+// checksByPing reports whether the acquire k is abandoned as soon as a ping is unanswered, which leaves time for
+// another attempt if the connection was dropped silently (§8.4). That applies to the first attempt of a try-lock
+// (wait 0) that retries (survives), unless it is part of a longer wait. Supervised connections are exempt,
+// because they close by themselves when their server is replaced.
 func (s *session) checksByPing(k *call) bool {
 	return k.immediate && k.flags.survives && !k.isRetry && k.deadline <= k.sentAt.add(immediateTimeout) && s.usesPings() && !s.c.cfg.Supervised
 }
@@ -181,12 +183,12 @@ func (k *call) postponeAfterStall(now instant) bool {
 	return true
 }
 
-// resendTimeout returns how long the server may be silent before k is resent (§3.4).
+// resendTimeout returns how long the server may be silent before k is resent. It doubles with each resend (§3.4).
 func (s *session) resendTimeout(k *call) time.Duration {
 	timeout := resendAfter
-	if k.seconds > codec.MaxLease && !s.usesPings() {
+	if k.seconds > codec.MaxLease && !s.usesPings() { // the server writes it to disk first
 		timeout = storeTimeout
-	} else if time.Duration(k.seconds)*time.Second >= stormMinLease && s.c.expectsDelay(s.addr) {
+	} else if time.Duration(k.seconds)*time.Second >= stormMinLease && s.c.expectsDelay(s.addr) { // see storm.go
 		timeout = stormResendAfter
 	}
 	return timeout << k.resends
@@ -224,6 +226,7 @@ func (s *session) leaveTombstone(k *call) {
 	if k.seq != nil {
 		tombstone.seq = s.c.seqs.ref(k.seq)
 	}
+	// A cancel that leaves this session no longer follows its acquire.
 	if acquire := s.acquires[k.id]; acquire != nil && k.kind == kindCancel {
 		acquire.cancelled = false
 	}
@@ -246,7 +249,7 @@ func (s *session) freeTombstone(k *call) {
 	s.c.free(k)
 }
 
-// mayShorten reports whether an unanswered request could shorten a lease.
+// mayShorten reports whether an unanswered extension could still shorten a lease (order.go).
 func (s *session) mayShorten() bool {
 	for _, k := range s.resendable {
 		for ; k != nil; k = k.next {

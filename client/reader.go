@@ -9,9 +9,9 @@ import (
 	"ticketing.example/codec"
 )
 
-// This file is the reading half of a session (one connection). It parses replies, matches each to a call in the
-// session's tables, and hands the completed calls to their callers. A call is abandoned if its caller no longer
-// waits; a grant for it is released at once (compensate).
+// This file is the reading half of a session (one connection): it matches replies to calls, and wakes their
+// callers. A call is abandoned if its caller no longer waits; a grant for it is released at once (compensate).
+// Hellos negotiate the protocol level (hello.go), and tombstones absorb late replies (overdue.go).
 
 // inbox collects the effects of the replies in one Read. The reader applies them after releasing session.mu, so
 // that no goroutine is woken under that lock. The slices are reused.
@@ -21,7 +21,7 @@ type inbox struct {
 	nextProbe    instant // when the next probe is due (probe.go)
 	leader       string  // the leader's address, if the server has announced one
 	negotiated   bool    // the hellos are answered, so the protocol level is known
-	pingAnswered bool
+	pingAnswered bool    // a ping, a repeated hello that tests the connection, was answered
 }
 
 type grant struct {
@@ -37,14 +37,14 @@ type input struct {
 	end  closeReason // set when a reply or a read error closes the session
 }
 
-// read is the reader goroutine's loop: it matches replies to calls. It returns why the session closes.
+// read is the reader goroutine's loop. It returns why the session closes.
 func (s *session) read() closeReason {
 	s.input.buf = make([]byte, readBuffer)
 	for s.input.end.kind == endNone {
 		if err := s.readOnce(); err != nil {
 			s.readFailed(err)
 		} else if s.input.end.kind == endNone {
-			s.maybeLend()
+			s.maybeLend() // callers may read their own replies for a while (direct.go)
 		}
 	}
 	return s.input.end
@@ -103,7 +103,8 @@ func (s *session) handle(data []byte, at instant, in *inbox) (used int, end clos
 	responsive := !s.responsive && (len(in.completed)+len(in.unwanted) > 0 || in.pingAnswered)
 	s.responsive = s.responsive || responsive
 	s.nextDue = min(s.nextDue, in.nextProbe)
-	abandoned := s.abandoned > 0 && s.level.Load() < level1 // newer servers get a cancel instead, and the session stays open
+	// Below level 1 there are no cancels: only closing the session removes its abandoned acquires at the server.
+	abandoned := s.abandoned > 0 && s.level.Load() < level1
 	s.mu.Unlock()
 	if in.nextProbe != never {
 		s.c.scheduleTick(in.nextProbe)
@@ -123,6 +124,7 @@ func (s *session) handle(data []byte, at instant, in *inbox) (used int, end clos
 	if in.leader != "" {
 		s.c.handleLeaderHint(s, in.leader)
 	}
+	// A retired session takes no new calls. It closes once idle, unless this reply puts it back into use.
 	if s.retired.Load() && (end.kind != endNone || !s.c.maybeReinstate(s)) {
 		s.killIfIdle(errRetired)
 	} else if abandoned {
@@ -151,7 +153,7 @@ func (s *session) match(reply *codec.Reply2, at instant, in *inbox) closeReason 
 			s.matchHello(&reply.Reply, at, in)
 			break
 		}
-		if reply.Token == 0 {
+		if reply.Token == 0 { // the reply to a probe, which is a release of token 0 (probe.go)
 			next, ok := s.matchProbe(reply.Text)
 			if !ok {
 				s.unmatched(reply)
@@ -198,7 +200,7 @@ func (s *session) matchAcquire(reply *codec.Reply2, at instant, in *inbox) close
 	case codec.OpBusy:
 		k.complete(outcomeBusy, nil)
 	case codec.OpUnavailable:
-		k.complete(outcomeRefused, paused{})
+		k.complete(outcomeRefused, paused{}) // the server grants nothing for a while after a crash
 	case codec.OpUnsupported:
 		k.complete(outcomeRefused, errOldMember)
 	case codec.OpRefused:
@@ -279,7 +281,7 @@ func (s *session) errorReply(reason string) closeReason {
 	return end
 }
 
-// broken returns the close reason for a failed Read. inside means that a reply was incomplete.
+// broken returns the close reason for a failed Read. inside means that it failed in the middle of a reply.
 func (s *session) broken(err error, inside bool) closeReason {
 	s.mu.Lock()
 	writeErr := s.writeErr
@@ -303,7 +305,6 @@ func withLimitHint(err error) error {
 	return fmt.Errorf("%w; the server may have reached MAX_CONNECTIONS, or the user its max_connections", err)
 }
 
-// brokenError names the address of a connection that broke.
 func brokenError(addr string, err error) error {
 	if err == nil {
 		err = io.ErrShortWrite

@@ -5,12 +5,12 @@ import "slices"
 // This file handles a server that refuses a connection because the client's user has reached max_connections.
 //
 // At that limit, the server admits a new connection only in place of another one of the same client: the older
-// connection in the same channel (a takeover, see channels.go), or else a silent one, which it evicts (E12.4).
-// If there is neither, it answers only the first of the two hellos, and closes.
+// connection with the same channel number (a takeover, see channels.go), or else a silent one, which it evicts
+// (E12.4). If there is neither, it answers only the first of the two hello frames, and closes.
 //
 // The client is not told about evictions. It could therefore retry forever to take over a connection that is
-// already gone, or to replace a retired session that callers keep open. So after a refusal it makes do with the
-// session that it has, and stops holding back cancels for the takeover.
+// already gone, or to replace a retired session (one that takes no new calls) on which callers still wait. So
+// after a refusal it makes do with the session that it has, and sends the cancels that waited for the takeover.
 
 // wasServerFull reports whether the connection closed after only its first hello was answered.
 func (s *session) wasServerFull() bool {
@@ -35,8 +35,8 @@ func (c *Client) handleServerFull(refused *session) {
 	}
 }
 
-// reuseSessionLocked reinstates a session with addr that was retired for another reason than silence, and
-// reports whether it found one (§3.4).
+// reuseSessionLocked puts a retired session to addr back into use, and reports whether it found one (§3.4). It
+// skips those that were retired because the server was silent (silentGeneration > 0).
 func (c *Client) reuseSessionLocked(addr string) bool {
 	for s := range c.all {
 		isUsable := s.addr == addr && s.isNegotiated() && s.silentGeneration == 0
@@ -56,9 +56,9 @@ func (c *Client) reuseSessionLocked(addr string) bool {
 // that the server has no connection left in that channel (§7.7). Another takeover could only evict the session
 // in use, or take a connection that another client needs.
 //
-// But a connection that breaks between the two hellos looks like a refusal. A cancel that then overtakes its
-// acquire only blocks a key for one lease. A late lease extension could give a key two holders, so stale
-// connections with unanswered extensions still need their takeover.
+// But a connection that breaks between the two hellos looks like a refusal, so requests on the stale (closed,
+// not yet taken over) connection may still execute. A late acquire only blocks a key for one lease. A late lease
+// extension could give a key two holders, so a connection with unanswered extensions (seqs) stays on the list.
 func (c *Client) giveUpTakeoverLocked(refused *session) {
 	var others, withSeqs []*staleConn
 	for _, stale := range c.staleConns {
@@ -69,6 +69,6 @@ func (c *Client) giveUpTakeoverLocked(refused *session) {
 			withSeqs = append(withSeqs, stale)
 		}
 	}
-	c.staleConns = append(others, withSeqs...) // the next takeover tries another channel
+	c.staleConns = append(others, withSeqs...) // last, so that the next takeover tries another channel
 	c.queue.holdCancels = slices.ContainsFunc(c.staleConns, (*staleConn).holdsCancels)
 }

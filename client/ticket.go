@@ -22,7 +22,7 @@ type Ticket struct {
 	expiresAt    atomic.Int64        // an instant; extensions change it
 	job          atomic.Pointer[job] // the Do, Hold or Lead that releases the ticket; nil after a plain Acquire
 
-	keepMu sync.Mutex // serializes calls of Keep
+	keepMu sync.Mutex // serializes calls of Keep, which leaves the key locked for a set time (a "keep")
 
 	mu          sync.Mutex
 	state       ticketState
@@ -32,7 +32,7 @@ type Ticket struct {
 	releaseErr  error         // result of the last completed release
 	wasKept     bool          // a keep may have been executed before the first release
 
-	renews     bool     // the lease is renewed whenever the state is ticketHeld
+	renews     bool     // the lease is extended automatically whenever the state is ticketHeld
 	renewer    *renewer // the latest renewer, or nil
 	renewalErr error    // why the last renewal failed, or nil
 }
@@ -58,7 +58,7 @@ func (t *Ticket) is(state ticketState) bool {
 	return t.state == state
 }
 
-// Key returns the key, or the keys of a set separated by spaces.
+// Key returns the key, or the keys of an atomic set separated by spaces.
 func (t *Ticket) Key() string { return t.key }
 
 // Token returns the fencing token: at least 1, and greater than that of every earlier grant of the server. Send
@@ -156,7 +156,7 @@ func (t *Ticket) completeRelease(k *call) {
 	switch k.outcome {
 	case outcomeReleased:
 		t.state = ticketReleased
-	case outcomeUnconfirmed:
+	case outcomeUnconfirmed: // the first of two copies probably succeeded
 		t.state = ticketNotHeld
 	case outcomeNotHeld: // the error of the release reports this loss, so no context is cancelled
 		if t.state = ticketNotHeld; t.loss == nil {

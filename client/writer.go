@@ -7,13 +7,13 @@ import (
 	"ticketing.example/codec"
 )
 
-// This file is the writing half of a session (one connection). The frames depend on the server's protocol level
-// (hello.go). Encoding a call also sets when its reply is overdue (overdue.go) and, for a waiting acquire, when
-// the first probe is due (probe.go).
+// This file is the writing half of a session (one connection). The frames depend on the server's protocol level,
+// 0 to 2 (hello.go). Encoding a call also sets when its reply is overdue (overdue.go) and, for a waiting acquire,
+// when to send the first probe, a no-op request that bounds when the lease began (probe.go).
 
 // write is a session's writer goroutine: it takes calls from the client's queue, and sends many in one Write.
 func (s *session) write() {
-	for woken := true; ; { // the first pass sends the hellos, even without calls
+	for woken := true; ; { // woken at first, to send the hellos even without calls
 		switch sent, ok := s.flush(woken); {
 		case !ok:
 			<-s.stop
@@ -67,7 +67,9 @@ func (s *session) encode(batch []*call, out []byte) ([]byte, bool) {
 		return out, false
 	}
 	s.batch++
-	if s.batch == 1 { // appendHello skips a hello that a leader poll has sent; a full server would refuse a repeat (E12.4)
+	// The first batch begins with two hello frames. appendHello omits the first if the search for the leader has
+	// sent it: a server at its connection limit would refuse a repeat (E12.4).
+	if s.batch == 1 {
 		out = codec.AppendHello2(s.appendHello(out, ""), s.channel, s.generation)
 	}
 	out, s.controlFrames = append(out, s.controlFrames...), nil
@@ -134,8 +136,10 @@ func (s *session) encode(batch []*call, out []byte) ([]byte, bool) {
 // after a healthy server would have sent it (§2.7).
 func (s *session) encodeAcquire(k *call, now instant, left time.Duration, out []byte) []byte {
 	level := s.level.Load()
-	delayed := k.isRetry || k.waitStart < s.negotiatedAt                           // the server is told the time already waited, to queue k fairly
-	exact := level == level2 && (delayed || k.flags.survives || k.flags.mixLimits) // use the level 2 frame, which counts milliseconds
+	// A delayed attempt tells the server how long it has waited, to be queued fairly. That needs the level 2 frame,
+	// which counts exact milliseconds. Waits that retry (survives) or mix semaphore limits use that frame too.
+	delayed := k.isRetry || k.waitStart < s.negotiatedAt
+	exact := level == level2 && (delayed || k.flags.survives || k.flags.mixLimits)
 	wait, unit := time.Duration(0), time.Second
 	if exact {
 		unit = time.Millisecond
@@ -156,7 +160,7 @@ func (s *session) encodeAcquire(k *call, now instant, left time.Duration, out []
 		due = due.add(time.Second) // the most that rounding to seconds would add
 	}
 	k.replyDeadline = max(k.deadline, due)
-	if k.immediate { // a try-lock made for the option Slots has the deadline of the whole wait
+	if k.immediate { // k.deadline may be that of a whole wait for Slots
 		k.replyDeadline = min(k.replyDeadline, now.add(immediateTimeout))
 	}
 	if s.checksByPing(k) {

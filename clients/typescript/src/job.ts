@@ -7,10 +7,13 @@ import { releaseAfterWork, releaseError, type Ticket } from "./ticket.js";
 
 export type Work<T> = (ticket: Ticket) => T | PromiseLike<T>;
 
-/** The tickets of the holds around the running code. */
+/** The tickets of the `hold` calls whose work encloses the running code. */
 const enclosing = new AsyncLocalStorage<readonly Ticket[]>();
 
-/** Throw if a new hold would wait for an enclosing one. `leases` returns the client's leases on its keys (§8.3). */
+/**
+ * Throw if a new hold would wait for an enclosing one: they share a key, and either is exclusive (limit 1). `leases`
+ * returns the client's leases on the new hold's keys (§8.3).
+ */
 export function checkNesting(leases: () => readonly Lease[], holderLimit: number): void {
   for (const outer of enclosing.getStore() ?? []) {
     if (leases().some((lease) => outer.has(lease) && (holderLimit === 1 || lease.holderLimit === 1))) {
@@ -47,7 +50,7 @@ export async function runHold<T>(
   keep: number,
   work: Work<T>,
 ): Promise<T> {
-  const outer = enclosing.getStore()?.filter((one) => one.job) ?? [];
+  const outer = enclosing.getStore()?.filter((one) => one.job) ?? []; // omit holds whose work has ended
   ticket.job = { mayHaveKept: false };
   let result: T;
   let stopForwarding: (() => void) | undefined;
@@ -57,7 +60,7 @@ export async function runHold<T>(
     if (ticket.lost) throw ticket.lossError();
   } catch (error) {
     stopForwarding?.();
-    const stopped = ticket.lost && (error as Error | undefined)?.name === "AbortError";
+    const stopped = ticket.lost && (error as Error | undefined)?.name === "AbortError"; // aborted by the loss
     await releaseAfterFailure([ticket]);
     throw stopped ? ticket.lossError({ cause: error }) : error;
   }
@@ -78,6 +81,7 @@ export async function runLead<T>(
 ): Promise<{ result: T } | undefined> {
   const job = { mayHaveKept: false };
   ticket.job = job;
+  // Campaign again after a loss or a release, unless the caller has aborted or keep() may have marked the work as done.
   const again = () => (ticket.lost || ticket.releaseStarted) && !job.mayHaveKept && !signal?.aborted;
   let stopForwarding: (() => void) | undefined;
   try {
@@ -93,7 +97,7 @@ export async function runLead<T>(
   }
 }
 
-/** Run work, and then release its keys, or keep them for `keep` milliseconds after success. */
+/** Run work and release its keys or, after success, leave them locked until `keep` ms after their grant. */
 export async function runAndRelease<T>(
   tickets: readonly Ticket[],
   keep: number,

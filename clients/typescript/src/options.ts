@@ -2,8 +2,8 @@ import type { ConnectionOptions } from "node:tls";
 
 export interface ClientOptions {
   /**
-   * The server's secret, or the contents of its secret file. A function, which may be async, is called now and for each
-   * connection, like `secretFile`.
+   * The server's secret, or the contents of its secret file. A function, which may be async, is called at once and for
+   * each connection.
    */
   secret?: string | Uint8Array | (() => string | Uint8Array | PromiseLike<string | Uint8Array>) | undefined;
   /**
@@ -20,6 +20,7 @@ export interface ClientOptions {
   name?: string | undefined;
 }
 
+/** The options of `acquire` and `acquireSet`. */
 export interface LockOptions {
   /**
    * How much of the lease the work needs, in milliseconds: the work itself, the pauses you expect, and its commit or
@@ -33,13 +34,13 @@ export interface LockOptions {
   /** When the server frees the key if it is not released: up to 250000, rounded up to whole seconds. Default: 30000. */
   leaseMs?: number | undefined;
   /**
-   * Extend the lease until the ticket is released: the work may take as long as the server's MAX_HOLD allows. If that
-   * is 0, the error is a `NoExtensionsError`, and nothing was locked.
+   * Extend the lease until the ticket is released: the work may take as long as the server's setting MAX_HOLD allows.
+   * If that is 0, the error is a `NoExtensionsError`, and nothing was locked.
    */
   extend?: boolean | undefined;
   /** Replaces `waitMs`, up to 24 h. */
   longWaitMs?: number | undefined;
-  /** Make the key a semaphore of 1 to 65534 holders. Different limits exclude each other. */
+  /** Make the key a semaphore of 1 to 65534 holders. Callers with different limits exclude each other. */
   limit?: number | undefined;
   /** Take the key as a reader. A plain lock is the writer. */
   shared?: boolean | undefined;
@@ -49,10 +50,11 @@ export interface LockOptions {
   signal?: AbortSignal | undefined;
 }
 
+/** The options of `lock` and the like, which run work. */
 export interface WorkOptions extends LockOptions {
   /**
-   * Makes work run only once although the hosts' clocks differ: if the work succeeds, the key stays locked until
-   * `keepMs` after its grant. If it fails, the key is released at once. The default wait is then a third of `keepMs`,
+   * If the work succeeds, the key stays locked until `keepMs` after its grant, so that a host whose clock is behind
+   * does not repeat it. If it fails, the key is released at once. With `keepMs`, the default wait is a third of it,
    * 30 s at most.
    */
   keepMs?: number | undefined;
@@ -67,7 +69,7 @@ export interface HoldOptions extends Pick<WorkOptions, "shared" | "keepMs"> {
   limit?: number | undefined;
   /** Shows operators who holds this lock, instead of the client's name: up to 96 bytes. */
   name?: string | undefined;
-  /** Aborts the wait, or later `ticket.signal`. The key stays locked until the work returns. */
+  /** Aborts the wait or, after the grant, `ticket.signal`. The key stays locked until the work returns. */
   signal?: AbortSignal | undefined;
 }
 

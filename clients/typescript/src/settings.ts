@@ -1,4 +1,4 @@
-/** Parses a client's addresses, secret and TLS settings. */
+/** Parses a client's addresses, secret and TLS settings, and builds its hello: the frame with its id and name. */
 import { randomBytes } from "node:crypto";
 import { closeSync, openSync, readSync } from "node:fs";
 import { hostname } from "node:os";
@@ -9,7 +9,7 @@ import { helloFrame } from "./codec.js";
 import { checkName, parseAddress } from "./inputs.js";
 import type { ClientOptions } from "./options.js";
 
-const BOM = "\xef\xbb\xbf";
+const BOM = "\xef\xbb\xbf"; // the UTF-8 byte order mark, one character per byte
 
 export function readAddresses(given: string | readonly string[]): string[] {
   const all = (typeof given === "string" ? [given] : [...(given ?? [])])
@@ -27,9 +27,10 @@ export function readAddresses(given: string | readonly string[]): string[] {
 function decode(file: string | Uint8Array): string {
   const data = Buffer.from(file);
   let bytes = data.toString("latin1");
+  // The file is UTF-16 if it has that byte order mark (`marked`), or if every other byte is zero.
   const marked = /^(\xff\xfe|\xfe\xff)/.test(bytes) && data.length % 2 === 0 && data.includes(0);
   if (marked || /^(([^\0]\0){2,}|(\0[^\0]){2,})$/.test(bytes)) {
-    if (data[0] === (marked ? 0xfe : 0)) data.swap16();
+    if (data[0] === (marked ? 0xfe : 0)) data.swap16(); // big-endian
     bytes = Buffer.from(data.toString("utf16le")).toString("latin1");
   }
   return bytes.startsWith(BOM) ? bytes.slice(BOM.length) : bytes;
@@ -38,7 +39,10 @@ function decode(file: string | Uint8Array): string {
 const isTextOrBytes = (value: unknown): value is string | Uint8Array =>
   typeof value === "string" || ArrayBuffer.isView(value);
 
-/** Return the variants of a secret, or of the first secret in the contents of a file. */
+/**
+ * Return the forms of a secret to try: without its byte order mark and, if it has one, with it. Of several lines, the
+ * secret is the first that is not blank or a # comment.
+ */
 export function readSecret(secret: unknown): Buffer[] {
   if (!secret || (secret as Uint8Array).length === 0) return [];
   if (!isTextOrBytes(secret)) throw new TypeError(`secret is a ${typeof secret}, must be a string or a Uint8Array`);
@@ -61,7 +65,7 @@ function readPem<T>(value: T): T {
   return `${decode(value).replaceAll(BOM, "").replaceAll("----------BEGIN", "-----\n-----BEGIN")}\n` as T;
 }
 
-/** Split a CA file into its blocks. Otherwise Node would ignore all that follows a damaged one. */
+/** Split a CA file into its blocks. Otherwise Node.js would ignore all that follows a damaged one. */
 function splitPem(ca: ConnectionOptions["ca"]): ConnectionOptions["ca"] {
   const split = (file: string | Buffer) => (typeof file === "string" ? file.split(/(?<=\n)(?=-----BEGIN)/) : [file]);
   return ca && [ca].flat().flatMap<string | Buffer>(split);

@@ -67,9 +67,9 @@ class AsyncClient(BaseClient[AsyncRunner]):
         """Hold a key, or a set of up to 16 keys, for as long as an ``async with`` block runs.
 
         It waits for up to `wait` (24 h at most), also through a failover or a restart, and then renews the lease until
-        the block exits. That needs the server's MAX_HOLD. `lease` is how long the key stays locked if this process
-        dies. `limit=n` makes the key a semaphore, and `shared` takes it as a reader. With `keep`, the key stays locked
-        after success until `keep` seconds after its grant. `name` replaces the client's name for this lock.
+        the block exits. That needs the server's setting MAX_HOLD. `lease` is how long the key stays locked if this
+        process dies. `limit=n` makes the key a semaphore, and `shared` takes it as a reader. With `keep`, the key stays
+        locked after success until `keep` seconds after its grant. `name` replaces the client's name for this lock.
 
         If the lock is lost, the task is cancelled, and the block raises `LeaseExpiredError`.
         """
@@ -102,9 +102,9 @@ class AsyncClient(BaseClient[AsyncRunner]):
         The arguments are those of `acquire`. If the lease expires first, the task is cancelled, and the block raises
         `LeaseExpiredError`. If the block succeeds and its release fails, it raises `ReleaseError`.
 
-        `keep` makes work run only once although the hosts' clocks differ: if the block succeeds, the key stays locked
-        until `keep` seconds after its grant. If it fails, the key is released at once. The default wait is then a third
-        of `keep`, 30 s at most.
+        If the block succeeds, the key stays locked until `keep` seconds after its grant, so that a host whose clock is
+        behind does not repeat the work. If it fails, the key is released at once. With `keep`, the default wait is a
+        third of it, 30 s at most.
         """
         terms = make_terms(budget, wait, lease, extend, keep, slots, limit=limit, shared=shared, long_wait=long_wait)
         return AsyncLock(self, check_keys([key], slots), terms)
@@ -218,6 +218,7 @@ class AsyncClient(BaseClient[AsyncRunner]):
                         result = await work(ticket)
                         done = True
                 except LeaseExpiredError as lost:
+                    # Raise if the error is not about this lock, or if ticket.keep() may have marked the work as done.
                     if not lock.expired or ticket._lease.may_have_kept:
                         raise
                     log.info("no longer leading: %s", lost)
@@ -230,7 +231,7 @@ class AsyncClient(BaseClient[AsyncRunner]):
 
     async def _acquire(self, keys: list[bytes], terms: Terms) -> list[AsyncTicket]:
         deadline, max_hold, caller = terms.deadline(clock()), 0, asyncio.current_task()
-        if terms.holds:
+        if terms.holds:  # the call is hold()
             check_nesting(self, keys[0], terms, caller)
         if terms.extend or terms.keep > MAX_LEASE:
             max_hold = await self._query_max_hold(deadline)
@@ -332,7 +333,7 @@ class _AsyncHold(Block):
 
     def __init__(self, client: AsyncClient, keys: list[bytes], terms: Terms) -> None:
         super().__init__(keys)
-        self.expired = False
+        self.expired = False  # a lease has expired, and _check_expiry has cancelled the task
         self._ended = False
         self._client = client
         self._terms = terms
@@ -356,6 +357,7 @@ class _AsyncHold(Block):
         if self._terms.extend:  # the server can reject a renewal, so the lock may be lost before its expiry
             for ticket in self._tickets:
                 runner.core.on_lost(ticket._lease, self._check_expiry)
+        # A hold() that is being renewed needs no timer, because on_lost reports its expiry.
         if not (self._terms.holds and runner.core.is_renewing(self._tickets[0]._lease)):
             self._check_expiry()
         return self._tickets
@@ -387,7 +389,7 @@ class _AsyncHold(Block):
         self._ended = True
         end_block(self._tickets)
         names, first = self._names, min(self._tickets, key=lambda ticket: ticket._lease.expiry)
-        unnoticed = self._terms.holds and error is None and first._lost
+        unnoticed = self._terms.holds and error is None and first._lost  # lost, but the block ended normally
         if (self.expired and self._was_cancelled(kind)) or unnoticed:
             self._abandon(keeps=False)
             raise first._expired_error(first._runner.core, names) from error
@@ -410,6 +412,7 @@ class _AsyncHold(Block):
             raise ReleaseError(f"the block has run, and the release of {names} failed: {failure}") from failure
 
     def _abandon(self, keeps: bool) -> None:
+        # Release without waiting or, with `keeps`, let the leases expire.
         runner = self._tickets[0]._runner
         abandon_tickets(runner.core, self._tickets, keeps)
         runner.schedule_turn(runner.bind_loop())

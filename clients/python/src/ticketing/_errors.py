@@ -40,15 +40,15 @@ class UnavailableError(NotExecutedError, TimeoutError):
 
 
 class HandshakeError(UnavailableError):
-    """Client and server do not agree on secret or TLS. Only other settings help."""
+    """Client and server do not agree on secret or TLS. Retrying does not help."""
 
 
 class PausedError(UnavailableError):
-    """The server grants nothing yet after a crash or recovery."""
+    """After a crash or recovery, the server grants nothing for a while, because earlier leases may still run."""
 
 
 class UnsupportedError(NotExecutedError):
-    """The server, or a member of its cluster, is too old for a limit, a reader, a long wait, a name or a key set."""
+    """The server, or a member of its cluster, is too old for a feature, such as `limit`, `shared` or a key set."""
 
 
 class ClientClosedError(NotExecutedError):
@@ -72,11 +72,11 @@ class DeniedError(RefusedError):
 
 
 class NoExtensionsError(NotExecutedError):
-    """The server's MAX_HOLD is 0, or too small for this lease extension."""
+    """The server's setting MAX_HOLD is 0, or too small for this lease extension."""
 
 
 class InsufficientLeaseError(IndeterminateError):
-    """The grant arrived with less lease left than the work budget. It is being released."""
+    """The grant arrived with less lease left than `budget`, the time that the work needs. It is being released."""
 
 
 class LeaseExpiredError(TicketingError):

@@ -1,6 +1,8 @@
 """The part of the core (_core.py) that renews leases and reports their loss (client-rules.md §5).
 
-A renewal is an automatic lease extension. The server's MAX_HOLD limits how long extensions can hold a key.
+A renewal is an automatic lease extension. The server's MAX_HOLD limits how long extensions can hold a key. Times are
+clock() nanoseconds. A lost lease has expiry 0, and its loss_note gives the cause for error messages. A *tick* is a run
+of the core's timers.
 """
 
 from __future__ import annotations
@@ -22,13 +24,13 @@ class Leases(ABC):
     def __init__(self) -> None:
         self.closing = False  # no more acquires or renewals
         self.max_hold = 0  # seconds; 0 means unknown, or that lease extensions are disabled
-        self.level = 0  # the server's protocol level, from the last hello
+        self.level = 0  # the server's protocol level, 0 to 2
         self.holdings = Holdings()
         self._scheduled_leases: set[Lease] = set()  # each is renewed or released at its due_at
         self._loss_callbacks: dict[Lease, Callable[[], None]] = {}
         self._held_until = 0  # the latest expiry of any lease so far
         self.next_tick_at = NEVER  # when Core.advance is due
-        self._last_tick_at = 0  # the time of the last tick
+        self._last_tick_at = 0
 
     @abstractmethod
     def schedule_tick(self, time: int) -> None: ...
@@ -39,6 +41,7 @@ class Leases(ABC):
 
     def _new_extension(self, lease: Lease, seconds: int, now: int) -> Call:
         """Return a call that makes the lease expire `seconds` from now."""
+        # Allow more time if the server may write the extension to disk first.
         timeout = 3 * STORE_TIMEOUT if seconds > MAX_LEASE or self.level == 2 else RELEASE_TIMEOUT
         call = Call(Kind.EXTEND, lease.token, lease.key, min(lease.expiry, now + timeout))
         call.seconds, call.holder_limit, call.name, call.wait_start = seconds, lease.holder_limit, lease.name, now
@@ -52,7 +55,7 @@ class Leases(ABC):
         self._schedule_lease(lease)
 
     def renew_first_lease(self, lease: Lease, seconds: int, now: int) -> Call | None:
-        """Change the length of a short first lease to `seconds`, and renew it at once (§8.5)."""
+        """Set the lease to its full length, `seconds`, and renew it at once: the acquire asked for less (§8.5)."""
         lease.seconds = seconds
         return self._handle_due(lease, now) if self.is_renewing(lease) else None
 
@@ -65,7 +68,7 @@ class Leases(ABC):
         lease.expiry -= lease.expiry_margin
 
     def release_later(self, lease: Lease, when: int) -> None:
-        # Schedule a copy, so that a late renewal reply cannot change the time of the release.
+        # Schedule a copy of the lease, so that a late renewal reply cannot change the time of the release.
         later = Lease(lease.key, lease.token, lease.seconds, lease.granted_after)
         later.due_at, later.release_when_due = when, True
         self._schedule_lease(later)
@@ -80,7 +83,6 @@ class Leases(ABC):
         self._scheduled_leases.discard(lease)
 
     def forget(self, lease: Lease) -> None:
-        """Stop renewing and watching the lease."""
         self.stop_renewing(lease)
         self._loss_callbacks.pop(lease, None)
         self.holdings.discard(lease)
@@ -91,7 +93,7 @@ class Leases(ABC):
         self.schedule_tick(lease.expiry)
 
     def _note_stall(self, lease: Lease, now: int) -> None:
-        """Record a stall as the cause if the lease expired while a tick was late by a tenth of the lease (§9.4)."""
+        """Blame a stall of this process if the lease has expired and the tick is a tenth of the lease late (§9.4)."""
         late = now - max(self.next_tick_at, self._last_tick_at) >= lease.seconds * SECOND // 10
         if late and now >= lease.expiry and lease in self._scheduled_leases and STALLED_NOTE not in lease.loss_note:
             lease.loss_note += STALLED_NOTE
@@ -150,7 +152,7 @@ class Leases(ABC):
         elif isinstance(call.error, (NoExtensionsError, RefusedError)):
             lease.loss_note = f"; {call.error}"
             self._scheduled_leases.discard(lease)
-        else:
+        else:  # retry a second after the failed renewal began
             lease.loss_note = lease.loss_note or f"; an extension failed: {call.error}"
             lease.due_at = max(call.sent_at, call.wait_start) + SECOND
         self.schedule_tick(lease.due_at)

@@ -10,7 +10,8 @@ from ._state import Call, Kind
 def acquire_request(call: Call, wait: int, level: int, now: int) -> bytes:
     """Encode an acquire. `wait` is in nanoseconds; below level 2 it must be whole seconds.
 
-    A call that may be retried (`survives`) uses the newest frame. At level 2, a retry reports how long it has waited.
+    A call that is repeated if its outcome is lost (`survives`) uses the newest frame that the server knows. At level 2,
+    a retry reports how long it has waited, to be queued fairly.
     """
     if level == 2 and (call.survives or call.is_retry):
         waited = min(now - call.wait_start, MAX_LONG_WAIT * SECOND) if call.is_retry else 0
@@ -29,9 +30,10 @@ def resendable_request(call: Call, level: int) -> bytes:
         return codec.cancel_frame(call.id, call.key)
     if call.kind is Kind.INSPECT:
         return codec.inspect_frame(call.id, call.key)
-    if call.kind not in (Kind.EXTEND, Kind.MAX_HOLD):
+    if call.kind not in (Kind.EXTEND, Kind.MAX_HOLD):  # a MAX_HOLD query is sent as an extension
         return codec.release_frame(call.id, call.key)
     if level == 0:
         return codec.extend_frame(call.id, call.seconds, call.key)
+    # KEEP is a ticket's last extension. A renewal uses RENEW, which never shortens the lease, or SET below level 2.
     mode = codec.KEEP if call.renewed_lease is None else codec.RENEW if level == 2 else codec.SET
     return codec.extend_with_frame(call.id, call.seconds, call.holder_limit, mode, call.key)

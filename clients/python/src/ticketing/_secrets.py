@@ -21,13 +21,13 @@ from pathlib import Path
 SecretSetting = str | bytes | os.PathLike[str] | Callable[[], str | bytes] | None
 
 _MAX_FILE = 64 << 10  # the server's limit too
-# Seconds that a connection waits for the source before it uses the last secret; longer if that was rejected.
+# Seconds that a connection waits for the source before it uses the last secret: normally, and after a rejection.
 _READ_TIMEOUT = 0.25
 _LONG_READ_TIMEOUT = 1.0
 
 
 class Secrets:
-    """The client's secret. It has no lock, which a fork could inherit locked; a race costs one rejected connection."""
+    """The client's secret. It has no mutex, which a fork could inherit locked; a race costs one rejected connection."""
 
     def __init__(self, given: SecretSetting) -> None:
         self._source: Callable[[], object] | None = None  # None if the secret never changes
@@ -41,12 +41,12 @@ class Secrets:
             variants = _require_secret(given())
         else:
             variants = read_secret(given)
-        self._spellings = variants  # the secret's variants; empty without a secret. Pickles fix the name
+        self._spellings = variants  # the variants; empty without a secret. Old pickles use this name
         self._accepted = b""  # the secret that a server accepted last
         self._first = 0  # the index of the variant to try first
         self._rejects = 0  # rejections since the secret last changed or was accepted
         self._reading: dict[int, Future[None]] = {}  # the read in flight, by pid: a fork inherits no thread
-        self._warned = False  # cleared by a read that succeeds in time
+        self._warned = False  # a failed read was logged; cleared by a read that succeeds in time
 
     def __getstate__(self) -> dict[str, object]:
         return {**self.__dict__, "_reading": {}, "_warned": False}
@@ -67,7 +67,6 @@ class Secrets:
         return reading, _LONG_READ_TIMEOUT if self._rejects else _READ_TIMEOUT
 
     def handle_slow_read(self) -> None:
-        """Warn that a connection uses the last secret, because the read has timed out."""
         self._maybe_warn("no result in time")
 
     def pick(self) -> bytes:
@@ -126,7 +125,7 @@ def _read_again(path: Path) -> bytes:
 
 
 def decode_text(data: bytes) -> bytes:
-    """Return a text file as UTF-8 without a byte order mark."""
+    """Return a text file as UTF-8 without a byte order mark. It is UTF-16 if marked so, or if every other byte is 0."""
     if data[:2] in (codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE) and len(data) % 2 == 0 and 0 in data:
         return data.decode("utf-16", "replace").encode()
     if re.fullmatch(rb"([^\0]\0){2,}|(\0[^\0]){2,}", data):
@@ -135,7 +134,7 @@ def decode_text(data: bytes) -> bytes:
 
 
 def read_secret(secret: object) -> list[bytes]:
-    """Return the variants of a secret, or of the first secret in the contents of a file."""
+    """Return the variants of a secret. Of several lines, it is the first that is not blank or a # comment."""
     if not secret:
         return []
     if not isinstance(secret, (str, bytes, bytearray)):

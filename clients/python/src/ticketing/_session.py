@@ -1,8 +1,8 @@
 """One connection to a server, without I/O: its handshake, its requests in flight, and their replies.
 
 The server sends a greeting. The client sends two *hellos*, whose replies give the protocol level: 0 is the base
-protocol, and 1 and 2 extend it. The second hello names the session's channel; _core.py explains that and the other
-terms.
+protocol, and 1 and 2 extend it. The second hello names the session's *channel*: a later session on the same channel
+*takes it over*, which makes the server close this one (_core.py). Times are clock() nanoseconds.
 
 A server that is silent while callers wait may just have nothing to grant, or it may be gone. The session finds out by
 sending something that is always answered: a *probe* (a release of token 0) or a *ping* (a repeated hello).
@@ -13,8 +13,11 @@ sending something that is always answered: a *probe* (a release of token 0) or a
 - Other requests are resendable. An overdue one is resent on another session; at level 2, only if a ping is unanswered
   too, because the server may be waiting for its disk (§3.4, §7.8).
 
-Once a call is abandoned or resent, the core retires the session. At level 2 it is reinstated if it answers while
-callers still wait on it. An overdue extension leaves a *tombstone*, which absorbs its late reply.
+Once a call is abandoned or resent, the core *retires* the session: it takes no more calls. At level 2 that is undone if
+it answers while callers still wait on it. An overdue extension leaves a *tombstone*, which absorbs its late reply.
+
+An extension is either an automatic *renewal*, or a *keep*: a ticket's last extension, which may shorten the lease. The
+server's MAX_HOLD limits how long extensions can hold a key.
 """
 
 from __future__ import annotations
@@ -54,7 +57,7 @@ _NUDGE_DELAY = 250 * MILLISECOND  # without a greeting by then, tick tests wheth
 _PROBE_SPACING = MILLISECOND  # per waiting call, which bounds the rate of probes (§2.11)
 _SILENCE_CHECK_INTERVAL = SECOND // 2
 _HANG_CHECKS = 10  # silent checks until a probe; twice as many mean a hung server
-_SUSPECT_CHECKS = 2  # the same if there are other addresses; twice as many make the session suspected
+_SUSPECT_CHECKS = 2  # replaces _HANG_CHECKS as the probe threshold in a cluster; twice as many mean suspected
 _WAIT_OUTLASTING_HANG = 15 * SECOND  # a wait this long has time to retry after a hung server (§8.4)
 TOMBSTONE_TTL = 60 * SECOND  # the server closes a connection that delivers nothing for this long (protocol.md §1.9)
 _CANNOT_STORE = (
@@ -117,7 +120,7 @@ class SessionHost(Protocol):
 class Session:
     """The runner calls handle_connected, handle_data and handle_closed, and sends what take_output returns."""
 
-    _secret = b""  # the secret used in the handshake
+    _secret = b""
     resolving = False  # a DNS lookup is in flight
     connected = False
     open = False  # the greeting has arrived, so requests may be sent
@@ -129,8 +132,8 @@ class Session:
     has_level1: bool | None = None  # whether the protocol level is above 0; None until the hellos are answered
     level = 0
     channel = generation = 0
-    is_poll = False  # a leader poll, which has sent at most the first hello (_search.py)
-    takeover_only = False  # dialled only to take over a stale channel
+    is_poll = False  # a poll asks whether this server leads, and sends only the first hello (_search.py)
+    takeover_only = False  # dialled only to take over the channel of a session that was given up
     takeover_done = False  # a later session has taken over the channel, so no more of this session's requests execute
     presumed_leader = False  # a redirect or an earlier reply says that the server is the leader
     had_live_lease = False  # the client held a lease when the session was dialled
@@ -145,7 +148,7 @@ class Session:
 
     _silence_check_at = NEVER  # NEVER while no acquire waits
     _pinged = False  # cleared by the next input
-    _retired = False  # the session takes no more calls
+    _retired = False
     _max_hold = 0  # the server's MAX_HOLD, from the hello's reply
     _user = ""  # the user that the secret identifies, from the hello's reply
     _name = ""  # the holder name in the last hello; empty means the client's name
@@ -199,11 +202,10 @@ class Session:
             cause, error = error, ConnectionError(f"{self.address}: {error}{hint}")
             error.__cause__ = cause
         self._core.close_session(self, error, now)
-        if hint and self.level == 1:
+        if hint and self.level == 1:  # only the first hello was answered, as by a server at its connection limit
             self._core.handle_server_full(self, now)
 
     def timeout_error(self) -> TimeoutError:
-        """Return an error that names the step in which connecting is stuck."""
         why = "the connection was not established in time"
         if self.resolving:
             why = "the DNS look-up has not finished in time"
@@ -282,7 +284,6 @@ class Session:
         self._core.changed.append(self)
 
     def _send_acquire(self, call: Call, now: int) -> None:
-        """Send an acquire, and set the times of its reply deadline, probe and ping."""
         # The wait is rounded up at the last moment (§2.3).
         unit = MILLISECOND if call.survives and self.level == 2 else SECOND
         wait = 0 if call.immediate else -((now - call.deadline) // unit) * unit
@@ -296,10 +297,11 @@ class Session:
         elif call.immediate:  # call.deadline may be that of a longer wait for one of several keys
             call.reply_deadline = min(call.reply_deadline, now + IMMEDIATE_TIMEOUT)
         elif call.survives:
-            call.reply_deadline = call.deadline + SECOND + _REPLY_GRACE
+            call.reply_deadline = call.deadline + SECOND + _REPLY_GRACE  # rounding the wait can add 1 s
             if self.level == 2:  # a short wait gets at least as long as a wait of 0 (§8.4)
                 call.reply_deadline = max(call.reply_deadline, call.wait_start + IMMEDIATE_TIMEOUT)
                 call.ping_check_at = NEVER
+                # Check a first attempt by ping, unless the wait is long and the session has had recent input.
                 if not call.is_retry and (wait < _WAIT_OUTLASTING_HANG or now - self.last_read_at >= SECOND):
                     call.ping_check_at = now + SECOND
                     self._core.schedule_tick(call.ping_check_at)
@@ -361,7 +363,6 @@ class Session:
                 del self.resendables[release.reply_key]
 
     def retire(self) -> None:
-        """Mark the session as taking no more calls."""
         self._retired = True
         for owner in self.abandoned:
             self._cancel_here(owner)
@@ -409,10 +410,11 @@ class Session:
                 and not call.stall_grace_used
                 and now - call.reply_deadline >= _STALL_THRESHOLD
             ):
+                # The process has stalled, so the reply may be unread in the socket. Wait longer, once.
                 call.stall_grace_used, call.reply_deadline = (
                     True,
                     now + _REPLY_GRACE,
-                )  # the reply may be unread in the socket
+                )
             if call.ping_check_at <= now:
                 self._check_ping(call, now)
             if call.reply_deadline <= now or call.ping_check_failed:
@@ -485,7 +487,7 @@ class Session:
         if self.silent_checks >= threshold and not self._probes:
             waiting = next((call for call in self.acquires.values() if call.probe_at != NEVER), None)
             if waiting is not None:
-                self.silent_checks, waiting.probe_at = threshold, now
+                self.silent_checks, waiting.probe_at = threshold, now  # the probe gets its full time
         if self.silent_checks >= 2 * _HANG_CHECKS:
             self.abandon_all("the server hangs: it has sent nothing for 10 s", now)
         elif in_cluster and self.silent_checks >= 2 * threshold:
@@ -496,13 +498,13 @@ class Session:
     # after that reply was made after the probe was sent, and its lease counts from then (§2.11).
 
     def _probe_interval(self, lease: int) -> int:
-        """Return how often a waiting call's sent_at is advanced by a probe."""
+        """Return the time between probes: a tenth of `lease` (seconds), or up to a third if many calls wait."""
         waiting = len(self.acquires) + len(self.resendables)
         return min(max(lease * SECOND // 10, waiting * _PROBE_SPACING), lease * SECOND // 3)
 
     def _probe(self, call: Call, now: int) -> None:
         sent, calls = self._probes.get(call.key, (now, []))
-        if sent == now:
+        if sent == now:  # calls that probe a key in the same tick share one probe
             if not calls:
                 self._probes[call.key] = (now, calls)
                 self._write(codec.release_frame(0, call.key))
@@ -549,7 +551,7 @@ class Session:
             if reply is None:
                 break
             op, token, owner, text, at = reply
-            if op in b"ATBUV":
+            if op in b"ATBUV":  # the replies to an acquire
                 self._match_acquire(op, token, owner, text, now)
             elif op == codec.HELLO_REPLY or (op == codec.NOT_HELD and token in (codec.HELLO, codec.HELLO_2)):
                 self._match_hello(op, token, text, now)
@@ -612,7 +614,7 @@ class Session:
         )
 
     def _match_hello(self, op: int, max_hold: int, text: bytes, now: int) -> None:
-        """Handle a hello's reply. Each H raises the level by one; N means that the server has no further level."""
+        """Handle a hello's reply. Each HELLO_REPLY raises the level by one; NOT_HELD ends the negotiation."""
         if self.has_level1 is not None:
             return
         if self.is_poll:
@@ -679,7 +681,7 @@ class Session:
         if call.kind is Kind.CANCEL:  # unconfirmed if it may have overtaken its acquire: same server, other channel
             call.confirmed = call.sent_on[0] != self.address or call.sent_on[1] == self.channel
             self._core.complete(call)
-        elif call.confirmed and call.races_late_copy:
+        elif call.confirmed and call.races_late_copy:  # a shorter extension on another session may undo this keep
             call.resent = True
             call.error = IndeterminateError("an earlier extension is unanswered, and may still shorten the lease")
             self._core.park(call, now)
@@ -695,9 +697,9 @@ class Session:
     def _handle_above_max_hold(self, call: Call, now: int) -> None:
         """Handle an extension that was refused, probably because it would exceed the server's MAX_HOLD."""
         shorter = call.seconds - 1 - (now - call.sent_at) // SECOND
-        if now + call.seconds * SECOND <= call.max_expiry:
+        if now + call.seconds * SECOND <= call.max_expiry:  # within the known MAX_HOLD, so the server's was lowered
             self._core.complete(call, NoExtensionsError(f"the server's MAX_HOLD is {self._max_hold} s now"))
-        elif call.renewed_lease is None and shorter > 0:  # a keep takes what MAX_HOLD still allows
+        elif call.renewed_lease is None and shorter > 0:  # a keep retries with a second less
             call.seconds = shorter
             self._core.requeue([call], now, resent=False)
         else:
@@ -706,7 +708,7 @@ class Session:
 
     def _match_refusal(self, id: int, op: int, reason: int, key: bytes, now: int) -> None:
         """Handle a REFUSED reply: the server has not executed the request, whose op letter is `op` (§7.9)."""
-        if op == codec.GRANTED:
+        if op == codec.GRANTED:  # "A" also names the acquire request
             self.abandoned.pop(id, None)
             call = self.acquires.pop(id, None)
         else:
@@ -723,7 +725,7 @@ class Session:
                 self._core.complete(call, refusal)
         elif reason == codec.ABOVE_MAX_HOLD:
             self._handle_above_max_hold(call, now)
-        else:
+        else:  # CANNOT_STORE; a keep is retried after a pause
             kind = IndeterminateError if call.resent else UnavailableError
             call.error = kind(_CANNOT_STORE)
             if call.renewed_lease is None and now + _RESEND_AFTER < call.retry_until:

@@ -12,8 +12,8 @@ final class Clock {
   private static final long UPTIME_RESOLUTION = 10 * MILLISECOND;
   private static final long START = System.nanoTime();
   private static final long START_UPTIME = uptime();
-  private static volatile long wallOffset;
-  private static volatile long suspended;
+  private static volatile long wallOffset; // wall clock minus running time, at the last measureSuspend
+  private static volatile long suspended; // total time in suspend so far, rounded up
 
   private Clock() {}
 
@@ -42,6 +42,7 @@ final class Clock {
     wallOffset = offset;
   }
 
+  /** Nanoseconds since boot, or 0 if unknown. */
   private static long uptime() {
     try {
       return (long) (Double.parseDouble(Files.readString(Path.of("/proc/uptime")).split(" ")[0]) * SECOND);

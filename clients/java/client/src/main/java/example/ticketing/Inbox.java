@@ -27,7 +27,7 @@ final class Inbox {
   private final Thread thread;
   /** Null only while no reply is due. Written under the engine's lock. */
   private volatile Thread reader;
-  /** The latest call, if its caller was eligible to read the reply, or null. Guarded by the engine's lock. */
+  /** The latest call, if it was alone and its caller may read, or null. Guarded by the engine's lock. */
   private Call loneCall;
 
   Inbox(Engine engine, Session session) {
@@ -51,8 +51,8 @@ final class Inbox {
 
   /**
    * Like ensureReader, for the only call in flight. If this returns true, the caller must call readOnCallerThread. A
-   * virtual thread never reads, because an interrupt would close the socket. Nor does a caller with TLS, where a read
-   * can write, or call the user's trust manager.
+   * virtual thread never reads, because an interrupt would close the socket. With TLS no caller reads, because a TLS
+   * read may have to write, or call the user's trust manager.
    */
   boolean tryClaimRead(Call call) {
     if (engine.settings.tls() != null || Threads.isVirtual()) {
@@ -95,7 +95,10 @@ final class Inbox {
     } while (read(0));
   }
 
-  /** Returns false if the connection has failed. Callers are woken after unlocking, because they need the lock next. */
+  /**
+   * Reads once, without a timeout if it is 0, and returns false if the connection has failed. Callers are woken outside
+   * the engine's lock, because they need it next.
+   */
   private boolean read(int timeoutMillis) {
     List<Call> answered = new ArrayList<>();
     try {

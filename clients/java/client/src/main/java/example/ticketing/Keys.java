@@ -11,15 +11,18 @@ import java.util.Set;
 public final class Keys {
   private static final int MAX_BYTES = 128;
   private static final int MAX_SET = 16;
-  private static final int PREFIX_BYTES = 62;
+  private static final int PREFIX_BYTES = 62; // leaves room for "%%" and a SHA-256 in hex
 
   private Keys() {}
 
-  /** Turns any text into a key. Different texts give different keys, the same in every language. */
+  /**
+   * Turns any text into a key, by escaping and, if too long, hashing it. Different texts give different
+   * keys, the same in every language.
+   */
   public static String of(String text) {
     StringBuilder escaped = new StringBuilder(text.isEmpty() ? "%" : "");
     text.codePoints().forEach(c -> {
-      if (isSurrogate(c)) {
+      if (isSurrogate(c)) { // unpaired; escape the three bytes that UTF-8 would give it
         escaped.append("%%ED%%%02X%%%02X".formatted(0x80 | c >> 6 & 0x3f, 0x80 | c & 0x3f));
       } else if (c == '%' || isIllegal(c)) {
         escaped.append("%%%02X".formatted(c));
@@ -47,7 +50,7 @@ public final class Keys {
     return key;
   }
 
-  /** Returns a set in wire format: sorted bytewise, and separated by spaces. */
+  /** Returns keys that are locked together (a set) in wire format: sorted bytewise, and separated by spaces. */
   static String join(Collection<String> keys) {
     if (keys.isEmpty() || keys.size() > MAX_SET) {
       throw new IllegalArgumentException("a set has " + keys.size() + " keys, must be 1..16");
@@ -63,7 +66,7 @@ public final class Keys {
   static String prefix(String text, int maxBytes) {
     byte[] bytes = text.getBytes(UTF_8);
     int end = Math.min(maxBytes, bytes.length);
-    while (end < bytes.length && (bytes[end] & 0xc0) == 0x80) {
+    while (end < bytes.length && (bytes[end] & 0xc0) == 0x80) { // inside a character
       end--;
     }
     return new String(bytes, 0, end, UTF_8);

@@ -11,15 +11,15 @@ public final class Options {
   private static final long DEFAULT_WAIT = 30 * SECOND;
   private static final Options DEFAULTS = new Options(UNSET, false, 30, 1, 0, false, null, "");
 
-  final boolean longWait;
+  final boolean longWait; // the wait goes on through failovers
   final int leaseSeconds;
-  final int limit;
-  final long keepNanos;
+  final int limit; // the most holders: 1 is exclusive, and Wire.SHARED a read lock
+  final long keepNanos; // 0 releases the key after the work
   final boolean autoExtend;
   final Runnable onLost;
   /** The holder's name. Empty means the client's. */
   final String name;
-  private final long wait;
+  private final long wait; // nanoseconds, or UNSET for the default
 
   private Options(long wait, boolean longWait, int leaseSeconds, int limit, long keepNanos, boolean autoExtend,
       Runnable onLost, String name) {
@@ -38,7 +38,7 @@ public final class Options {
     return DEFAULTS;
   }
 
-  /** How long to wait for the key: up to 24 h in hold, and 255 s in acquire. Zero tries once. */
+  /** How long to wait for the key: up to 24 h in TicketingClient.hold, and 255 s in acquire. Zero tries once. */
   public Options waitUpTo(Duration time) {
     return withWait(time, false);
   }
@@ -101,6 +101,7 @@ public final class Options {
     return keepNanos == 0 ? DEFAULT_WAIT : Math.min(DEFAULT_WAIT, keepNanos / 3 / SECOND * SECOND);
   }
 
+  /** The protocol has 32 bits for these seconds. */
   static long holdNanos(String what, Duration time) {
     return nanos(what, time, 0xffffffffL, "");
   }

@@ -8,10 +8,10 @@ import java.util.concurrent.locks.ReentrantLock;
 /**
  * Writes a connection's frames in order and in batches.
  *
- * <p>Frames are appended under the engine's lock, and written outside it by the thread that holds writeLock. Normally
- * that is the outbox's own thread, the only one that may block on a full socket. With few calls in flight, the socket
- * buffer has room, so a caller writes directly and saves a thread switch. With many active callers, the outbox's
- * thread yields first, to collect a larger batch. Engine.send chooses among the three.
+ * <p>Frames are appended under the engine's lock, and written outside it by the thread that holds writeLock.
+ * Engine.send chooses one of three flush methods. Normally the outbox's own thread writes, the only one that may block
+ * on a full socket. With few calls in flight, the socket buffer has room, so a caller writes directly and saves a
+ * thread switch. With many active callers, the outbox's thread yields first.
  */
 final class Outbox {
   private final Connection connection;
@@ -100,7 +100,7 @@ final class Outbox {
     try {
       connection.write(batch);
     } catch (IOException ignored) {
-      // The reader fails too, but may first learn that nothing was executed (§2.5).
+      // The reading thread fails too, but may first learn that nothing was executed (§2.5).
     }
   }
 }

@@ -39,7 +39,8 @@ public final class TicketingClient implements AutoCloseable {
   }
 
   /**
-   * Waits for a key through any failover, and extends the lease until the ticket is closed. Needs MAX_HOLD.
+   * Waits for a key through any failover, and extends the lease until the ticket is closed. The server's setting
+   * MAX_HOLD, which limits such extensions, must be above 0.
    *
    * @throws WaitTimeoutException if the key was held for the whole wait
    */
@@ -52,7 +53,7 @@ public final class TicketingClient implements AutoCloseable {
     return await(Wait.toHold(engine, Keys.join(keys), options));
   }
 
-  /** Holds a key while the work runs on this thread. Keep applies only if the work returns normally. */
+  /** Holds a key while the work runs on this thread. Options.keep applies only if the work returns normally. */
   public <E extends Exception> void hold(String key, Options options, Work<E> work) throws E, InterruptedException {
     hold(key, options).run(work);
   }
@@ -90,12 +91,12 @@ public final class TicketingClient implements AutoCloseable {
 
   /**
    * Waits without a limit to become leader, and runs the work on a new thread. If leadership is lost, the work is
-   * interrupted, and runs again after the next election. Returns or throws when the work does so as leader.
-   * An interrupt is passed on to the work, which stays leader until it returns.
+   * interrupted, and runs again after the next election. If the work returns or throws while still leader, so does this
+   * method. An interrupt is passed on to the work, which stays leader until it returns.
    */
   public <E extends Exception> void lead(String key, Options options, Work<E> work) throws E, InterruptedException {
     Keys.check(key);
-    engine.run(() -> engine.outage.watch(key));
+    engine.run(() -> engine.outage.watch(key)); // warns if no server is reachable
     try {
       Candidacy.run(engine, key, options, work);
     } finally {
@@ -155,7 +156,7 @@ public final class TicketingClient implements AutoCloseable {
 
   private String describeHolder(Wait wait) {
     if (!wait.forJob && wait.nanos == 0 && (wait.options.limit == 1 || wait.options.limit == Wire.SHARED)) {
-      return ""; // a plain try-lock saves the round trip
+      return ""; // acquire with wait 0 skips the extra round trip, except for a semaphore
     }
     long deadline = Clock.now() + SECOND / 2;
     try {
@@ -202,7 +203,7 @@ public final class TicketingClient implements AutoCloseable {
 
     /**
      * Like {@link #secretFile}, for a secret that is kept elsewhere. After build, the supplier runs on a thread of its
-     * own, one call at a time. A slow call serves a later connection.
+     * own, one call at a time. If it is slow, the connection uses the last secret, and a later one gets the result.
      */
     public Builder secretFrom(Supplier<String> supplier) {
       Objects.requireNonNull(supplier);
@@ -215,7 +216,7 @@ public final class TicketingClient implements AutoCloseable {
       return tls(Pem.context(caFile, null));
     }
 
-    /** Enables mutual TLS with PEM files, such as those of ticketing certs. They are read once, now. */
+    /** Enables mutual TLS with PEM files, such as those that the command "ticketing certs" writes. Reads them now. */
     public Builder tls(Path caFile, Path certFile, Path keyFile) {
       return tls(Pem.context(caFile, Pem.identity(certFile, keyFile)));
     }

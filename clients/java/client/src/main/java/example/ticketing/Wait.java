@@ -14,18 +14,18 @@ import java.util.List;
  */
 final class Wait {
   final Engine engine;
-  final String keys;
+  final String keys; // one key, or several separated by spaces
   final Options options;
   /** Whether this wait is for hold, lead or FencedLock, and not for acquire. */
   final boolean forJob;
   final boolean survives;
-  final long nanos;
+  final long nanos; // how long to wait
   final long waitStart = Clock.now();
   /** No attempt is sent after this instant. A very short wait gets extra time to connect. */
   long sendDeadline;
   /** Attempts that were abandoned, but may have been granted. Guarded by the engine's lock. */
   final List<Attempt> abandoned = new ArrayList<>();
-  int sendCount;
+  int sendCount; // attempts sent so far
 
   private final long budget; // the least lease that must be left when acquire returns
 
@@ -87,9 +87,11 @@ final class Wait {
       try {
         return new Ticket(engine, attempt(attempt, interruptible));
       } catch (TicketingException e) {
-        boolean busy = e instanceof BusyException && sendCount > 1; // all waiters retry at once after a failover
+        // Busy is final for the first attempt only, because after a failover all waiters retry at once.
+        boolean busy = e instanceof BusyException && sendCount > 1;
+        // hold and lead also retry after a grant that they could not use.
         boolean lost = e instanceof IndeterminateException && (forJob || attempt.reply == null);
-        if (survives && attempt.pingCheckFailed) { // allow as much time as a wait of 0 has (§8.4)
+        if (survives && attempt.pingCheckFailed) { // allow 5 s in all, as for a wait of 0 (§8.4)
           sendDeadline = Math.max(sendDeadline, waitStart + Call.TIMEOUT);
         }
         if (!survives || !busy && !lost || Clock.now() >= sendDeadline) {
@@ -141,7 +143,7 @@ final class Wait {
 
   private void checkGranted(Reply reply) {
     switch (reply.op()) {
-      case 'A' -> { }
+      case 'A' -> { } // granted
       case 'T' -> throw new WaitTimeoutException("timed out waiting for \"" + keys + "\"");
       case 'B' -> throw new BusyException("cannot acquire \"" + keys + "\": the server has reached a limit or a quota");
       case 'V' -> throw new UnsupportedException("sets, limits and read locks need every cluster member upgraded");
@@ -149,7 +151,7 @@ final class Wait {
     }
   }
 
-  /** Returns the last attempt's error, or an indeterminate one if an earlier attempt's cancel is unconfirmed. */
+  /** Returns the last attempt's error, or an indeterminate one if an abandoned attempt's cancel got no reply. */
   private TicketingException outcome(TicketingException last) {
     if (last instanceof IndeterminateException
         || engine.get(() -> abandoned.stream().allMatch(each -> each.cancel != null && each.cancel.reply != null))) {
