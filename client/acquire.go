@@ -33,7 +33,7 @@ func (c *Client) deadline(params acquireParams) instant {
 
 // acquire is Acquire for validated parameters.
 func (c *Client) acquire(ctx context.Context, key string, params acquireParams, minWorkBudget time.Duration, deadline instant) (*Ticket, error) {
-	c.pending.Add(1) // Close waits, because a grant that no caller gets has to be released
+	c.pending.Add(1) // Close waits for this call, which may have to release a grant
 	defer c.endPending()
 	if params.keep > 0 && params.wait >= params.keep {
 		c.log.Warn("ticketing: Wait is not less than Keep: a waiting caller will do the work again", "key", key)
@@ -60,6 +60,7 @@ func (w *wait) attempt(ctx context.Context) (*Ticket, error) {
 	k.leaseSeconds, k.immediate, k.ctxDeadline = uint8(params.lease/time.Second), params.wait == 0, never
 	k.limit, k.holderName, k.flags = params.limit, params.holderName, params.flags
 	k.waitStart, k.isRetry, k.minMaxHold, k.queriedMaxHold = w.start, w.isRetry, params.requiredMaxHold(), w.queriedMaxHold
+	// These need level 1 of the protocol extensions. Without it, Hold splits a long wait into several attempts.
 	if params.limit > 1 || params.wait > maxWait && !params.flags.isHold || params.holderName != "" || c.cfg.Name != "" {
 		k.minLevel = level1
 	}
@@ -140,13 +141,12 @@ func (c *Client) nextOwner() (uint64, bool) {
 	}
 }
 
-// issueTicket turns a completed acquire into a Ticket or an error, and frees k. A grant that is too late, or
-// has too little lease left, is given a compensating release: the client releases it in the background (§2.8,
-// §2.10).
+// issueTicket turns a completed acquire into a Ticket or an error, and frees k. If a grant is too late, or has
+// too little lease left, compensate releases it in the background (§2.8, §2.10).
 func (c *Client) issueTicket(ctx context.Context, k *call, lease, budget time.Duration) (*Ticket, error) {
 	result, cause, key, token, deadline := k.outcome, k.cause, k.key, k.token, k.deadline
 	ends, limit, name := k.sentAt.add(lease), k.limit, k.holderName
-	if k.flags.survives { // a try-lock would still accept this grant, so a short wait does too (§8.4)
+	if k.flags.survives { // a wait that retries lost attempts accepts a grant as long as a wait of 0 would (§8.4)
 		deadline = max(deadline, k.waitStart.add(immediateTimeout))
 	}
 	c.free(k)
@@ -240,9 +240,9 @@ func (c *Client) drop(k *call) bool {
 	return true
 }
 
-// abandon hands an in-flight acquire over to the session, which cancels it and releases a late grant. If the
-// server does not support cancels and no other caller waits, the session closes, which removes the waiter at
-// the server. abandon reports false if k is no longer in flight on s.
+// abandon hands an in-flight acquire over to the session, which cancels it and releases a late grant. If no
+// other call is active, the session closes, which removes the waiter even from a server that has no cancels.
+// abandon reports false if k is no longer in flight on s.
 func (s *session) abandon(k *call) bool {
 	s.mu.Lock()
 	if k.session.Load() != s || !k.state.CompareAndSwap(callInFlight, callAbandoned) {

@@ -42,9 +42,9 @@ type Client struct {
 	lastOwner atomic.Uint64 // the last owner ID used (§2.2)
 	calls     sync.Pool     // holds *call; per client, so that a synctest bubble keeps its own
 
-	maxHold         atomic.Int64                   // the server's MAX_HOLD, or noMaxHold; 0 if unknown
+	maxHold         atomic.Int64                   // the server's MAX_HOLD; noMaxHold if disabled, 0 if unknown
 	storm           atomic.Pointer[reconnectStorm] // nil until a server is lost
-	level           atomic.Int32                   // protocol level of the last session whose hellos were answered
+	level           atomic.Int32                   // level of protocol extensions, from the last completed handshake
 	maxHoldOutdated atomic.Bool                    // a session has opened or closed since maxHold was set
 	maxHoldQuery    chan struct{}                  // capacity 1; held by the caller that queries MAX_HOLD
 
@@ -62,14 +62,14 @@ type Client struct {
 	phase        phase
 	queue        queue
 	live         []*session            // sessions that take new calls
-	all          map[*session]struct{} // live sessions, and those that are retired or closing
+	all          map[*session]struct{} // live sessions, and those that take no more calls
 	wokenWriters int                   // writers that were woken and have not taken calls yet
 	dialing      bool                  // the connector is busy
 	route        route
 	search       leaderSearch
-	dialer       *dialer // unused with Config.DialContext
-	generation   uint32  // generation of the newest session (channels.go)
-	staleConns   []*staleConn
+	dialer       *dialer            // unused with Config.DialContext
+	generation   uint32             // generation of the newest session (channels.go)
+	staleConns   []*staleConn       // closed here, but perhaps still open at the server
 	seqWaits     int                // number of calls blocked in awaitSeq
 	stop         context.CancelFunc // cancels ctx, which stops the connector and the timer loop
 	ctx          context.Context    // done when Close has finished draining
@@ -93,6 +93,7 @@ const (
 // New checks cfg and returns a client that connects when it is first used.
 // Every client must be closed: it has two goroutines of its own.
 func New(cfg Config) (*Client, error) {
+	// With explicit Sessions, another opens once calls outnumber sessions.
 	sessionCalls := 1
 	if cfg.Sessions == 0 {
 		sessionCalls = defaultSessionCalls
@@ -226,6 +227,7 @@ func (c *Client) completeQueued(k *call, v outcome, cause error) bool {
 // pickWriterLocked returns the idle session with the fewest calls in flight, whose writer must then be woken.
 // It returns nil if none is idle, enough writers are awake, or callerResumed is about to wake one.
 func (c *Client) pickWriterLocked() *session {
+	// Either the woken writers can take the backlog, or it waits to share a Write with the woken callers' next calls.
 	if n := c.queue.len(); n <= c.wokenWriters*wakeFrames || n < batchFrames && !c.queue.urgent && c.wokenCallers.Load() > 0 {
 		return nil
 	}
@@ -251,19 +253,20 @@ func (c *Client) claimDialLocked() bool {
 	return true
 }
 
-// mayDialLocked reports whether another session is allowed. A client that is
-// closing may need one for its releases.
+// mayDialLocked reports whether another session is allowed. A takeover, which makes the server close a stale
+// connection (channels.go), may exceed Config.Sessions. A closing client dials only for calls other than acquires.
 func (c *Client) mayDialLocked() bool {
 	return (len(c.live) < c.cfg.Sessions || c.nextTakeoverLocked() != nil) &&
 		(c.phase == phaseOpen || c.phase == phaseDraining && c.queue.len() > c.queue.acquires.len())
 }
 
-// wantDialLocked reports whether another session is needed, for the load or for a channel takeover.
+// wantDialLocked reports whether another session is needed, for the load or for a takeover.
 func (c *Client) wantDialLocked() bool {
 	return c.mayDialLocked() && (c.nextTakeoverLocked() != nil || c.isOverloadedLocked())
 }
 
-// isOverloadedLocked reports whether there are too many unanswered calls for the live sessions.
+// isOverloadedLocked reports whether there are too many unanswered calls for the live sessions. During a
+// reconnect storm, they must also exceed stormSessionCalls per session.
 func (c *Client) isOverloadedLocked() bool {
 	calls := c.queue.len()
 	for _, s := range c.live {

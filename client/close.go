@@ -22,13 +22,13 @@ func (c *Client) Close() error {
 	return nil
 }
 
-// failAcquires rejects new calls from now on, and fails every queued or in-flight acquire.
+// failAcquires starts draining, which rejects most new calls, and fails every queued or in-flight acquire.
 func (c *Client) failAcquires() {
 	var completed []*call
 	c.mu.Lock()
 	c.phase = phaseDraining
 	c.queue.filter(func(k *call) bool {
-		if k.kind != kindAcquire && k.id != 0 { // ID 0 marks the dummy cancel of maybeReconnectLocked, which is dropped too
+		if k.kind != kindAcquire && k.id != 0 { // ID 0 is a dummy cancel that forces a reconnect; drop it too
 			return true
 		}
 		if c.completeClosed(k) {
@@ -51,8 +51,8 @@ func (c *Client) failAcquires() {
 	c.deliverAll(completed)
 }
 
-// failAcquires completes the session's in-flight acquires with ErrClosed. Their owner IDs stay in the table as
-// abandoned, so that late grants are released.
+// failAcquires completes the session's in-flight acquires with ErrClosed. They stay in s.acquires as abandoned,
+// so that late grants are released. It also reports whether s has any abandoned acquire.
 func (s *session) failAcquires() (completed []*call, abandoned bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

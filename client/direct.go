@@ -26,7 +26,7 @@ const (
 
 // directIO is the session state that callers share with the writer and reader goroutines.
 type directIO struct {
-	possible bool       // the transport is a plain *net.TCPConn, with or without TLS on top
+	possible bool       // the transport is a *net.TCPConn, with or without TLS on top
 	writing  sync.Mutex // held from taking calls until their Write has returned
 	batch    []*call    // guarded by writing, as is out
 	out      []byte
@@ -34,9 +34,9 @@ type directIO struct {
 	// buffer.
 	unansweredBytes atomic.Int64
 
-	wanted   atomic.Bool // a caller has written directly, but could not read
+	wanted   atomic.Bool // asks for a loan: a caller has written directly, but could not read
 	reader   atomic.Int32
-	loans    atomic.Uint32 // counts the callers that have read
+	loans    atomic.Uint32 // counts the times that a caller has read
 	returned chan struct{} // capacity 1; resumes the reader goroutine
 	deadline time.Time     // the read deadline to restore after recall; guarded by session.mu
 }
@@ -79,6 +79,7 @@ func (s *session) readDirect(ended <-chan struct{}, k *call) {
 	d.loans.Add(1)
 	defer func() {
 		answered := len(k.done) > 0 && s.input.end.kind == endNone
+		// Resume the reader goroutine after a recall, or if work is left.
 		if !d.reader.CompareAndSwap(readerCaller, readerNobody) {
 			d.returned <- struct{}{}
 		} else if s.load.Load() > 0 || !answered {
@@ -106,7 +107,8 @@ func (s *session) wakeReader() {
 	}
 }
 
-// maybeLend parks the reader goroutine and lets callers read, for as long as calls follow each other quickly.
+// maybeLend parks the reader goroutine and lets callers read, if one has asked and at most one call is in
+// flight. It returns when calls no longer follow each other quickly.
 func (s *session) maybeLend() {
 	d := &s.direct
 	if !d.wanted.Load() || !d.wanted.Swap(false) || s.load.Load() > 1 {

@@ -6,16 +6,18 @@ import (
 	"time"
 )
 
-// A lease extension sets a new expiry, so it can also shorten a lease. If an extension is given up on one
-// connection, that copy may still execute after a later extension on another connection, and cut short the
-// lease that the later one has promised.
+// A lease extension sets a new expiry, so it can also shorten a lease. A request that the client has given up
+// on one connection may still execute after a later extension on another, and cut short the lease that the
+// later one has promised.
 //
-// So the extensions of a hold form a chain of extensionSeq entries. An entry is referenced by its call, by each
-// unanswered copy, and by its predecessor. A copy drops its reference when it is answered, or when its
-// connection is known to be closed at the server (channels.go; older servers give no such proof, so closing it
-// at the client has to do). An entry is therefore done only when neither its extension nor an earlier one can
-// still execute. Keep and Extend report success only if the entry before theirs was done when they sent.
-// Renewals need no entry if the server has protocol level 2, where they never shorten a lease.
+// So the extensions of a hold (one grant) form a chain of extensionSeq entries. An entry is referenced by its
+// call, by its predecessor, and by each copy (transmission) of its request. A copy drops its reference when it is
+// answered, or when the server is known to have closed its connection (channels.go). With older servers, which
+// give no such proof, the client's own close counts. An entry is therefore done only when neither its extension
+// nor an earlier one can still execute.
+//
+// Keep and Extend report success only if the previous entry was done when their request was sent. Automatic
+// renewals need no entry with level 2 of the protocol extensions, where they never shorten a lease.
 
 // holdID identifies a hold. It includes the keys, because the callers of one client may not trust each other,
 // and one could name another's token.
@@ -76,8 +78,9 @@ func (all *extensionSeqs) unref(seq *extensionSeq) {
 	}
 }
 
-// awaitSeq waits until seq, which may be nil, is done, and returns false if the deadline passes first. While it
-// waits, the client retries channel takeovers that a full server has refused (serverfull.go).
+// awaitSeq waits until seq, which may be nil, is done, and returns false if the deadline passes first. Meanwhile
+// the client retries takeovers (connections that make the server close an older one) that a full server has
+// refused (serverfull.go).
 func (c *Client) awaitSeq(ctx context.Context, seq *extensionSeq, deadline instant) bool {
 	if seq == nil || isClosed(seq.done) {
 		return true

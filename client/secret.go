@@ -101,8 +101,8 @@ func readSecretFile(path string) ([]byte, error) {
 }
 
 // parseSecret returns the one or two variants in which a server may know the secret that a source has returned.
-// The first is the parsed secret. The second includes a byte order mark, as older servers read it, or else is
-// the unparsed bytes, as an embedded server may use them.
+// The first is the parsed secret. The second keeps a byte order mark, as older servers do. Without a mark, it is
+// the unparsed bytes, which a server embedded in a Go program may use as they are.
 func parseSecret(given []byte, err error) ([]auth.Secret, error) {
 	if err != nil {
 		return nil, err
@@ -113,7 +113,7 @@ func parseSecret(given []byte, err error) ([]auth.Secret, error) {
 	}
 	first, other := parsed.First()
 	if other == nil && !bytes.Equal(first, given) {
-		other = bytes.Clone(given) // an embedded server takes any bytes for a secret
+		other = bytes.Clone(given)
 	}
 	if other == nil {
 		return []auth.Secret{first}, nil
@@ -214,7 +214,7 @@ func (s *secrets) handleAccepted(secret auth.Secret) {
 func (s *secrets) handleRejected(secret auth.Secret) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if bytes.Equal(secret, s.pickLocked()) { // otherwise the client has moved on already
+	if bytes.Equal(secret, s.pickLocked()) { // otherwise another rejection or a reread has already replaced it
 		s.rejects++
 	}
 }

@@ -1,4 +1,4 @@
-/** A web server that works on each customer once at a time. A request that is cancelled stops waiting. */
+/** A web server that handles one request per customer at a time. A cancelled request stops waiting for the lock. */
 import { createServer } from "node:http";
 
 import { Client, NotGrantedError } from "ticketing-client";
@@ -10,6 +10,7 @@ const server = createServer(async (request, response) => {
   response.on("close", () => left.abort());
   let began = false;
   try {
+    // budgetMs is how much of the lease the work needs.
     const options = { budgetMs: 1000, waitMs: 10_000, signal: left.signal };
     const result = await client.lock(`customer${request.url}`, options, async (ticket) => {
       began = true;

@@ -241,6 +241,7 @@ export class Client implements AsyncDisposable {
     return this.close();
   }
 
+  /** Return the cached MAX_HOLD in milliseconds, or undefined if the server must be asked. */
   private knownMaxHold(): number | undefined {
     const core = this.#core;
     return core.closed || (core.maxHold > 0 && (!core.maxHoldOutdated || this.closing)) ? core.maxHold : undefined;
@@ -257,7 +258,7 @@ export class Client implements AsyncDisposable {
         if (!(error instanceof UnsupportedError)) throw error;
         call = await this.queryOlderServer(deadline, signal);
       });
-      core.maxHold = Number(decodeToken(call.token)) * 1000;
+      core.maxHold = Number(decodeToken(call.token)) * 1000; // the token field carries seconds
     } catch (error) {
       if (error instanceof NoExtensionsError) core.maxHold = 0;
       else if (this.closing) throw new ClientClosedError("the client was closed");
@@ -282,6 +283,7 @@ export class Client implements AsyncDisposable {
     }
   }
 
+  /** `held` builds the work's argument. `atomic` acquires the keys as one set. */
   private async lockKeys<Held, T>(
     keys: readonly string[],
     options: WorkOptions,
@@ -301,7 +303,10 @@ export class Client implements AsyncDisposable {
     }
   }
 
-  /** Acquire all of these keys or none, under one deadline and one budget (§6). */
+  /**
+   * Acquire all of these keys or none, under one deadline (§6). `params.wait` and `params.lease` are seconds;
+   * `params.keep` is the milliseconds for which a key stays locked after its grant.
+   */
   private async acquireAll(keys: readonly string[], params: AcquireParams, signal?: AbortSignal): Promise<Ticket[]> {
     if (this.closing) throw new ClientClosedError("the client is closed");
     const deadline = callDeadline(params);
@@ -314,6 +319,7 @@ export class Client implements AsyncDisposable {
       throw new NoExtensionsError(`${describeMaxHold(maxHold)}; keepMs is ${params.keep}`);
     }
     const [holdOrLead, full] = [params.isLead || params.isHold, params.lease];
+    // Use FIRST_LEASE only if the call may wait, and MAX_HOLD leaves room to extend it.
     const short = holdOrLead && params.wait > 0 && full > FIRST_LEASE && (full + FIRST_LEASE) * 1000 <= maxHold;
     if (short) params = { ...params, lease: FIRST_LEASE };
     const leases: Lease[] = [];
@@ -348,7 +354,7 @@ export class Client implements AsyncDisposable {
     return leases.map((lease) => new Ticket(this, lease));
   }
 
-  /** Extend the short first lease before the work can block the event loop. Return whether that has succeeded. */
+  /** Extend the short first lease before the work can block the event loop. Return whether the work may start. */
   private async extendFirstLease(lease: Lease, seconds: number, signal?: AbortSignal): Promise<boolean> {
     signal?.throwIfAborted();
     const [core, short] = [this.#core, lease.expiry];
@@ -400,7 +406,7 @@ export class Client implements AsyncDisposable {
       for (const other of await Promise.allSettled(attempts)) {
         if (other.status === "fulfilled" && other.value !== taken) this.#core.releaseInBackground(other.value, now());
       }
-      // Wait for the other slots' cancels now: the work may block the event loop, and leave those slots locked.
+      // Wait briefly for the other slots' cancels: the work may block the event loop, and leave those slots locked.
       await this.#runner.waitCompleted(this.#core.waitForCancels(slots, now() + Math.min(1000, params.lease * 100)));
       return taken;
     } catch (error) {
@@ -444,6 +450,7 @@ export class Client implements AsyncDisposable {
     const until = lease.receivedAt + Math.ceil(ms); // counted from the reply, so that the key is never freed too early
     const allowedMs = lease.receivedAt + maxHoldMs - time;
     const seconds = Math.min(Math.ceil((until - time) / 1000), Math.floor(allowedMs / 1000));
+    // Schedule a release instead if no extension is possible, or the client is closing and the lease suffices.
     if (ms > maxHoldMs || seconds <= 0 || (this.closing && lease.grantedAfter + ms <= lease.expiry)) {
       this.#core.releaseLater(lease, until);
       this.#runner.scheduleTurn();

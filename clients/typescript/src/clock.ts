@@ -2,14 +2,15 @@ import { uptime } from "node:os";
 import { performance } from "node:perf_hooks"; // fake timers replace the global one
 
 // Leases expire during a suspend, but Node's monotonic clock may stop. The wall clock does not. When the two drift
-// apart, Linux's uptime tells whether the machine was suspended or the wall clock was set.
+// apart, Linux's uptime tells whether the machine was suspended or the wall clock was set. All times are milliseconds.
 const knowsSuspension = process.platform === "linux";
 const UPTIME_RESOLUTION = 10;
 const SUSPENSION_MIN = 50;
 
+/** How far the uptime is ahead of the monotonic clock. A suspend increases this. */
 const bootTime = () => (knowsSuspension ? uptime() * 1000 - performance.now() : 0);
 const bootTimeAtStart = bootTime();
-let wallTime = Date.now() - performance.now();
+let wallTime = Date.now() - performance.now(); // the wall clock's offset at its last jump
 let suspended = 0;
 
 /** Return monotonic whole milliseconds, including the time for which the machine was suspended. */

@@ -2,7 +2,8 @@
  * Encodes requests and parses replies (docs/reference/protocol.md and protocol-extensions.md).
  *
  * A frame is a one-letter op, a fixed binary header, a text and a newline. An *owner* is the id of one acquire attempt.
- * A *hello* is a release with a reserved token, which asks the server for the protocol extensions.
+ * A *hello* is a release with a reserved token, which asks the server for a *level* (1 or 2) of protocol extensions.
+ * `wait` and `lease` are in seconds, and `keys` is one key or several, separated by spaces.
  *
  * Bytes are represented as strings with one character per byte ("latin1"). Node reads and writes them quickly, and they
  * can be compared and used as keys of a Map. A token or an owner is such a string of 8 characters.
@@ -17,7 +18,7 @@ const MAX_SET_FRAME = 2080;
 export const HELLO = "\xffTCKEXT1";
 /** The token of the second hello, which asks for level 2. */
 export const HELLO_2 = "\xffTCKEXT2";
-/** Modes of a lease extension (X). */
+/** Modes of a lease extension (X): set the expiry; the same, after the work is done; never shorten the lease. */
 export const [SET, KEEP, RENEW] = [0, 1, 2];
 /** Reasons in an F (refused) reply. */
 export const [CANNOT_STORE, ABOVE_MAX_HOLD, DENIED] = [1, 2, 3];
@@ -33,7 +34,7 @@ export interface Reply {
    * keep-alive. H: reply to a hello, C: cancelled, U: unavailable, V: unsupported, I: inspected, F: refused.
    */
   op: string;
-  /** Set in A, R, N and K. In H, this field carries MAX_HOLD. */
+  /** Set in A, R, N and K. In H, it carries MAX_HOLD, the server's limit on a lock's total duration. */
   token: string;
   /** Set in A, T, B, C, U and V. In I and F, this field carries the request's id. */
   owner: string;
@@ -61,7 +62,7 @@ export function helloFrame(clientId: Buffer, name: string): string {
   return releaseFrame(HELLO, clientId.toString("hex") + encodeText(name.replaceAll(" ", "\t")));
 }
 
-/** Return the same client's hello with another name. */
+/** Return the same client's hello with another name. The 32 characters are its client id. */
 export function helloWithName(hello: string, name: string): string {
   return `${hello.slice(0, 1 + HELLO.length + 32)}${encodeText(name.replaceAll(" ", "\t"))}\n`;
 }
@@ -91,12 +92,15 @@ export function cancelFrame(owner: string, keys: string): string {
   return `C${owner}${keys}\n`;
 }
 
-/** Encode the second hello. core.ts explains channels. */
+/** Encode the second hello. The server closes this client's older generations of the channel (core.ts). */
 export function channelFrame(channel: number, generation: number): string {
   return releaseFrame(HELLO_2, [channel, generation].map((n) => n.toString(16).padStart(8, "0")).join(""));
 }
 
-/** Encode an acquire of level 2. With `waitedMs`, a retry keeps its place in the server's queue. */
+/**
+ * Encode an acquire of level 2. With `waitedMs`, a retry keeps its place in the server's queue. `mixesLimits` lets a
+ * semaphore have holders with different limits.
+ */
 export function waitFrame(
   owner: string,
   waitMs: number,
@@ -119,7 +123,7 @@ export function inspectFrame(id: string, key: string): string {
 const HEADER_SIZES: Record<string, number> = { A: 17, T: 9, B: 9, R: 9, N: 9, K: 9, M: 1, L: 1, E: 1 };
 const EXTENDED_HEADER_SIZES: Record<string, number> = { ...HEADER_SIZES, H: 9, C: 9, U: 9, V: 9, I: 26, F: 11 };
 
-/** Return the reply at `start`, or undefined if it is incomplete. */
+/** Return the reply at `start`, or undefined if it is incomplete. `extended` allows the protocol extensions. */
 export function parseReply(data: string, start: number, extended = false): Reply | undefined {
   const op = data[start]!;
   if (op === "\n") return { op, token: "", owner: "", text: "", end: start + 1 };
@@ -176,7 +180,7 @@ function encodeWord(n: number): string {
   return String.fromCharCode(n >>> 24, (n >>> 16) & 255, (n >>> 8) & 255, n & 255);
 }
 
-/** Encode a number below 2^53. */
+/** Encode a number below 2^53 in 8 bytes. */
 export function encodeOwner(n: number): string {
   return encodeWord(Math.floor(n / 2 ** 32)) + encodeWord(n % 2 ** 32);
 }

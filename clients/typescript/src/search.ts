@@ -1,9 +1,9 @@
 /**
  * Decides which servers to poll for a lost leader's successor, and for how long (client-rules.md §2.13, §4.3).
  *
- * A *poll* is a session (a connection) that sends only the first of the handshake's two hellos. Only a leader answers
- * that hello, and it displaces no older connection. The poll that finds the leader sends the second hello, and takes
- * calls.
+ * A *poll* is a session (a connection) that sends only the first of the handshake's two hellos, which only a leader
+ * answers. The second hello would displace the client's older connection, so only the poll that finds the leader sends
+ * it. That poll then takes calls.
  *
  * All clients of a lost leader reconnect at once, and each costs a node a TLS handshake. In this reconnect storm, a
  * busy node looks like a frozen one. Redialling a busy node adds to its load; waiting for a frozen one loses time. So
@@ -19,7 +19,7 @@ const STORM_DURATION = 30 * SECOND;
 /** Two, so that one frozen address does not delay the search. */
 const MAX_POLLS = 2;
 
-/** Advises the core (core.ts) from its route and sessions, and changes neither. */
+/** Advises the core (core.ts). It only reads the sessions and the route, which chooses the next address to dial. */
 export class LeaderSearch {
   private lostAddress = "";
   private stormUntil = -Infinity;
@@ -50,7 +50,7 @@ export class LeaderSearch {
 
   /** Whether a session stays open although its handshake is overdue. */
   mayWait(session: Session, now: number): boolean {
-    if (session.lingering || now >= session.lastReadAt + HANDSHAKE_TIMEOUT) return false;
+    if (session.lingering || now >= session.lastReadAt + HANDSHAKE_TIMEOUT) return false; // lingering: half-closed
     return this.isOneNode(session) && this.expectsDelay(session.address, now);
   }
 
@@ -73,6 +73,7 @@ export class LeaderSearch {
   nextAddress(silent: Session): string | undefined {
     if (this.awaitedPoll()) return undefined;
     const { addresses } = this.route;
+    // hasLevel1 is undefined until the handshake is complete.
     const asked = [...this.sessions].filter((session) => session.hasLevel1 === undefined && this.isOneNode(session));
     for (let tried = 0; tried < addresses.length; tried++) {
       const address = addresses[this.cursor++ % addresses.length];
@@ -81,10 +82,11 @@ export class LeaderSearch {
     return undefined;
   }
 
-  /** Return the poll that queued calls should wait for, unless they need a new session. */
+  /** Return the poll that queued calls should wait for, or undefined if they need a new session. */
   pollForCalls(): Session | undefined {
     const { target, targetIsPresumedLeader } = this.route;
     let poll = this.polls.find((one) => one.address === target);
+    // Wait for another address's poll only if the target is neither the presumed leader nor the lost server.
     if (!targetIsPresumedLeader && target !== this.lostAddress) poll ??= this.awaitedPoll();
     return poll && this.isOneNode(poll) ? poll : undefined;
   }

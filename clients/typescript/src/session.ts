@@ -1,6 +1,7 @@
 /**
  * The calls on one connection, without I/O: which are in flight, which are overdue, and which one a reply answers.
- * core.ts explains the terms, and `Reply` in codec.ts the one-letter ops.
+ * core.ts explains the terms, and `Reply` in codec.ts the one-letter ops. The *level* (0 to 2) says which protocol
+ * extensions the server supports. Times are milliseconds.
  *
  * A server that is silent while callers wait may just have nothing to grant, or it may be gone. The session finds out
  * by sending something that is always answered: a *probe* (a release of token 0) or a *ping* (a repeated hello).
@@ -12,8 +13,9 @@
  * - Other requests are resendable. An overdue one is resent on another session; at protocol level 2, only if a ping is
  *   unanswered too, because the server may be waiting for its disk (§3.4, §7.8).
  *
- * Once a call is abandoned or resent, the core retires the session. At level 2 it is reinstated if it answers while
- * callers still wait on it. An overdue extension leaves a *tombstone*, which absorbs its late reply.
+ * Once a call is abandoned or resent, the core *retires* the session: it takes no more calls. At level 2 it is
+ * reinstated if it answers while callers still wait on it. An overdue extension leaves a *tombstone*, which absorbs its
+ * late reply.
  */
 import * as codec from "./codec.js";
 import { Connection, type ConnectionHost } from "./connection.js";
@@ -29,12 +31,12 @@ const REPLY_GRACE = 250;
 const STALL_THRESHOLD = 50;
 /** Applies only while a call waits for the hello's reply. */
 const HELLO_TIMEOUT = 3 * SECOND;
-/** The time between probes per waiting call, which bounds their rate (§2.11). */
+/** Each waiting call adds this to the probe interval, which bounds the rate of probes (§2.11). */
 const PROBE_SPACING = 1;
 const SILENCE_CHECK_INTERVAL = SECOND / 2;
 /** Silent checks until a probe; twice as many mean a hung server. */
 const HANG_CHECKS = 10;
-/** The same if there are other addresses; twice as many make the session suspected. */
+/** Replaces HANG_CHECKS in a cluster; twice as many make the session suspected. */
 const SUSPECT_CHECKS = 2;
 /** A wait this long has time to retry after a hung server (§8.4). */
 const WAIT_OUTLASTING_HANG = 15 * SECOND;
@@ -59,7 +61,7 @@ const isLeaseExtension = (call: Call): boolean => call.kind === "extend" || call
 const dependsOnLevel = (call: Call): boolean =>
   call.needsLevel1 || call.survives || call.isRetry || call.kind === "inspect" || isLeaseExtension(call);
 
-/** Return a placeholder for an overdue extension, so that its late reply is not matched to a newer one. */
+/** Return the tombstone of an overdue extension, so that its late reply is not matched to a newer one. */
 function tombstone(call: Call, now: number): Call {
   const copy = new Call("tombstone", call.id, call.key, 0);
   return Object.assign(copy, {
@@ -104,9 +106,9 @@ export class Session extends Connection {
   lingering = false;
   /** The server has answered a request. */
   responsive = false;
-  /** The session was dialled only to take over a stale channel. */
+  /** The session was dialled only to make the server close an older connection: a *takeover* (core.ts). */
   takeoverOnly = false;
-  /** A later session has taken over the channel, so no more of this session's requests execute. */
+  /** A takeover has closed this session at the server, so no more of its requests execute. */
   takeoverDone = false;
   /** The "no such host" error, if the session uses the previous DNS answer (§4.2). */
   dnsFailure = "";
@@ -118,7 +120,7 @@ export class Session extends Connection {
   silentChecks = 0;
   /** The server is silent, and another one may be the leader by now. */
   suspected = false;
-  /** Cleared by the next input (§3.4). */
+  /** The session was retired as silent, and has had no input since (§3.4). */
   retiredForSilence = false;
 
   /** Acquires in flight, by owner ID. */
@@ -134,9 +136,8 @@ export class Session extends Connection {
 
   /** Infinity while no acquire waits. */
   private silenceCheckAt = Infinity;
-  /** The session takes no more calls. */
   private retired = false;
-  /** Cleared by the next input. */
+  /** A ping was sent since the last input. */
   private pinged = false;
   private helloDeadline = Infinity;
   /** The holder name in the last hello (§7.11). Empty means the client's name. */
@@ -183,10 +184,12 @@ export class Session extends Connection {
     return false;
   }
 
+  /** Whether an extension in flight can shorten a lease, as a *keep* (a ticket's final extension) can. */
   get hasUnansweredKeep(): boolean {
     return [...this.resendables.values()].some((calls) => calls.some((call) => this.setsLease(call)));
   }
 
+  /** Whether an extension in flight here would shorten the lease if it executed after `keep`. */
   mayShorten(keep: Call): boolean {
     return (this.resendables.get(keep.replyKey) ?? []).some(
       (call) => this.setsLease(call) && call.seconds < keep.seconds,
@@ -241,7 +244,7 @@ export class Session extends Connection {
 
   /** Note the call as sent, and return its frame. */
   private trackAcquire(call: Call, now: number): string {
-    // The wait is rounded up at the last moment (§2.3).
+    // Round the wait up at the last moment (§2.3). `survives` means that a lost attempt is repeated.
     const unit = call.survives && this.level === 2 ? 1 : SECOND;
     const wait = call.immediate ? 0 : Math.ceil((call.deadline - now) / unit) * unit;
     call.sentAt = now;
@@ -273,7 +276,7 @@ export class Session extends Connection {
     return acquireRequest(call, call.waitTruncated ? MAX_WAIT : wait, this.level, now);
   }
 
-  /** Whether the acquire is abandoned once a ping is unanswered, which leaves time for a retry (§8.4). */
+  /** Whether this immediate acquire is abandoned once a ping is unanswered, which leaves time for a retry (§8.4). */
   private checksByPing(call: Call): boolean {
     return call.immediate && call.survives && !call.isRetry && this.level === 2;
   }
@@ -427,7 +430,7 @@ export class Session extends Connection {
   // Probes also date a grant. The server answers a probe in order with the grants of its key, so a grant that arrives
   // after that reply was made after the probe was sent, and its lease counts from then (§2.11).
 
-  /** Return how often a waiting call's sentAt is advanced by a probe. */
+  /** Return the probe interval for a lease of this many seconds. */
   private probeInterval(lease: number): number {
     const waiting = this.acquires.size + this.resendables.size;
     return Math.floor(Math.min(Math.max((lease * SECOND) / 10, waiting * PROBE_SPACING), (lease * SECOND) / 3));
@@ -527,6 +530,7 @@ export class Session extends Connection {
       return;
     }
     if (reason === "bad_op") {
+      // A server without MAX_HOLD rejects an extension this way.
       for (const [id, calls] of this.resendables) {
         const extensions = calls.filter((call) => isLeaseExtension(call));
         const others = calls.filter((call) => !isLeaseExtension(call));

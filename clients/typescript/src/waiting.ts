@@ -1,4 +1,4 @@
-/** The wait for one key or key set (docs/reference/client-rules.md §8.4). */
+/** The wait for one key or key set. § cites docs/reference/client-rules.md; see §8.4. */
 import { now } from "./clock.js";
 import { SHARED } from "./codec.js";
 import type { Core } from "./core.js";
@@ -15,6 +15,7 @@ import { describe, parseInfo } from "./inspect.js";
 import type { Runner } from "./runner.js";
 import { type Call, IMMEDIATE_TIMEOUT, jobBudget, type Lease, SECOND } from "./state.js";
 
+/** Whether the attempt got no reply. A PausedError is a reply: the server is recovering from a crash. */
 const isUnanswered = ({ error }: Call): boolean =>
   error instanceof IndeterminateError || (error instanceof UnavailableError && !(error instanceof PausedError));
 
@@ -41,6 +42,7 @@ export class Wait {
       const call = this.attempt(key, immediate, isRetry, deadline);
       try {
         await runner.waitCompleted(call, signal);
+        // acceptGrant takes the least lease that must be left.
         if (!signal?.aborted)
           return core.acceptGrant(call, call.holdOrLead ? jobBudget(params.lease) : params.budget, now());
         core.abandon(call, now());
@@ -52,6 +54,7 @@ export class Wait {
         if (call.error instanceof IndeterminateError) abandoned.push(call);
         pingCheckFailed ||= call.pingCheckFailed;
         if (call.survives && this.isRetryable(call, error) && (await this.sleep(call, isRetry))) continue;
+        // If an unanswered ping check (session.ts) has used up a short wait, try once more without queueing.
         const finalDeadline = call.waitStart + IMMEDIATE_TIMEOUT;
         if (pingCheckFailed && deadline <= now() && now() < finalDeadline && isUnanswered(call) && !core.closing) {
           [immediate, deadline] = [true, finalDeadline]; // a short wait gets as long as a wait of 0
@@ -70,7 +73,7 @@ export class Wait {
     const { params } = this;
     const long = params.wait * SECOND > MAX_WAIT && !params.isHold;
     const call = this.core.acquire(key, immediate, params.lease, deadline, params.holderLimit, long);
-    call.waitStart = this.deadline - (params.wait * SECOND || IMMEDIATE_TIMEOUT);
+    call.waitStart = this.deadline - (params.wait * SECOND || IMMEDIATE_TIMEOUT); // params.wait is in seconds
     call.survives = params.survives && params.slots === 0;
     call.mixesLimits = params.isHold;
     call.name = params.name;
@@ -82,7 +85,7 @@ export class Wait {
 
   private isRetryable(call: Call, error: unknown): boolean {
     if (error instanceof InsufficientLeaseError) return this.params.budget === 0; // a job's grant was read late
-    if (error instanceof BusyError) return call.isRetry;
+    if (error instanceof BusyError) return call.isRetry; // all waiters retry at once after a failover
     return error instanceof IndeterminateError || (call.waitTruncated && error instanceof WaitTimeoutError);
   }
 
@@ -95,7 +98,7 @@ export class Wait {
     return !this.core.closing && now() < last.deadline;
   }
 
-  /** Add the key's holder to a timeout error (§8.6). A plain try-lock spends no round trip on that. */
+  /** Add the key's holder to a timeout error (§8.6). Only a hold, a real wait or a semaphore asks the server. */
   private async nameHolder(keys: string, error: WaitTimeoutError): Promise<WaitTimeoutError> {
     const { core, params } = this;
     const ownText =

@@ -36,7 +36,7 @@ class Block:
             raise RuntimeError("a lock can be entered once: call the client's method again") from None
 
     def _allow_reentry(self) -> None:
-        """Allow another entry, because the wait has failed."""
+        """Allow another entry, because acquiring the lock has failed."""
         self._vacancy = [None]
 
     def __getstate__(self) -> dict[str, object]:

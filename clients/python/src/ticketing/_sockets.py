@@ -51,6 +51,7 @@ def poll(select: ModuleType, reads: list[int], writes: list[int], seconds: float
 
 
 def refresh_secret(secrets: Secrets) -> None:
+    # `read` is a future, and the seconds to wait for it.
     if (read := secrets.refresh()) is not None:
         try:
             read[0].result(read[1])
@@ -68,6 +69,7 @@ def connect(session: Session, resolver: Resolver) -> socket.socket:
             raise
         found, session.dns_failure = unknown.previous, str(unknown)
     session.resolving = False
+    # `kind` is the family, type and protocol.
     for i, (*kind, _, address) in enumerate(start_after(found, session.failed_peer)):
         session.peer = address
         try:

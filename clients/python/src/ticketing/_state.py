@@ -2,7 +2,7 @@
 
 A *keep* is a ticket's last lease extension, which leaves the key locked for a set time. A *job* is work that the client
 runs under a lock. A *session* is one connection; _core.py explains its *channel*, and _session.py its *probes* and
-*pings*.
+*pings*. The protocol *level* (0 to 2) says which protocol extensions a server supports.
 """
 
 from __future__ import annotations
@@ -68,9 +68,9 @@ class Call:
     lease_seconds = 0
     immediate = False  # the wait is 0
     stall_grace_used = False  # the call was given extra time once, after the process stalled
-    group: Call | None = None  # see Core.first_of
-    open_calls = 0  # the result of Core.first_of, if the call is a member
-    sent_at = 0  # the send time, also of other calls; probes advance it. A lease starts no earlier (§2.11)
+    group: Call | None = None  # the GROUP call that waits for this one (Core.first_of)
+    open_calls = 0  # the number of a GROUP's calls that have not completed
+    sent_at = 0  # when sent (any kind of call), advanced by probes; a lease starts no earlier (§2.11)
     probe_at = NEVER  # when to send the next probe
     token = 0  # the grant's fencing token
     survives = False  # if this attempt's outcome is lost, another attempt follows (§8.4)
@@ -92,12 +92,12 @@ class Call:
     seconds = 0  # the lease that an extension asks for
     max_expiry = 0  # MAX_HOLD forbids extending beyond this time
     renewed_lease: Lease | None = None  # set in an automatic renewal, and None in a keep
-    races_late_copy = False  # when this keep was sent, a late copy (a shorter extension) was in flight elsewhere (§5.5)
+    races_late_copy = False  # when this keep was sent, a shorter extension was in flight on another session (§5.5)
     loss_note = ""  # appended to a NotHeldError
     ticket_lease: Lease | None = None  # the lease whose state follows the outcome of this keep or release
     kept_until = 0  # when a keep should free the key
     retry_until = NEVER  # a keep that the server cannot store is retried until then
-    resumes_renewals = False  # applies if this keep is refused
+    resumes_renewals = False  # renewals resume if this keep is refused
     background = False  # a job's resent release, for which close does not wait
 
     def __init__(self, kind: Kind, id: int, key: bytes, deadline: int) -> None:

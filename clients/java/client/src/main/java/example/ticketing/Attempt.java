@@ -5,7 +5,8 @@ import static example.ticketing.Clock.SECOND;
 
 /**
  * One acquire request of a {@link Wait}, with its own owner ID. Acquires are not idempotent, so an attempt is resent
- * only if the server says that it was not executed (§2.5).
+ * only if the server says that it was not executed (§2.5). A wait that <em>survives</em> makes a new attempt after a
+ * lost one. A server's <em>level</em> (0 to 2) says which protocol extensions it supports.
  */
 final class Attempt extends Call {
   private static final int FIRST_LEASE_SECONDS = 30;
@@ -35,11 +36,13 @@ final class Attempt extends Call {
     checkSupport(server);
     int limit = wait.options.limit;
     leaseSeconds = wait.options.leaseSeconds;
+    // Hold, lead and FencedLock start with a short lease and extend it, if the server's MAX_HOLD leaves room.
     if (wait.forJob && wait.nanos > 0 && server.maxHoldNanos >= (leaseSeconds + FIRST_LEASE_SECONDS) * SECOND) {
       leaseSeconds = Math.min(leaseSeconds, FIRST_LEASE_SECONDS); // a dead waiter then blocks the key briefly (§8.5)
     }
     long unit = server.level == 2 ? MILLISECOND : SECOND;
     long left = Clock.roundUp(wait.nanos - Math.max(0, now - wait.waitStart), unit);
+    // The time already waited keeps a retry's place in the server's queue.
     long waited = wait.sendCount++ == 0 ? 0 : Math.min(now - wait.waitStart, wait.nanos);
     grantedAfter = now;
     replyDeadline = Math.max(deadline, now + left * unit + REPLY_GRACE + (wait.survives ? SECOND : 0));
@@ -49,6 +52,7 @@ final class Attempt extends Call {
     return switch (server.level) {
       case 0 -> Wire.acquireLevel0(left, leaseSeconds, id, keys);
       case 1 -> Wire.acquireLevel1(left, leaseSeconds, limit, id, keys);
+      // The boolean lets a semaphore have holders with different limits.
       default -> Wire.acquireLevel2(left, leaseSeconds, limit, id, wait.forJob && limit > 1 && limit < Wire.SHARED,
           waited / MILLISECOND, now / MILLISECOND, keys);
     };
@@ -64,13 +68,13 @@ final class Attempt extends Call {
     return wait.survives && wait.nanos == 0;
   }
 
-  /** Whether to ping soon after this attempt, in case a NAT has dropped the connection (§8.4). */
+  /** Whether to ping soon after a first attempt, in case a NAT has dropped the connection (§8.4). */
   boolean needsPingCheck(Connection server, boolean wasIdle) {
     return wait.survives && wait.nanos > 0 && wait.sendCount == 1 && server.level == 2
         && (wait.nanos < MIN_WAIT_OUTLASTING_HANG || wasIdle);
   }
 
-  /** Whether grantedAfter is old enough to refresh. The interval grows with the number of waiting calls. */
+  /** Whether grantedAfter is stale: older than 1 ms per waiting call, clamped to 1/10 to 1/3 of the lease (§2.11). */
   boolean needsProbe(long now, int waitingCalls) {
     long lease = leaseSeconds * SECOND;
     return wait.nanos > 0 && now - grantedAfter > Math.min(lease / 3, Math.max(lease / 10, waitingCalls * MILLISECOND));

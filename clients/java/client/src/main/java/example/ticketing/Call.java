@@ -12,7 +12,7 @@ class Call {
   static final long TIMEOUT = 5 * SECOND;
 
   final char kind; // A acquire, R release, K extend, C cancel, I inspect
-  final long id; // the owner, token or inspect ID that the reply echoes
+  final long id; // echoed by the reply: an acquire's owner ID, a token or an inspect ID
   final String keys;
   /** The call is not sent after this instant. */
   final long deadline;
@@ -25,10 +25,10 @@ class Call {
   long sentAt;
   /** When to stop waiting for the reply to a sent copy. */
   long replyDeadline;
-  boolean stallGraceUsed;
-  /** Whether the call renews, keeps or releases a lock whose lease may not have expired. */
+  boolean stallGraceUsed; // replyDeadline was postponed once, because this process stalled
+  /** Whether the call extends or releases a lock whose lease may still run. */
   boolean forLiveTicket;
-  /** Whether this is a release that is retried after its caller has left. Close does not wait for it. */
+  /** Whether this release is retried after its caller has left. Closing the client does not wait for it. */
   boolean background;
   /** A call that is done has either a reply or a failure. */
   Reply reply;
@@ -83,7 +83,7 @@ class Call {
     done.runListener();
   }
 
-  /** Fails the call as indeterminate if it is a release or may have had an effect, and otherwise as not executed. */
+  /** Fails the call: a release always as indeterminate, an inspect never, and any other if a copy may have run. */
   final void fail(String why) {
     complete(null, kind == 'R' || copies > 0 && kind != 'I'
         ? new IndeterminateException(this + " may have been executed: " + why)

@@ -27,13 +27,13 @@ import javax.net.ssl.SSLSocket;
 final class Connection {
   private static final int TLS_ALERT = 0x15;
   private static final int MAX_GREETING_BYTES = 64;
-  /** The kernel of a busy server still accepts connections at once. */
+  /** Can be short, because the kernel of even a busy server accepts connections at once. */
   private static final int MAX_CONNECT_MILLIS = 1500;
 
   final String address;
   final InetSocketAddress remote;
   int level; // the level of protocol extensions that the server supports: 0, 1 or 2
-  long maxHoldNanos; // the server's MAX_HOLD; 0 if unset or unknown
+  long maxHoldNanos; // the server's MAX_HOLD, its limit on a lock's total duration; 0 if unset or unknown
   String user = "";
 
   private final Socket socket = new QuietWriteSocket();
@@ -115,8 +115,8 @@ final class Connection {
   }
 
   /**
-   * Sends both hello frames, which ask for protocol levels 1 and 2. The server accepts each (H) or not (N). Returns
-   * null on success, or the redirect (M) or error (E) that turns the client away.
+   * Sends both hello frames, which ask for protocol levels 1 and 2. The server accepts each (H) or not (N). The
+   * generation numbers the client's connections. Returns null, or the redirect (M) or error (E) that turns it away.
    */
   Reply negotiate(byte[] hello, int generation) throws IOException {
     byte[] second = Wire.secondHello(generation);
@@ -128,7 +128,7 @@ final class Connection {
         case 'H' -> {
           answers++;
           level++;
-          maxHoldNanos = Math.min(reply.id(), 0xffffffffL) * SECOND;
+          maxHoldNanos = Math.min(reply.id(), 0xffffffffL) * SECOND; // an H carries MAX_HOLD in place of an ID
           user = reply.text().startsWith("2=") ? reply.text().substring(2) : "";
         }
         case 'N' -> answers++;

@@ -28,7 +28,7 @@ public final class FencedLock implements Lock {
   /** A thread's one ticket for a key. Only that thread uses it. */
   static final class Entry {
     private final Ticket ticket;
-    /** Reentry counts by kind of lock (Options.limit). No count is 0. */
+    /** Lock calls not yet undone, by kind of lock (Options.limit). A count of 0 is removed. */
     private final Map<Integer, Integer> counts = new HashMap<>(2);
     /** Whether a lock call has thrown because the ticket was lost. The next call then acquires anew. */
     private boolean lossReported;
@@ -147,6 +147,7 @@ public final class FencedLock implements Lock {
     return true;
   }
 
+  /** Returns false if the key must be acquired first. */
   private boolean reenter() {
     Entry entry = entries.get(threadKey());
     if (entry == null || entry.lossReported) {
@@ -156,6 +157,7 @@ public final class FencedLock implements Lock {
       entry.lossReported = true;
       entry.ticket.release(); // throws the loss, and frees the key on the server for the next call
     }
+    // Only an exclusive holder (limit 1) may reenter with another kind of lock.
     if (entry.ticket.lease.options.limit != 1 && entry.ticket.lease.options.limit != options.limit) {
       throw new NotExecutedException("this thread shares \"" + key + "\", and cannot change its kind of lock");
     }
@@ -163,6 +165,7 @@ public final class FencedLock implements Lock {
     return true;
   }
 
+  /** Returns this thread's newest entry, lost or not, that has this kind of lock. */
   private Entry entry() {
     Entry entry = entries.get(threadKey());
     while (entry != null && !entry.counts.containsKey(options.limit)) {

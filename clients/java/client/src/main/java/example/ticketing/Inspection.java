@@ -9,10 +9,11 @@ import java.util.List;
  * The state of a key, as returned by {@link TicketingClient#inspect}.
  *
  * @param names the names of the 16 oldest holders
- * @param limit the smallest limit among the holders: 1 if exclusive, 65535 for readers, 0 without a holder
+ * @param limit the smallest limit on concurrent holders that a holder has asked for: 1 if exclusive, 65535 for
+ *     readers, 0 without a holder. largestLimit is the largest
  * @param left the time until the last lease of the 16 oldest holders expires
  * @param kept the holders have finished, and left the key locked on purpose ({@link Options#keep})
- * @param reserved the key has no holder, but is reserved by a set that waits for another key
+ * @param reserved the key has no holder, but is reserved by a set (a multi-key acquire) that waits for another key
  * @param own this client is among the 16 oldest holders, or requested that set
  * @param paused the server is recovering from a crash, so there may be unknown holders
  */

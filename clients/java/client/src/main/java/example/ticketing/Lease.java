@@ -20,19 +20,22 @@ final class Lease {
   final Options options;
   /** Whether the lock was taken by hold, lead or FencedLock, and not by acquire. */
   final boolean forJob;
-  /** Whether the caller asked for renewals, and so will release, even after expireAfter. Close waits (§9.5). */
+  /**
+   * Whether the caller asked for renewals, and so will release, even after expireAfter. Closing the client waits for
+   * that release (§9.5).
+   */
   final boolean guardsWork;
   /** The grant lies between these two instants. */
   final long grantedAfter;
   final long arrivedAt = Clock.now();
-  /** Set when tracking stops, or the lease has its full length: a hold's first lease may be shorter (§8.5). */
+  /** Set once the lease has its full length, or at stopTracking. A job's first lease may be shorter (§8.5). */
   final Event ready = new Event();
   /** Whether only the acquiring thread can release the lock. Renewals then stop if that thread dies. */
   volatile boolean threadBound;
 
   private final Engine engine;
   private final Thread thread = Thread.currentThread();
-  private final Nesting nesting;
+  private final Nesting nesting; // records which thread holds which keys, to detect self-deadlock
   private volatile State state = State.HELD;
   /** Why the lock was lost, or null. */
   private volatile String loss;
@@ -57,7 +60,7 @@ final class Lease {
     /** A keep is in flight. If it is refused, the previous state returns. */
     KEEPING,
     KEPT,
-    /** A keep may have been executed. The earlier of both expiries counts. */
+    /** A keep may have been executed. The earlier of the old and the requested expiry counts. */
     DOUBTFUL_KEEP,
     RELEASING,
     /** A release may have been executed. */
@@ -167,7 +170,7 @@ final class Lease {
     return state;
   }
 
-  /** Stops renewals before a keep or expireAfter, which may shorten the lease to until. */
+  /** Stops renewals before a change: a keep or expireAfter, which may shorten the lease to until. */
   Snapshot beginChange(long until, Wire.Mode mode) {
     Snapshot before = new Snapshot(state, expires, margin, renews);
     stopRenewing();
@@ -216,7 +219,7 @@ final class Lease {
     expires = Math.max(expires, until);
   }
 
-  /** Reports the loss now, because a closed client can neither renew nor report the expiry later. */
+  /** Reports a loss when the client closes, because it can then neither renew nor report the expiry. */
   void handleClose() {
     if (state.protectsWork() && (renews || guardsWork && lossNotifier != null)) {
       lose(Engine.CLOSED);
@@ -280,16 +283,16 @@ final class Lease {
       if (call.failure instanceof DeniedException) {
         renewAt += SECOND;
       }
-    } else if (call.reply.op() == 'K') {
+    } else if (call.reply.op() == 'K') { // extended
       renewalError = call.seconds < options.leaseSeconds ? "it reached the server's MAX_HOLD" : null;
       renewSeconds = call.seconds;
-      renewAt = call.promisedUntil - call.seconds * SECOND * 2 / 3;
+      renewAt = call.promisedUntil - call.seconds * SECOND * 2 / 3; // when a third has passed
       confirm(call.promisedUntil);
       ready.set();
     } else if (call.mayExceedMaxHold()) {
       renewalError = "it reached the server's MAX_HOLD";
       renewSeconds = call.seconds - 1;
-    } else if (call.reply.op() == 'N') {
+    } else if (call.reply.op() == 'N') { // not held
       lose(REASON_FREED);
     } else {
       renewalError = REASON_NOT_STORED;

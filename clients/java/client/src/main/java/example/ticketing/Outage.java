@@ -7,8 +7,8 @@ import java.util.List;
 import java.util.function.Consumer;
 
 /**
- * Logs one warning per outage while {@link TicketingClient#lead} cannot reach any server. Lead retries forever, so it
- * would otherwise look like a healthy standby (§6.3). Guarded by the engine's lock.
+ * Logs one warning per outage while {@link TicketingClient#lead} cannot reach any server. That call retries forever,
+ * so it would otherwise look like a healthy standby (§6.3). Guarded by the engine's lock.
  */
 final class Outage {
   /** Longer than a failover takes. */

@@ -39,7 +39,7 @@ final class Secrets {
   private final Supplier<List<String>> source; // null if the secret never changes
   private List<String> variants; // empty if the client has no secret
   private String accepted; // the last secret that a server accepted, or null
-  private int firstVariant; // index into variants
+  private int firstVariant; // index of the variant to try first
   private int rejections; // rejections since the secret changed or was accepted
   private FutureTask<List<String>> pendingRead; // the read that is in flight, or finished too late for its connection
   private boolean warned; // reset by a read that succeeds in time
@@ -158,7 +158,7 @@ final class Secrets {
     return variants(bytesOf(text));
   }
 
-  /** Decodes UTF-16 if the file looks like it, with or without a byte order mark. */
+  /** Decodes UTF-16 if the file has a NUL byte, and either a byte order mark or only Latin-1 characters. */
   private static List<String> parse(byte[] file) {
     String raw = new String(file, ISO_8859_1);
     if (file.length < 4 || file.length % 2 != 0 || raw.indexOf(0) < 0) {

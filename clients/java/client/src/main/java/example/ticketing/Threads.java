@@ -10,11 +10,11 @@ import java.util.concurrent.TimeUnit;
 
 /** Creates the client's threads, and has helpers for backoff. All threads are daemons, so the JVM can always exit. */
 final class Threads {
-  private static final MethodHandle IS_VIRTUAL = findIsVirtual();
+  private static final MethodHandle IS_VIRTUAL = findIsVirtual(); // null if the JDK has no virtual threads
 
   private final Set<Thread> internal = ConcurrentHashMap.newKeySet();
 
-  /** Creates a thread that close waits for, so it must not run users' work or callbacks. */
+  /** Creates a thread that closing the client waits for, so it must not run users' work or callbacks. */
   Thread createInternal(String role, Runnable body) {
     internal.removeIf(thread -> thread.getState() == Thread.State.TERMINATED);
     Thread thread = create(role, body);

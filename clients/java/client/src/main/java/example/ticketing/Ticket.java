@@ -9,7 +9,10 @@ import java.util.concurrent.Future;
 import java.util.concurrent.locks.ReentrantLock;
 import java.util.function.Consumer;
 
-/** A granted lock. Any thread may use it. Its methods ignore interrupts, so that cancelled work still releases. */
+/**
+ * A granted lock. It ends with a release, or with a <em>keep</em>, which leaves the key locked for a set time. Any
+ * thread may use it. Its methods ignore interrupts, so that cancelled work still releases.
+ */
 public final class Ticket implements AutoCloseable {
   final Lease lease;
 
@@ -38,7 +41,7 @@ public final class Ticket implements AutoCloseable {
     return lease.token;
   }
 
-  /** The key, or the sorted keys of a set. */
+  /** The key, or the sorted keys if several were locked together. */
   public List<String> keys() {
     return List.of(lease.keys.split(" "));
   }
@@ -53,14 +56,14 @@ public final class Ticket implements AutoCloseable {
     return Duration.ofNanos(lease.remaining());
   }
 
-  /** Whether the server confirmed the release. A resent release that finds the key gone succeeds unconfirmed. */
+  /** Whether the server confirmed the release. False if a resent release succeeded by finding the key already free. */
   public boolean releaseConfirmed() {
     return releaseConfirmed;
   }
 
   /**
-   * Stops automatic extension, and lets the lock expire this long from now, which may be sooner than before. A lock
-   * that reaches MAX_HOLD can be about a second shorter; see {@link #remaining}.
+   * Stops automatic extension, and lets the lock expire this long from now, which may be sooner than before. At the
+   * server's MAX_HOLD limit, the lock can expire about a second early; see {@link #remaining}.
    *
    * @throws NotHeldException if the lock was lost or released
    */
@@ -106,7 +109,7 @@ public final class Ticket implements AutoCloseable {
   @Override
   public void close() {
     try {
-      if (lease.forJob || !lossReported) {
+      if (lease.forJob || !lossReported) { // a ticket from acquire reports its loss only once
         endWork(true);
       }
     } catch (TicketingException e) {
@@ -184,6 +187,7 @@ public final class Ticket implements AutoCloseable {
     }
   }
 
+  /** Releases instead if until has passed or the lock is lost. */
   private void keep(State state, long until) {
     if (state == State.LOST || until <= Clock.now()) {
       try {
@@ -201,7 +205,7 @@ public final class Ticket implements AutoCloseable {
 
   private void sendRelease(State before) {
     cancelTimedRelease();
-    resendsRelease &= before != State.DOUBTFUL_KEEP;
+    resendsRelease &= before != State.DOUBTFUL_KEEP; // not for a key that may be kept
     boolean lost = engine.get(() -> {
       if (lease.refresh() == State.LOST) {
         return true;
@@ -226,6 +230,7 @@ public final class Ticket implements AutoCloseable {
       }
       throw e;
     }
+    // "Not held" is a success only if an earlier copy may have freed the key, and the lease has not expired.
     boolean resent = call.copies > 1 || before == State.DOUBTFUL_RELEASE;
     if (!releaseConfirmed && (!resent || Clock.now() >= lease.expires())) {
       NotHeldException failure = notHeld(call, resent);
@@ -260,7 +265,7 @@ public final class Ticket implements AutoCloseable {
       throw e;
     }
     releaseAt(until);
-    if (until > before.expires() && lease.loss() != null) {
+    if (until > before.expires() && lease.loss() != null) { // lost while the extension was in flight
       throw notHeld();
     }
   }
@@ -277,11 +282,11 @@ public final class Ticket implements AutoCloseable {
         Extension call = engine.submit(new Extension(lease, mode, until, maxSeconds, deadline));
         char answer = call.await().op();
         resent |= call.copies > 1;
-        if (answer == 'K') {
+        if (answer == 'K') { // extended
           return call.promisedUntil;
         } else if (call.mayExceedMaxHold()) {
           maxSeconds = call.seconds - 1;
-        } else if (answer == 'N') {
+        } else if (answer == 'N') { // not held
           mayHaveKept |= resent && mode == Wire.Mode.KEEP;
           engine.run(() -> lease.lose(Lease.REASON_FREED));
           throw notHeld();
@@ -293,13 +298,13 @@ public final class Ticket implements AutoCloseable {
       }
     } catch (NotExecutedException e) {
       if (e instanceof UnsupportedException && until <= before.expires() + lease.arrivedAt - lease.grantedAfter) {
-        return lease.expires(); // above MAX_HOLD, but the current lease is long enough (§5.4)
+        return lease.expires(); // above MAX_HOLD, but the lease suffices if counted from the grant's arrival (§5.4)
       }
       throw resent ? Call.asIndeterminate(e) : e;
     }
   }
 
-  /** Schedules a release at the exact instant if it is near, because the server rounds leases up to whole seconds. */
+  /** Schedules a release at until, if that is within 250 s, because the server rounds leases up to whole seconds. */
   private void releaseAt(long until) {
     releaseDue = until;
     if (until - Clock.now() <= Wire.MAX_LEASE_SECONDS * SECOND) {
