@@ -10,8 +10,8 @@ import (
 // runConnector is the connector: the goroutine that opens sessions (connections), one at a time, when calls
 // need them. Client.route tells it which address to dial and how long to back off.
 //
-// A session is live while it takes new calls. A retired session takes no new calls, and
-// closes once its calls in flight are answered.
+// A session is live while it takes new calls. A retired session takes none, and closes once its calls in flight
+// are answered. An epoch dates a connection, so that one outage counts only once (route.go).
 func (c *Client) runConnector() {
 	for {
 		idle := c.now()
@@ -39,7 +39,7 @@ func (c *Client) connectOnce(justWoken bool) bool {
 	c.mu.Lock()
 	c.dialing, c.route.cancelDial = justWoken && c.mayDialLocked() || c.wantDialLocked(), cancel
 	delay, wanted := c.route.delay(), c.dialing
-	if c.search.polls[c.route.target] != nil { // a leader poll is already connecting there
+	if c.search.polls[c.route.target] != nil { // the leader search (search.go) is already connecting there
 		delay = 0
 	}
 	c.mu.Unlock()
@@ -145,7 +145,8 @@ func (c *Client) failIfMismatchedLocked() (completed []*call) {
 	return completed
 }
 
-// adopt makes a new session live and starts it, unless the target has changed during the dial.
+// adopt makes a new session live and starts it. It drops s if, during the dial, the client has closed, the target
+// has changed, or a retired session has become live again.
 func (c *Client) adopt(s *session) {
 	c.mu.Lock()
 	if c.phase == phaseClosed || s.addr != c.route.target || s.epoch < c.route.reinstatedEpoch {
@@ -224,7 +225,7 @@ func (c *Client) retire(s *session, reason error) {
 		if s.level.Load() != levelUnknown {
 			c.beginSearchLocked(s.addr)
 			if reason == errSilent {
-				s.silentGeneration = c.generation
+				s.silentGeneration = c.generation // s becomes live again if it answers (maybeReinstate)
 			}
 		}
 	}
@@ -254,7 +255,7 @@ func (c *Client) dropLiveLocked(s *session) {
 			c.live[i] = c.live[last]
 			c.live[last] = nil
 			c.live = c.live[:last]
-			if last == 0 && c.route.full > 0 { // the server has room now
+			if last == 0 && c.route.full > 0 { // the server was full, and has room now
 				c.route.full = 0
 				c.route.cancelDial()
 			}
@@ -278,8 +279,8 @@ func (c *Client) handleLeaderHint(s *session, leader string) {
 	}
 }
 
-// updateRouteLocked chooses the next target from the reason why a connection to addr has closed. Losing a
-// server that had been answering also starts a reconnect storm (storm.go).
+// updateRouteLocked chooses the next target from the reason why a connection to addr has closed. If the server was
+// responsive (had answered), all its clients now reconnect at once, which storm.go allows for.
 func (c *Client) updateRouteLocked(addr string, epoch int, end closeReason, responsive bool) {
 	r := &c.route
 	if responsive && (end.kind == endBroken || end.kind == endMoved || end.kind == endUnexecuted) {

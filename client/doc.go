@@ -38,8 +38,8 @@
 // under the session's lock, right before its Write. If the Write fails, its byte count says which frames are
 // unsent.
 //
-// A lease counts from an instant that is certainly before the grant: when the request was sent, or the last
-// probe that was answered (probe.go).
+// A lease counts from an instant that is certainly before the grant: the sending of the acquire, or of the
+// last answered probe, a dummy request whose reply shows that the acquire was still waiting (probe.go).
 //
 // Reading path:
 //
@@ -50,11 +50,11 @@
 //  3. Connecting: connector.go, route.go, dialer.go (DNS), handshake.go, secret.go, hello.go, serverfull.go (a
 //     full server), search.go (the successor of a silent leader), storm.go (reconnect storms).
 //  4. A grant: ticket.go, release.go, extend.go, maxhold.go, keep.go, token.go.
-//  5. Jobs: job.go, leasecontext.go, loss.go, hold.go, do.go, lead.go, close.go.
+//  5. Jobs (functions run under a lock): job.go, leasecontext.go, loss.go, hold.go, do.go, lead.go, close.go.
 //  6. The rest of the API: config.go, several.go, set.go, inspect.go, key.go, stats.go.
 //
 // limits.go has the constants. instant.go is the clock; clock_linux.go and clock_other.go measure suspends.
 //
-// Locks: Client.mu guards the queue, the list of sessions and the route; session.mu guards a session's tables
-// and the state of its calls in flight. Neither is taken under the other, and no caller is woken under either.
+// Locks: Client.mu guards the queue, the list of sessions and the route (which server to dial); session.mu guards a
+// session's calls in flight and their state. Neither is taken under the other, and no caller is woken under either.
 package client

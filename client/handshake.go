@@ -19,8 +19,8 @@ import (
 type timeouts struct {
 	connect  time.Duration
 	tls      time.Duration // 0 means that the TLS handshake shares the connect timeout
-	greeting time.Duration
-	hello    time.Duration
+	greeting time.Duration // for the server's first line
+	hello    time.Duration // for the reply to the first request (hello.go)
 }
 
 func (c *Client) usualTimeouts() timeouts {
@@ -125,7 +125,7 @@ func tlsError(ctx context.Context, addr string, err error) error {
 		reason = "the server does not accept the client's certificate"
 	} else if op, ok := errors.AsType[*net.OpError](err); ok && op.Op == "remote error" {
 		reason = "the server aborted the TLS handshake"
-	} else if ok && op.Op != "local error" || errors.Is(err, io.EOF) {
+	} else if ok && op.Op != "local error" || errors.Is(err, io.EOF) { // the connection broke
 		return withLimitHint(fmt.Errorf("%s: TLS: %w", addr, err))
 	}
 	if reason == "" {
@@ -153,7 +153,7 @@ func isCertificateAlert(err error) bool {
 	if !ok || op.Op != "remote error" {
 		return false
 	}
-	const first, last, unknownCA, accessDenied, required = 42, 46, 48, 49, 116 // RFC 8446 §6.2
+	const first, last, unknownCA, accessDenied, required = 42, 46, 48, 49, 116 // RFC 8446 §6.2; 42 to 46 are certificate defects
 	for _, alert := range []tls.AlertError{first, 43, 44, 45, last, unknownCA, accessDenied, required} {
 		if op.Err.Error() == alert.Error() {
 			return true
@@ -162,8 +162,9 @@ func isCertificateAlert(err error) bool {
 	return false
 }
 
-// mismatchWeight says how strongly err shows that the secret or TLS settings are wrong: 0 for other errors, 1
-// if a credential rotation could explain it, and mismatchRounds if the mismatch is certain.
+// mismatchWeight says how strongly err shows that the secret or TLS settings are wrong: 0 for other errors, and 1
+// if a credential rotation could explain it. A certain mismatch has mismatchRounds, the sum per address at which
+// calls fail.
 func mismatchWeight(err error) int {
 	if handshake, ok := errors.AsType[*HandshakeError](err); ok && handshake.final {
 		return mismatchRounds

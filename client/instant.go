@@ -54,6 +54,7 @@ func (c *Client) noticeSuspension() {
 	c.suspensionSeen.Add(int64(d))
 }
 
+// newSuspension returns the suspended time not yet counted.
 func (c *Client) newSuspension() time.Duration {
 	return suspendedTime() - time.Duration(c.suspensionSeen.Load())
 }

@@ -15,6 +15,7 @@ import (
 // The lease, 30 s by default, is how long there may be no leader after one has died. If the server does not
 // extend leases (MAX_HOLD is 0), it is also the length of each term. The options Wait and Keep are ignored.
 func (c *Client) Lead(ctx context.Context, key string, fn func(context.Context, *Ticket) error, opts ...Option) error {
+	// optionSurvive repeats an attempt whose connection is lost.
 	opts = append(opts[:len(opts):len(opts)], Wait(maxWait), Keep(0), ShortFirstLease(), Option{field: optionSurvive})
 	for {
 		t, err := c.Acquire(ctx, key, 0, opts...)
@@ -25,7 +26,7 @@ func (c *Client) Lead(ctx context.Context, key string, fn func(context.Context, 
 			}
 			return context.Cause(ctx)
 		case err == nil && t.checkBudget(jobBudget(t.lease)) != nil:
-			t.releaseInBackground()
+			t.releaseInBackground() // the grant came too late to renew it in time
 		case err == nil:
 			if again, err := t.lead(ctx, fn); !again {
 				return err
@@ -54,6 +55,7 @@ func (t *Ticket) lead(ctx context.Context, fn func(context.Context, *Ticket) err
 		}
 		return fn(held, t)
 	})
+	// Stop if fn ended as the leader, may have called Keep, or was cancelled.
 	if j.loss == nil || j.mayHaveKept.Load() || ctx.Err() != nil {
 		return false, err
 	}
@@ -61,7 +63,8 @@ func (t *Ticket) lead(ctx context.Context, fn func(context.Context, *Ticket) err
 	return true, nil
 }
 
-// isRetryable reports whether an acquire that failed with err may succeed later.
+// isRetryable reports whether an acquire that failed with err may succeed later. It cannot with a wrong secret or
+// TLS settings, nor if it was not executed for another reason than a timeout.
 func isRetryable(err error) bool {
 	if mismatchWeight(err) > 0 || errors.Is(err, ErrNoExtensions) {
 		return false

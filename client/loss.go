@@ -10,7 +10,7 @@ var (
 	errNoRenewal = errors.New("no renewal was confirmed: the server was silent, or this process was paused")
 )
 
-// lost returns why the lock was lost, or nil. A lock is lost if its lease expires before a release, or the
+// lost returns why the lock was lost, or nil. A lock is lost if its lease expires before a release begins, or the
 // server says that it is not held. A loss is final.
 func (t *Ticket) lost() error {
 	t.mu.Lock()
@@ -22,8 +22,8 @@ func (t *Ticket) lost() error {
 	return loss
 }
 
-// lose marks the ticket as lost and cancels its contexts, unless it is released or lost already. It returns the
-// recorded loss.
+// lose marks the ticket as lost and cancels its contexts, unless its release has begun or it is lost already. It
+// returns the recorded loss.
 func (t *Ticket) lose(cause error) error {
 	t.mu.Lock()
 	if t.loss != nil || t.state >= ticketReleasing {
@@ -52,7 +52,8 @@ func (t *Ticket) lossError(cause error) error {
 	return fmt.Errorf("%w: %q was freed, or could not be extended in time: %v", ErrLeaseExpired, t.key, cause)
 }
 
-// lossText returns why the ticket was lost as a text-only error, which errors.Is cannot match, or nil.
+// lossText returns the Cause for an ErrNotHeld: why the ticket was lost, or nil. It copies only the text of the
+// loss, so that errors.Is cannot match it. If the loss explains nothing, MAX_HOLD may.
 func (t *Ticket) lossText() error {
 	if t == nil {
 		return nil
@@ -82,8 +83,8 @@ func (t *Ticket) expiryCause() error {
 	return errors.New("the lease is not extended automatically")
 }
 
-// RenewalErr says why the lock was lost, or why its automatic extension is failing: it was freed,
-// MAX_HOLD is reached, the server rejects the secret, no server is reachable. It is nil while
+// RenewalErr says why the lock was lost, or why its automatic extension is failing: it was freed, the
+// server's time limit MAX_HOLD is reached, the server rejects the secret, no server is reachable. It is nil while
 // nothing is known to be wrong. The error is for messages: match ErrLeaseExpired and the errors of calls instead.
 func (t *Ticket) RenewalErr() error {
 	t.mu.Lock()
@@ -101,7 +102,7 @@ func (t *Ticket) RenewalErr() error {
 	if outage := t.c.Unavailable(); outage != nil {
 		return outage
 	}
-	if renewalErr == nil && t.expiry().sub(t.c.now()) < t.lease/3 { // a renewal is long overdue
+	if renewalErr == nil && t.expiry().sub(t.c.now()) < t.lease/3 { // a renewal was due with two thirds left
 		return errNoRenewal
 	}
 	return renewalErr

@@ -14,20 +14,24 @@ import (
 
 // session is one connection to a server, with a reader and a writer goroutine, and tables of its calls in
 // flight. It begins after the login. When it closes, every unanswered call is either requeued for another
-// session or failed as indeterminate.
+// session or failed as indeterminate: it may have executed.
 type session struct {
 	c      *Client
 	conn   net.Conn     // carries the frames: raw, or TLS over raw
 	raw    *countedConn // the transport
 	addr   string
-	epoch  int         // the route's epoch when the session was opened
+	epoch  int         // route.epoch when the session was opened; only an epoch's first failure counts
 	secret auth.Secret // the secret used to log in, or nil
 
-	channel, generation uint32 // see channels.go
+	// A session with the same channel and a higher generation takes over: the server closes the older connection,
+	// so that none of its requests can execute later (channels.go).
+	channel, generation uint32
 
 	takeoverOnly bool // opened only to take over a channel, so it takes no calls; guarded by Client.mu
 
-	silentGeneration uint32 // Client.generation when s was retired for silence; 0 if maybeReinstate must skip s; guarded by Client.mu
+	// silentGeneration is Client.generation when s was retired for silence, or 0 if s may not be used again
+	// (maybeReinstate). It is guarded by Client.mu.
+	silentGeneration uint32
 
 	wake chan struct{} // capacity 1; wakes the writer
 	stop chan struct{} // closed when the session begins to close
@@ -41,17 +45,17 @@ type session struct {
 	input  input
 	direct directIO
 
-	level        atomic.Int32 // protocol level (hello.go); set under mu
+	level        atomic.Int32 // protocol level, negotiated by two hello requests (hello.go); set under mu
 	helloWatched bool         // the timeout for the hellos is running; guarded by Client.mu
 
 	mu          sync.Mutex
 	acquires    map[uint64]*call  // unanswered acquires, by owner ID
 	resendable  map[uint64]*call  // all other unanswered requests, by call.id; chained through call.next
-	probes      map[string]*probe // unsent or unanswered probes, by key (probe.go)
+	probes      map[string]*probe // unsent or unanswered probes, the dummy requests of probe.go, by key
 	toProbe     []string          // keys whose probe is still to be sent
 	active      int               // number of calls in state callInFlight
-	abandoned   int               // number of acquires in state callAbandoned
-	nextDue     instant           // no active call needs a tick earlier
+	abandoned   int               // number of unanswered acquires whose caller no longer waits
+	nextDue     instant           // no active call needs the timer loop earlier
 	silence     silenceDetector
 	responsive  bool        // the server has answered a request
 	batch       uint64      // number of the last Write
@@ -60,17 +64,17 @@ type session struct {
 	writeErr    error       // error of the failed Write
 	end         closeReason // kind is endNone while the session is open
 	lingers     bool        // the session is half-closed, and read until the server closes it
-	awaited     bool        // Close waits for this session, because a late grant may need releasing
+	awaited     bool        // Client.Close waits for this session, because a late grant may need releasing
 	closing     bool        // Close was called: no more acquires are sent
 
 	name          string        // holder name in the last hello; empty before the first
-	maxHold       time.Duration // the server's MAX_HOLD, from its reply to the first hello
+	maxHold       time.Duration // the server's limit on holding a key, from its reply to the first hello
 	helloAnswered bool          // the server has accepted the first hello
 	user          string        // the client's user, from the reply to the second hello
 	negotiatedAt  instant       // when the level became known
-	cancels       []*call       // cancels that wait until the level is known, or the session has closed
+	cancels       []*call       // cancels of acquires, waiting until the level is known or the session has closed
 	controlFrames []byte        // cancels and pings, for the front of the next Write
-	tombstones    int           // number of entries in resendable that were given up (leaveTombstone)
+	tombstones    int           // entries in resendable that were given up, and only absorb a late reply
 }
 
 // endKind classifies why a session closes, which decides the fate of its unanswered calls.
@@ -153,7 +157,7 @@ func (s *session) endLocked(end closeReason) bool {
 	}
 	s.end = end
 	if end.kind == endNotNeeded {
-		// At level 2 there is no need to linger: the next session takes over the channel (channels.go).
+		// Linger for a late grant, or an extension that may shorten a lease. Level 2 uses a takeover instead.
 		s.lingers = s.level.Load() != level2 && (s.abandoned > 0 || s.mayShorten())
 		if s.abandoned > 0 {
 			s.delayCloseLocked()
@@ -229,7 +233,7 @@ func (s *session) finish() (requeue, completed []*call, stale *staleConn) {
 	defer s.mu.Unlock()
 	unexecuted := s.end.kind == endMoved || s.end.kind == endUnexecuted || s.end.kind == endAuthFailed
 	level, acquireMayExecute := s.level.Load(), false
-	var seqs []*extensionSeq
+	var seqs []*extensionSeq // one for each unanswered lease extension (order.go)
 	for _, k := range s.acquires {
 		switch {
 		case k.state.Load() == callAbandoned:
@@ -276,6 +280,7 @@ func (s *session) finish() (requeue, completed []*call, stale *staleConn) {
 	s.active, s.abandoned, s.nextDue = 0, 0, never
 	s.load.Store(0)
 	slices.SortStableFunc(requeue, func(a, b *call) int { return cmp.Compare(a.id, b.id) })
+	// A takeover needs level 2, which a server that has not answered the hellos may have.
 	if (acquireMayExecute || len(seqs) > 0) && !unexecuted && (level == level2 || level == levelUnknown && !s.lingers) {
 		return requeue, completed, &staleConn{channel: s.channel, generation: s.generation, seqs: seqs}
 	}

@@ -25,8 +25,8 @@ func (all Tickets) Get(key string) *Ticket {
 }
 
 // AcquireAll acquires several keys, and returns all of them or none. It acquires them one after another in byte
-// order, so that clients which need the same keys never deadlock. The wait and the min work budget apply to the
-// whole call.
+// order, so that clients which need the same keys never deadlock. The wait applies to the whole call, and every
+// lease must have minWorkBudget left at its end.
 //
 // The lease of the first key runs while the others are awaited: choose a lease that is longer than the wait, or
 // AutoExtend.
@@ -84,7 +84,7 @@ func (all Tickets) Release(ctx context.Context) error {
 	noWait, cancel := context.WithCancel(ctx)
 	cancel()
 	for _, t := range slices.Backward(all) {
-		_ = t.Release(noWait)
+		_ = t.Release(noWait) // only starts the release, so that all run at once
 	}
 	var failed error
 	for _, t := range slices.Backward(all) {
@@ -112,7 +112,6 @@ func (all Tickets) Context(parent context.Context) (context.Context, context.Can
 	}
 }
 
-// releaseInBackground releases the keys, and returns at once.
 func (all Tickets) releaseInBackground() {
 	for _, t := range slices.Backward(all) {
 		t.releaseInBackground()
@@ -127,8 +126,8 @@ func (t *Ticket) releaseInBackground() {
 	t.c.compensate(t.key, t.token)
 }
 
-// acquireSlot implements the option Slots: it acquires one of the keys key/1 to key/n (§6). First it tries each
-// without waiting. Then it waits for all at once, takes the first grant, and releases any others.
+// acquireSlot implements the option Slots, a semaphore: it acquires one of the keys key/1 to key/n (§6). First it
+// tries each without waiting. Then it waits for all at once, takes the first grant, and releases any others.
 func (c *Client) acquireSlot(ctx context.Context, key string, params acquireParams, budget time.Duration, deadline instant) (*Ticket, error) {
 	n, wait := params.slots, params.wait
 	slot := func(i int) string { return key + "/" + strconv.Itoa(i+1) }
@@ -137,6 +136,7 @@ func (c *Client) acquireSlot(ctx context.Context, key string, params acquirePara
 	for i, first := 0, rand.N(n); i < n; i++ {
 		var ticket *Ticket
 		ticket, err = c.acquire(ctx, slot((first+i)%n), params, budget, deadline)
+		// Go on to the next slot only after "not granted", or if the server grants nothing yet after a crash.
 		if err == nil || ClassOf(err) != ClassNotGranted && !errors.Is(err, paused{}) {
 			return ticket, err
 		}
@@ -182,13 +182,14 @@ func (c *Client) acquireSlot(ctx context.Context, key string, params acquirePara
 	return taken, notAllHeld(err, refused)
 }
 
-// notAllHeld keeps the timeout of one slot from matching ErrHeld if another slot was refused.
+// notAllHeld returns err, but turns ErrHeld into a plain timeout if another slot was refused.
 func notAllHeld(err, refused error) error {
 	timeout, ok := errors.AsType[*CallError](err)
 	if !ok || refused == nil || !errors.Is(err, ErrHeld) {
 		return err
 	}
 	other := strings.TrimPrefix(refused.Error(), "ticketing: ")
+	// Only an unwrapped ErrTimeout matches ErrHeld.
 	return acquireError(timeout.Key, ClassNotGranted, fmt.Errorf("%w", ErrTimeout), errors.New("another slot may be free: "+other))
 }
 

@@ -11,16 +11,15 @@ import (
 // A frozen server, a lost host and a NAT that has dropped the connection all look alike: the socket stays open,
 // and nothing arrives. But a healthy server is silent too while acquires wait in its queue, and giving up the
 // connection makes those acquires indeterminate. So while calls are in flight, the timer loop checks once a
-// second whether anything was read, and sends a request that a live server answers at once. That request is a
-// ping (a repeated hello, one at a time) or, if the session does not use pings, a probe (probe.go) after five
-// silent checks. Any input resets the count. The client reacts in three degrees:
+// second whether anything was read, and sends a request that a live server answers at once. That request is a ping,
+// which repeats the connection's opening request (the hello). A session that does not use pings sends a probe, a
+// dummy release (probe.go), after five silent checks. Any input resets the count. There are three degrees:
 //
 //   - Suspect: two silent checks, on a session that uses pings. The client polls the other nodes for a new
-//     leader (search.go). Waiters keep their places, except for attempts that may never have arrived
-//     (needsPingCheck).
+//     leader (search.go). Waiting acquires stay, except for those that may never have arrived (needsPingCheck).
 //   - Retired: a request is overdue, such as a release after about 1 s without an answered ping
 //     (overdue.go). The release is resent on another connection, and the session gets no new calls. Its
-//     waiters stay, and if the server answers after all, the session is reinstated (§3.4).
+//     waiting acquires stay, and if the server answers after all, the session is reinstated (§3.4).
 //   - Hung: ten silent checks, or another node has answered as the leader. All acquires in flight are cancelled
 //     and fail as indeterminate, other requests are resent, and the client moves on (§2.12, §2.13).
 //
@@ -54,7 +53,7 @@ func (s *session) checkHung(now instant) bool {
 		return true
 	case detector.checkAt > now:
 		return false
-	case s.end.kind != endNone, s.active == 0 && (s.tombstones == 0 || !s.usesPings()):
+	case s.end.kind != endNone, s.active == 0 && (s.tombstones == 0 || !s.usesPings()): // tombstones await late replies
 		detector.checkAt = never
 		return false
 	case now.sub(detector.checkAt) < stallThreshold:
@@ -64,7 +63,7 @@ func (s *session) checkHung(now instant) bool {
 	if s.usesPings() {
 		s.ping(now)
 	} else if detector.silentChecks >= silentChecksBeforeProbe && len(s.probes) == 0 {
-		detector.silentChecks = silentChecksBeforeProbe
+		detector.silentChecks = silentChecksBeforeProbe // the probe gets five checks of its own
 		s.hurryProbe(now)
 	}
 	return detector.silentChecks >= 2*silentChecksBeforeProbe
@@ -81,6 +80,7 @@ func (s *session) hurryProbe(now instant) {
 }
 
 // usesPings reports whether the session tells a slow server from a lost one by pings.
+// hello.go explains the protocol levels.
 func (s *session) usesPings() bool {
 	level := s.level.Load()
 	return level == level2 || level == level1 && s.c.cfg.Supervised
@@ -107,7 +107,7 @@ func (s *session) isSuspect() bool {
 	return s.isSuspectLocked()
 }
 
-// isReplaceable reports whether s is suspect, or is closing and about to free its channel.
+// isReplaceable reports whether s is suspect, or is closing without waiting for late replies.
 func (s *session) isReplaceable() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -122,10 +122,13 @@ func (s *session) markReplaced() {
 	s.c.scheduleTick(0)
 }
 
-// needsPingCheck reports whether a suspect session abandons the acquire k, to leave time for another attempt in
-// case a NAT has dropped the connection (§8.4). That applies to the first attempt of a wait that retries, if no
-// answered ping has followed it. A wait that is long enough to outlast a hung server is exempt if the
-// connection was busy before k, because a busy connection is more likely stalled than dropped.
+// needsPingCheck reports whether the acquire k is abandoned if s becomes suspect. That leaves time for another
+// attempt, in case a NAT has dropped the connection (§8.4). It applies if:
+//
+//   - k is the first attempt of a wait that retries (survives), and no answered ping shows that it has arrived;
+//   - no proxy watches the connection (Supervised); and
+//   - the wait is too short to outlast a hung server, or the connection was idle before k. A busy connection is
+//     more likely stalled than dropped.
 func (s *session) needsPingCheck(k *call) bool {
 	return k.flags.survives && !k.isRetry && k.batch > s.silence.confirmedBatch && k.state.Load() == callInFlight && !s.c.cfg.Supervised &&
 		(k.deadline.sub(k.sentAt) < outlastsHang || k.sentAt.sub(s.silence.lastReadAt) >= silenceCheckInterval)
@@ -164,7 +167,7 @@ func (c *Client) maybeReinstate(s *session) bool {
 		c.mu.Unlock()
 		return false
 	}
-	silentAt := s.silentGeneration
+	silentAt := s.silentGeneration // sessions opened since have higher generations
 	c.reinstateLocked(s)
 	retired := c.retireOffTargetLocked()
 	successor := slices.IndexFunc(c.live, func(other *session) bool { return other.generation > silentAt && !other.takeoverOnly })
@@ -189,7 +192,8 @@ func (c *Client) reinstateLocked(s *session) {
 	c.live = append(c.live, s)
 }
 
-// mayReinstateLocked is false if s is closing, its channel was taken over, or another server has answered.
+// mayReinstateLocked is false if s is closing, a newer session has made the server close s (channels.go), or
+// another server has answered.
 func (c *Client) mayReinstateLocked(s *session) bool {
 	select {
 	case <-s.stop:

@@ -2,10 +2,10 @@ package client
 
 import "time"
 
-// The timer loop handles the timeouts of all calls with one goroutine and one timer. It sleeps until the
-// earliest instant that was scheduled, and then ticks: it checks the queue and all sessions for overdue calls.
-// Nothing is ever unscheduled: usually the reply came long before, and the tick only finds the next instant.
-// So a call costs one comparison instead of a timer.
+// The timer loop handles the timeouts of all calls (requests) with one goroutine and one timer. It sleeps until the
+// earliest instant that was scheduled, and then ticks: it checks the queue and all sessions (connections) for
+// overdue calls. Nothing is ever unscheduled: usually the reply came long before, and the tick only finds the next
+// instant. So a call costs one comparison instead of a timer.
 
 // scheduleTick makes the timer loop tick at t or earlier. The call that is due at t must already be in the
 // queue or in a session's table.
@@ -50,7 +50,7 @@ func (c *Client) runTimerLoop() {
 		case <-timer.C:
 		case <-c.timerWake:
 		case <-c.ctx.Done():
-			c.startYoungJobs(never) // running work must still learn when its lease expires
+			c.startYoungJobs(never) // start the expiry timers that Hold has put off (job.go): its work still needs them
 			return
 		}
 	}
@@ -94,7 +94,8 @@ func (c *Client) expireLocked(now instant) []*call {
 	return expired
 }
 
-// completeUnsent fails a queued call at its deadline. reason says why there was no session, or is nil.
+// completeUnsent fails a queued call at its deadline, and reports whether a caller still waits for it. reason says
+// why there was no session, or is nil.
 func (c *Client) completeUnsent(k *call, reason error) bool {
 	if k.kind == kindAcquire {
 		return c.completeQueued(k, outcomeUnsent, reason)

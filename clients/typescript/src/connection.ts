@@ -2,15 +2,15 @@
  * The handshake and the byte streams of one connection, without I/O. The subclass `Session` adds the calls.
  *
  * The server sends a greeting. The client answers its challenge, if any, and sends two *hellos*, whose replies (H) give
- * the protocol level: 0 is the base protocol, and 1 and 2 extend it. The second hello names a *channel*, whose older
- * connection the server then closes; core.ts explains that and the other terms.
+ * the protocol level: 0 is the base protocol, and 1 and 2 extend it. The second hello names a *channel* and a growing
+ * *generation*; the server then closes that channel's older connection (core.ts). The *runner* does the I/O.
  */
 import * as codec from "./codec.js";
 import type { Secrets } from "./secrets.js";
 import { SECOND } from "./state.js";
 
 const GREETING_TIMEOUT = 3 * SECOND;
-/** Without a greeting by then, maybeNudge tests whether the server expects TLS. */
+/** Milliseconds without a greeting, after which maybeNudge tests whether the server expects TLS. */
 const NUDGE_DELAY = 250;
 
 /** The part of `Core` that a connection uses. */
@@ -31,7 +31,7 @@ export abstract class Connection {
   peer: string | undefined;
   /** The peer of the last failed session to this address. */
   failedPeer: string | undefined;
-  /** The TCP connection is established. Until then, Node cannot exit. */
+  /** The TCP connection is established. While it is pending, Node.js cannot exit. */
   tcpConnected = false;
   /** The TLS handshake, if any, is done too. */
   connected = false;
@@ -40,15 +40,16 @@ export abstract class Connection {
   closed = false;
   /** Tells the runner to shut down the sending side after the output. */
   halfClose = false;
-  /** A leader poll, which has sent at most the first hello (search.ts). */
+  /** The connection only asks whether its server leads, and has sent at most the first hello (search.ts). */
   isPoll = false;
   /** Whether level > 0. Undefined until the hellos are answered. */
   hasLevel1: boolean | undefined;
   level = 0;
   channel = 0;
   generation = 0;
-  /** The server's MAX_HOLD in milliseconds, from the hello's reply. */
+  /** The server's MAX_HOLD, the longest that a key may be held, in milliseconds. */
   maxHold = 0;
+  /** The secret's user name, if any. */
   user = "";
 
   /** The secret used in the handshake. */
@@ -61,7 +62,7 @@ export abstract class Connection {
   constructor(
     protected readonly core: ConnectionHost,
     readonly address: string,
-    /** Applies to connecting, then to the greeting, and at last to lingering. */
+    /** Applies to connecting, then to the greeting, and finally to reading late replies after a half-close. */
     public deadline: number,
   ) {}
 
@@ -79,7 +80,7 @@ export abstract class Connection {
 
   protected maybeNudge(now: number): void {
     if (this.nudgeAt <= now) {
-      // A TLS server waits for the client to begin. Empty frames provoke its refusal, which reveals the mismatch.
+      // A TLS server waits for the client to begin. Five empty frames fill a TLS record header, so it refuses them.
       this.nudgeAt = Infinity;
       this.write("\n".repeat(5));
     }
@@ -130,7 +131,7 @@ export abstract class Connection {
   private handleGreeting(data: string): number {
     if (data.startsWith("\x15")) throw new codec.MalformedError("the server requires TLS"); // a TLS alert
     const end = data.indexOf("\n");
-    if (end < 0 && data.length < 256) return 0;
+    if (end < 0 && data.length < 256) return 0; // no greeting is longer
     const { required, nonce } = codec.parseGreeting(data.slice(0, Math.max(end, 0)));
     const secret = this.core.secrets.pick();
     this.secret = secret;

@@ -6,25 +6,26 @@ export interface KeyInfo {
   key: string;
   holders: number;
   waiters: number;
-  /** The names of the 16 oldest holders, or of the client whose set reserves the key. */
+  /** The names of the 16 oldest holders or, if `reserved`, of the client that reserves the key. */
   names: string[];
   /** The time until the last of their leases expires, unless it is extended. */
   remainingMs: number;
-  /** The smallest limit among the holders: 1 for an exclusive lock, 0 for readers or a free key. */
+  /** The smallest semaphore size that a holder asked for: 1 for an exclusive lock, 0 for readers or a free key. */
   limit: number;
   largestLimit: number;
   /** The holders are readers. */
   shared: boolean;
   /** The work is done, and the key stays locked on purpose. */
   kept: boolean;
-  /** The key has no holder, but a set that waits for another key has reserved it. */
+  /** The key has no holder, but is reserved by an acquire of a key set, which waits for another key. */
   reserved: boolean;
-  /** One of those holders, or that set, belongs to this client. */
+  /** This client is one of the 16 oldest holders, or reserves the key. */
   own: boolean;
   /** The server has crashed recently, and may not know all holders. */
   paused: boolean;
 }
 
+/** `key` and `answer` have one character per byte. The names follow 17 bytes of fixed fields. */
 export function parseInfo(key: string, answer: string): KeyInfo {
   const data = Buffer.from(answer, "latin1");
   const names = data.toString("utf8", 17).split(" ").filter(Boolean);
@@ -54,6 +55,7 @@ export function describe(info: KeyInfo, limit: number): string {
   const more = info.holders - Math.max(named.length, 1);
   const text = `${key} is ${info.kept ? "kept" : "held"} by ${who}${more > 0 ? ` and ${more} more` : ""}`;
   const other = info.limit === limit ? info.largestLimit : info.limit;
+  // Mention limits only if the caller and a holder use the key as semaphores of different sizes.
   if (limit === 1 || limit === SHARED || other <= 1 || other === limit) return text;
   return `${text} with limit ${other}, which excludes limit ${limit}; hold() mixes limits`;
 }

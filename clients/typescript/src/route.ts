@@ -2,7 +2,7 @@
 import { HandshakeError } from "./errors.js";
 import { parseAddress } from "./inputs.js";
 
-// The backoff doubles with each round of failed connections, within these bounds. Its upper half is random.
+// The backoff (ms) doubles with each round (one failure per address), within these bounds. Jitter takes off up to half.
 const MIN_BACKOFF = 25;
 const MAX_BACKOFF = 1000;
 // During a leader election, the backoff has a lower cap for a number of rounds.
@@ -27,10 +27,11 @@ export class Route {
   mismatch: HandshakeError | undefined;
   /** Maps host:port to the IP address that failed last. */
   readonly failedPeers = new Map<string, string>();
+  /** Unlike `mismatches`, this count survives other failures. */
   private totalMismatches = 0;
   /** The position in addresses of the one tried last. */
   private index = 0;
-  /** The round in which the leader turned out to be missing. */
+  /** The round in which a redirect failed, or a server knew no leader. */
   private electionRound: number | undefined;
   /** A server has redirected to its own address. */
   private behindBalancer = false;
@@ -52,7 +53,7 @@ export class Route {
     this.failures = this.mismatches = this.totalMismatches = this.redirects = 0;
   }
 
-  /** Reset the backoff if no connection was needed for a while. `idle` is the time since it last elapsed. */
+  /** Reset the backoff after a long `idle`: the time from the end of the last backoff until this dial. */
   maybeResetBackoff(idle: number): void {
     if (idle <= BACKOFF_RESET_AFTER) return;
     this.electionRound = undefined;
@@ -60,7 +61,7 @@ export class Route {
     this.failures = this.redirects = 0;
   }
 
-  /** Count a failed connection, and move on to the next address. */
+  /** Count a failed connection to IP address `peer`, and move on to the next address. */
   handleFailure(error: Error, peer: string | undefined, noLeader = false): void {
     this.failures++;
     this.targetIsPresumedLeader = false;
@@ -71,7 +72,7 @@ export class Route {
     if (error instanceof HandshakeError) {
       this.mismatch = error;
       if (++this.totalMismatches === MISMATCH_ROUNDS && this.mismatches < MISMATCH_ROUNDS) {
-        // Calls will not fail early, so warn.
+        // Only some addresses reject the settings, so calls will not fail early. Warn once.
         process.emitWarning(`${error.message}; still trying the other addresses`, "TicketingWarning");
       }
     }

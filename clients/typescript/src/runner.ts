@@ -3,7 +3,7 @@
  * connection.
  *
  * Each event leads to a `turn`, which advances the core and performs the I/O that it asks for. Sockets and timers are
- * referenced only while the core is busy, so that an idle client lets the process exit.
+ * referenced (ref()) only while the core is busy, so that an idle client lets the process exit.
  */
 import type { LookupAddress, LookupOptions } from "node:dns";
 import { connect as connectTcp, isIP, type LookupFunction, type Socket } from "node:net";
@@ -25,7 +25,7 @@ export class Runner {
   private timerAt = Infinity;
   /** Whether the sockets and the timer are referenced. */
   private busy = true;
-  /** Unreferences sockets and timer soon after the last call. Doing so each time would cost more than a call. */
+  /** Unreferences sockets and timer 10 ms after the last call. Doing so after each would cost more than the call. */
   private readonly idleTimer = setTimeout(() => {
     if (!this.core.busy) this.keepAlive(false);
   }, 10).unref();
@@ -37,7 +37,7 @@ export class Runner {
   private readonly dialGapTimer = setTimeout(() => this.maybeDialNext(), 50).unref();
   /** Set by close. Called when no call or job is left. */
   private drained: (() => void) | undefined;
-  /** How many work functions are running under a lock. Close waits for them too (§9.5). */
+  /** How many jobs, work functions under a lock, are running. Close waits for them too (client-rules.md §9.5). */
   private jobs = 0;
 
   constructor(
@@ -102,7 +102,7 @@ export class Runner {
     clearTimeout(this.dialGapTimer);
   }
 
-  // Events of the core
+  // Driving the core
 
   /** Run `turn` soon. Calls that are made until then are sent in one packet. */
   scheduleTurn(): void {
@@ -178,7 +178,10 @@ export class Runner {
     }
   }
 
-  /** Resolve the host. After "no such host", reuse the old answer only with a live lease and verified TLS (§4.2). */
+  /**
+   * Resolve the host. After "no such host", the old address may be another server's. So reuse it only if a lease is at
+   * stake, and TLS verifies the server (§4.2).
+   */
   private async lookUp(session: Session, host: string, options: LookupOptions): Promise<LookupAddress[]> {
     const mayUsePrevious = verifiesHost(this.tls) && this.core.hasLiveLease(now());
     try {
@@ -205,7 +208,7 @@ export class Runner {
         (answer) => {
           const found = startAfter(answer, session.failedPeer);
           session.resolving = false;
-          session.peer = found[0]?.address; // Node may fail without trying another address
+          session.peer = found[0]?.address; // Node.js may fail without trying another address
           if (options.all) done(null, found);
           else done(null, found[0]!.address, found[0]!.family);
         },
@@ -226,7 +229,7 @@ export class Runner {
     const socket = tls
       ? connectTls({ lookup, ...tls, servername, host, port }, connected)
       : connectTcp({ lookup, host, port }, connected);
-    // tls.connect would ignore these as options. TCP keepalive detects a dead peer.
+    // tls.connect would ignore noDelay and keepAlive as options. TCP keepalive detects a dead peer.
     socket.once("connect", () => {
       socket.setNoDelay(true).setKeepAlive(true, 15_000);
       session.peer = socket.remoteAddress;
@@ -240,7 +243,7 @@ export class Runner {
         session.handleData(data.toString("latin1"), now());
         this.turn();
       });
-    // The greeting stays unread until the secret for its answer is known.
+    // The server's challenge stays unread until the secret for its answer is known.
     if (this.core.secrets.hasSource) this.core.secrets.refresh().then(read, end);
     else read();
     socket.on("error", lost);

@@ -21,7 +21,7 @@ import { clearTimeout, setTimeout } from "./timers.js";
 const MAX_FILE = 64 << 10;
 /** Milliseconds that a connection waits for the source before it uses the last secret. */
 const READ_TIMEOUT = 250;
-/** Applies if a server has rejected the last secret, or there is none yet. */
+/** Replaces READ_TIMEOUT if a server has rejected the last secret, or there is none yet. */
 const LONG_READ_TIMEOUT = 1000;
 
 export class Secrets {
@@ -39,7 +39,7 @@ export class Secrets {
   #rejects = 0;
   /** The read in flight. It resolves to its error, if any. */
   #reading: Promise<Error | undefined> | undefined;
-  /** Cleared by a read that succeeds in time. */
+  /** "using the last secret" was emitted, and no read has succeeded within READ_TIMEOUT since. */
   #warned = false;
 
   constructor({ secret, secretFile }: ClientOptions = {}) {
@@ -105,7 +105,7 @@ export class Secrets {
     return this.#variants.findIndex((one) => one.equals(secret));
   }
 
-  /** Start a read. The source runs after the runner's current turn, so it may call the client. */
+  /** Start a read. The source is called from a microtask, outside the client's code, so it may call the client. */
   private read(source: () => unknown): Promise<Error | undefined> {
     const begun = now();
     this.#reading = Promise.resolve()

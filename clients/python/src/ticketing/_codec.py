@@ -1,7 +1,8 @@
 """Encodes requests and parses replies (docs/reference/protocol.md and protocol-extensions.md).
 
-A frame is a one-letter op, a fixed binary header, a text and a newline. An *owner* is the id of one acquire attempt. A
-*hello* is a release with a reserved token, which asks the server for the protocol extensions.
+A frame is a one-letter op, a fixed binary header, a text and a newline. Times are seconds unless named `_ms`. An
+*owner* is the id of one acquire attempt. A *hello* is a release request with a reserved token, which asks the server
+for level 1 or 2 of the protocol extensions.
 """
 
 from __future__ import annotations
@@ -11,7 +12,7 @@ import hashlib
 import re
 from struct import Struct
 
-MAX_KEY = 128
+MAX_KEY = 128  # bytes
 MAX_FRAME = 192
 MAX_SET_FRAME = 2080  # the limit with the protocol extensions
 HELLO = 0xFF54434B45585431  # the token of the first hello, which asks for level 1
@@ -20,7 +21,7 @@ SHARED = 65535  # the holder limit that means a read lock
 
 GRANTED, TIMEOUT, BUSY, RELEASED, NOT_HELD, EXTENDED, MOVED, LEADER, ERROR = b"ATBRNKMLE"
 HELLO_REPLY, CANCELLED, UNAVAILABLE, UNSUPPORTED, INSPECTED, REFUSED = b"HCUVIF"
-SET, KEEP, RENEW = range(3)  # modes of a lease extension (X)
+SET, KEEP, RENEW = range(3)  # modes of a lease extension: set the expiry, set it for the last time, or only lengthen
 CANNOT_STORE, ABOVE_MAX_HOLD, DENIED = 1, 2, 3  # reasons in a REFUSED reply
 NEWLINE = 10
 
@@ -62,7 +63,7 @@ def hello_frame(client_id: bytes, name: str) -> bytes:
 
 def hello_with_name(hello: bytes, name: str) -> bytes:
     """Return the same client's hello with another name."""
-    return hello_frame(bytes.fromhex(hello[9:41].decode()), name)
+    return hello_frame(bytes.fromhex(hello[9:41].decode()), name)  # 32 hex digits of id, after op and token
 
 
 def acquire_with_frame(owner: int, wait: int, lease: int, holder_limit: int, keys: bytes) -> bytes:
@@ -79,7 +80,7 @@ def cancel_frame(owner: int, keys: bytes) -> bytes:
 
 
 def channel_frame(channel: int, generation: int) -> bytes:
-    """Encode the second hello. _core.py explains channels."""
+    """Encode the second hello, which makes the server close this channel's older connection (_core.py)."""
     return release_frame(HELLO_2, b"%08x%08x" % (channel, generation))
 
 
@@ -93,7 +94,11 @@ def wait_frame(
     monotonic_ms: int,
     keys: bytes,
 ) -> bytes:
-    """Encode an acquire of level 2. With `waited_ms`, a retry keeps its place in the server's queue."""
+    """Encode an acquire of level 2.
+
+    With `mixes_limits`, it may join a semaphore's holders that have other limits. With `waited_ms`, a retry keeps its
+    place in the server's queue; `monotonic_ms` is the client's clock when that was measured.
+    """
     return (
         _wait(b"W", wait_ms, lease, holder_limit, owner, mixes_limits, waited_ms, monotonic_ms % 2**32) + keys + b"\n"
     )
@@ -107,7 +112,7 @@ def parse_reply(data: bytes, start: int, extended: bool = False) -> tuple[int, i
     """Return (op, token, owner, text, end) of the reply at start, or None if it is incomplete.
 
     The text is a key, an address or a reason. A token or owner that a reply does not have is 0. In INSPECTED and
-    REFUSED, owner is the request's id, and text is all that follows it.
+    REFUSED, owner is the request's id, and text is all that follows it. `extended` allows the replies of level 1 and 2.
     """
     op = data[start]
     if op == NEWLINE:
@@ -131,7 +136,7 @@ def parse_reply(data: bytes, start: int, extended: bool = False) -> tuple[int, i
             raise MalformedError("a grant has token 0")
     elif op in (TIMEOUT, BUSY, CANCELLED, UNAVAILABLE, UNSUPPORTED):
         (owner,) = _number(data, start + 1)
-    elif head == 9:
+    elif head == 9:  # the op and a token
         (token,) = _number(data, start + 1)
     if head > 1 and end == text:
         raise MalformedError("a reply has no key")

@@ -8,7 +8,7 @@ import random
 from ._errors import HandshakeError
 from ._inputs import MILLISECOND, SECOND, check_address
 
-# The backoff doubles with each round of failed connections, within these bounds. Its upper half is random.
+# The backoff doubles with each round (one failure per address), within these bounds. Jitter takes off up to half.
 _MIN_BACKOFF = 25 * MILLISECOND
 _MAX_BACKOFF = SECOND
 # During a leader election, the backoff has a lower cap for a number of rounds.
@@ -33,10 +33,11 @@ class Route:
         )
         self.error: Exception | None = None  # why the last connection failed
         self.mismatch: HandshakeError | None = None  # the latest mismatch
+        # Unlike _mismatches, this count survives other failures.
         self._total_mismatches = 0
         self.failed_peers: dict[str, object] = {}  # maps host:port to the socket address that failed last
         self._index = 0  # the position in addresses of the one tried last
-        self._election_round: int | None = None  # the round in which the leader turned out to be missing
+        self._election_round: int | None = None  # the round in which a redirect failed, or a server knew no leader
         self._behind_balancer = False  # a server has redirected to its own address
         self._failures = self._mismatches = self._redirects = 0  # consecutive counts
 
@@ -49,13 +50,13 @@ class Route:
         self._failures = self._mismatches = self._total_mismatches = self._redirects = 0
 
     def maybe_reset_backoff(self, idle: int) -> None:
-        """Reset the backoff if no connection was needed for a while. `idle` is the time since it last elapsed."""
+        """Reset the backoff after a long `idle`: the nanoseconds from the end of the last backoff until this dial."""
         if idle > _BACKOFF_RESET_AFTER:
             self._election_round, self._behind_balancer = None, False
             self._failures = self._redirects = 0
 
     def handle_failure(self, error: Exception, peer: object, no_leader: bool = False) -> None:
-        """Count a failed connection, and move on to the next address."""
+        """Count a failed connection to the socket address `peer`, and move on to the next address."""
         self._failures += 1
         self.target_is_presumed_leader = False
         if peer:
@@ -67,7 +68,7 @@ class Route:
         if isinstance(error, HandshakeError):
             self.mismatch = error
             self._total_mismatches += 1
-            if self._mismatches < self._total_mismatches == _MISMATCH_ROUNDS:  # calls will not fail early, so warn
+            if self._mismatches < self._total_mismatches == _MISMATCH_ROUNDS:  # only some addresses reject: warn
                 logging.getLogger("ticketing").warning("%s; still trying the other addresses", error)
         self._index = (self._index + 1) % len(self.addresses)
         self.target = self.addresses[self._index]
@@ -102,7 +103,7 @@ class Route:
         n = self._round()
         if n == 0:
             return 0
-        backoff = min(_MAX_BACKOFF, _MIN_BACKOFF << min(n - 1, 6))
+        backoff = min(_MAX_BACKOFF, _MIN_BACKOFF << min(n - 1, 6))  # 6 doublings exceed the maximum
         if self._election_round is not None and n < self._election_round + _ELECTION_ROUNDS:
             backoff = min(backoff, _ELECTION_BACKOFF)
         return backoff // 2 + random.randrange(backoff // 2)

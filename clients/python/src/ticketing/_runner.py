@@ -5,8 +5,8 @@ The reader. There is no permanent I/O thread, so that a lone caller pays for no 
 wakes a successor (`_ensure_reader`). Output is sent by a thread that has just left the mutex, one *sender* at a time.
 Reader and sender are the *roles*. Each session (connection) is dialled on a short-lived thread.
 
-The helper. Renewals, cancels and releases of late grants have no waiting caller. If work remains and no caller can
-read, a daemon thread, the *helper*, becomes the reader. It exits when it is idle and was not requested for a second.
+The helper. Lease renewals, cancels and releases of late grants have no waiting caller. If such work remains and no
+caller can read, a daemon thread, the *helper*, becomes the reader. It exits after an idle second.
 
 The main thread. Python runs signal handlers there, between any two steps of this code.
 
@@ -14,8 +14,8 @@ The main thread. Python runs signal handlers there, between any two steps of thi
   `_clean_up_after_interrupt` gives up the thread's roles.
 - A handler can block, even on another thread that uses the client, so nothing may depend on the main thread. It does
   not become the reader while leases are renewed. If the program has its own handlers, and other threads or tickets
-  depend on the client, the main thread is *excluded*: except in close, it takes neither the mutex nor a role, and
-  `_delegate` has another thread start its calls. If it is reading when another thread arrives, it is preempted.
+  depend on the client, the main thread is *excluded*. It then takes neither the mutex nor a role, except in close:
+  `_delegate` has another thread start its calls, and if it is the reader, another thread takes that role from it.
 
 Deferred work. The excluded main thread cannot take the mutex, nor can a finalizer or handler that has interrupted a
 thread inside it. They append an action to `_deferred`, which the next thread to leave the mutex runs.
@@ -49,7 +49,7 @@ from ._sync import Dependents, Mutex, Runtime, Waker
 
 _Begun = TypeVar("_Begun", Call, "Call | None")
 
-_HELPER_INTERVAL = 0.05  # seconds; may delay a first renewal, which has two thirds of a lease to spare
+_HELPER_INTERVAL = 0.05  # seconds between the helper's checks; a first renewal can afford that delay
 
 
 class Runner(BaseRunner):
@@ -106,10 +106,13 @@ class Runner(BaseRunner):
             self._callers.discard(me)
 
     def release(self, begin: Callable[[], Call | None], own: Lease | None = None) -> None:
-        """Run the release or keep that `begin` starts, and raise its error. `own` is the lease that it finishes."""
+        """Run the call that `begin` starts to give up a lock, and raise its error.
+
+        `own` is the lease that the call ends. It does not count as a ticket that excludes the main thread.
+        """
         me = self.ident()
         if me in self._callers or me in self._mutex.threads or me == self._reader:
-            # The garbage collector can exit a block on a thread that is inside this client. Waiting would deadlock.
+            # The garbage collector can exit a `with` block on a thread inside this client. Waiting would deadlock.
             self.defer(begin)
             return
         try:
@@ -144,7 +147,7 @@ class Runner(BaseRunner):
         )
 
     def _handle_interpreter_exit(self) -> None:
-        """Take all roles: at exit, a generator's block may still release, but other threads can no longer run."""
+        """Take all roles at exit: other threads can no longer run, but a finalized generator may still release."""
         if self._exiting:
             return
         self._exiting, self._reader, self._sender = True, 0, 0
@@ -221,7 +224,7 @@ class Runner(BaseRunner):
             raise
 
     def _close(self) -> None:
-        """Fail the acquires, wait up to CLOSE_TIMEOUT for releases and running blocks, and then abort."""
+        """Fail the acquires, wait up to CLOSE_TIMEOUT for releases and running `with` blocks, and then abort."""
         deadline, me = clock() + CLOSE_TIMEOUT, self.ident()
         if me == self._main:
             self._update_main_exclusion()  # decides whether it may read
@@ -238,6 +241,7 @@ class Runner(BaseRunner):
                 self._maybe_preempt_main()
         while clock() < deadline:
             with self._mutex:
+                # callers: other threads are in a call or a `with` block.
                 callers, busy = self._callers - {me} or self.core.holdings.has_other_block(me), self.core.busy
                 reads = busy and self._reader in (0, me) and (interrupted_reader or self._may_read(me))
                 if reads:
@@ -313,20 +317,21 @@ class Runner(BaseRunner):
                         self._ensure_reader()
                         return call
                     waker = self._become_reader_or_add_waker(call)
-            else:
+            else:  # this thread is the reader
                 self._read(lambda: call.completed)
         except (StopIteration, TicketingError):
             raise
         except BaseException:  # KeyboardInterrupt
             self._clean_up_after_interrupt()
             raise
+        # The call is incomplete only if the main thread was excluded meanwhile.
         return call if call.completed else self._delegate(lambda: call)
 
     def _remove_waker(self, waker: Waker) -> None:
         self._waiting.pop(waker, None)
 
     def _read_idle_sockets(self) -> None:
-        """Read without blocking, to notice a connection that was closed while there was no reader."""
+        """Read without blocking, to notice a connection that was closed while nobody has read for over 1 ms."""
         if self._connections and not self._reader and clock() > self._read_at + SECOND // 1000:
             self._read_sockets([connection.socket.fileno() for connection in self._connections.values()])
 
@@ -357,6 +362,7 @@ class Runner(BaseRunner):
             raise errors.pop()
         if calls:
             return calls[0]
+        # begin_there found no other thread to run on.
         try:
             self._cannot_start_threads = True
             return self.run(begin)
@@ -448,7 +454,7 @@ class Runner(BaseRunner):
             self._helper.signal()
 
     def _run_helper(self, waker: Waker) -> None:
-        """Read when signalled, or when a periodic check finds work. Signalling each short job would double its cost."""
+        """Read when signalled, or when a periodic check finds work. A signal per short hold() would double its cost."""
         while True:
             waker.wait_for(_HELPER_INTERVAL)
             with self._mutex:
@@ -511,7 +517,7 @@ class Runner(BaseRunner):
         """Dial, queue output for, or close the session's connection, as its state requires."""
         connection = self._connections.get(session)
         if connection is None:
-            if self._exiting and not session.closed:  # connecting needs a thread, so the leases must expire
+            if self._exiting and not session.closed:  # no thread can dial at exit; the leases expire
                 self.core.abort(clock())
             elif session.transport is None and not session.closed:
                 if not self._wake_sockets:
@@ -592,7 +598,7 @@ class Runner(BaseRunner):
                 self._sender = 0
 
     def _after_send(self, session: Session, connection: Connection, full: bool) -> None:
-        """Close, block or half-close the connection after a send, as needed."""
+        """Close or half-close the connection after a send, or pause its output if the send buffer is `full`."""
         if connection.closed:
             self._discard(connection.socket)
         elif full:

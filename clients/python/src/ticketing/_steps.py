@@ -2,7 +2,8 @@
 
 Each operation is a generator that yields calls of the core (_core.py). A runner, which does the I/O, resumes it when
 the call has completed. If the caller stops waiting, the runner closes the generator, which then releases what it has
-acquired. Here, *job* means a hold() or lead(). § cites docs/reference/client-rules.md.
+acquired. A *job* is a hold() or lead(). `max_hold` is the server's limit on holding a key, in seconds; 0 disables
+extensions. § cites docs/reference/client-rules.md.
 """
 
 from __future__ import annotations
@@ -47,13 +48,13 @@ class Terms:
     budget: int  # nanoseconds of the lease that must be left at the grant
     wait: int  # whole seconds, as is the lease
     lease: int
-    extend: bool = False
+    extend: bool = False  # renew the lease automatically
     keep: float = 0  # seconds after the grant for which the key stays locked if the work succeeds
     slots: int = 0  # the size of a semaphore of the keys key/1, key/2...; 0 locks the key itself
     leads: bool = False  # the call is lead()
     holders: int = 1  # the holder limit; 1 is exclusive
     holds: bool = False  # the call is hold()
-    survives: bool = False  # an attempt whose outcome is lost is followed by another (§8.4)
+    survives: bool = False  # an attempt whose reply is lost is repeated (§8.4)
     name: str = ""  # the holder's name; empty means the client's name
 
     def deadline(self, now: int) -> int:
@@ -73,10 +74,11 @@ def acquire(
 ) -> Steps[list[Lease]]:
     """Acquire all of these keys or none, under one deadline and one budget (§6).
 
-    A caller that can be interrupted before it has the result passes `leases`, which is filled in place.
+    `caller` identifies the thread or task. If it can be interrupted, it passes `leases`, which is filled in place.
     """
     leases = [] if leases is None else leases
     hold_or_lead, full = terms.leads or terms.holds, terms.lease
+    # max_hold must have room for both leases.
     if hold_or_lead and terms.wait and _FIRST_LEASE < full <= max_hold - _FIRST_LEASE:
         terms = replace(terms, lease=_FIRST_LEASE)
     try:
@@ -99,7 +101,7 @@ def acquire(
             if terms.lease < full and not (yield from _extend_first_lease(core, lease, full)):
                 if core.closing or clock() >= deadline or core.max_hold != max_hold:
                     raise IndeterminateError(f"the first lease was not extended{lease.loss_note}")
-                release_all(core, leases)
+                release_all(core, leases)  # empties leases, so the loop starts over
                 yield core.sleep(clock() + _RETRY_DELAY)
         if len(leases) > 1 or terms.slots:
             for lease in leases:
@@ -114,7 +116,7 @@ def acquire(
 
 
 def _extend_first_lease(core: Core, lease: Lease, seconds: int) -> Steps[bool]:
-    """Extend the short first lease before the work can block the client. Return whether that has succeeded."""
+    """Extend the short first lease before the work can block the client. Return whether the work may start."""
     short = lease.expiry
     if renewal := core.renew_first_lease(lease, seconds, clock()):
         yield renewal
@@ -144,7 +146,7 @@ def _wait_for(core: Core, key: bytes, terms: Terms, deadline: int, caller: objec
     """Acquire a key or a set, in as many attempts as the terms allow (§8.4)."""
     abandoned: list[Call] = []  # attempts that may have been granted
     attempts, wait, final_deadline = 0, terms.wait, deadline
-    wait_start = deadline - terms.deadline(0)
+    wait_start = deadline - terms.deadline(0)  # deadline(0) is the length of the wait
     while True:
         call = _attempt(core, key, terms, wait, deadline)
         call.wait_start = wait_start
@@ -155,15 +157,15 @@ def _wait_for(core: Core, key: bytes, terms: Terms, deadline: int, caller: objec
         except TicketingError as failed:
             error = failed
         abandoned = [one for one in abandoned if not (one.cancellation and one.cancellation.confirmed)]
-        if call.ping_check_failed:  # the session was silent: a short wait gets as long as a wait of 0 (§8.4)
+        if call.ping_check_failed:  # a ping got no reply: a short wait gets as long as a wait of 0 (§8.4)
             final_deadline = max(final_deadline, wait_start + IMMEDIATE_TIMEOUT)
         if deadline <= clock() < final_deadline and _is_unanswered(call) and not core.closing:
-            wait, deadline = 0, final_deadline
+            wait, deadline = 0, final_deadline  # use that extra time for a try-lock
         elif not terms.survives or core.closing or clock() >= deadline or not _is_retryable(call, error, terms):
             break
         if isinstance(call.error, IndeterminateError):
             abandoned.append(call)
-        if attempts > 1 and clock() < call.sent_at + SECOND:
+        if attempts > 1 and clock() < call.sent_at + SECOND:  # do not spin on quick failures
             yield core.sleep(min(deadline, clock() + random.randrange(SECOND // 20, SECOND // 5)))
         if core.closing or clock() >= final_deadline:
             break
@@ -182,7 +184,7 @@ def _is_retryable(call: Call, error: TicketingError, terms: Terms) -> bool:
     if isinstance(error, InsufficientLeaseError):
         return terms.budget == 0  # a job's grant was read too late, so this process has stalled
     if isinstance(error, BusyError):
-        return call.is_retry
+        return call.is_retry  # after a failover, all waiters return at once
     return isinstance(error, IndeterminateError) or (call.wait_truncated and isinstance(error, WaitTimeoutError))
 
 
@@ -211,6 +213,7 @@ def _name_holder(
 
 
 def _attempt(core: Core, key: bytes, terms: Terms, wait: int, deadline: int) -> Call:
+    # A long wait or a name requires the protocol extensions. Without them, hold() waits in several attempts.
     wait_start, long = deadline - terms.deadline(0), terms.wait > MAX_WAIT and not terms.holds
     call = core.acquire(key, wait == 0, terms.lease, deadline, terms.holders, long or bool(terms.name))
     call.wait_start, call.hold_or_lead, call.name = wait_start, terms.leads or terms.holds, terms.name
@@ -236,7 +239,7 @@ def _acquire_slot(core: Core, key: bytes, terms: Terms, deadline: int) -> Steps[
         try:
             return (yield from _await_grant(core, _attempt(core, one, terms, 0, deadline), terms))
         except (NotGrantedError, PausedError):
-            if terms.wait == 0 and one == keys[first - 1]:
+            if terms.wait == 0 and one == keys[first - 1]:  # the last slot
                 raise
     calls = [_attempt(core, one, terms, terms.wait, deadline) for one in keys]
     granted: Call | None = None

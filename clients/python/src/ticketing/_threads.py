@@ -71,9 +71,9 @@ class Client(BaseClient[Runner]):
         """Hold a key, or a set of up to 16 keys, for as long as a ``with`` block runs.
 
         It waits for up to `wait` (24 h at most), also through a failover or a restart, and then renews the lease until
-        the block exits. That needs the server's MAX_HOLD. `lease` is how long the key stays locked if this process
-        dies. `limit=n` makes the key a semaphore, and `shared` takes it as a reader. With `keep`, the key stays locked
-        after success until `keep` seconds after its grant. `name` replaces the client's name for this lock.
+        the block exits. That needs the server's MAX_HOLD (see `max_hold`). `lease` is how long the key stays locked if
+        this process dies. `limit=n` makes the key a semaphore, and `shared` takes it as a reader. With `keep`, it stays
+        locked after success until `keep` seconds after its grant. `name` replaces the client's name for this lock.
 
         If the lock is lost, ``on_lost()`` is called on another thread, and must stop the work. The block raises
         `LeaseExpiredError` when it exits.
@@ -356,7 +356,7 @@ class _Job(GuardedExit):
     ) -> None:
         super().__init__(keys)
         self._on_lost = on_lost
-        self._ended = False
+        self._ended = False  # the block has exited, or its entry failed
         self._keeps = terms.keep > 0  # keep instead of releasing; cleared if the block fails
         self._client = client
         self._terms = terms
@@ -389,7 +389,7 @@ class _Job(GuardedExit):
             if self._on_lost is not None:
                 self._on_lost()
 
-        # This also runs when the client closes, so a timer thread waits for the lease to expire.
+        # A close of the client calls _handle_loss too, before the lease expires. So the report waits for the expiry.
         timer = threading.Timer(ticket.remaining, report)
         timer.daemon = True
         if not sys.is_finalizing():  # start would wait for ever

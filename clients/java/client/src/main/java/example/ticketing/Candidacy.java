@@ -5,21 +5,22 @@ import static example.ticketing.Clock.SECOND;
 import java.time.Duration;
 
 /**
- * Implements {@link TicketingClient#lead}. An instance is one term: it wins the key, then runs the work (§6.3). The
- * work has its own thread, so the interrupt for a lost term cannot be confused with an interrupt of the caller.
+ * Implements {@link TicketingClient#lead}, the leader election (client-rules.md §6.3). An instance is one term: it wins
+ * the key, then runs the work. The work has its own thread, so the interrupt for a lost term cannot be confused with an
+ * interrupt of the caller.
  */
 final class Candidacy {
-  private static final long STOP_MILLIS = 1000;
+  private static final long STOP_MILLIS = 1000; // how long interrupted work may run before a warning
 
   private final Work<?> work;
   private final Runnable onLost;
   private final Thread worker = Threads.create("leader", this::runWork);
-  private final Event elected = new Event();
+  private final Event elected = new Event(); // set once the worker was started
   private final Event termOver = new Event();
   private volatile Ticket ticket;
   // Written by the worker; read only after termOver is set.
   private Throwable failure;
-  private boolean lostEarly;
+  private boolean lostEarly; // the lock was lost before the work was done
 
   private Candidacy(Work<?> work, Runnable onLost) {
     this.work = work;
@@ -37,7 +38,7 @@ final class Candidacy {
         throw error;
       }
       if (!term.lostEarly && term.failure instanceof InterruptedException && term.ticket.lease.loss() != null) {
-        throw term.ticket.notHeld(); // the interrupt was not the caller's
+        throw term.ticket.notHeld(); // the loss caused the interrupt
       }
       if (!term.lostEarly && term.failure != null) {
         throw (E) term.failure;
@@ -99,7 +100,7 @@ final class Candidacy {
   private void resign() {
     boolean lost = ticket.lease.loss() != null;
     try {
-      ticket.endWork(false);
+      ticket.endWork(false); // releases the key, ignoring the keep option
     } catch (TicketingException e) {
       if (!lost) {
         Lease.warn(e.getMessage()); // the key is freed when the lease expires
@@ -121,7 +122,7 @@ final class Candidacy {
     } catch (InterruptedException e) {
       Thread.currentThread().interrupt();
     }
-    if (!termOver.isReleasable()) {
+    if (!termOver.isReleasable()) { // not set yet
       Lease.warn("the former leader's work for \"" + ticket.lease.keys + "\" still runs after its interrupt, so there"
           + " may be two leaders; stop it in onLost");
     }

@@ -12,6 +12,7 @@ import java.util.regex.Pattern;
 
 /** A block of a PEM file. As in the {@code ticketing} command, a block that is commented out or indented is ignored. */
 record PemBlock(String label, String headers, byte[] bytes) {
+  /** The groups are the label, the "Name: value" header lines, and the base64 body. */
   private static final Pattern BLOCK = Pattern.compile(
       "^-----BEGIN (.*)-----[ \t]*\r?\n((?:.*:.*\n)*+)([A-Za-z0-9+/= \t\r\n]*)^-----END \\1-----[ \t]*\r?$",
       Pattern.MULTILINE | Pattern.UNIX_LINES);
@@ -19,7 +20,7 @@ record PemBlock(String label, String headers, byte[] bytes) {
   private static final Pattern SEAM =
       Pattern.compile("\u00ef\u00bb\u00bf|\u00ff\u00fe|\u00fe\u00ff|(?<=-----)(?=-----BEGIN)");
 
-  /** Skips damaged blocks. PEM is ASCII, so UTF-16 only adds zero bytes. */
+  /** Skips damaged blocks. PEM is ASCII, so dropping zero bytes decodes UTF-16. */
   static List<PemBlock> parse(byte[] file) {
     String text = SEAM.matcher(new String(file, ISO_8859_1).replace("\0", "")).replaceAll("\n");
     List<PemBlock> blocks = new ArrayList<>();

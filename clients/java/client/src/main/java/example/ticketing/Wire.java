@@ -10,8 +10,9 @@ import java.util.Base64;
 import java.util.HexFormat;
 
 /**
- * Encodes requests: an op byte, a fixed binary header, and text up to a newline. A hello negotiates a protocol level.
- * It is a release of a reserved token, so an older server answers it harmlessly. See
+ * Encodes requests: an op byte, a fixed binary header, and text up to a newline. A hello negotiates a protocol level,
+ * 0 to 2. It is a release request with a reserved token, so an older server answers it harmlessly. An owner is the id
+ * of one acquire attempt, a limit is the most holders that a key may have, and a lease is in seconds. See
  * docs/reference/protocol-extensions.md.
  */
 final class Wire {
@@ -19,14 +20,15 @@ final class Wire {
   static final long SECOND_HELLO = 0xff54434b45585432L;
   static final int SHARED = 65535; // the limit that means a read lock
   static final int MAX_LEASE_SECONDS = 250;
-  static final int MAX_PLAIN_WAIT_SECONDS = 255;
+  static final int MAX_PLAIN_WAIT_SECONDS = 255; // at level 0
   static final int MAX_WAIT_SECONDS = 86_400;
 
   private Wire() {}
 
-  /** The kinds of lease extension. The ordinal is sent on the wire. */
+  /** A lease extension sets the expiry, sets it for the last time, or only lengthens. The ordinal is sent. */
   enum Mode { SET, KEEP, RENEW }
 
+  /** The server's first line: a challenge, which digest answers. */
   record Greeting(boolean wantsSecret, String nonce) {
     static Greeting parse(String line) throws ProtocolException {
       if (!line.matches("(none|SHA-256) [A-Za-z0-9_-]{8}")) {
@@ -46,7 +48,7 @@ final class Wire {
     return request('R', HELLO, clientId + name.replace(' ', '\t'));
   }
 
-  /** Asks for level 2. The text is the channel (always 0) and the generation, 8 hex digits each; see Session. */
+  /** Asks for level 2. The text is channel 0 and a generation (a connection count; see Session), 8 hex digits each. */
   static byte[] secondHello(int generation) {
     return request('R', SECOND_HELLO, HexFormat.of().toHexDigits(Integer.toUnsignedLong(generation)));
   }
@@ -64,6 +66,7 @@ final class Wire {
         .array();
   }
 
+  /** mixLimits tolerates holders with other limits. waitedMillis, measured at clock (ms), keeps a retry's place. */
   static byte[] acquireLevel2(long waitMillis, int lease, int limit, long owner, boolean mixLimits,
       long waitedMillis, long clock, String keys) {
     return frame('W', 24, keys).putInt((int) waitMillis).put((byte) lease).putShort((short) limit).putLong(owner)

@@ -20,8 +20,8 @@ import net.javacrumbs.shedlock.core.LockConfiguration;
 import net.javacrumbs.shedlock.core.SimpleLock;
 
 /**
- * ShedLock on Ticketing. The server's MAX_HOLD must be at least lockAtMostFor. An empty result of lock always means
- * that the lock is held; every other failure is a {@link TicketingException}.
+ * ShedLock on Ticketing. The server's MAX_HOLD, its limit on how long a key is held, must be at least lockAtMostFor. An
+ * empty result of lock always means that the lock is held; every other failure is a {@link TicketingException}.
  */
 public final class TicketingLockProvider implements ExtensibleLockProvider {
   /** A longWait of zero is a try-lock that is repeated if a failover interrupts it. */
@@ -47,7 +47,7 @@ public final class TicketingLockProvider implements ExtensibleLockProvider {
     String key = Keys.of(prefix + configuration.getName());
     Ticket ticket;
     try {
-      // With keep, the client checks MAX_HOLD before it acquires, so that every node reports a value that is too low.
+      // keep checks MAX_HOLD before the acquire, so too low a limit fails on every host, not only on the winner.
       ticket = client.acquire(key, Duration.ZERO, TRY_ONCE.keep(configuration.getLockAtMostFor()));
     } catch (WaitTimeoutException held) {
       return Optional.empty();
@@ -77,6 +77,7 @@ public final class TicketingLockProvider implements ExtensibleLockProvider {
       this.ticket = ticket;
     }
 
+    /** Sets the lock to expire lockAtMostFor from now. */
     HeldLock start() {
       ticket.expireAfter(lockConfiguration.getLockAtMostFor());
       return this;
@@ -86,15 +87,15 @@ public final class TicketingLockProvider implements ExtensibleLockProvider {
     protected void doUnlock() {
       Duration rest = lockConfiguration.getLockAtLeastFor().minusNanos(System.nanoTime() - lockedAt);
       try {
-        ticket.keepFor(rest.isNegative() ? Duration.ZERO : rest);
+        ticket.keepFor(rest.isNegative() ? Duration.ZERO : rest); // unlocks once lockAtLeastFor is over
       } catch (NotHeldException e) { // ShedLock lets a task outlast its lock
         warn(e.getMessage() + "; lockAtMostFor is " + lockConfiguration.getLockAtMostFor());
       }
     }
 
     /**
-     * Logs every failure, because an exception silently ends the schedule of KeepAliveLockProvider. An empty result
-     * of doExtend would forbid the unlock that follows, although the key may still be held.
+     * Logs every failure, because an exception silently ends the schedule of KeepAliveLockProvider. The empty result is
+     * made here: if doExtend returned it, ShedLock would forbid the unlock, although the key may still be held.
      */
     @Override
     public Optional<SimpleLock> extend(Duration lockAtMostFor, Duration lockAtLeastFor) {
