@@ -24,9 +24,9 @@ type holdID struct {
 func (a adoptions) postpone(m *message) bool {
 	later, ok := a[holdID{m.Token, string(m.Keys)}]
 	if ok {
-		kept := *m
-		kept.Keys = bytes.Clone(m.Keys)
-		a[holdID{m.Token, string(m.Keys)}], m.outcome = append(later, kept), shard.Pending
+		saved := *m
+		saved.Keys = bytes.Clone(m.Keys)
+		a[holdID{m.Token, string(m.Keys)}], m.outcome = append(later, saved), shard.Pending
 	}
 	return ok
 }

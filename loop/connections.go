@@ -45,22 +45,22 @@ func (c *Connection) Label() string {
 // while one of its leases could still run. It is safe for concurrent use. On the request path, only a
 // connection's first hello and the HTTP API's first mention of a user take the mutex.
 type connections struct {
-	mu        sync.Mutex
-	last      uint32 // the last number assigned
-	byNumber  map[uint32]Connection
-	byClient  map[string][]uint32 // each client id's open connections, oldest first, or else the one that closed last
-	ended     []uint32            // closed connections that were granted a key, oldest first
-	recent    []uint32            // closed connections that have a user and were granted no key, oldest first
-	aliases   map[uint32]alias    // extra numbers, each for one user on a connection of the HTTP API (callers.go)
-	aliasesOf map[uint32][]uint32 // each connection's alias numbers
+	mu                sync.Mutex
+	last              uint32 // the last number assigned
+	byNumber          map[uint32]Connection
+	byClient          map[string][]uint32 // each client id's open connections, oldest first, or else the one that closed last
+	ended             []uint32            // closed connections that were granted a key, oldest first
+	endedWithoutGrant []uint32            // closed connections that have a user and were granted no key, oldest first
+	aliases           map[uint32]alias    // extra numbers, each for one user on a connection of the HTTP API (callers.go)
+	aliasesOf         map[uint32][]uint32 // each connection's alias numbers
 }
 
 // maxEnded limits connections.ended. For an older holder, operators see only the ID of its acquire request.
 const maxEnded = 16384
 
-// maxRecent limits connections.recent. These hold nothing, but the lock history looks up the user of a wait that
-// timed out a moment later, when the client may already have exited.
-const maxRecent = 1024
+// maxEndedWithoutGrant limits connections.endedWithoutGrant. Those connections hold nothing, but the lock history
+// looks up the user of a timed-out wait a moment later, when the client may already have exited.
+const maxEndedWithoutGrant = 1024
 
 // add registers s and assigns its number.
 func (c *connections) add(s *session, started time.Time) {
@@ -88,7 +88,7 @@ func (c *connections) nextNumber() uint32 {
 }
 
 // end records that s has closed. If s was never granted a key, it is forgotten at once or, if it has a user,
-// after maxRecent others.
+// after maxEndedWithoutGrant others.
 func (c *connections) end(s *session, now time.Time, longestHold time.Duration) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -102,9 +102,9 @@ func (c *connections) end(s *session, now time.Time, longestHold time.Duration) 
 	case s.wasGranted:
 		c.ended = append(c.ended, s.number)
 	case one.User != "":
-		if c.recent = append(c.recent, s.number); len(c.recent) > maxRecent {
-			c.forget(c.recent[0])
-			c.recent = c.recent[1:]
+		if c.endedWithoutGrant = append(c.endedWithoutGrant, s.number); len(c.endedWithoutGrant) > maxEndedWithoutGrant {
+			c.forget(c.endedWithoutGrant[0])
+			c.endedWithoutGrant = c.endedWithoutGrant[1:]
 		}
 	default:
 		c.forget(s.number)

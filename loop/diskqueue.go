@@ -139,12 +139,12 @@ func (l *loop) submitChanges() {
 // revertExtensions refuses and undoes the extensions that a failed write has not stored. One that shortens a
 // lease stands, because a write that seems to have failed may yet store it.
 func (l *loop) revertExtensions(all []queuedAnswer) {
-	covered := map[holdID]lease.Instant{} // the earliest expiry that the disk may have for each hold
+	diskExpiry := map[holdID]lease.Instant{} // the earliest expiry that the disk may have for each hold
 	for i := range all {
 		c := &all[i].change
 		id := holdID{c.Token, string(c.Keys)}
-		until := cmp.Or(covered[id], c.Former)
-		if covered[id] = min(until, c.Deadline); c.Deadline > until {
+		until := cmp.Or(diskExpiry[id], c.Former)
+		if diskExpiry[id] = min(until, c.Deadline); c.Deadline > until {
 			all[i].outcome = shard.NotStored
 		}
 	}
@@ -180,7 +180,7 @@ func (l *loop) handleWritten(upTo uint64, failed bool) {
 			l.deliver(&queued.message)
 		}
 	}
-	l.answerWaiters()
+	l.sendShardResults()
 	for _, sl := range slices.Backward(l.slots) { // backwards, because the session marked last is flushed first
 		if s := sl.session; s != nil && s.pause == untilWritten && s.state == open {
 			l.endPause(s)

@@ -199,9 +199,9 @@ func (srv *Server) onEveryLoop(f func(*loop)) error {
 func (m *member) stepDown(d replica.Deposed) {
 	m.postConfirmed()
 	l := m.loop
-	l.answerWaiters()
+	l.sendShardResults()
 	l.shard.DismissAll(codec.TagFailsPerRequest) // protocol 3; other waiters are answered by their session's last frame
-	l.answerWaiters()
+	l.sendShardResults()
 	m.epoch, m.deciding, m.leader, m.leaderSlot, m.steppingDown = 0, 0, d.Leader, l.srv.leaderSlot(), true
 	var proposed uint64
 	if l.idx < len(d.Proposed) {

@@ -46,11 +46,11 @@ type persister struct {
 		counts     [MaxLoops]uint64 // the number of changes that each loop has submitted
 	}
 
-	writeMu      diskLock             // held during a write; guards the fields below
-	mustGrant    bool                 // writes must prepare for grants: the pause is nearly over, or was cut short
-	writeTime    time.Duration        // the duration of the last write
-	recentLeases [leaseHistory]uint32 // the longest lease in each of the last checkIntervals, newest first
-	formerWanted uint32               // wantedLease before it was last lowered; such acquires may still be in flight
+	writeMu        diskLock             // held during a write; guards the fields below
+	preparesGrants bool                 // writes must prepare for grants: the pause is nearly over, or was cut short
+	writeTime      time.Duration        // the duration of the last write
+	recentLeases   [leaseHistory]uint32 // the longest lease in each of the last checkIntervals, newest first
+	formerWanted   uint32               // wantedLease before it was last lowered; such acquires may still be in flight
 }
 
 // diskLock is a mutex that is held across writes. It blocks on a channel, because the virtual time of tests
@@ -180,7 +180,7 @@ func (p *persister) allowGrants() error {
 		return nil
 	}
 	p.writeMu.Lock()
-	p.mustGrant = true
+	p.preparesGrants = true
 	p.writeMu.Unlock()
 	return p.write()
 }
@@ -198,7 +198,7 @@ func (p *persister) write() error {
 	changes, counts := p.takeChanges()
 	longest, begun := p.wantedLease.Load(), time.Now()
 	plan := statedir.Plan{Tokens: p.srv.budgets.Tokens.Last() + tokenBlock, Pause: p.srv.pauseLeft()}
-	if p.mustGrant = p.mustGrant || plan.Pause <= p.grantPrepTime(); p.mustGrant {
+	if p.preparesGrants = p.preparesGrants || plan.Pause <= p.grantPrepTime(); p.preparesGrants {
 		plan.Pause = max(plan.Pause, lease.Seconds(max(longest, p.formerWanted)))
 	}
 	fallback := p.dir.Fallback()
@@ -214,7 +214,7 @@ func (p *persister) write() error {
 		}
 	}
 	if p.writeTime = time.Since(begun); err == nil {
-		if p.mustGrant {
+		if p.preparesGrants {
 			p.srv.budgets.Tokens.Reserve(plan.Tokens)
 			p.granting.Store(true)
 		}

@@ -40,13 +40,13 @@ func (l *loop) serve(m *message) {
 // sendResults sends the answer to m, if it has one, and the shard's other results.
 func (l *loop) sendResults(m *message) {
 	if m.outcome == shard.NotHeld || m.outcome == shard.Cancelled {
-		l.answerWaiters() // these replies must not overtake a grant that was decided earlier (§4.5)
+		l.sendShardResults() // these replies must not overtake a grant that was decided earlier (§4.5)
 	}
 	if m.outcome != 0 && m.outcome != shard.Pending {
 		l.toSession(m)
 	}
 	if l.shard.HasWork() {
-		l.answerWaiters()
+		l.sendShardResults()
 	}
 }
 
@@ -148,9 +148,9 @@ func (l *loop) deliver(m *message) {
 	}
 }
 
-// answerWaiters passes on the side effects of the shard's last commands: outcomes for other requests, changes
+// sendShardResults passes on the side effects of the shard's last commands: outcomes for other requests, changes
 // for the disk, and mail for other shards.
-func (l *loop) answerWaiters() {
+func (l *loop) sendShardResults() {
 	l.shard.Deliver(l.now)
 	if l.answering { // a nested call: delivering an answer below has released a grant
 		return

@@ -88,13 +88,13 @@ func (srv *Server) SetAccess(p *access.Policy) error {
 
 // rebind updates the login of s after a reload, or closes s if it has lost access.
 func (l *loop) rebind(s *session, r *rules) {
-	switch now := r.Current(s.identity.Login); {
-	case now == nil && s.user == nil: // a session of AUTH_SECRET stays open, as without ACCESS_FILE
-	case now == nil || !now.User.Covers(s.user):
+	switch current := r.Current(s.identity.Login); {
+	case current == nil && s.user == nil: // a session of AUTH_SECRET stays open, as without ACCESS_FILE
+	case current == nil || !current.User.Covers(s.user):
 		l.srv.logLimited(&l.srv.access.revokedLog, slog.LevelWarn, "closing a connection: the reload has revoked its secret or some of its prefixes", "client", s.addr.String())
 		l.endSession(s, EndOperator)
 	default:
-		s.identity.Login, s.user = now, now.User
+		s.identity.Login, s.user = current, current.User
 	}
 }
 

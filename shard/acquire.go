@@ -58,7 +58,7 @@ func (s *Shard) admit(now lease.Instant, a *Attempt, part uint32) (Outcome, uint
 		}
 	}
 	// A set that has reserved keys must not wait for a full quota, or sets could deadlock.
-	if e.lacksPermit() && s.hasReserved(part) {
+	if e.isBlockedByQuota() && s.hasReserved(part) {
 		return BusyQuota, 0
 	}
 	if e.kind != vacant && (!s.isFirst(now, a, e) || !s.hasRoom(now, e, a.Limit, a.MixLimits)) {

@@ -53,7 +53,7 @@ type entry struct {
 	flags        flags
 	keyLen       uint8 // 1..128
 	leaseSeconds uint8 // the lease of the grant, before any extension
-	key          [inlineKey]byte
+	key          [maxInlineKeyLen]byte
 }
 
 // isHold reports whether a known client holds the entry with its token.
@@ -62,8 +62,8 @@ func (e *entry) isHold() bool { return e.kind == exclusive || e.kind == sharedHo
 // isUnclaimed reports whether only the waiters of a paused key need its entry.
 func (e *entry) isUnclaimed() bool { return e.kind == unknownHolder && e.flags&unclaimed != 0 }
 
-// lacksPermit reports whether the key's pause is over (deadline Never), and only a full quota blocks its waiters.
-func (e *entry) lacksPermit() bool { return e.isUnclaimed() && e.deadline == lease.Never }
+// isBlockedByQuota reports whether the key's pause is over (deadline Never), and only a full quota blocks its waiters.
+func (e *entry) isBlockedByQuota() bool { return e.isUnclaimed() && e.deadline == lease.Never }
 
 // extra has the fields of an entry that an uncontended exclusive lock does not need.
 type extra struct {

@@ -6,8 +6,8 @@ import (
 	"ticketing.example/internal/slab"
 )
 
-// inlineKey is the longest key that is stored in its entry.
-const inlineKey = 28
+// maxInlineKeyLen is the longest key that is stored in its entry.
+const maxInlineKeyLen = 28
 
 // keyStore stores longer keys in blocks of 64 or 128 bytes. The entry then has the block's index in the first
 // 4 bytes of its key field.
@@ -18,7 +18,7 @@ type keyStore struct {
 
 // keyOf returns the key of an entry, valid while the entry lives.
 func (b *keyStore) keyOf(e *entry) []byte {
-	if e.keyLen <= inlineKey {
+	if e.keyLen <= maxInlineKeyLen {
 		return e.key[:e.keyLen]
 	}
 	return b.blockOf(e)
@@ -35,7 +35,7 @@ func (b *keyStore) blockOf(e *entry) []byte {
 // setKey gives a new entry its key.
 func (b *keyStore) setKey(e *entry, key []byte) {
 	e.keyLen = uint8(len(key))
-	if len(key) <= inlineKey {
+	if len(key) <= maxInlineKeyLen {
 		copy(e.key[:], key)
 		return
 	}
@@ -51,7 +51,7 @@ func (b *keyStore) setKey(e *entry, key []byte) {
 
 // dropKey frees the key's block, if it has one.
 func (b *keyStore) dropKey(e *entry) {
-	if e.keyLen > inlineKey {
+	if e.keyLen > maxInlineKeyLen {
 		b.dropBlock(e)
 	}
 }

@@ -134,7 +134,7 @@ func (s *Shard) maybeForget(i uint32, e *entry) {
 // timeoutOutcome distinguishes a timeout behind a holder from one that only the pause or a quota caused. For
 // limit and mix, see isBelowLimit.
 func (s *Shard) timeoutOutcome(at lease.Instant, e *entry, limit uint16, mix bool) Outcome {
-	if e.lacksPermit() {
+	if e.isBlockedByQuota() {
 		return BusyQuota
 	}
 	if at < s.pausedUntil && (e.kind == unknownHolder || e.kind == vacant || s.isBelowLimit(e, limit, mix)) {

@@ -66,14 +66,14 @@ func (s *Shard) retryFirst(now lease.Instant, blocked *quotaQueue) bool {
 		return true
 	}
 	e := s.entries.At(i)
-	resumed := e.lacksPermit() // the key's pause is over
-	waits := resumed || e.kind == sharedKey && s.readExtra(e).waiters != 0
+	pauseOver := e.isBlockedByQuota() // the key's pause is over
+	waits := pauseOver || e.kind == sharedKey && s.readExtra(e).waiters != 0
 	if q := blocked.quota; waits && q != nil && q.Holds.Used() >= q.Holds.Limit() {
 		return false
 	}
 	blocked.entries.Pop()
 	s.ensureExtra(e).inQuotaQueue = false
-	if resumed {
+	if pauseOver {
 		s.expire(now, i, e)
 	} else if waits {
 		s.promote(now, i, e)

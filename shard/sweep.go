@@ -58,14 +58,14 @@ func (s *Shard) processDue(now lease.Instant) {
 // sweep runs one batch of the sweep.
 func (s *Shard) sweep(now lease.Instant) {
 	s.sweepNow = now
-	keep := s.index.count - sweepFrees // the batch stops at this many entries
+	stopAtCount := s.index.count - sweepFrees // the batch stops at this many entries
 	for seen := 0; seen < sweepBatch; seen += sweepStep {
 		s.sweepFrom = s.entries.Live(s.sweepFrom, sweepStep, s.sweepOne)
 		if s.sweepFrom == 0 {
 			s.sweepAt = now.Add(sweepInterval)
 			return
 		}
-		if s.index.count <= keep {
+		if s.index.count <= stopAtCount {
 			break
 		}
 	}
