@@ -6,8 +6,8 @@ import (
 	"errors"
 )
 
-// This file has the client's side of the older protocol 3 (docs/reference/protocol-3.md), for the load generator
-// and tests. keys is one key, or a key set: several, separated by spaces.
+// This file has the client's side of protocol 3, the Rust client's protocol (docs/reference/protocol-3.md), for the
+// load generator and tests. keys is one key, or a key set: several, separated by spaces.
 
 // AppendV3Acquire appends an acquire. wait and lease are in seconds.
 func AppendV3Acquire(dst []byte, id uint64, wait, lease uint8, keys []byte) []byte {

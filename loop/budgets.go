@@ -9,21 +9,31 @@ import (
 
 // This file limits the requests in flight, and divides those limits among users.
 //
-// A request is in flight while it waits for another loop, or for the log of a cluster. Until its first answer
-// it holds a permit from one of two server-wide budgets (shard.Budgets, §7). One is for acquires. The other,
-// the release lane, is for releases, extensions, cancels and inspects, so that acquires cannot block those.
+// A request is in flight from its dispatch until its first answer reaches its session's loop; meanwhile it waits
+// for other shards, or for the log of a cluster. The first answer is the outcome, or an internal notice that the
+// outcome comes later: Parked (queued behind a holder) or Pending (waiting for the disk). So a queued acquire is
+// no longer in flight. A request in flight holds a permit from one of two server-wide budgets (shard.Budgets, §7).
+// One is for acquires. The other, the release lane, is for releases, extensions, cancels and inspects, so that
+// acquires cannot use up their permits.
 //
 // A request that gets no permit pauses its session (its client connection): the request and all later input
-// wait, and TCP applies backpressure (§4.3). The session joins the queue of its userBudget. When permits
-// return, each loop resumes the budgets round robin, and the sessions of each in FIFO order. An acquire waits like
-// this only with ACCESS_FILE, and only if it is from a user or the HTTP API. Other acquires are refused as busy.
+// wait, and TCP applies backpressure (§4.3). A paused acquire thus does delay its connection's later releases.
+// That cannot deadlock, because permits return without any lock being released. The session joins the queue of
+// its userBudget. When permits return, each loop resumes the budgets round robin, and the sessions of each in FIFO
+// order. An acquire waits like this only with ACCESS_FILE, and only if it is from a user or the HTTP API. Other
+// acquires are refused as busy.
 //
 // With ACCESS_FILE, one user must not be able to exhaust a budget for the others. So each tenant (usually one
 // user) counts the permits that it holds, and gets another only while that count is less than the number still
-// free under the budget's ceiling (budgetLevels). A single busy tenant thus gets half, and n busy tenants get
-// 1/(n+1) each. Nothing is set aside for idle tenants, yet there is always room for one more. A tenant's first
-// permit may come from a reserve above the ceiling. A permit counts against its tenant until the request is
-// answered, even if the session has closed; otherwise reconnecting would reset the count.
+// free under the budget's ceiling (budgetLevels). A single busy tenant thus gets half, and n busy tenants approach
+// 1/(n+1) each, which leaves one share free. But shares even out only as permits return. Until then each newcomer
+// takes half of the rest, and a dozen can use it up. So a tenant's first permit may come from a reserve above the
+// ceiling. A permit counts against its tenant until the first answer, even if the session has closed; otherwise
+// reconnecting would reset the count.
+//
+// The acquires of AUTH_SECRET, the secret that belongs to no user, are not limited to a share. A flood of them can
+// slow each user to one acquire at a time, and can even fill the reserve. Users then wait only until permits
+// return, because from that point the flood is refused as busy for a while (shard.Admission).
 
 // tenant is a party with budgets of its own: a user, all clients of AUTH_SECRET together, or the HTTP API of
 // one node. It survives a reload of ACCESS_FILE.

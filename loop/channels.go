@@ -20,12 +20,15 @@ import (
 // connection whose successor has already arrived is closed itself.
 //
 // The invariant: when a connection is served, every request that was dispatched for its predecessors has been
-// executed, or is in the mailbox of its shard's loop. Mailboxes are FIFO, so an old request executes before
-// all new ones, or never. A loop's buffered messages are posted to the mailboxes before it runs a task (loop.do).
-// So one more task on the predecessor's loop, after the close, establishes the invariant.
+// executed, or is in the mailbox (the FIFO inbox) of its shard's loop. So an old request executes before all new
+// ones, or never.
+//
+// Closing a predecessor is not enough for that: its last requests may still be in its loop's outboxes, the buffers
+// of messages for other loops. A thread moves those to the mailboxes after each task (a function queued with
+// loop.do). So closePredecessors closes in one task, and continues only in a second task on the same loop.
 
 type channelID struct {
-	client string
+	client string // the client id
 	number uint32
 }
 

@@ -174,7 +174,7 @@ func (l *loop) handleWritten(upTo uint64, failed bool) {
 		case uncovered:
 			l.srv.persister.requestCover(queued.Seconds)
 			l.diskQueue.add(queued)
-		case queued.number > upTo && !failed || l.diskQueue.follows(&queued.message):
+		case queued.number > upTo && !failed || l.diskQueue.follows(&queued.message): // its change is not written yet, or an earlier answer still waits
 			l.diskQueue.add(queued)
 		default:
 			l.deliver(&queued.message)

@@ -101,7 +101,7 @@ func (l *loop) remove(s *session) {
 		s.out.unsentGrants(l.releaseGrant)
 		l.freeOutput(&s.out)
 	}
-	if t := s.channelEntry; t != nil { // s's successor waits for this; defer it, since requests of s may still be in the outboxes (channels.go)
+	if t := s.channelEntry; t != nil { // leave only after the outboxes are posted, or a successor could overtake requests of s (channels.go)
 		l.do(func() { l.srv.channels.leave(t) })
 	}
 	if s.user != nil {

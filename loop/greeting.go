@@ -11,8 +11,8 @@ import (
 )
 
 // greet starts the authentication handshake of s. In both client protocols, 1 and 3, the server speaks first. If
-// it has a secret, it sends a nonce, and the client answers with a digest of both (§8). Protocol 3 calls that
-// answer a proof, and requires it even without a secret.
+// it has a secret, it sends a nonce, and the client answers with a digest of secret and nonce (§8). Protocol 3
+// calls that answer a proof, and has this exchange even without a secret.
 func (l *loop) greet(s *session) {
 	var text [auth.V3HelloSize]byte
 	switch {

@@ -21,7 +21,7 @@ func (l *loop) handleHello(s *session, m *message) bool {
 // identify applies the client id and name of a hello to s. A later hello may change the name.
 func (l *loop) identify(s *session, hello []byte) {
 	client := s.clientOf(hello)
-	// The HTTP gateway (trusted) also sends hellos that only name a request's user.
+	// The HTTP API (trusted) also sends hellos that only name a request's user.
 	if s.trusted && l.attributeToUser(s, client) {
 		return
 	}

@@ -200,7 +200,7 @@ func (m *member) stepDown(d replica.Deposed) {
 	m.postConfirmed()
 	l := m.loop
 	l.sendShardResults()
-	l.shard.DismissAll(codec.TagFailsPerRequest) // protocol 3; other waiters are answered by their session's last frame
+	l.shard.DismissAll(codec.TagFailsPerRequest) // answers the waiters of protocol 3; the others get their session's last frame
 	l.sendShardResults()
 	m.epoch, m.deciding, m.leader, m.leaderSlot, m.steppingDown = 0, 0, d.Leader, l.srv.leaderSlot(), true
 	var proposed uint64
@@ -313,8 +313,8 @@ func (m *member) resolveLastFrame(s *session) bool {
 	if m == nil || !endings[s.endReason].undone && s.endReason != EndLeadershipLost {
 		return true
 	}
-	// Wait until all loops have stepped down. If this one has not begun to, a doubt of a session that began to
-	// close in this epoch shows that another loop has.
+	// Wait until all loops have stepped down. This loop may not have begun to, but if s has a doubt and began to
+	// close in this epoch, another loop has.
 	if m.steppingDown || m.deciding != 0 && s.doubt != noDoubt && s.since > m.decidesSince {
 		return false
 	}

@@ -85,9 +85,9 @@ const (
 	silenceTimeout = 1500 * time.Millisecond
 )
 
-// budgetLevels bound how much of each budget the tenants (usually users) can take, in permits in use: a tenant's
-// first permit must fit under reserve, and further ones under ceiling (see userBudget). The server starts to
-// refuse acquires as busy above reserve, and admits them again at ceiling (§7.4). So users never cause that.
+// budgetLevels bound the tenants' (usually users') part of each budget, as counts of all permits in use: a tenant's
+// first permit must fit under reserve, and further ones under ceiling (userBudget.level). For acquires, refusals as
+// busy begin only above reserve, so users never cause them; they stop at ceiling, at the latest (§7.4).
 var budgetLevels = [permitKinds]struct{ ceiling, reserve int }{acquirePermit: {3071, 3686}, releasePermit: {448, 512}}
 
 // Hard caps of the settings (§7).

@@ -25,7 +25,7 @@ type member struct {
 	epoch      uint64       // the epoch (one period of leadership) in which requests are taken; 0 unless this node leads
 	deciding   uint64       // the epoch in which the shard is active; set on all loops before any sets epoch
 	leader     string       // the client address of the leader, if that is another node; empty if unknown
-	leaderSlot uint8        // the leader's index in a client's address list (protocol 3, an older one)
+	leaderSlot uint8        // the leader's position in the address list of a protocol 3 client
 	gate       replica.Gate // says which record formats all members can read; nil means only the oldest
 
 	decidesSince lease.Instant // when deciding was set

@@ -50,7 +50,7 @@ type persister struct {
 	preparesGrants bool                 // writes must prepare for grants: the pause is nearly over, or was cut short
 	writeTime      time.Duration        // the duration of the last write
 	recentLeases   [leaseHistory]uint32 // the longest lease in each of the last checkIntervals, newest first
-	formerWanted   uint32               // wantedLease before it was last lowered; such acquires may still be in flight
+	formerWanted   uint32               // wantedLease before the last lowerCoveredLease; such acquires may still be in flight
 }
 
 // diskLock is a mutex that is held across writes. It blocks on a channel, because the virtual time of tests

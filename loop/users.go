@@ -50,7 +50,7 @@ func (srv *Server) newRules(p *access.Policy) *rules {
 	for _, u := range p.Users {
 		r.connections[u.Name] = cmp.Or(former.connections[u.Name], new(quota.Counter))
 		r.connections[u.Name].SetLimit(u.MaxConnections)
-		// "" stands for the clients of AUTH_SECRET. At a limit they get busy, whereas users wait.
+		// "" stands for the clients of AUTH_SECRET. At the limit their acquires are refused as busy; users wait.
 		for _, name := range []string{u.Name, ""} {
 			if r.tenants[name] = cmp.Or(r.tenants[name], former.tenants[name]); r.tenants[name] == nil {
 				r.tenants[name] = newTenant(srv.cfg.Loops)

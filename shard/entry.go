@@ -37,7 +37,7 @@ const (
 	stored                           // the state directory lists the hold (stored.go)
 	adoptionBarred                   // unknownHolder: no pre-crash holder may reclaim the key, as a hold has ended in this pause
 	cancellable                      // the hold's client and owner are known (cancel.go)
-	restored                         // loaded from saved state and not extended since; in a pause, a later holder may be unknown
+	restored                         // loaded from saved state and not extended since; in a pause, the key may have a forgotten later holder
 	unclaimed                        // unknownHolder: the key has only had waiters in this pause, and does not count against its quota
 )
 

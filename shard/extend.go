@@ -19,8 +19,8 @@ type Extension struct {
 
 	Renew bool // never shorten the lease
 	// Level2 is set for clients at the second level of the protocol extensions (protocol-extensions.md, E9).
-	// They are told the reason for a refusal, and can shorten their own kept hold. If a request does not state
-	// the hold's limit of holders (Limit 0), only their hold is adopted, as exclusive.
+	// They are told the reason for a refusal, and can shorten their own kept hold. A hold whose limit of holders is
+	// not stated (Limit 0) is adopted only with Level2, and then as exclusive.
 	Level2     bool
 	Unstorable bool // Store is set but the disk is failing, so the extension is refused
 }

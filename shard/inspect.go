@@ -58,7 +58,7 @@ func (s *Shard) describeHolders(now lease.Instant, a *Attempt, g uint32, key *en
 		}
 	}
 	if x := s.readExtra(key); !view.Reserved {
-		view.Holders, view.Limit, view.LargestLimit = max(x.holders, 1), max(x.limit, 1), 1 // both 0 if exclusive
+		view.Holders, view.Limit, view.LargestLimit = max(x.holders, 1), max(x.limit, 1), 1 // x has zeros for an exclusive hold
 		for n := x.tallies; n != 0; n = s.tallies.At(n).next {                              // the holders' limits, ascending
 			view.LargestLimit = s.tallies.At(n).limit
 		}

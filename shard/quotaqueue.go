@@ -66,7 +66,7 @@ func (s *Shard) retryFirst(now lease.Instant, blocked *quotaQueue) bool {
 		return true
 	}
 	e := s.entries.At(i)
-	pauseOver := e.isBlockedByQuota() // the key's pause is over
+	pauseOver := e.isBlockedByQuota()
 	waits := pauseOver || e.kind == sharedKey && s.readExtra(e).waiters != 0
 	if q := blocked.quota; waits && q != nil && q.Holds.Used() >= q.Holds.Limit() {
 		return false

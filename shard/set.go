@@ -89,6 +89,7 @@ func (s *Shard) keysOf(e *entry) []byte {
 	return s.keys.keyOf(e)
 }
 
+// publish copies the state of the set's hold e to the fields that other shards read.
 func (st *set) publish(e *entry) {
 	st.granted.Store(int64(e.granted))
 	st.deadline.Store(int64(e.deadline))

@@ -58,7 +58,7 @@ func (s *Shard) processDue(now lease.Instant) {
 // sweep runs one batch of the sweep.
 func (s *Shard) sweep(now lease.Instant) {
 	s.sweepNow = now
-	stopAtCount := s.index.count - sweepFrees // the batch stops at this many entries
+	stopAtCount := s.index.count - sweepFrees
 	for seen := 0; seen < sweepBatch; seen += sweepStep {
 		s.sweepFrom = s.entries.Live(s.sweepFrom, sweepStep, s.sweepOne)
 		if s.sweepFrom == 0 {

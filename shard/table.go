@@ -34,7 +34,7 @@ var noSlots segment
 type table struct {
 	segments []*segment
 	slots    uint32
-	spare    *segment // an empty segment to reuse rather than leave to the GC; may be nil
+	spare    *segment // an empty segment to reuse, since as garbage it would stay in memory for long; may be nil
 }
 
 func newTable(segments int) table {
