@@ -34,7 +34,7 @@ type collector struct {
 
 // partialInterval is the sum of the tallies received so far for one interval.
 type partialInterval struct {
-	threads  int   // number of tallies
+	tallies  int   // number of tallies
 	from, to int64 // ns since the run began
 	counts   [numKinds]int64
 	grants   *hdrhistogram.Histogram // grant latencies; nil if there were none
@@ -68,7 +68,7 @@ func (c *collector) add(t *tally) {
 		p = &partialInterval{from: t.from}
 		c.partials[t.index] = p
 	}
-	p.threads++
+	p.tallies++
 	p.to = max(p.to, t.to)
 	for kind, n := range t.counts {
 		p.counts[kind] += n
@@ -87,7 +87,7 @@ func (c *collector) add(t *tally) {
 
 // isComplete reports whether every worker has submitted the interval or stopped before it.
 func (c *collector) isComplete(index int) bool {
-	threads := c.partials[index].threads
+	threads := c.partials[index].tallies
 	for _, last := range c.lastIntervals {
 		if last < index {
 			threads++
@@ -173,7 +173,7 @@ func (c *collector) finish(workers []*worker) {
 	r.Counts = countsOf(counts)
 	r.Latency = latenciesOf(c.total)
 	c.run.mu.Lock()
-	r.Ends = c.run.ends
+	r.Ends = c.run.closedEarly
 	c.run.mu.Unlock()
 	c.run.violations.mu.Lock()
 	r.Violations, r.ViolationCounts = c.run.violations.kept, c.run.violations.count
@@ -183,5 +183,5 @@ func (c *collector) finish(workers []*worker) {
 func (r *run) closedCount() int {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return r.ends.Count
+	return r.closedEarly.Count
 }

@@ -58,12 +58,12 @@ func (k *keyNames) number(text []byte) uint32 {
 	if len(text) != prefix+k.digits || string(text[:prefix]) != string(k.prefix) {
 		return unknownKey
 	}
-	i, allDigits := uint32(0), uint8(0)
+	i, digitBits := uint32(0), uint8(0)
 	for _, letter := range text[prefix:] {
 		digit := digitOf[letter]
-		i, allDigits = i<<6|uint32(digit), allDigits|digit
+		i, digitBits = i<<6|uint32(digit), digitBits|digit
 	}
-	if allDigits >= noDigit || i >= k.count { // any invalid byte sets noDigit's bit in allDigits
+	if digitBits >= noDigit || i >= k.count { // any invalid byte sets noDigit's bit in digitBits
 		return unknownKey
 	}
 	return i

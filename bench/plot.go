@@ -84,19 +84,19 @@ func (p *plot) SVG() template.HTML {
 
 func (p *plot) draw(b *strings.Builder, c *curve) {
 	fmt.Fprintf(b, `<path class="curve %s" d="`, c.class)
-	pen := 'M'
+	pathCommand := 'M'
 	for i, pt := range c.points {
 		if pt.y <= 0 {
-			pen = 'M'
+			pathCommand = 'M'
 			continue
 		}
 		x, y := p.at(pt)
-		fmt.Fprintf(b, "%c%.1f %.1f", pen, x, y)
-		alone := pen == 'M' && (i+1 == len(c.points) || c.points[i+1].y <= 0)
+		fmt.Fprintf(b, "%c%.1f %.1f", pathCommand, x, y)
+		alone := pathCommand == 'M' && (i+1 == len(c.points) || c.points[i+1].y <= 0)
 		if alone {
 			b.WriteString("h.01") // a dot
 		}
-		pen = 'L'
+		pathCommand = 'L'
 	}
 	b.WriteString(`"/>`)
 }

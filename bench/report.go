@@ -93,8 +93,8 @@ func secondsText(v float64) string { return strconv.FormatFloat(v, 'g', 4, 64) +
 
 func nanosText(v float64) string { return latencyText(int64(v)) }
 
-// roundNanos formats a latency as an axis label, without trailing zeros.
-func roundNanos(v float64) string {
+// shortLatency formats a latency as an axis label, without trailing zeros.
+func shortLatency(v float64) string {
 	for _, unit := range []struct {
 		size float64
 		name string
@@ -165,7 +165,7 @@ func (r *Result) latencyPlot() *plot {
 	if !any {
 		return nil
 	}
-	p.y = logAxis(low, high, roundNanos)
+	p.y = logAxis(low, high, shortLatency)
 	p.y.text = nanosText
 	return p
 }
@@ -197,7 +197,7 @@ func (r *Result) distributionPlot() *plot {
 	if !any {
 		return nil
 	}
-	p.y = logAxis(low, high, roundNanos)
+	p.y = logAxis(low, high, shortLatency)
 	p.y.text = nanosText
 	p.x = axis{low: 1, high: 1 / least, log: true, text: func(v float64) string { return percentileText(1 / v) }}
 	p.x.ticks = []tick{{1, "0 %"}, {2, "50 %"}}

@@ -259,7 +259,7 @@ func wellFormed(t *testing.T, text string) {
 
 // Curves stay within the plot, and gaps are gaps.
 func TestPlot(t *testing.T) {
-	p := &plot{title: "t", x: linearAxis(10, secondsText), y: logAxis(100, 5000, roundNanos), curves: []curve{
+	p := &plot{title: "t", x: linearAxis(10, secondsText), y: logAxis(100, 5000, shortLatency), curves: []curve{
 		{"a", "kA", []point{{0, 100}, {1, 0}, {2, 5000}, {3, 200}}},
 	}}
 	text := string(p.SVG())
@@ -280,7 +280,7 @@ func TestPlot(t *testing.T) {
 		}
 	}
 	for _, ends := range [][2]float64{{100, 101}, {64, 900}, {1e3, 1e9}, {50, 5e10}} {
-		if a := logAxis(ends[0], ends[1], roundNanos); len(a.ticks) < 1 || len(a.ticks) > 12 || a.fraction(ends[0]) < 0 || a.fraction(ends[1]) > 1 {
+		if a := logAxis(ends[0], ends[1], shortLatency); len(a.ticks) < 1 || len(a.ticks) > 12 || a.fraction(ends[0]) < 0 || a.fraction(ends[1]) > 1 {
 			t.Errorf("decades(%v): %d ticks", ends, len(a.ticks))
 		}
 	}

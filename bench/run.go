@@ -32,7 +32,7 @@ type run struct {
 
 	mu           sync.Mutex
 	fatalErr     error // first failure of the generator itself
-	ends         Ends  // connections that closed early
+	closedEarly  Ends  // connections that closed early
 	noSessionErr error // error of the first connection that closed before any reply
 }
 
@@ -112,8 +112,8 @@ func (r *run) clock() int64 { return int64(time.Since(r.epoch)) + 1 }
 // raiseTokenFloor publishes the greatest token that a worker has received.
 func (r *run) raiseTokenFloor(token uint64) {
 	for {
-		now := r.tokenFloor.Load()
-		if now >= token || r.tokenFloor.CompareAndSwap(now, token) {
+		current := r.tokenFloor.Load()
+		if current >= token || r.tokenFloor.CompareAndSwap(current, token) {
 			return
 		}
 	}
@@ -134,9 +134,9 @@ func (r *run) fail(err error) {
 func (r *run) connClosed(id uint32, answered bool, err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.ends.Count++
-	if len(r.ends.Reasons) < keptViolations {
-		r.ends.Reasons = append(r.ends.Reasons, fmt.Sprintf("connection %d: %v", id, err))
+	r.closedEarly.Count++
+	if len(r.closedEarly.Reasons) < keptViolations {
+		r.closedEarly.Reasons = append(r.closedEarly.Reasons, fmt.Sprintf("connection %d: %v", id, err))
 	}
 	if !answered && r.noSessionErr == nil {
 		r.noSessionErr = fmt.Errorf("%w: %s: connection %d of %d: %w", ErrNoSession, r.addr, id+1, r.cfg.Connections, err)

@@ -20,23 +20,23 @@ import (
 // v3WaitMargin is how much earlier than requested a wait may time out in protocol 3.
 const v3WaitMargin = 50 * time.Millisecond
 
-// setOf returns the key numbers of slot i's attempt in wire order, or nil unless the run uses key sets.
-func (c *conn) setOf(i uint16) []uint32 {
+// keySetOf returns the key numbers of slot i's attempt in wire order, or nil unless the run uses key sets.
+func (c *conn) keySetOf(i uint16) []uint32 {
 	if c.sets == nil {
 		return nil
 	}
 	return c.sets[int(i)*c.w.cfg.SetSize:][:c.w.cfg.SetSize]
 }
 
-// otherKeys is setOf without the first key, which is slot.key.
+// otherKeys is keySetOf without the first key, which is slot.key.
 func (c *conn) otherKeys(i uint16) []uint32 {
-	set := c.setOf(i)
+	set := c.keySetOf(i)
 	return set[min(1, len(set)):]
 }
 
 // sampleKeys picks distinct keys for slot i's attempt, sorts them by name, and returns the first.
 func (c *conn) sampleKeys(i uint16) uint32 {
-	w, set := c.w, c.setOf(i)
+	w, set := c.w, c.keySetOf(i)
 	if set == nil {
 		return w.sampler.next(&w.random)
 	}

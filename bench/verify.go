@@ -37,13 +37,13 @@ const clockDrift = 1000
 const expiryTolerance = int64(10 * time.Millisecond)
 
 // newVerifier returns a verifier for up to attempts acquires in flight.
-func newVerifier(names *keyNames, keys int, wait, lease time.Duration, threads, attempts int, found *violations) *verifier {
+func newVerifier(names *keyNames, numKeys int, wait, lease time.Duration, threads, attempts int, found *violations) *verifier {
 	v := &verifier{
 		names:      names,
 		minLease:   int64(lease - lease/clockDrift),
 		minWait:    int64(wait - wait/clockDrift),
 		maxLease:   int64(lease+lease/clockDrift) + expiryTolerance,
-		keys:       make([]keyState, keys),
+		keys:       make([]keyState, numKeys),
 		violations: found,
 	}
 	if threads > 1 {

@@ -37,8 +37,8 @@ func (c *acquireCmd) Run(ctx context.Context, p *process) error {
 		return err
 	}
 	if _, err := fmt.Fprintln(p.stdout, t[0].Token()); err != nil {
-		if released := t.Release(ctx); released != nil {
-			p.printError(trimErrorPrefix(released))
+		if releaseErr := t.Release(ctx); releaseErr != nil {
+			p.printError(trimErrorPrefix(releaseErr))
 		}
 		return fmt.Errorf("the token cannot be printed, so the key is released: %w", err)
 	}

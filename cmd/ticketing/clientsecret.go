@@ -21,8 +21,8 @@ func (f *credentialFlags) AfterApply(ctx *kong.Context) error {
 	return nil
 }
 
-// secrets returns the source of the secrets.
-func (f *credentialFlags) secrets(environ []string) *credentials.Secrets {
+// secretSource returns the source of the secrets.
+func (f *credentialFlags) secretSource(environ []string) *credentials.Secrets {
 	secrets := &credentials.Secrets{ValueName: secretVariable, File: f.SecretFile, FileName: "AUTH_SECRET_FILE (--secret-file)"}
 	if !f.fileByFlag {
 		secrets.Value.Value, secrets.Value.Given = lookupEnv(environ, secretVariable)
@@ -33,7 +33,7 @@ func (f *credentialFlags) secrets(environ []string) *credentials.Secrets {
 // loadSecrets loads the secrets, and sets f.ownsSecretVariable. It refuses AUTH_SECRET together with
 // AUTH_SECRET_FILE: an inherited file may give access to far more keys than the secret that was meant.
 func (f *credentialFlags) loadSecrets(environ []string) (*auth.Secrets, error) {
-	source := f.secrets(environ)
+	source := f.secretSource(environ)
 	all, err := source.Load()
 	if source.Value.Given && source.File.Given {
 		return nil, fmt.Errorf("%w; if %s belongs to your application, give the file with the flag --secret-file", err, secretVariable)
@@ -63,7 +63,7 @@ func firstSecret(secrets *auth.Secrets) []byte {
 // rereadSecret returns a client.Config.SecretFunc that picks up a rotated secret. Its first call returns the
 // loaded secret, and later calls read --secret-file again. It warns once whenever the file becomes unusable.
 func (f *credentialFlags) rereadSecret(environ []string, loaded *auth.Secrets) func(context.Context) ([]byte, error) {
-	source, warned := f.secrets(environ), false
+	source, warned := f.secretSource(environ), false
 	return func(context.Context) ([]byte, error) {
 		if first := loaded; first != nil {
 			loaded = nil

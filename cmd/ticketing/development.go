@@ -21,11 +21,11 @@ func (c *serveCmd) refuseProduction(ctx context.Context) error {
 // limitToDevelopment allows only a single in-memory node on loopback. It replaces each host name with the
 // address that it has checked, so that a second lookup cannot yield another.
 func (c *serveCmd) limitToDevelopment(ctx context.Context) error {
-	where := map[string]string{"darwin": "on macOS", "windows": "on Windows", "linux": "with the build tag portable"}[runtime.GOOS]
-	if where == "" {
-		where = "on " + runtime.GOOS
+	platform := map[string]string{"darwin": "on macOS", "windows": "on Windows", "linux": "with the build tag portable"}[runtime.GOOS]
+	if platform == "" {
+		platform = "on " + runtime.GOOS
 	}
-	problem := "needs Linux: " + where + ", the server is for development only, and runs as one node in memory, on loopback"
+	problem := "needs Linux: " + platform + ", the server is for development only, and runs as one node in memory, on loopback"
 	if c.StateDir.Value != "" {
 		return setting.Refuse("STATE_DIR (--state-dir)", c.StateDir.Value, problem)
 	}

@@ -33,13 +33,13 @@ func (c *freeKeyCmd) selection() (*api.FreeMatching, error) {
 	return &api.FreeMatching{Key: c.Key, Prefix: c.Prefix.Value, Holder: c.Holder.Value}, nil
 }
 
-// freeMatching lists the holds that match, and frees them once the operator confirms. token is the admin token.
+// freeMatching lists the holds that match, and frees them once the operator confirms.
 // The first request only lists. Later ones free in batches, up to the greatest fencing token listed, which
 // spares holds granted since.
-func (c *freeKeyCmd) freeMatching(ctx context.Context, p *process, token []byte, want *api.FreeMatching) error {
+func (c *freeKeyCmd) freeMatching(ctx context.Context, p *process, adminToken []byte, want *api.FreeMatching) error {
 	send := func() (answer api.Matching, err error) {
 		body, _ := json.Marshal(want)
-		if body, err = api.DoOnLeader(ctx, c.AdminAddr.List(), token, http.MethodPost, "/keys/free-matching", body); err == nil {
+		if body, err = api.DoOnLeader(ctx, c.AdminAddr.List(), adminToken, http.MethodPost, "/keys/free-matching", body); err == nil {
 			err = json.Unmarshal(body, &answer)
 		}
 		return answer, adminFailed("keys", err)

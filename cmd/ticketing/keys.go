@@ -94,14 +94,14 @@ func (c *freeKeyCmd) Run(ctx context.Context, p *process) error {
 	} else if many != nil {
 		return c.freeMatching(ctx, p, token, many)
 	}
-	var now api.Keys
-	if _, err := c.readKeys(ctx, url.Values{"key": {c.Key}}, &now); err != nil {
+	var current api.Keys
+	if _, err := c.readKeys(ctx, url.Values{"key": {c.Key}}, &current); err != nil {
 		return err
 	}
-	if len(now.Keys) == 0 {
+	if len(current.Keys) == 0 {
 		return fmt.Errorf("keys: nothing is freed: no client holds %s", oneLine(c.Key))
 	}
-	held, err := holdToFree(&now.Keys[0], now.Shares, c.Token)
+	held, err := holdToFree(&current.Keys[0], current.Shares, c.Token)
 	if err != nil {
 		return fmt.Errorf("keys: nothing is freed: %w", err)
 	}
@@ -122,7 +122,7 @@ func (c *freeKeyCmd) Run(ctx context.Context, p *process) error {
 	} else if held.Set != nil {
 		what, next = "the set "+oneLine(strings.Join(held.Set, " ")), "each key goes to its next waiter"
 	}
-	if now.Paused {
+	if current.Paused {
 		next = "but in the pause after a crash the key may stay locked for unknown holders (see `ticketing keys`)"
 	}
 	var user string

@@ -35,11 +35,11 @@ const (
 )
 
 const (
-	maxHeaderBytes = 8 << 10
-	maxBodyBytes   = 64 << 10
-	usualBodyBytes = 512     // up to this size, the buffer is allocated in advance
-	smallBodyBytes = 4 << 10 // enough for the largest key set
-	maxLargeBodies = 64      // larger bodies that may be read at once; bounds the memory of slow senders
+	maxHeaderBytes        = 8 << 10
+	maxBodyBytes          = 64 << 10
+	preallocatedBodyBytes = 512     // up to this size, the buffer is allocated in advance
+	smallBodyBytes        = 4 << 10 // enough for the largest key set
+	maxLargeBodies        = 64      // larger bodies that may be read at once; bounds the memory of slow senders
 
 	headerTimeout      = 5 * time.Second  // also for the TLS handshake
 	readTimeout        = 10 * time.Second // for the whole request

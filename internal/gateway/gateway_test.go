@@ -115,7 +115,7 @@ func TestBadInput(t *testing.T) {
 	c.want("ok", "acquire", "%s", keys(16))
 	c.want("ok", "acquire", `{"key":%q,"name":%q,"wait_seconds":86400,"lease_seconds":250.0,"limit":65534}`, long[:128], long[:96])
 	c.want("ok", "acquire", `{"key":"\ud83d\ude00\\ud800"}`)
-	for _, size := range []int{usualBodyBytes - 1, usualBodyBytes, usualBodyBytes + 1} {
+	for _, size := range []int{preallocatedBodyBytes - 1, preallocatedBodyBytes, preallocatedBodyBytes + 1} {
 		c.want("ok", "acquire", "%*s", size, fmt.Sprintf(`{"key":"size-%d"}`, size))
 	}
 	c.want("too_large", "acquire", "%*s", maxBodyBytes+1, `{"key":"k"}`)

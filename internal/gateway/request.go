@@ -33,7 +33,7 @@ var errShortBody = badRequest.because("the body is incomplete, or took more than
 
 // readBody reads the whole body. Only after that does net/http notice a caller that disconnects.
 func (g *Gateway) readBody(w http.ResponseWriter, r *http.Request, req *request) ([]byte, error) {
-	if r.ContentLength >= 0 && r.ContentLength <= usualBodyBytes {
+	if r.ContentLength >= 0 && r.ContentLength <= preallocatedBodyBytes {
 		body := make([]byte, r.ContentLength)
 		if _, err := io.ReadFull(r.Body, body); err != nil {
 			return nil, errShortBody

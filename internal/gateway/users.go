@@ -45,8 +45,8 @@ func (req *request) user() string {
 }
 
 func (req *request) isRevoked(p *access.Policy) bool {
-	now := p.Current(req.login)
-	return now == nil || req.deniedKey(now.User) != ""
+	current := p.Current(req.login)
+	return current == nil || req.deniedKey(current.User) != ""
 }
 
 func (req *request) deniedKey(u *access.User) string {

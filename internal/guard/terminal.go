@@ -26,8 +26,8 @@ type terminal struct {
 
 func openTerminal(lockPID int) *terminal {
 	fd, err := unix.Open("/dev/tty", unix.O_RDWR|unix.O_CLOEXEC|unix.O_NOCTTY, 0)
-	lockGroup, gone := unix.Getpgid(lockPID)
-	if err != nil || gone != nil {
+	lockGroup, pgidErr := unix.Getpgid(lockPID)
+	if err != nil || pgidErr != nil {
 		fd = -1
 	}
 	return &terminal{fd: fd, lockPID: lockPID, lockGroup: lockGroup}

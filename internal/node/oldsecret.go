@@ -25,9 +25,9 @@ type oldSecretCallers struct {
 	since  time.Time          // start of this interval
 }
 
-func (o *oldSecretCallers) note(log *slog.Logger, user, client string) {
+func (o *oldSecretCallers) note(log *slog.Logger, user, addr string) {
 	o.requests.Add(1)
-	host, _, _ := net.SplitHostPort(client)
+	host, _, _ := net.SplitHostPort(addr)
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if time.Since(o.since) > oldSecretLogInterval {

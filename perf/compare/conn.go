@@ -13,10 +13,10 @@ import (
 // release at a time. It implements engine.Owner.
 type conn struct {
 	engine.Conn
-	g     *generator
-	id    int
-	next  uint64 // sequence number of the latest attempt
-	slots []slot
+	g       *generator
+	id      int
+	lastSeq uint64 // sequence number of the latest attempt
+	slots   []slot
 
 	// awaiting is a ring of the slots with a request in flight, for protocols that answer in request order.
 	awaiting   []uint16
@@ -52,10 +52,10 @@ func (c *conn) first() *slot {
 // acquire starts a new attempt in s. Its ID, owner, packs the connection ID (16 bits), a sequence number (36)
 // and the slot index (12).
 func (c *conn) acquire(s *slot) {
-	c.next++
+	c.lastSeq++
 	c.g.acquires++
-	s.owner = uint64(c.id)<<48 | c.next&(1<<36-1)<<12 | uint64(s.index)
-	s.state, s.sent = awaitingGrant, c.g.now
+	s.owner = uint64(c.id)<<48 | c.lastSeq&(1<<36-1)<<12 | uint64(s.index)
+	s.state, s.sentAt = awaitingGrant, c.g.now
 	c.g.chooseKey(c, s)
 	c.Out = c.g.proto.appendAcquire(c.Out, c, s)
 }
@@ -63,8 +63,8 @@ func (c *conn) acquire(s *slot) {
 // granted is called by a protocol when s has acquired its key.
 func (c *conn) granted(s *slot) error {
 	g := c.g
-	if g.recording && s.sent >= g.since {
-		record(g.latency, g.now-s.sent)
+	if g.recording && s.sentAt >= g.since {
+		record(g.latency, g.now-s.sentAt)
 	}
 	if g.task != pairing { // the other tasks never release
 		g.filled++
@@ -75,7 +75,7 @@ func (c *conn) granted(s *slot) error {
 		return nil
 	}
 	if g.contended > 0 {
-		if err := g.handedOver(c, s); err != nil {
+		if err := g.checkContendedGrant(c, s); err != nil {
 			return err
 		}
 	}
@@ -84,16 +84,16 @@ func (c *conn) granted(s *slot) error {
 	return nil
 }
 
-// handedOver checks mutual exclusion for the grant of a contended key, and counts a change of holder.
-func (g *generator) handedOver(c *conn, s *slot) error {
+// checkContendedGrant checks mutual exclusion for the grant of a contended key, and counts a change of holder.
+func (g *generator) checkContendedGrant(c *conn, s *slot) error {
 	k, me := g.contendedIndex(c, s), int32(c.id*len(c.slots)+int(s.index))
 	if g.holder[k] >= 0 {
 		return fmt.Errorf("key %s is granted to slot %d while slot %d holds it", s.key, me, g.holder[k])
 	}
-	if g.last[k] != me && g.recording {
+	if g.lastHolder[k] != me && g.recording {
 		g.handOvers++
 	}
-	g.holder[k], g.last[k] = me, me
+	g.holder[k], g.lastHolder[k] = me, me
 	g.grants[c.id]++
 	return nil
 }

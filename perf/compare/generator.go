@@ -56,10 +56,10 @@ type generator struct {
 	latency   *histogram // acquire latency in this trial
 
 	// With contended keys:
-	holder    []int32 // the slot that holds each key, numbered across connections; -1 if none
-	last      []int32 // the most recent holder of each key
-	grants    []int64 // number of grants per connection
-	handOvers int64   // grants to a slot other than the previous holder
+	holder     []int32 // the slot that holds each key, numbered across connections; -1 if none
+	lastHolder []int32 // the most recent holder of each key
+	grants     []int64 // number of grants per connection
+	handOvers  int64   // grants to a slot other than the previous holder
 }
 
 // generate returns a load that runs w against p, a running server of the subject s.
@@ -121,7 +121,7 @@ func newGenerator(p *process, proto protocol, w workload) (*generator, error) {
 		}
 	}
 	for range w.contended {
-		g.holder, g.last = append(g.holder, -1), append(g.last, -1)
+		g.holder, g.lastHolder = append(g.holder, -1), append(g.lastHolder, -1)
 	}
 	g.grants = make([]int64, w.connections)
 	return g, nil

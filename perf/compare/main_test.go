@@ -226,7 +226,7 @@ func TestParsersObject(t *testing.T) {
 // Two who hold a contended key at the same time are noticed.
 func TestTwoHolders(t *testing.T) {
 	g := &generator{workload: workload{connections: 1, depth: 2, lease: 30, wait: 1, contended: 1}, proto: newTicketingProtocol(),
-		holder: []int32{-1}, last: []int32{-1}, grants: make([]int64, 1)}
+		holder: []int32{-1}, lastHolder: []int32{-1}, grants: make([]int64, 1)}
 	c := newConn(g, 0)
 	c.acquire(&c.slots[0])
 	c.acquire(&c.slots[1])

@@ -83,7 +83,7 @@ func threeNodes(binary string, w workload) contestant {
 				return nil, err
 			}
 			followers = cpuOf(c.nodes) - c.leader.CPU() - followers // includes the warm-up, so scale it to the measured pairs
-			t.followers = followers * time.Duration(t.pairs) / time.Duration(max(1, g.pairs-pairs))
+			t.followersCPU = followers * time.Duration(t.pairs) / time.Duration(max(1, g.pairs-pairs))
 			return t, nil
 		}, err
 	}

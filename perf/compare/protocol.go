@@ -35,12 +35,12 @@ const (
 
 // slot is one position in a connection's pipeline. It runs one acquire and release at a time.
 type slot struct {
-	key   key
-	owner uint64 // identifies the acquire to the server
-	token uint64 // Ticketing only
-	sent  int64  // when the acquire was sent, on the generator's clock
-	index uint16
-	state slotState
+	key    key
+	owner  uint64 // identifies the acquire to the server
+	token  uint64 // Ticketing only
+	sentAt int64  // when the acquire was sent, on the generator's clock
+	index  uint16
+	state  slotState
 }
 
 // keySize is the length of every generated key. The last two bytes encode the slot's index, so that a reply

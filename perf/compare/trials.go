@@ -15,11 +15,11 @@ type load func(warmup, d time.Duration) (*trial, error)
 
 // trial is the result of one short measurement of one server.
 type trial struct {
-	wall      time.Duration
-	cpu       time.Duration // CPU time of the server, or of a cluster's leader
-	followers time.Duration // CPU of the other nodes together
-	pairs     int64         // acquire-release pairs; with contended keys, hand-overs to a waiter
-	latency   *histogram    // acquire latency
+	wall         time.Duration
+	cpu          time.Duration // CPU time of the server, or of a cluster's leader
+	followersCPU time.Duration // CPU of the other nodes together
+	pairs        int64         // acquire-release pairs; with contended keys, hand-overs to a waiter
+	latency      *histogram    // acquire latency
 
 	unfairness float64 // most grants of any connection divided by the fewest; only with contended keys
 }
@@ -29,8 +29,8 @@ type metric func(*trial) float64
 
 func rate(t *trial) float64        { return float64(t.pairs) / t.wall.Seconds() }
 func serverCPU(t *trial) float64   { return t.perPair(t.cpu) }
-func followerCPU(t *trial) float64 { return t.perPair(t.followers / 2) } // a cluster has two followers
-func totalCPU(t *trial) float64    { return t.perPair(t.cpu + t.followers) }
+func followerCPU(t *trial) float64 { return t.perPair(t.followersCPU / 2) } // a cluster has two followers
+func totalCPU(t *trial) float64    { return t.perPair(t.cpu + t.followersCPU) }
 func p50(t *trial) float64         { return quantile(t.latency, .5) }
 
 func (t *trial) perPair(d time.Duration) float64 { return micros(int64(d)) / float64(t.pairs) }
