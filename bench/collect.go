@@ -34,7 +34,7 @@ type collector struct {
 
 // partialInterval is the sum of the tallies received so far for one interval.
 type partialInterval struct {
-	tallies  int   // number of tallies
+	tallies  int
 	from, to int64 // ns since the run began
 	counts   [numKinds]int64
 	grants   *hdrhistogram.Histogram // grant latencies; nil if there were none

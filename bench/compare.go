@@ -27,6 +27,7 @@ type Row struct {
 	Verdict Verdict
 }
 
+// Ratio returns B/A.
 func (r *Row) Ratio() float64 { return r.B / r.A }
 
 // Verdict says how B compares with A.

@@ -34,7 +34,6 @@ const (
 )
 
 // Config describes a benchmark run. An attempt is one acquire, followed by a release if it is granted.
-// [Defaults] sets every required field except Addrs, and Duration or Ops.
 type Config struct {
 	Addrs  []string    // host:port; with several, the run finds and uses the leader
 	Secret []byte      // nil if the server requires none (§8)
@@ -73,7 +72,7 @@ type Config struct {
 	SetSize     int    // keys of each attempt, up to 16; 0 means 1. More than 1 needs V3
 }
 
-// Defaults returns the default Config.
+// Defaults returns a Config that lacks only Addrs, and Duration or Ops.
 func Defaults() Config {
 	return Config{
 		Connections: 16, Pipeline: 16, Threads: max(1, runtime.GOMAXPROCS(0)/2),

@@ -49,7 +49,7 @@ const (
 // connOf extracts the connection's ID from an owner.
 func connOf(owner uint64) int { return int(owner &^ ownerMark >> (slotBits + seqBits)) }
 
-// lastGrant is a connection's most recent grant of a key, kept for the FIFO check in checkOrder.
+// lastGrant is the grant of a connection's latest-sent acquire of a key, kept for the FIFO check in checkOrder.
 type lastGrant struct {
 	owner, token uint64
 	key          uint32
@@ -82,7 +82,7 @@ func newConn(w *worker, id uint32, l socketFD) (*conn, error) {
 		releases: newReleaseTable(cfg.Pipeline),
 		queued:   make([]uint16, 0, cfg.Pipeline),
 	}
-	// Check FIFO order only if several of these slots are likely to wait for one key.
+	// The extra FIFO check of checkOrder runs only if several slots are likely to wait for one key.
 	if cfg.Pipeline > 1 && cfg.Wait > 0 && (cfg.Dist != Uniform || cfg.Keys <= 16*cfg.Pipeline) {
 		c.lastGrants = make([]lastGrant, powerOfTwo(2*cfg.Pipeline))
 	}
@@ -118,7 +118,7 @@ func (c *conn) acquire(i uint16, due int64) {
 	w.inFlight++
 }
 
-// release queues the release of a slot's grant.
+// release queues the release of a slot's grant. due becomes slot.dueAt.
 func (c *conn) release(i uint16, due int64, key []byte) {
 	s := &c.slots[i]
 	s.dueAt, s.sentAt, s.state = due, 0, releasing
@@ -136,6 +136,7 @@ func (c *conn) queue(i uint16) {
 	c.Queue()
 }
 
+// Receive handles all complete replies in b.
 func (c *conn) Receive(b []byte) (used int) {
 	c.w.now = c.w.clock()
 	for more := true; more && !c.Closed(); {

@@ -72,7 +72,7 @@ func (c *conn) handleGranted(r *reply, now int64) {
 	g := &w.grants[len(w.grants)-1]
 	s.token, s.grantedAt = r.Token, now
 	s.leaseStart = w.verify.granted(g)
-	for _, key := range c.otherKeys(i) {
+	for _, key := range c.otherKeys(i) { // the rest of a key set; the floor is already checked
 		part := *g
 		part.key, part.floor = key, 0
 		s.leaseStart = max(s.leaseStart, w.verify.granted(&part))

@@ -189,6 +189,7 @@ func (r *Result) Violated() (n int64) {
 	return n
 }
 
+// Write writes the result as JSON.
 func (r *Result) Write(w io.Writer) error {
 	encoder := json.NewEncoder(w)
 	encoder.SetIndent("", " ")

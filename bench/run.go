@@ -32,7 +32,7 @@ type run struct {
 
 	mu           sync.Mutex
 	fatalErr     error // first failure of the generator itself
-	closedEarly  Ends  // connections that closed early
+	closedEarly  Ends
 	noSessionErr error // error of the first connection that closed before any reply
 }
 

@@ -82,7 +82,7 @@ func (c *conn) parse(b []byte, r *reply) (n int, err error) {
 	case codec.OpReleased, codec.OpReleaseSet:
 		r.Op, fits, ofRelease = codec.OpReleased, (frame.Op == codec.OpReleaseSet) == (c.sets != nil), true
 	case codec.OpMoved, codec.OpLeader:
-		r.Text = fmt.Append(nil, "slot ", frame.Slot) // the leader's slot, not a pipeline's
+		r.Text = fmt.Append(nil, "slot ", frame.Slot) // here, the leader's index in the address list
 	case codec.OpError:
 		r.Text = fmt.Append(nil, "code ", frame.Code)
 	}

@@ -36,7 +36,7 @@ const clockDrift = 1000
 // expiryTolerance is how late the server may expire a lease (§3.6).
 const expiryTolerance = int64(10 * time.Millisecond)
 
-// newVerifier returns a verifier for up to attempts acquires in flight.
+// newVerifier returns a verifier. attempts is the most acquires that can be in flight.
 func newVerifier(names *keyNames, numKeys int, wait, lease time.Duration, threads, attempts int, found *violations) *verifier {
 	v := &verifier{
 		names:      names,
@@ -131,7 +131,7 @@ func (v *verifier) checkGrant(g *grant, k *keyState) (leaseStart int64) {
 		return leaseStart
 	case g.token <= g.floor:
 		v.reportNotAboveFloor(g)
-	case connOf(k.owner) == connOf(g.owner) && g.owner < k.owner && !v.sets: // a later acquire came first
+	case connOf(k.owner) == connOf(g.owner) && g.owner < k.owner && !v.sets: // an acquire sent later was granted first
 		g.overtaken = true
 		v.reportOutOfOrder(g, k.owner, k.token)
 	}

@@ -41,7 +41,7 @@ type worker struct {
 
 	wait, lease uint8   // seconds
 	hold        int64   // time from a grant to its release
-	rate        float64 // attempts per second
+	rate        float64 // attempts per second, of all workers together
 
 	phase            phase
 	now              int64
@@ -53,7 +53,7 @@ type worker struct {
 	inFlight         int   // attempts in flight
 	measuredInFlight int64
 	openConns        int
-	tokenFloor       uint64 // greatest token known to have been received; later acquires must exceed it
+	tokenFloor       uint64 // greatest token known to have been received; later acquires must get greater ones
 	sched            schedule
 	idleSlots        queue.Queue[idleSlot]  // open-loop mode only
 	holds            queue.Queue[heldGrant] // grants that wait for their release, earliest first
@@ -262,8 +262,8 @@ func (w *worker) releaseHeld(h heldGrant) {
 	h.conn.release(h.slot, w.releaseDueAt(min(h.releaseAt, w.now)), w.keyText)
 }
 
-// releaseDueAt returns the time from which a release's latency counts: in open-loop mode at, when it should have
-// been sent, and otherwise 0, which stands for the actual send time.
+// releaseDueAt returns the time from which a release's latency counts. In open-loop mode that is at, when the
+// release should have been sent. Otherwise it is 0, which stands for the actual send time.
 func (w *worker) releaseDueAt(at int64) int64 {
 	if w.rate > 0 {
 		return at

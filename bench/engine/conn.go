@@ -60,6 +60,7 @@ func (c *Conn) Queue() {
 // Written reports whether the socket took all of Out.
 func (c *Conn) Written() bool { return c.written == len(c.Out) }
 
+// Closed reports whether the connection is closed.
 func (c *Conn) Closed() bool { return c.closed }
 
 // Close closes the connection. Its owner is not called any more.

@@ -178,7 +178,7 @@ func (f *attemptFlags) waitForKeys(ctx context.Context, p *process, cl *client.C
 				nested = true
 			}
 		}
-		if !nested {
+		if !nested { // --conflict-exit-code must not hide a wait for the caller's own lock
 			return nil, heldError{callFailed(cl, err)}
 		}
 	}
@@ -212,7 +212,7 @@ func (f *attemptFlags) acquireWithRetries(ctx context.Context, p *process, cl *c
 	defer f.reportWait(p, cl, keys, connectDeadline)()
 	for delay := minRetryDelay; ; delay = min(2*delay, maxRetryDelay) {
 		all := opts
-		// Keys are acquired one by one. Extend the first lease if the wait could use up half of it.
+		// Without --atomic, keys are acquired one by one. Extend their leases if the wait could use up half of one.
 		if len(keys) > 1 && !f.atomic && 2*f.Wait.Value > f.Lease.Value && serverExtends(ctx, cl, time.Until(deadline)/10) {
 			all = append(all, client.AutoExtend())
 		}

@@ -21,7 +21,7 @@ func (f *credentialFlags) AfterApply(ctx *kong.Context) error {
 	return nil
 }
 
-// secretSource returns the source of the secrets.
+// secretSource says where to read the secrets. With the flag --secret-file, it ignores AUTH_SECRET.
 func (f *credentialFlags) secretSource(environ []string) *credentials.Secrets {
 	secrets := &credentials.Secrets{ValueName: secretVariable, File: f.SecretFile, FileName: "AUTH_SECRET_FILE (--secret-file)"}
 	if !f.fileByFlag {
@@ -43,7 +43,7 @@ func (f *credentialFlags) loadSecrets(environ []string) (*auth.Secrets, error) {
 	return all, err
 }
 
-// containsSecret reports whether a line of text is a secret.
+// containsSecret reports whether any line of text is one of secrets.
 func containsSecret(text string, secrets *auth.Secrets) bool {
 	return slices.ContainsFunc(strings.Split(string(auth.DecodeText([]byte(text))), "\n"), func(line string) bool {
 		return secrets.AcceptsBearer(strings.Trim(line, " \t\r"))

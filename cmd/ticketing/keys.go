@@ -300,8 +300,8 @@ func modeName(m api.Mode, setSize int) string {
 	return "exclusive"
 }
 
-// holderName describes a client by its own name and its connection c (or nil), whose Name is the certificate's. A
-// named client is never called disconnected: it may hold its lock over another connection.
+// holderName describes a client by the name that it gave and by its connection c, which may be nil. c.Name comes
+// from its certificate. A named client is never called disconnected: it may hold its lock over another connection.
 func holderName(name string, c *api.Client) string {
 	switch {
 	case c == nil:

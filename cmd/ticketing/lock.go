@@ -73,8 +73,8 @@ func (c *lockCmd) Run(ctx context.Context, p *process) error {
 	if err != nil {
 		return settingFailed(err)
 	}
-	// A grant counts only if MinWorkBudget of its lease is left.
-	c.MinWorkBudget = max(c.MinWorkBudget, setting.Seconds(c.Lease.Value.Whole()/4)) // leave time to renew (client rules §8.4)
+	// A grant with less lease left than MinWorkBudget is released. A quarter leaves time to renew (client rules §8.4).
+	c.MinWorkBudget = max(c.MinWorkBudget, setting.Seconds(c.Lease.Value.Whole()/4))
 	for _, key := range c.Also {
 		if strings.Contains(key, ",") {
 			p.printError(fmt.Errorf("warning: --also=%q is one key with a comma in it; repeat --also for several keys", key))
@@ -183,7 +183,7 @@ func (c *lockCmd) resolveKeep() error {
 	return nil
 }
 
-// longestLease is the default lease. That is harmless, because lock releases the key as soon as CMD exits.
+// longestLease is the default lease: lock releases the key when CMD exits, and does not wait for the expiry.
 const longestLease = codec.MaxLease * time.Second
 
 // extendDelay is how long CMD runs before lock starts to extend the lease; most commands have exited by then.
@@ -244,7 +244,7 @@ func (c *lockCmd) options() []client.Option {
 	return opts
 }
 
-// job tells the guard how to run CMD, and which commands release the keys.
+// job tells the guard how to run CMD, and which commands release the keys if this process is killed.
 func (c *lockCmd) job(all client.Tickets, path string, argv, environ []string) guard.Job {
 	lease := c.Lease.Value.Whole()
 	job := guard.Job{Path: path, Argv: argv, KillMargin: min(lease/10, maxKillMargin), Grace: min(time.Duration(c.Grace), lease/4), Keep: c.Keep != 0}
@@ -321,7 +321,7 @@ func (c *lockCmd) commandEnviron(environ []string, key, token string) []string {
 			if !c.ownsSecretVariable {
 				all = append(all, entry)
 			}
-		case keyVariable, tokenVariable, outerVariable:
+		case keyVariable, tokenVariable, outerVariable: // set anew below
 		case "TICKETING_SLOTS", "TICKETING_KEEP", "TICKETING_WAIT", "TICKETING_LEASE", "TICKETING_MIN_WORK_BUDGET", "TICKETING_GRACE":
 		default:
 			all = append(all, entry)

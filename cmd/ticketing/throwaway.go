@@ -58,7 +58,7 @@ func runThrowaway(ctx context.Context, p *process, cfg *node.Config) error {
 	defer stop()
 	cfg.Stdout = io.Discard
 	cfg.Serving = func(addrs node.Addresses) {
-		_ = json.NewEncoder(p.stdout).Encode(addrs) // a caller that has gone has closed stdin too
+		_ = json.NewEncoder(p.stdout).Encode(addrs) // a caller that has exited has closed stdin too
 		go func() {
 			defer stop()
 			awaitEOF(p.stdin, cfg.Logger)

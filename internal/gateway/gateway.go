@@ -37,7 +37,7 @@ const (
 const (
 	maxHeaderBytes        = 8 << 10
 	maxBodyBytes          = 64 << 10
-	preallocatedBodyBytes = 512     // up to this size, the buffer is allocated in advance
+	preallocatedBodyBytes = 512     // a body up to this size gets its buffer before it arrives
 	smallBodyBytes        = 4 << 10 // enough for the largest key set
 	maxLargeBodies        = 64      // larger bodies that may be read at once; bounds the memory of slow senders
 
@@ -54,18 +54,19 @@ const (
 //go:embed openapi.json
 var openAPI []byte
 
+// Config configures a Gateway. Access holds the users that ACCESS_FILE defines.
 type Config struct {
 	Dial        func(context.Context) (net.Conn, error) // dials the leader, without TLS or secret; the connection closes on failover
-	Ready       func() bool
-	Unfit       func() string                  // returns why this node's settings keep it from serving, or ""; may be nil
-	Name        string                         // identifies the gateway's connection to operators
-	Secrets     *auth.Secrets                  // nil: no authentication
-	Access      *access.Policy                 // nil: no users; otherwise its secrets replace Secrets
-	Denied      func(user, key, client string) // counts and logs a denied request; required with Access
-	OldSecret   func(user, client string)      // called for each request with a secret that is being rotated out; may be nil
-	TLS         *tls.Config                    // nil: plain HTTP
-	Connections int                            // maximum open HTTP connections
-	Waiters     int                            // maximum waiting acquires; at most 7/8 of Connections, to leave room for others
+	Ready       func() bool                             // false while the node is draining, hung or without a quorum
+	Unfit       func() string                           // returns why this node's settings keep it from serving, or ""; may be nil
+	Name        string                                  // identifies the gateway's connection to operators
+	Secrets     *auth.Secrets                           // nil: no authentication
+	Access      *access.Policy                          // nil: no users; otherwise its secrets replace Secrets
+	Denied      func(user, key, client string)          // counts and logs a denied request; required with Access
+	OldSecret   func(user, client string)               // called for each request with a secret that is being rotated out; may be nil
+	TLS         *tls.Config                             // nil: plain HTTP
+	Connections int                                     // maximum open HTTP connections
+	Waiters     int                                     // maximum waiting acquires; New caps it at 7/8 of Connections, to leave room for other requests
 	Processors  *procs.Governor
 	Logger      *slog.Logger
 }
@@ -84,8 +85,8 @@ type Gateway struct {
 	extensionLocks   extensionLocks
 	waitingUsers     waitingUsers
 	waiters          atomic.Int64 // waiting acquires
-	largeBodies      atomic.Int64
-	dialFailed       atomic.Bool // the most recent dial failed
+	largeBodies      atomic.Int64 // bodies above smallBodyBytes being read; with users, pools counts them
+	dialFailed       atomic.Bool  // the most recent dial failed
 }
 
 // New returns a Gateway; Serve starts it.

@@ -14,7 +14,7 @@ type pools struct {
 	mu          sync.Mutex
 	waits       pool // connections of acquires that may wait; an eighth is left for others
 	others      pool // connections of all other requests
-	unbounded   pool // waiting acquires that no quota limits, so that they cannot use up MAX_TOTAL_WAITERS
+	unbounded   pool // waiting acquires that no quota limits; the pool leaves part of MAX_TOTAL_WAITERS to non-HTTP clients
 	largeBodies pool
 }
 

@@ -185,6 +185,7 @@ type extensionLock struct {
 	requests int           // reference count: extensions in flight or waiting
 }
 
+// enter waits until no other extension with this ID is in flight.
 func (x *extensionLocks) enter(id extensionID) (leave func(), err error) {
 	x.mu.Lock()
 	lock := x.byID[id]

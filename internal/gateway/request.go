@@ -25,7 +25,7 @@ type request struct {
 	keys                             []string
 	token                            uint64
 	waitSeconds, leaseSeconds, limit int  // limit: a semaphore's size
-	shared, mixLimits                bool // a read lock; holders' limits may differ
+	shared, mixLimits                bool // shared: a read lock; mixLimits: holders' limits may differ
 	name                             string
 }
 

@@ -15,7 +15,7 @@ import (
 // result is the body of a successful response.
 type result struct {
 	Token       uint64 `json:"token,string,omitempty"` // fencing token
-	ValidMillis int64  `json:"valid_ms,omitempty"`     // how long the lease lasts
+	ValidMillis int64  `json:"valid_ms,omitempty"`     // how long the lock is surely held, from the request's arrival
 }
 
 // problem is an error response in the format of RFC 9457 (problem details).
@@ -70,7 +70,7 @@ func problemOf(err error) *problem {
 	switch {
 	case errors.Is(err, client.ErrNotSent):
 		return notExecuted(err)
-	case !ok || call.Class == client.ClassIndeterminate || call.Retried: // an earlier copy may have succeeded
+	case !ok || call.Class == client.ClassIndeterminate || call.Retried: // Retried: a resent release, whose first copy may have succeeded
 		return indeterminate.because("the request may have been executed: %s", reasonOf(err, "no reply from the leader"))
 	case errors.Is(err, client.ErrHeld):
 		return timeout.because("timed out waiting for the lock%s", holderOf(err))

@@ -118,7 +118,7 @@ func (g *Guard) Run(job Job, leaseExpiry func() time.Time, caught chan os.Signal
 			reports <- report
 		}
 	}()
-	// The guard kills CMD KillMargin before the expiry. This alarm is the backstop, in case it does not report.
+	// The guard kills CMD KillMargin before the expiry. If it does not report, this later alarm kills both.
 	alarm.set(expiry - job.KillMargin/4)
 	poll := time.NewTicker(min(expiryPollInterval, job.KillMargin))
 	defer poll.Stop()

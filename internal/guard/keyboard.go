@@ -41,8 +41,8 @@ func (k *Keyboard) sawCtrlC() bool {
 // StopScript must be called just before the process exits, and does nothing unless Ctrl-C was typed. It sends
 // SIGINT to the process group if the terminal has not, and makes this process die of SIGINT.
 //
-// handled means that CMD did not exit because of SIGINT. If this process also leads its group, and thus is not
-// part of a script, it survives, which preserves CMD's exit code.
+// handled means that CMD did not exit because of SIGINT. If so, and this process leads its group and thus is not
+// part of a script, the process survives, which preserves CMD's exit code.
 func (k *Keyboard) StopScript(handled bool) {
 	if !k.witness.finish() && !k.groupMissedCtrlC {
 		return

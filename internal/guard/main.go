@@ -36,7 +36,8 @@ func IsMain() bool { return filepath.Base(os.Args[0]) == guardName }
 
 // Main is the entry point of the guard process. It receives a Job from ticketing lock, supervises CMD, and
 // sends back a Report. Normally ticketing lock then releases the keys and kills the guard. If ticketing lock
-// is killed instead, Main releases them by passing each command line of Job.Release to run.
+// is killed instead, Main releases them by passing each command line of Job.Release to run, unless CMD has
+// succeeded and Job.Keep is set.
 //
 // args has only the file descriptor of the socket to ticketing lock. The lock's key is left out so that
 // "pkill -f KEY" does not match the guard.
@@ -50,7 +51,7 @@ func Main(ctx context.Context, args []string, warn func(error), run func(context
 	}
 	unix.CloseOnExec(fd)
 	os.WriteFile("/proc/self/comm", []byte(guardName), 0)                          // killall matches this name
-	direct, _ := signals.Catch(slices.Concat(signals.Terminating, nonTerminating)) // not forwarded by the parent
+	direct, _ := signals.Catch(slices.Concat(signals.Terminating, nonTerminating)) // signals sent to the guard itself
 	signals.Catch([]syscall.Signal{syscall.SIGPIPE})                               // see lockCmd.Run in cmd/ticketing
 	conn, err := net.FileConn(os.NewFile(uintptr(fd), "ticketing lock"))
 	if err != nil {
@@ -77,7 +78,7 @@ func Main(ctx context.Context, args []string, warn func(error), run func(context
 		return err
 	}
 	out.Encode(report)                                             // fails if ticketing lock was killed, which closes updates
-	succeeded := report == Report{Interrupted: report.Interrupted} // all other fields are zero
+	succeeded := report == Report{Interrupted: report.Interrupted} // exit status 0, and the lease has not expired
 	if !awaitLockKilled(updates, job.Expiry) || succeeded && job.Keep {
 		return nil
 	}

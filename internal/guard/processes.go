@@ -15,8 +15,8 @@ import (
 	"syscall"
 )
 
-// processState holds fields of /proc/PID/stat; see proc_pid_stat(5). The guard, this process, runs a command under
-// a lock, and reads /proc to find and signal the command's descendants (doc.go).
+// processState holds fields of /proc/PID/stat; see proc_pid_stat(5). This package reads /proc to find and signal
+// the descendants of the command that runs under a lock (doc.go).
 type processState struct {
 	state                  byte // 'Z' or 'X' means that the process has exited
 	parent, group, session int

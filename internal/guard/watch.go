@@ -37,11 +37,11 @@ type watcher struct {
 	direct  <-chan os.Signal     // signals sent to the guard itself
 
 	state          watchState
-	nextStepAt     time.Duration // when step is due, in bootTime
+	nextStepAt     time.Duration // when step is due; all instants here are bootTime readings
 	killInterval   time.Duration // delay before the next SIGKILL in watchKilling
 	filter         signalFilter
 	exited         bool          // CMD has exited; its descendants may still run
-	lingerDeadline time.Duration // until when those descendants may linger (run on), in bootTime
+	lingerDeadline time.Duration // until when those descendants may linger (run on)
 	lingerSkipped  bool          // the descendants get no time to linger, because a signal killed CMD
 	sigterm        sigtermProgress
 	status         syscall.WaitStatus
@@ -62,7 +62,7 @@ type sigtermProgress uint8
 
 const (
 	sigtermNone  sigtermProgress = iota
-	sigtermHeld                  // the filter has not forwarded it yet
+	sigtermHeld                  // signalFilter has not forwarded it yet
 	sigtermGroup                 // forwarded to CMD's process group
 	sigtermAll                   // the guard received it too, so the sender signals every process
 )
@@ -149,7 +149,7 @@ func (w *watcher) wakeAt(at time.Duration) {
 	w.alarm.set(at)
 }
 
-// step advances the state at nextStepAt.
+// step advances the state when nextStepAt is reached.
 func (w *watcher) step() {
 	if w.state != watchRunning {
 		w.kill()
@@ -206,7 +206,7 @@ func (w *watcher) handleDeathBySIGTERM() {
 		w.lingerDeadline, w.lingerSkipped = bootTime(), true
 		w.setExpiry(w.job.Expiry)
 	default:
-		if w.sigterm == sigtermGroup {
+		if w.sigterm == sigtermGroup { // descendants outside CMD's group have not had it yet
 			signalDescendants(syscall.SIGTERM, nil, func(p processState) bool { return p.group != w.child.pid })
 		}
 		w.signalAll(syscall.SIGCONT)

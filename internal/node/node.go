@@ -36,7 +36,7 @@ type Config struct {
 	Cluster *cluster.Config
 	State   string // STATE_DIR of a single node; empty: nothing is persisted
 
-	History    bool   // record recent holds and timeouts
+	History    bool   // record notable holds and waits in memory
 	HistoryLog string // also log them to this file, or - for Stdout; empty: no log
 
 	AdminToken   auth.Secret // nil: none

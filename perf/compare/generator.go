@@ -45,7 +45,7 @@ type generator struct {
 	keyPool []key  // split evenly among the slots; if empty, each attempt makes a new key
 	keySeed uint64 // random seed of the contended keys
 
-	now       int64 // ns, read once after each read
+	now       int64 // ns; updated after each socket read
 	since     int64 // start of this trial, one short measurement; requests sent earlier have no meaningful latency
 	recording bool  // the warm-up is over
 	begun     bool

@@ -145,7 +145,7 @@ func (r *rig) queueHTTP(p *process, addr string, waiters int) error {
 }
 
 // occasionalRequest times one HTTP acquire near the end of each trial of binary-protocol load. besideWaiter is
-// the control: while another HTTP request waits for a key, the server keeps GOMAXPROCS raised.
+// the control: while another HTTP request waits for a key, the server keeps GOMAXPROCS raised for the gateway.
 func occasionalRequest(besideWaiter bool) contestant {
 	return func(r *rig) (load, error) {
 		p, addr, err := r.startGateway()

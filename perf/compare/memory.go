@@ -59,7 +59,7 @@ func bytesPerLock(o *options, s subject) (float64, error) {
 // bytesPerItem starts a server, calls add to create the given number of items, and returns the growth in RSS
 // per item.
 func bytesPerItem(o *options, s subject, items int, add func(*rig, *process) error) (each float64, err error) {
-	// The RSS must be stable this long: Ticketing frees a burst's memory after one idle second.
+	// The RSS must be stable this long: Ticketing returns a burst's memory to the OS after one idle second.
 	stableFor := time.Duration(o.size(1500, 200)) * time.Millisecond
 	err = o.withRig(func(r *rig) error {
 		p, err := s.start(r)

@@ -18,7 +18,7 @@ type trial struct {
 	wall         time.Duration
 	cpu          time.Duration // CPU time of the server, or of a cluster's leader
 	followersCPU time.Duration // CPU of the other nodes together
-	pairs        int64         // acquire-release pairs; with contended keys, hand-overs to a waiter
+	pairs        int64         // acquire-release pairs; with contended keys, grants that change the holder
 	latency      *histogram    // acquire latency
 
 	unfairness float64 // most grants of any connection divided by the fewest; only with contended keys
