@@ -52,7 +52,7 @@ func (g *Gateway) acquire(w http.ResponseWriter, r *http.Request, req *request) 
 	stopWatching := func() {}
 	if req.waitSeconds > 0 {
 		defer g.waiters.Add(-1)
-		if g.waiters.Add(1) > int64(g.cfg.Waiters) && !req.perUserLimits { // with users, admitConnection has applied the limit
+		if g.waiters.Add(1) > int64(g.cfg.Waiters) && !req.perUserLimits { // admitConnection has applied the per-user limit
 			return busy.because("%d HTTP requests are already waiting on this node", g.cfg.Waiters)
 		}
 		ctx, stopWatching = g.watchCaller(ctx, w, r)
