@@ -69,7 +69,7 @@ func (l *links) maybeBootstrap() {
 		l.logWaitReason("%s", n.noBootstrap)
 		return
 	}
-	first := max(n.cfg.FirstToken, 1) // the cluster's first fencing token
+	firstToken := max(n.cfg.FirstToken, 1) // the cluster's first fencing token
 	var members []state.Member
 	var missing, bootstrappers []string // node names; the first of bootstrappers acts
 	otherForces := false
@@ -106,7 +106,7 @@ func (l *links) maybeBootstrap() {
 			return
 		default:
 			members = append(members, state.Member{Name: p.Name, ID: info.ID, Peer: p.Addr, Client: info.Client})
-			first = max(first, info.FirstToken)
+			firstToken = max(firstToken, info.FirstToken)
 			otherForces = otherForces || info.ForceBootstrap
 			if info.ForceBootstrap || !n.cfg.Found {
 				bootstrappers = append(bootstrappers, p.Name)
@@ -126,7 +126,7 @@ func (l *links) maybeBootstrap() {
 	case bootstrappers[0] != n.cfg.Node:
 		return
 	}
-	start, err := genesis(state.Seed{Counter: first - 1}, members)
+	start, err := genesis(state.Seed{Counter: firstToken - 1}, members)
 	if err != nil {
 		n.stop(fmt.Errorf("CLUSTER_PEERS: %w", err))
 		return

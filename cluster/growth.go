@@ -9,8 +9,8 @@ const (
 
 	// Up to this many entries, and about this many bytes, stay in memory after a snapshot, so that a follower
 	// that was briefly down can catch up without a snapshot.
-	keptEntries = 5_000
-	keptBytes   = 32 << 20
+	maxRetainedEntries = 5_000
+	maxRetainedBytes   = 32 << 20
 
 	entryOverhead = 64 // approximate bytes per entry, excluding its data
 )
@@ -27,9 +27,9 @@ func (g *logGrowth) add(entries []*raftpb.Entry) {
 
 // entriesToKeep returns how many entries to retain after a snapshot. every is Config.SnapshotEvery.
 func (g *logGrowth) entriesToKeep(every uint64) uint64 {
-	kept := min(keptEntries, every)
-	if g.bytes > keptBytes {
-		kept = min(kept, g.entries*keptBytes/g.bytes) // assumes entries of average size
+	kept := min(maxRetainedEntries, every)
+	if g.bytes > maxRetainedBytes {
+		kept = min(kept, g.entries*maxRetainedBytes/g.bytes) // assumes entries of average size
 	}
 	return kept
 }

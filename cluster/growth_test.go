@@ -19,8 +19,8 @@ func TestWhatIsKeptIsBoundedByEntriesAndBytes(t *testing.T) {
 		g           logGrowth
 		every, want uint64
 	}{
-		{logGrowth{20_000, 1 << 20}, defaultSnapshotEvery, keptEntries},
-		{logGrowth{20_000, keptBytes}, defaultSnapshotEvery, keptEntries},
+		{logGrowth{20_000, 1 << 20}, defaultSnapshotEvery, maxRetainedEntries},
+		{logGrowth{20_000, maxRetainedBytes}, defaultSnapshotEvery, maxRetainedEntries},
 		{logGrowth{1000, 64 << 20}, defaultSnapshotEvery, 500},
 		{logGrowth{64, 64 << 20}, defaultSnapshotEvery, 32},
 		{logGrowth{10, 1000}, 10, 10},

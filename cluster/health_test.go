@@ -84,7 +84,7 @@ func TestStatusOfMembers(t *testing.T) {
 			t.Errorf("%+v, want %+v", s.Members[i], want)
 		}
 	}
-	if got := n.meter.leaders.Load(); got != 1 {
+	if got := n.meter.leaderChanges.Load(); got != 1 {
 		t.Errorf("%d leaders were seen, want 1", got)
 	}
 }

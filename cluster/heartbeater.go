@@ -114,12 +114,12 @@ func (w *writeMonitor) stalledRecently() bool {
 
 // write runs the disk operation f under the heartbeater's watch. f must not use the core or the peer connections.
 func (n *Node) write(f func() error) error {
-	n.writing.begin(time.Now())
+	n.diskWrites.begin(time.Now())
 	select {
-	case n.writing.begun <- struct{}{}:
+	case n.diskWrites.begun <- struct{}{}:
 	default:
 	}
-	defer func() { n.writing.end(time.Now()) }()
+	defer func() { n.diskWrites.end(time.Now()) }()
 	return f()
 }
 
@@ -128,8 +128,8 @@ func (n *Node) runHeartbeater() {
 	defer n.stopOnPanic()
 	for {
 		select {
-		case <-n.writing.begun:
-			for writing := true; writing; writing = n.writing.active() {
+		case <-n.diskWrites.begun:
+			for writing := true; writing; writing = n.diskWrites.active() {
 				select {
 				case <-time.After(heartbeatInterval):
 					n.maybeKeepAlive()
@@ -151,11 +151,11 @@ func (w *writeMonitor) active() bool {
 
 // leaderWriteTimeout returns how long a leader keeps sending heartbeats during the write in flight.
 func (n *Node) leaderWriteTimeout() time.Duration {
-	timeout := slowWriteFactor * min(slices.Max(n.meter.recentSyncs[:]), cmp.Or(n.writing.quorumTook, hungWriteTimeout))
+	timeout := slowWriteFactor * min(slices.Max(n.meter.recentSyncs[:]), cmp.Or(n.diskWrites.quorumTook, hungWriteTimeout))
 	peers := n.peers.Load()
 	for _, id := range n.view.Load().Voters {
 		if h := peers.of(id); id != n.id && h.Stalls && time.Since(h.answeredAt) < stallWindow {
-			return max(timeout, maxDiskLag-time.Duration(n.writing.lag.Load()))
+			return max(timeout, maxDiskLag-time.Duration(n.diskWrites.lag.Load()))
 		}
 	}
 	return timeout
@@ -163,13 +163,13 @@ func (n *Node) leaderWriteTimeout() time.Duration {
 
 // maybeKeepAlive sends and answers one round of heartbeats, if the write in flight is slow but has not timed out.
 func (n *Node) maybeKeepAlive() {
-	n.writing.mu.Lock()
-	defer n.writing.mu.Unlock()
-	if n.writing.began.IsZero() {
+	n.diskWrites.mu.Lock()
+	defer n.diskWrites.mu.Unlock()
+	if n.diskWrites.began.IsZero() {
 		return
 	}
-	n.writing.maybeNoteStall(time.Now())
-	took := time.Since(n.writing.began)
+	n.diskWrites.maybeNoteStall(time.Now())
+	took := time.Since(n.diskWrites.began)
 	if took < heartbeatInterval/2 || took > hungWriteTimeout || n.core.Role() != core.Follower && took > n.leaderWriteTimeout() {
 		return
 	}
@@ -177,8 +177,8 @@ func (n *Node) maybeKeepAlive() {
 		n.mesh.Add(w)
 	}
 	n.mesh.Drain()
-	if n.writing.quorumTook == 0 && n.core.Outrun(n.received) { // a quorum has finished this write
-		n.writing.quorumTook = took
+	if n.diskWrites.quorumTook == 0 && n.core.Outrun(n.received) { // a quorum has finished this write
+		n.diskWrites.quorumTook = took
 	}
 	out := n.core.KeepAlive()
 	n.received = slices.DeleteFunc(n.received, func(m *raftpb.Message) bool {

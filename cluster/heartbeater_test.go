@@ -14,13 +14,13 @@ func TestLeaderWriteTimeout(t *testing.T) {
 	n.meter.recordSync(stall)
 	now := time.Now()
 	write := func(took, others time.Duration) {
-		n.writing.begin(now)
-		n.writing.quorumTook, now = others, now.Add(took)
-		n.writing.end(now)
+		n.diskWrites.begin(now)
+		n.diskWrites.quorumTook, now = others, now.Add(took)
+		n.diskWrites.end(now)
 	}
 	want := func(when string, timeout time.Duration) {
 		t.Helper()
-		n.writing.quorumTook = fast
+		n.diskWrites.quorumTook = fast
 		if got := n.leaderWriteTimeout(); got != timeout {
 			t.Errorf("%s: %v, want %v", when, got, timeout)
 		}
@@ -54,11 +54,11 @@ func TestHelloTellsOfAStallForAWhile(t *testing.T) {
 	if n.maybeKeepAlive(); n.hello().Stalls {
 		t.Error("without a write")
 	}
-	n.writing.begin(time.Now().Add(-minStall))
+	n.diskWrites.begin(time.Now().Add(-minStall))
 	if n.maybeKeepAlive(); !n.hello().Stalls {
 		t.Error("not during the stall")
 	}
-	n.writing.lastStall.Store(new(time.Now().Add(-stallWindow)))
+	n.diskWrites.lastStall.Store(new(time.Now().Add(-stallWindow)))
 	if n.hello().Stalls {
 		t.Error("long after it")
 	}

@@ -98,8 +98,8 @@ func (n *Node) hello() hello {
 		CheckingDisk: n.checkingDisk.Load(), Term: n.startPosition.Term, SupportsPeerConn: true, Sync: time.Duration(n.meter.medianSync.Load()), Disk: *n.space.Load(),
 		FirstToken: n.cfg.FirstToken, Format: ownFormat, Slot: new(n.Slot()), Settings: n.settings(), Started: n.started.UnixNano(),
 		SlotChosen: n.configuredSlot() == NoSlot, Supersedes: n.peers.Load().supersedes, NoBootstrap: n.noBootstrap,
-		SecretShare: secrets.Share(), secrets: secrets, ReloadError: n.reloadError(), Stalls: n.writing.stalledRecently(),
-		Stalled: new(n.writing.history().total(time.Now())),
+		SecretShare: secrets.Share(), secrets: secrets, ReloadError: n.reloadError(), Stalls: n.diskWrites.stalledRecently(),
+		Stalled: new(n.diskWrites.history().total(time.Now())),
 	}
 }
 

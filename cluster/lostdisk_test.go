@@ -293,7 +293,7 @@ func TestLaggingLeaderHandsOver(t *testing.T) {
 	var log bytes.Buffer
 	n.log = slog.New(slog.NewTextHandler(&log, nil))
 	for _, lag := range []time.Duration{maxDiskLag - 1, maxDiskLag} {
-		n.writing.lag.Store(int64(lag))
+		n.diskWrites.lag.Store(int64(lag))
 		n.links.maybeTransferForSlowDisk()
 		for n.links.transferring.Load() {
 			time.Sleep(time.Millisecond)

@@ -11,7 +11,7 @@ import (
 // meter holds the node's metrics that the Raft core does not count. Any goroutine may read its atomic fields.
 type meter struct {
 	commit, applied   atomic.Uint64 // log indexes
-	leaders           atomic.Uint64 // leader changes seen
+	leaderChanges     atomic.Uint64 // leader changes seen
 	snapshots         atomic.Uint64 // local snapshots written
 	snapshotsReceived atomic.Uint64 // snapshots installed from a leader
 
@@ -19,14 +19,14 @@ type meter struct {
 	syncCount   int
 	medianSync  atomic.Int64 // median of recentSyncs in ns; 0 until the ring is full
 
-	fsync [histogram.Buckets]atomic.Uint64 // histogram of sync durations
-	nanos atomic.Uint64                    // sum of all sync durations
+	fsync     [histogram.Buckets]atomic.Uint64 // histogram of sync durations
+	syncNanos atomic.Uint64                    // sum of all sync durations
 }
 
 // recordSync records the duration of one synced WAL write.
 func (m *meter) recordSync(took time.Duration) {
 	m.fsync[histogram.Bucket(int64(took))].Add(1)
-	m.nanos.Add(uint64(took))
+	m.syncNanos.Add(uint64(took))
 	m.recentSyncs[m.syncCount%len(m.recentSyncs)] = took
 	if m.syncCount++; m.syncCount >= len(m.recentSyncs) {
 		sorted := m.recentSyncs
@@ -39,6 +39,6 @@ func (m *meter) histogram() (h histogram.Durations) {
 	for i := range m.fsync {
 		h.Buckets[i] = m.fsync[i].Load()
 	}
-	h.SumNanos = m.nanos.Load()
+	h.SumNanos = m.syncNanos.Load()
 	return h
 }

@@ -43,7 +43,7 @@ type Node struct {
 	meter         meter                                // metrics
 	traits        traits                               // how the members' settings differ
 	secrets       atomic.Pointer[credentials.Comparer] // nil if clients need no secret
-	writing       writeMonitor                         // detects disk stalls
+	diskWrites    writeMonitor                         // detects disk stalls
 	latestConns   sync.Map                             // peer ID -> its newest *transport.PeerConn
 
 	lastCounts   atomic.Pointer[replica.Counts] // counters of the last Status that the core answered, or nil
@@ -91,7 +91,7 @@ func Open(cfg Config) (*Node, error) {
 		return nil, err
 	}
 	n := &Node{cfg: cfg, started: time.Now(), log: cfg.Logger, stopped: make(chan struct{}), notesChanged: make(chan struct{}, 1)}
-	n.writing.begun = make(chan struct{}, 1)
+	n.diskWrites.begun = make(chan struct{}, 1)
 	n.space.Store(&diskSpace{})
 	var err error
 	if n.mesh, err = transport.NewMesh(n.hooks(), n.log); err != nil {
@@ -272,6 +272,6 @@ func (n *Node) handleReady() error {
 		return err
 	}
 	n.mesh.Send(n.core.Persisted())
-	n.publishIf(changed)
+	n.refreshView(changed)
 	return n.maybeSnapshot()
 }

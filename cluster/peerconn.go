@@ -34,7 +34,7 @@ func (n *Node) handlePeerConn(w http.ResponseWriter, r *http.Request) {
 	if conn == nil {
 		return
 	}
-	if err := n.adoptNetConn(from, conn); err != nil {
+	if err := n.addNetConn(from, conn); err != nil {
 		n.log.Debug("peer connection rejected", "from", from, "error", err)
 	}
 }
@@ -65,17 +65,17 @@ func (n *Node) acceptUpgrade(w http.ResponseWriter, r *http.Request) (uint64, ne
 	return from, conn
 }
 
-func (n *Node) adoptNetConn(to uint64, conn net.Conn) error {
+func (n *Node) addNetConn(to uint64, conn net.Conn) error {
 	w, err := transport.NewPeerConn(to, conn)
 	if err != nil {
 		return err
 	}
-	n.adopt(w)
+	n.addPeerConn(w)
 	return nil
 }
 
-// adopt records a new peer connection, and hands it to the Raft goroutine.
-func (n *Node) adopt(w *transport.PeerConn) {
+// addPeerConn records a new peer connection, and hands it to the Raft goroutine.
+func (n *Node) addPeerConn(w *transport.PeerConn) {
 	n.latestConns.Store(w.To, w)
 	n.inbox.addConn(w)
 }
@@ -199,8 +199,8 @@ func (n *Node) hooks() transport.Hooks {
 func (n *Node) peerConnClosed(to uint64) {
 	n.core.Disconnected(to)
 	n.maybeCheckLeader(to)
-	n.reportLost(to, false)  // messages in flight may be lost
-	n.links.membersChanged() // triggers a redial at once
+	n.reportLost(to, false) // messages in flight may be lost
+	n.links.wakeRun()       // triggers a redial at once
 }
 
 // mayDelay reports whether entries for a follower may be batched: commits do not wait for that follower

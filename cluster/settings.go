@@ -18,10 +18,10 @@ import (
 // and slots (indexes in a client's address list). Differences are logged and shown in the status. A voter whose
 // settings are weaker than the majority's is "unfit": it votes, but must not serve clients.
 type traits struct {
-	mu         sync.Mutex // also serializes updates of the peerTable
-	unfit      []uint64   // the unfit voters, as last given to the core
-	logged     []string   // the setting mismatches last logged
-	duplicates []string   // the duplicate slots last logged
+	mu               sync.Mutex // also serializes updates of the peerTable
+	unfit            []uint64   // the unfit voters, as last given to the core
+	loggedMismatches []string   // the setting mismatches last logged
+	duplicates       []string   // the duplicate slots last logged
 
 	access   atomic.Value // string: see CompareAccess
 	reload   atomic.Value // string: see ReportReload
@@ -81,8 +81,8 @@ func (n *Node) applyTraits(peers *peerTable, v *view) {
 		t.unfit = unfit
 		n.inbox.call(func(c *core.Core) { c.SetUnfit(unfit) })
 	}
-	if now := n.mismatches(peers, v); !slices.Equal(now, t.logged) {
-		if t.logged = now; len(now) > 0 {
+	if now := n.mismatches(peers, v); !slices.Equal(now, t.loggedMismatches) {
+		if t.loggedMismatches = now; len(now) > 0 {
 			n.log.Warn("settings differ between members", "mismatch", strings.Join(now, "; "))
 		} else {
 			n.log.Info("settings no longer differ between members")
@@ -100,7 +100,7 @@ func (t *peerTable) whyUnfit(v *view, id uint64) string {
 	if own == nil {
 		return ""
 	}
-	var unknown, auth, withAccess, longer int
+	var unknown, auth, withAccess, longerMaxHold int
 	replaceable := false
 	for _, voter := range v.Voters {
 		other := t.of(voter)
@@ -116,7 +116,7 @@ func (t *peerTable) whyUnfit(v *view, id uint64) string {
 			withAccess++
 		}
 		if other.Settings.MaxHoldSeconds > own.MaxHoldSeconds {
-			longer++
+			longerMaxHold++
 			// A short MAX_HOLD counts only while a reachable voter, no weaker in the other two settings, could lead.
 			replaceable = replaceable || time.Since(other.traitsAt) < unreachableAfter && (other.Settings.Auth || !own.Auth) &&
 				(other.Settings.Access != "" || own.Access == "")
@@ -127,7 +127,7 @@ func (t *peerTable) whyUnfit(v *view, id uint64) string {
 		return "it has no AUTH_SECRET, and the majority requires one"
 	case own.Access == "" && withAccess > 0 && withAccess+unknown > half:
 		return "it has no ACCESS_FILE, or is too old for it, and the majority has one"
-	case replaceable && longer+unknown > half:
+	case replaceable && longerMaxHold+unknown > half:
 		return shortMaxHold
 	}
 	return ""

@@ -68,14 +68,14 @@ func (l *links) maybeTransferForSlowDisk() {
 		l.slowChecks = 0
 		return
 	}
-	stalls, own, candidates := n.writing.history(), time.Duration(n.meter.medianSync.Load()), l.candidates(v)
+	stalls, own, candidates := n.diskWrites.history(), time.Duration(n.meter.medianSync.Load()), l.candidates(v)
 	now := time.Now()
 	if best := steadierDisk(now, stalls, own, candidates); best != nil {
 		n.log.Warn("slow disk: transferring leadership", "stalled", stalls.total(now), "node", best.Node, "its_stalled", best.stalledAtMost())
 		l.startTransfer(best.Node)
 		return
 	}
-	if lag := time.Duration(n.writing.lag.Load()); lag >= maxDiskLag {
+	if lag := time.Duration(n.diskWrites.lag.Load()); lag >= maxDiskLag {
 		n.log.Warn("slow disk: transferring leadership", "lag", lag)
 		l.startTransfer("")
 		return

@@ -43,7 +43,7 @@ func (n *Node) Status() replica.Status {
 	n.describeTraits(&s)
 	s.NotReady, s.QuorumLost, s.CertificateExpires = n.whyNotReady(), n.quorumLost(), n.cfg.certificatesExpire()
 	s.Cluster, s.Node = n.cfg.Cluster, n.cfg.Node
-	s.Counts.Leaders, s.Counts.Snapshots, s.Fsync = n.meter.leaders.Load(), n.meter.snapshots.Load(), n.meter.histogram()
+	s.Counts.Leaders, s.Counts.Snapshots, s.Fsync = n.meter.leaderChanges.Load(), n.meter.snapshots.Load(), n.meter.histogram()
 	return s
 }
 
@@ -66,22 +66,22 @@ func (n *Node) coreStatus(c *core.Core) replica.Status {
 	if until, ok := m.Pause(); ok {
 		s.Keys, s.PauseSeconds = s.Keys-1, max(0, until-c.Clock()).Seconds() // the pause in grants after a recovery is stored as a held key
 	}
-	at := map[uint64]*replica.Member{}
+	byID := map[uint64]*replica.Member{}
 	members := m.Members()
 	s.Members = make([]replica.Member, len(members))
 	for i, member := range members {
 		s.Members[i] = replica.Member{Name: member.Name, Peer: member.Peer, Client: member.Client}
 		if member.ID != 0 {
 			s.Members[i].ID = hex(member.ID)
-			at[member.ID] = &s.Members[i]
+			byID[member.ID] = &s.Members[i]
 		}
 	}
 	for _, id := range c.Conf().GetVoters() {
-		if member := at[id]; member != nil {
+		if member := byID[id]; member != nil {
 			member.Voter = true
 		}
 	}
-	own := at[n.id]
+	own := byID[n.id]
 	switch {
 	case c.Role() != core.Follower:
 		s.Role = "leader"
@@ -92,7 +92,7 @@ func (n *Node) coreStatus(c *core.Core) replica.Status {
 		s.Role = "learner"
 	}
 	for p := range c.Others() {
-		if member := at[p.ID]; member != nil {
+		if member := byID[p.ID]; member != nil {
 			member.Active, member.Match = new(p.Active), new(p.Match)
 		}
 	}

@@ -40,8 +40,8 @@ func union(lists ...[]uint64) []uint64 {
 // stopIfSuperseded stops the node permanently if h comes from a cluster that supersedes its own. Any member's
 // ID in h.Supersedes proves that, since this node may have joined after the recovered data was written.
 func (n *Node) stopIfSuperseded(h *hello) {
-	v, own := n.view.Load(), n.peers.Load().supersedes // own: the IDs that this cluster supersedes
-	ours := func(id uint64) bool { return (id == n.id || v.isMember(id)) && !slices.Contains(own, id) }
+	v, superseded := n.view.Load(), n.peers.Load().supersedes
+	ours := func(id uint64) bool { return (id == n.id || v.isMember(id)) && !slices.Contains(superseded, id) }
 	if h.Cluster == n.cfg.Cluster && !v.isMember(h.ID) && slices.ContainsFunc(h.Supersedes, ours) {
 		n.updatePeers(func(t *peerTable) { t.supersededBy = fmt.Sprintf("%s at %s", h.Node, h.Peer) })
 		n.stop(errSuperseded(n.cfg.Dir, n.peers.Load().supersededBy))

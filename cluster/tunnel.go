@@ -95,9 +95,9 @@ func closeWrite(c net.Conn) error {
 	return c.Close()
 }
 
-// admitsAnyone reports whether a member's gateway needs no secret, and so would let callers bypass this node's
+// bypassesAccessFile reports whether a member's gateway needs no secret, and so would let callers bypass this node's
 // ACCESS_FILE. Versions that ignore that file do so.
-func (n *Node) admitsAnyone(member uint64) bool {
+func (n *Node) bypassesAccessFile(member uint64) bool {
 	theirs := n.peers.Load().of(member).Settings
 	return n.cfg.Auth && n.settings().Access != "" && (theirs == nil || !theirs.Auth)
 }
@@ -109,7 +109,7 @@ func (n *Node) handleTunnel(w http.ResponseWriter, r *http.Request) {
 		http.Error(w, "no tunnel is available", http.StatusServiceUnavailable)
 		return
 	}
-	if from, _ := strconv.ParseUint(r.Header.Get("Ticketing-From"), 16, 64); n.admitsAnyone(from) {
+	if from, _ := strconv.ParseUint(r.Header.Get("Ticketing-From"), 16, 64); n.bypassesAccessFile(from) {
 		http.Error(w, "the leader has users, and this member needs no secret", http.StatusForbidden)
 		return
 	}

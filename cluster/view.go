@@ -42,8 +42,8 @@ func (v *view) named(name string) (state.Member, bool) {
 	return v.Members[i], true
 }
 
-// publishIf updates the index metrics, and publishes a new view if changed is set or the current one is out of date.
-func (n *Node) publishIf(changed bool) {
+// refreshView updates the index metrics, and publishes a new view if changed is set or the current one is out of date.
+func (n *Node) refreshView(changed bool) {
 	n.meter.commit.Store(n.core.Commit())
 	n.meter.applied.Store(n.core.Machine().Index())
 	lead := n.core.Leader()
@@ -73,11 +73,11 @@ func (n *Node) publish() {
 	n.view.Store(v)
 	before, _ := old.member(old.Lead)
 	if leader, ok := v.member(v.Lead); ok && leader.ID != before.ID {
-		n.meter.leaders.Add(1)
+		n.meter.leaderChanges.Add(1)
 		n.log.Info("leader elected", "leader", leader.Name, "term", v.Term)
 	}
 	n.refreshTraits()
-	n.links.membersChanged()
+	n.links.wakeRun()
 	if _, was := old.member(n.id); was {
 		if _, is := v.member(n.id); !is {
 			n.stop(errRemoved)

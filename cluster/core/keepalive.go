@@ -35,7 +35,7 @@ func (c *Core) KeepAlive() (out []*raftpb.Message) {
 	for p := range c.Others() {
 		out = append(out, c.message(raftpb.MsgHeartbeat, p.ID))
 	}
-	for _, m := range c.rd.Messages {
+	for _, m := range c.raftReady.Messages {
 		if m.GetType() == raftpb.MsgVoteResp && !m.GetReject() && m.GetTerm() == c.term {
 			out = append(out, c.message(raftpb.MsgHeartbeatResp, m.GetTo()))
 		}
@@ -46,10 +46,10 @@ func (c *Core) KeepAlive() (out []*raftpb.Message) {
 // Outrun reports whether a quorum of followers has already written the entries that this leader is still
 // writing. received holds the messages that have not been passed to Step yet.
 func (c *Core) Outrun(received []*raftpb.Message) bool {
-	if len(c.rd.Entries) == 0 {
+	if len(c.raftReady.Entries) == 0 {
 		return false
 	}
-	last, done := c.rd.Entries[len(c.rd.Entries)-1].GetIndex(), 0
+	last, done := c.raftReady.Entries[len(c.raftReady.Entries)-1].GetIndex(), 0
 	for _, id := range c.conf.GetVoters() {
 		if slices.ContainsFunc(received, func(m *raftpb.Message) bool {
 			return m.GetFrom() == id && m.GetType() == raftpb.MsgAppResp && m.GetTerm() == c.term && !m.GetReject() && m.GetIndex() >= last

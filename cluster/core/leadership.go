@@ -15,13 +15,13 @@ import (
 // changeRole updates the role from Raft's state and the applied log, and queues the resulting notices for the
 // server. The package comment has the state diagram.
 func (c *Core) changeRole() {
-	if s := c.rd.SoftState; s != nil {
-		c.isLeader, c.lead = s.RaftState == raft.StateLeader, s.Lead
-		if c.lead != 0 && c.lead != c.lostLeader {
+	if s := c.raftReady.SoftState; s != nil {
+		c.isLeader, c.leaderID = s.RaftState == raft.StateLeader, s.Lead
+		if c.leaderID != 0 && c.leaderID != c.lostLeader {
 			c.lostLeader = 0 // a new leader is known
 		}
 	}
-	if h := c.rd.HardState; !raft.IsEmptyHardState(h) {
+	if h := c.raftReady.HardState; !raft.IsEmptyHardState(h) {
 		c.term = h.GetTerm()
 	}
 	if c.role != Follower && (!c.isLeader || c.term != c.leadTerm) {
@@ -66,7 +66,7 @@ func (c *Core) depose() {
 	c.transfer = transfer{}
 	c.counts.Dropped += uint64(c.turns.reset())
 	client := c.otherLeader()
-	if c.lead == 0 && pending.started {
+	if c.leaderID == 0 && pending.started {
 		// The transfer's target will almost certainly lead in a moment. Redirect clients to it now, instead
 		// of telling them that there is no leader.
 		next, _ := c.machine.Member(pending.to)
@@ -85,22 +85,22 @@ func (c *Core) announceLeader() {
 
 // otherLeader returns the client address of the leader; "" if none is known, or if it is this node.
 func (c *Core) otherLeader() string {
-	if c.lead == c.id {
+	if c.leaderID == c.id {
 		return ""
 	}
-	m, _ := c.machine.Member(c.lead)
+	m, _ := c.machine.Member(c.leaderID)
 	return m.Client
 }
 
 // Redirect returns the ID of the other node that clients are sent to; 0 if there is none.
 func (c *Core) Redirect() uint64 {
 	switch {
-	case c.lead == c.id:
+	case c.leaderID == c.id:
 		return 0
-	case c.lead == 0 && c.presumedTicks > 0:
+	case c.leaderID == 0 && c.presumedTicks > 0:
 		return c.presumedLeader
 	}
-	return c.lead
+	return c.leaderID
 }
 
 // tickPresumed stops redirecting clients to a transfer's target (see depose) if there is still no leader after
@@ -109,7 +109,7 @@ func (c *Core) tickPresumed() {
 	if c.presumedTicks == 0 {
 		return
 	}
-	if c.presumedTicks--; c.presumedTicks == 0 && c.lead == 0 {
+	if c.presumedTicks--; c.presumedTicks == 0 && c.leaderID == 0 {
 		c.notice(Notice{Kind: NoticeFollow})
 	}
 }

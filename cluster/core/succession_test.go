@@ -26,7 +26,7 @@ func TestLostLeaderIsReplacedAtOnce(t *testing.T) {
 				}
 			}
 			w.tick(silence - 1)
-			if w.nodes[next].Role() != Follower || w.nodes[next].lead != lost {
+			if w.nodes[next].Role() != Follower || w.nodes[next].leaderID != lost {
 				t.Fatal("a leader that was heard lately is replaced")
 			}
 			w.tick(1)

@@ -12,15 +12,15 @@ import (
 // holds indexes a Machine's granted locks. A hold is exclusive, on one key or on a set of keys, or it is one
 // of the shared holds of a semaphore or read lock.
 type holds struct {
-	keys    map[string]*hold            // exclusive holds, by their first key
-	setKeys map[string]struct{}         // the keys of sets other than the first
-	shared  map[string]map[uint64]*hold // shared holds by key and token; no inner map is empty
-	count   int                         // keys of exclusive holds, plus shared holds
-	hash    uint64                      // XOR of the hash of each hold
+	exclusive map[string]*hold            // exclusive holds, by their first key
+	setKeys   map[string]struct{}         // the keys of sets other than the first
+	shared    map[string]map[uint64]*hold // shared holds by key and token; no inner map is empty
+	count     int                         // keys of exclusive holds, plus shared holds
+	hash      uint64                      // XOR of the hash of each hold
 }
 
 func newHolds() holds {
-	return holds{keys: map[string]*hold{}, setKeys: map[string]struct{}{}, shared: map[string]map[uint64]*hold{}}
+	return holds{exclusive: map[string]*hold{}, setKeys: map[string]struct{}{}, shared: map[string]map[uint64]*hold{}}
 }
 
 // Held is a hold on a key or a key set.
@@ -49,7 +49,7 @@ func cutKey(set string) (key, rest string, more bool) {
 // find looks a hold up by its first key and its token. If another token holds the key exclusively, it returns
 // that hold and false.
 func (s *holds) find(key []byte, token uint64) (*hold, bool) {
-	if h, ok := s.keys[string(key)]; ok {
+	if h, ok := s.exclusive[string(key)]; ok {
 		return h, h.Token == token
 	}
 	h, ok := s.shared[string(key)][token]
@@ -62,10 +62,10 @@ func (s *holds) check(h *hold, mix bool) error {
 	count := s.count
 	for key, rest, more := "", h.Key, true; more; count++ {
 		key, rest, more = cutKey(rest)
-		if _, ok := s.keys[key]; ok {
-			return misfit("grant of key %q to token %d, held by %d", key, h.Token, s.keys[key].Token)
+		if _, ok := s.exclusive[key]; ok {
+			return misfit("grant of key %q to token %d, held by %d", key, h.Token, s.exclusive[key].Token)
 		}
-		if s.count == len(s.keys) { // there are no sets and no shared holds
+		if s.count == len(s.exclusive) { // there are no sets and no shared holds
 			continue
 		}
 		if _, ok := s.setKeys[key]; ok {
@@ -102,7 +102,7 @@ func (s *holds) add(h *hold) {
 		return
 	}
 	key, rest, more := cutKey(h.Key)
-	for s.keys[key] = h; more; s.count++ {
+	for s.exclusive[key] = h; more; s.count++ {
 		key, rest, more = cutKey(rest)
 		s.setKeys[key] = struct{}{}
 	}
@@ -118,7 +118,7 @@ func (s *holds) remove(h *hold) {
 		return
 	}
 	key, rest, more := cutKey(h.Key)
-	for delete(s.keys, key); more; s.count-- {
+	for delete(s.exclusive, key); more; s.count-- {
 		key, rest, more = cutKey(rest)
 		delete(s.setKeys, key)
 	}
@@ -127,7 +127,7 @@ func (s *holds) remove(h *hold) {
 // all yields each hold once, in no order.
 func (s *holds) all() iter.Seq[Held] {
 	return func(yield func(Held) bool) {
-		for _, h := range s.keys {
+		for _, h := range s.exclusive {
 			if !yield(h.Held) {
 				return
 			}

@@ -78,7 +78,7 @@ func (m *Machine) loadKeys(r *reader) error {
 	if count > MaxKeys {
 		return corrupt("%d keys, the limit is %d", count, MaxKeys)
 	}
-	m.holds.keys = make(map[string]*hold, count)
+	m.holds.exclusive = make(map[string]*hold, count)
 	var last Held
 	for range count {
 		h, ok := m.readHold(r)

@@ -69,7 +69,7 @@ func (m *Machine) Len() int { return m.holds.count }
 
 // Get returns the token and the total lease of the exclusive hold whose only or first key is key.
 func (m *Machine) Get(key []byte) (token uint64, lease time.Duration, ok bool) {
-	h, ok := m.holds.keys[string(key)]
+	h, ok := m.holds.exclusive[string(key)]
 	if !ok {
 		return 0, 0, false
 	}

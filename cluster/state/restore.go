@@ -27,7 +27,7 @@ func EncodeResume(dst []byte, clock time.Duration) []byte {
 
 // Pause returns the cluster time until which no key may be granted. ok is false if there is no pause.
 func (m *Machine) Pause() (until time.Duration, ok bool) {
-	h, ok := m.holds.keys[PauseKey]
+	h, ok := m.holds.exclusive[PauseKey]
 	if !ok {
 		return 0, false
 	}
@@ -35,7 +35,7 @@ func (m *Machine) Pause() (until time.Duration, ok bool) {
 }
 
 func (m *Machine) resume() {
-	if h, ok := m.holds.keys[PauseKey]; ok {
+	if h, ok := m.holds.exclusive[PauseKey]; ok {
 		m.holds.remove(h)
 	}
 }

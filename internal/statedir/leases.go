@@ -131,7 +131,7 @@ func (b *database) commit(s *leaseTable, changed []leaseID, now time.Duration) e
 
 // put writes the current state of the given leases in one transaction, and deletes those that s lacks. fill is
 // the fraction to which pages are filled.
-func (b *database) put(s *leaseTable, ids []leaseID, now time.Duration, fill float64) error {
+func (b *database) put(s *leaseTable, ids []leaseID, now time.Duration, fillPercent float64) error {
 	tx, err := b.db.Begin(true) // not DB.Update, which after a panic would walk all pages on a goroutine of its own
 	if err != nil {
 		return err
@@ -145,7 +145,7 @@ func (b *database) put(s *leaseTable, ids []leaseID, now time.Duration, fill flo
 	if err != nil {
 		return err
 	}
-	leases.FillPercent = fill
+	leases.FillPercent = fillPercent
 	clock := binary.BigEndian.AppendUint64(nil, uint64(now))
 	err = errors.Join(mark.SetSequence(uint64(tx.ID())), leases.Put([]byte(clockKey), clock),
 		leases.SetSequence(s.sum+hashPair([]byte(clockKey), clock)))

@@ -36,9 +36,9 @@ func init() { wal.SegmentSizeBytes = walSegment }
 // it; only SaveLocalSnapshot may run concurrently. After an error it must not be used again, because only a
 // restart can tell what is on disk.
 type Disk struct {
-	dir string
-	lg  *zap.Logger
-	log *slog.Logger
+	dir     string
+	etcdLog *zap.Logger
+	log     *slog.Logger
 
 	wal   *wal.WAL
 	snaps *snap.Snapshotter
@@ -93,14 +93,14 @@ func HasSnapshots(dir string) bool {
 
 // Create creates an empty WAL in dir, which must have none.
 func Create(dir string, metadata []byte, log *slog.Logger) (*Disk, error) {
-	d := &Disk{dir: dir, log: log, lg: newZap(log)}
-	d.snaps = snap.New(d.lg, d.snapDir())
+	d := &Disk{dir: dir, log: log, etcdLog: newZap(log)}
+	d.snaps = snap.New(d.etcdLog, d.snapDir())
 	if HasSnapshots(dir) {
 		return nil, d.Fault("find the log", fmt.Errorf("there are snapshots and no log: %w", fs.ErrNotExist))
 	}
 	err := makeDirs(d.snapDir())
 	if err == nil {
-		d.wal, err = wal.Create(d.lg, d.walDir(), metadata)
+		d.wal, err = wal.Create(d.etcdLog, d.walDir(), metadata)
 	}
 	if err != nil {
 		return nil, d.Fault("create the log", err)
@@ -111,8 +111,8 @@ func Create(dir string, metadata []byte, log *slog.Logger) (*Disk, error) {
 // Open reads the data in dir, and opens the WAL for appending. It repairs a last write that a crash has torn
 // (tail.go). Any other damage is an error.
 func Open(dir string, log *slog.Logger) (*Disk, *Contents, error) {
-	d := &Disk{dir: dir, log: log, lg: newZap(log)}
-	d.snaps = snap.New(d.lg, d.snapDir())
+	d := &Disk{dir: dir, log: log, etcdLog: newZap(log)}
+	d.snaps = snap.New(d.etcdLog, d.snapDir())
 	if err := d.withTail(d.beginReopen); err != nil {
 		return nil, nil, d.Fault("read the log", err)
 	}
@@ -151,7 +151,7 @@ func (d *Disk) read() (k *Contents, err error) {
 			k, err = nil, d.Fault("read the log", fmt.Errorf("%w: %v", ErrPanic, p))
 		}
 	}()
-	known, err := wal.ValidSnapshotEntries(d.lg, d.walDir())
+	known, err := wal.ValidSnapshotEntries(d.etcdLog, d.walDir())
 	if err != nil {
 		return nil, d.Fault("read the log", err)
 	}
@@ -161,7 +161,7 @@ func (d *Disk) read() (k *Contents, err error) {
 	}
 	m := k.Snapshot.GetMetadata()
 	at := &walpb.Snapshot{Index: new(m.GetIndex()), Term: new(m.GetTerm()), ConfState: m.GetConfState()}
-	if d.wal, err = wal.Open(d.lg, d.walDir(), at); err == nil {
+	if d.wal, err = wal.Open(d.etcdLog, d.walDir(), at); err == nil {
 		k.Metadata, k.Hard, k.Entries, err = d.wal.ReadAll()
 		if err == nil {
 			err = k.upgradeFormat1()
@@ -189,7 +189,7 @@ func (d *Disk) newestSnapshot(known []*walpb.Snapshot) (*raftpb.Snapshot, error)
 		return &raftpb.Snapshot{Metadata: &raftpb.SnapshotMetadata{}}, nil
 	}
 	file := filepath.Join(d.snapDir(), snapName(last.GetTerm(), last.GetIndex()))
-	read, err := snap.Read(d.lg, file)
+	read, err := snap.Read(d.etcdLog, file)
 	if err != nil {
 		return nil, d.Fault("read the snapshot "+file, err)
 	}
@@ -223,7 +223,7 @@ func (d *Disk) SaveSnapshot(s *raftpb.Snapshot) error {
 		err = syncDir(d.snapDir())
 	}
 	if err == nil {
-		err = d.noteSnapshot(s)
+		err = d.recordSnapshotInWAL(s)
 	}
 	if err != nil {
 		return d.Fault("write a snapshot", err)
@@ -240,7 +240,7 @@ func (d *Disk) SaveLocalSnapshot(s *raftpb.Snapshot) error {
 	return d.purge(s.GetMetadata().GetIndex())
 }
 
-func (d *Disk) noteSnapshot(s *raftpb.Snapshot) error {
+func (d *Disk) recordSnapshotInWAL(s *raftpb.Snapshot) error {
 	d.syncing.Lock()
 	defer d.syncing.Unlock()
 	m := s.GetMetadata()

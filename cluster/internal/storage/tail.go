@@ -147,16 +147,16 @@ func hasLaterWrite(data []byte) bool {
 	for at := 0; at < used; at += 8 { // records are aligned to 8 bytes
 		// state means a hard state after an entry, in the chain that starts here.
 		r, size := decodeRecord(data[at:])
-		entries, state := false, false
+		entries, stateAfterEntry := false, false
 		for next := at; r != nil; {
 			switch r.GetType() {
 			case wal.EntryType:
-				if state {
+				if stateAfterEntry {
 					return true
 				}
 				entries = true
 			case wal.StateType:
-				state = entries
+				stateAfterEntry = entries
 			}
 			if next > at {
 				at = next // this is a real record, because its checksum continues the previous one

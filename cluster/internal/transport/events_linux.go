@@ -24,8 +24,8 @@ type events struct {
 	parking *os.File // a duplicate of epoll, registered with Go's poller while the node is idle; otherwise nil
 }
 
-// idleWaits is the threshold for idleness: a node is idle if it calls wait at most this many times per tick.
-const idleWaits = 12
+// maxIdleWaits is the threshold for idleness: a node is idle if it calls wait at most this many times per tick.
+const maxIdleWaits = 12
 
 func newEvents() (*events, error) {
 	e := &events{epoll: -1, wake: -1, tick: -1, ready: make([]unix.EpollEvent, 32)}
@@ -69,7 +69,7 @@ func (e *events) watchOutput(fd int, on bool) error {
 // wait returns the ready descriptors. It blocks for at most millis milliseconds, or indefinitely if millis is
 // negative.
 func (e *events) wait(millis int) ([]unix.EpollEvent, error) {
-	if e.waits++; e.waits > idleWaits {
+	if e.waits++; e.waits > maxIdleWaits {
 		e.leaveIdle()
 	}
 	if e.parking != nil && millis <= 0 {
@@ -86,7 +86,7 @@ func (e *events) wait(millis int) ([]unix.EpollEvent, error) {
 func (e *events) takeTick() {
 	var times [8]byte
 	readRaw(e.tick, times[:])
-	if e.waits <= idleWaits && e.parking == nil {
+	if e.waits <= maxIdleWaits && e.parking == nil {
 		e.enterIdle()
 	}
 	e.waits = 0

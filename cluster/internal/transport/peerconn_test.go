@@ -250,7 +250,7 @@ func TestIdleAndBusyWaiting(t *testing.T) {
 	for i, step := range []struct {
 		wakes int
 		idle  bool
-	}{{idleWaits, true}, {idleWaits + 1, false}, {1, false}, {1, true}} {
+	}{{maxIdleWaits, true}, {maxIdleWaits + 1, false}, {1, false}, {1, true}} {
 		e.takeTick()
 		for range step.wakes {
 			time.AfterFunc(time.Millisecond, mesh.Wake)

@@ -59,15 +59,15 @@ func (a *addresses) candidates() (all []netip.Addr) {
 	}
 	// A peer whose name has only IPv4 addresses may connect from IPv6, or the reverse. That is no sign that it
 	// has moved, so an address of a family that DNS did not return comes last, even if it has worked.
-	var named, others []netip.Addr
+	var sameFamily, others []netip.Addr
 	for _, ip := range all {
 		if slices.ContainsFunc(a.resolved, func(r netip.Addr) bool { return r.Is4() == ip.Is4() }) {
-			named = append(named, ip)
+			sameFamily = append(sameFamily, ip)
 		} else {
 			others = append(others, ip)
 		}
 	}
-	return append(named, others...)
+	return append(sameFamily, others...)
 }
 
 // Dial connects to host:port. It has the signature of net.Dialer.DialContext.
