@@ -18,13 +18,19 @@ import (
 // blocked in a write, it neither sends nor answers heartbeats. A slow fsync would therefore look like a dead
 // node, and cause elections that do not help if all disks are slow.
 //
-// So a second goroutine, the heartbeater, takes over the peer connections once per tick during a slow write. On
-// a leader it sends heartbeats. On a follower it answers them, and tells a candidate that this node is still
-// writing its vote. It sends only messages that promise nothing about the disk (core/keepalive.go). All other
-// received messages stay queued for the Raft goroutine.
+// So a second goroutine, the heartbeater, wakes once per Raft tick while a write is in flight. If the write is slow,
+// it takes over the peer connections. On a leader it sends heartbeats. On a follower it answers them, and tells a
+// candidate that this node is still writing its vote. It sends only messages that promise nothing about the disk
+// (core/keepalive.go). All other received messages stay queued for the Raft goroutine.
 //
 // The heartbeater must not hide a bad disk, so it goes silent after hungWriteTimeout. On a leader it goes silent
-// after leaderWriteTimeout if that is shorter, and the followers then elect another leader.
+// after leaderWriteTimeout if that is shorter, and the followers elect another leader if the silence lasts.
+//
+// Three terms describe a write:
+//   - It is slow once it has taken half a tick. Only slow writes get the heartbeater's help.
+//   - It is a stall once it has taken minStall, however fast the other disks are.
+//   - A leader's slow write lags if it takes more than slowWriteFactor times as long as on a quorum of followers,
+//     whether or not it is a stall. The disk's lag is the duration of its current run of lagging writes.
 //
 // The two goroutines never use the core or the connections at the same time. The heartbeater touches them
 // only while it holds writeMonitor.mu and a write is in flight, and Node.write needs that mutex to return.
@@ -35,20 +41,19 @@ const (
 	// hungWriteTimeout is how long a write may take before any node goes silent.
 	hungWriteTimeout = 10 * time.Second
 
-	// A leader's write times out after slowWriteFactor times the shorter of two durations: its slowest recent
-	// write, and the same write on a quorum of followers. So a leader is replaced if its disk stalls or is the
-	// only slow one, and stays if no other leader would be faster.
+	// A leader's write times out as soon as it exceeds either of two limits: slowWriteFactor times the leader's
+	// slowest recent write, or slowWriteFactor times the same write on a quorum of followers. So a leader is
+	// replaced if its disk suddenly slows down or is the only slow one, and stays if all disks are steadily slow.
 	slowWriteFactor = 3
 
-	// A write that takes minStall is a stall: it comes close to the election timeout, and could cause an election.
-	// If another voter has stalled within stallWindow, an election may find no better leader. The leader then keeps
-	// sending heartbeats until its disk has lagged (see writeMonitor) for maxDiskLag, and chooses its successor
-	// itself (slowdisk.go).
+	// minStall is close to the election timeout, so a stall could cause an election. If another voter has stalled
+	// within stallWindow, an election may find no better leader. The leader then keeps sending heartbeats at least
+	// until its lag plus the write in flight reaches maxDiskLag, and chooses its successor itself (slowdisk.go).
 	minStall    = 400 * time.Millisecond
 	stallWindow = time.Minute
 	maxDiskLag  = 3 * time.Second
 
-	// maxLagGap is the longest idle time between two slow writes that still counts as lag, so that a slow
+	// maxLagGap is the longest idle time between two lagging writes that still counts as lag, so that a slow
 	// disk is also replaced promptly under light load.
 	maxLagGap = 2 * time.Second
 )
@@ -62,8 +67,7 @@ type writeMonitor struct {
 	quorumTook time.Duration // time that a quorum of followers needed for this write; 0 until they finish
 	begun      chan struct{} // wakes the heartbeater when a write begins
 
-	// Any goroutine may read these fields. The disk lags while a quorum of followers finishes each write more than
-	// slowWriteFactor times faster.
+	// Any goroutine may read these fields.
 	lastStall atomic.Pointer[time.Time]    // nil before the first stall
 	stalls    atomic.Pointer[stallHistory] // nil before the first stall
 	lag       atomic.Int64                 // ns for which the disk has lagged, over consecutive writes
@@ -170,6 +174,7 @@ func (n *Node) maybeKeepAlive() {
 	}
 	n.diskWrites.maybeNoteStall(time.Now())
 	took := time.Since(n.diskWrites.began)
+	// Every role but Follower is a state of the Raft leader; candidates and learners count as Follower.
 	if took < heartbeatInterval/2 || took > hungWriteTimeout || n.core.Role() != core.Follower && took > n.leaderWriteTimeout() {
 		return
 	}

@@ -17,7 +17,7 @@ const maxMessages = 8192
 type inbox struct {
 	mu       sync.Mutex
 	pending  arrivals
-	limit    int
+	limit    int    // maximum number of pending messages
 	wake     func() // wakes the Raft goroutine; nil after close
 	signaled bool   // wake was called since the last take
 }

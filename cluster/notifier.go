@@ -16,8 +16,8 @@ import (
 // (Follow). It does so in order and on its own goroutine: the server takes a while to load its keys, and Raft must
 // not miss a heartbeat meanwhile. An epoch numbers one period in which this node serves as leader.
 //
-// Server.Confirm, which reports a committed turn (a batch of an event loop's decisions), bypasses this queue but
-// cannot overtake it: a turn is submitted only after its epoch's Lead, and is never confirmed after that
+// Server.Confirm, which reports a committed turn (an event loop's decisions for one event), bypasses this queue
+// but cannot overtake it: a turn is submitted only after its epoch's Lead, and is never confirmed after that
 // epoch's Depose is queued.
 type leadershipNotifier struct {
 	server  replica.Server

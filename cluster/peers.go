@@ -19,7 +19,7 @@ type peerTable struct {
 	byID     map[uint64]*peerInfo
 	idByName map[string]uint64 // the ID that last answered at a member's address; it may differ from the member's ID
 
-	slot         *uint8   // this node's index in a protocol 3 client's address list (slots.go), or nil
+	slot         *uint8   // the index in a protocol 3 client's address list that this node chose (slots.go), or nil
 	supersedes   []uint64 // member IDs of the clusters that this one was recovered from
 	supersededBy string   // a node that reported this cluster as replaced by a recovery
 }

@@ -8,8 +8,8 @@ import (
 )
 
 // Every grant waits for the leader's disk, so a leader with a slow disk gives up leadership. A stall is a write
-// that takes minStall or longer. A write lags if it takes several times as long as on a quorum of followers.
-// Voters report their timings in periodic hellos (hello.go). There are four triggers, in this order:
+// that takes minStall or longer. A write lags if it takes more than slowWriteFactor times as long as on a quorum of
+// followers. Voters report their timings in periodic hellos (hello.go). There are four triggers, in this order:
 //
 //  1. One write exceeds leaderWriteTimeout. Heartbeats stop, and the followers elect another leader
 //     (heartbeater.go). Only this works while a write hangs, because a transfer needs the leader's disk.

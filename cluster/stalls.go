@@ -59,7 +59,7 @@ func steadierDisk(now time.Time, own stallHistory, ownSync time.Duration, candid
 			continue // version 0.4.0 would transfer leadership back to the faster disk
 		}
 		if c.Sync >= heartbeatInterval && c.Sync > slowWriteFactor*ownSync {
-			continue // each of its writes would count as too slow, so it would also transfer leadership back
+			continue // each of its writes would lag (heartbeater.go), so it would also transfer leadership back
 		}
 		stalled := c.stalledAtMost()
 		// The margin keeps equal disks that stall at different times from passing leadership around.

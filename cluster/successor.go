@@ -75,7 +75,9 @@ func (n *Node) isRival(a *helloAnswer) bool {
 			joined++
 		}
 	}
-	leads := a.Refused != "" // only a leader refuses a node with the same cluster name
+	// Under the same cluster name only a leader refuses a node, with one exception: any node refuses a node that
+	// its cluster supersedes. Such an answer makes this node stop anyway (stopIfSuperseded).
+	leads := a.Refused != ""
 	return a.Cluster == n.cfg.Cluster && len(v.Members) > 0 && !a.hasMember(n.id) && (leads || joined == 1)
 }
 

@@ -95,8 +95,8 @@ func closeWrite(c net.Conn) error {
 	return c.Close()
 }
 
-// bypassesAccessFile reports whether a member's gateway needs no secret, and so would let callers bypass this node's
-// ACCESS_FILE. Versions that ignore that file do so.
+// bypassesAccessFile reports whether a member's gateway may need no secret, and so would let callers bypass this
+// node's ACCESS_FILE. That is so if the member's version ignores that file, or its settings are unknown.
 func (n *Node) bypassesAccessFile(member uint64) bool {
 	theirs := n.peers.Load().of(member).Settings
 	return n.cfg.Auth && n.settings().Access != "" && (theirs == nil || !theirs.Auth)

@@ -52,8 +52,8 @@ func (c *Core) apply(e *raftpb.Entry) error {
 }
 
 // ownEntryApplied completes the turns in an applied entry that this process proposed. A turn (turns.go) holds an
-// event loop's decisions, whose replies wait until it is confirmed. If another entry was due first, a proposal
-// was lost, and the server stops serving as leader.
+// event loop's decisions for one event; their replies wait until it is confirmed. If another entry was due first,
+// a proposal was lost, and the server stops serving as leader.
 func (c *Core) ownEntryApplied(seq uint64) {
 	if c.role != Leading {
 		c.turns.appliedSeq = max(c.turns.appliedSeq, seq)

@@ -14,7 +14,7 @@ import (
 type clock struct {
 	reading       time.Duration // cluster time at now
 	now           time.Duration // process time of the last call of Core.Ready
-	pausedUntil   time.Duration // process time until which reading stands still after an early election (early.go)
+	pausedUntil   time.Duration // process time until which reading is paused after an early election (early.go)
 	lastEntryTick uint64        // when this node last proposed an entry
 }
 

@@ -33,7 +33,7 @@ func (c *Core) changeRole() {
 	if c.role == Follower && c.isLeader {
 		c.role, c.leadTerm = Elected, c.term
 		c.counts.Elections++
-		c.beginMargin() // see maybeStartTransfer
+		c.beginMargin() // only after an early election (early.go)
 	}
 	switch {
 	case c.isUnfit(c.id): // a node with weaker settings than the majority never serves (unfit.go)
@@ -58,8 +58,8 @@ func (c *Core) serve() {
 	c.notice(Notice{Kind: NoticeLead, Epoch: c.epoch})
 }
 
-// depose ends the epoch, and drops the unconfirmed turns, the server's batches of decisions (turns.go). The role
-// stays Deposed while Raft still has this node as leader.
+// depose ends the epoch, and drops the unconfirmed turns, each an event loop's decisions for one event (turns.go).
+// The role stays Deposed while Raft still has this node as leader.
 func (c *Core) depose() {
 	pending := c.transfer
 	c.role = Deposed

@@ -9,7 +9,7 @@ import (
 	"ticketing.example/internal/invariants"
 )
 
-// Submit queues a turn, a group of decisions of one event loop. A NoticeConfirm follows, or a NoticeDepose if
+// Submit queues a turn, an event loop's decisions for one event. A NoticeConfirm follows, or a NoticeDepose if
 // leadership is lost. A turn of a past epoch (period of serving) is dropped without notice. The core reads
 // t.Records until it proposes the turn, normally in the next Ready.
 func (c *Core) Submit(t replica.Turn) {

@@ -43,7 +43,7 @@ func ExtendedRecord(kind byte) bool {
 //	Expire  = 'x' token(8)          keyLen(1) key
 //
 //	GrantWith  = 'G' token(8) lease(1) terms keysLen(2) keys   see terms.go
-//	Keep       = 'K' token(8) lease(4) keyLen(1) key           an Extend by a holder that has finished its work
+//	Keep       = 'K' token(8) lease(4) keyLen(1) key           an Extend that sets Terms.Kept: the work is done
 //	GrantMixed = 'M', as GrantWith: it joins semaphore holders that have another limit
 //
 // Only a grant names all keys of a set; the other records name the first. Numbers are big-endian. Tokens are at

@@ -85,7 +85,7 @@ type Health struct {
 // Counts are counters since the start of the process.
 type Counts struct {
 	Proposals uint64 `json:"proposals"` // entries this node proposed as leader
-	Turns     uint64 `json:"turns"`     // turns (batches of an event loop's decisions) in those entries
+	Turns     uint64 `json:"turns"`     // turns (an event loop's decisions for one event) in those entries
 	Reads     uint64 `json:"reads"`     // read index requests
 	Dropped   uint64 `json:"dropped"`   // turns never proposed because leadership was lost
 	Elections uint64 `json:"elections"` // elections won by this node

@@ -38,7 +38,7 @@ type Server interface {
 	Follow(leader string)
 }
 
-// Turn is a group of decisions of one event loop, such as grants, as records in order. It is submitted once.
+// Turn holds an event loop's decisions for one event, such as grants, as records in order. It is submitted once.
 type Turn struct {
 	Loop  int
 	Seq   uint64 // increases by one with each turn that the loop submits, over the life of the process

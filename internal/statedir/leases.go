@@ -24,8 +24,8 @@ import (
 //
 // bbolt's two meta pages point to its last two commits, and a damaged meta page cannot be told from a torn
 // write. Falling back to the older page could then lose a commit that was reported as durable. So each real
-// commit is first followed by an empty one, and either page has all its data. The sequence of markBucket is the
-// transaction ID of the last real commit; it shows readers that this rule was followed.
+// commit is followed by an empty one before it is reported, and either page has all its data. The sequence of
+// markBucket is the transaction ID of the last real commit; it shows readers that this rule was followed.
 const (
 	leasesBucket = "leases"
 	markBucket   = "staging" // version 0.3.0 makes no empty commits, and drops this bucket when it starts
@@ -129,8 +129,8 @@ func (b *database) commit(s *leaseTable, changed []leaseID, now time.Duration) e
 	return err
 }
 
-// put writes the current state of the given leases in one transaction, and deletes those that s lacks. fill is
-// the fraction to which pages are filled.
+// put writes the current state of the given leases in one transaction, and deletes those that s lacks.
+// fillPercent is the fraction to which pages are filled.
 func (b *database) put(s *leaseTable, ids []leaseID, now time.Duration, fillPercent float64) error {
 	tx, err := b.db.Begin(true) // not DB.Update, which after a panic would walk all pages on a goroutine of its own
 	if err != nil {

@@ -34,13 +34,14 @@ var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 //
 // So Open examines the segment before etcd's reader does, and refuses it in two cases (check):
 //   - The file is shorter than its preallocated size, and no interrupted start explains that (reopen.go).
-//   - A later write follows the first broken record (hasLaterWrite), so that record had been synced.
+//   - The records after the first broken one prove that it had been synced (hasLaterWrite).
 //
 // Otherwise etcd's reader runs. If it reports a torn write, Open zeroes the bytes after the valid prefix and
 // reads again.
 //
-// The repair thus never changes the valid prefix, and never discards data that is provably synced. Damage
-// within the last write may still pass for a torn write.
+// The repair thus never changes the valid prefix. But damage to synced records may pass for a torn write whenever
+// hasLaterWrite finds no proof, which can be so for the last several writes. The remaining defense is that peers
+// report how far this disk must have got (cluster/diskcheck.go).
 type tail struct {
 	*fileutil.LockedFile
 	size     int64
@@ -142,10 +143,12 @@ func validPrefix(data []byte) (end int) {
 // sync of that record. Between two syncs the log gets, in this order: hard states that only advance the commit
 // index and need no sync, then the entries of one write, then its hard state. So the sequence entry, hard state,
 // entry always spans a sync.
+//
+// Only that sequence, intact and wholly after the broken record, counts as proof. Later writes without it go
+// unnoticed: a write has no hard state if term, vote and commit index are unchanged, and a vote needs no entry.
 func hasLaterWrite(data []byte) bool {
 	used := len(bytes.TrimRight(data, "\x00"))
 	for at := 0; at < used; at += 8 { // records are aligned to 8 bytes
-		// state means a hard state after an entry, in the chain that starts here.
 		r, size := decodeRecord(data[at:])
 		entries, stateAfterEntry := false, false
 		for next := at; r != nil; {
