@@ -180,10 +180,10 @@ func (c *Conn) read() {
 		c.discard()
 		return
 	}
-	greeted := c.secrets == nil // without a secret, the client may still answer the greeting; true until its first frame
+	mayAnswerGreeting := c.secrets == nil // only without a secret, and only in the first frame
 	// After such an answer, the first acquire decides the dialect, the format of acquire frames.
 	c.parser.Dialect = codec.Undecided
-	if greeted {
+	if mayAnswerGreeting {
 		c.parser.Dialect = codec.Standard
 	}
 	for {
@@ -198,7 +198,7 @@ func (c *Conn) read() {
 		// An order with read >= 0 acts after that many bytes of a frame, and all later input is discarded. Unless
 		// read is 0, hellos are served first.
 		if o.read == 0 || o.read > 0 && !c.atHello() {
-			if c.more(max(0, o.read-len(c.in))) {
+			if c.readMore(max(0, o.read-len(c.in))) {
 				o.act(c, Frame{Conn: c.id}, c.Send)
 			}
 			c.discard()
@@ -214,26 +214,26 @@ func (c *Conn) read() {
 			c.discard()
 			return
 		case n == 0:
-			if !c.more(1) {
+			if !c.readMore(1) {
 				return
 			}
 			continue
 		case r.Verb == codec.VerbHello:
 			c.hello(r.Keys)
-			c.in, greeted = c.in[n:], false
+			c.in, mayAnswerGreeting = c.in[n:], false
 			continue
 		case r.ID == codec.Hello2Token && codec.Op(c.in[0]) == codec.OpRelease:
 			c.hello2(r.Keys)
 			c.in = c.in[n:]
 			continue
-		case greeted && auth.HasOpenResponse(c.in):
+		case mayAnswerGreeting && auth.HasOpenResponse(c.in):
 			c.parser.Dialect = codec.Undecided
 			fallthrough
 		case r.Verb == codec.VerbNone:
-			c.in, greeted = c.in[n:], false
+			c.in, mayAnswerGreeting = c.in[n:], false
 			continue
 		}
-		greeted = false
+		mayAnswerGreeting = false
 		f := c.frame(codec.Op(c.in[0]), &r)
 		c.in = c.in[n:]
 		if len(c.script) > 0 {
@@ -265,7 +265,7 @@ func (c *Conn) frame(op codec.Op, r *codec.Command) Frame {
 // atHello reports whether the next frame is a hello, and reads no more of it than necessary.
 func (c *Conn) atHello() bool {
 	for i, b := range []byte{byte(codec.OpRelease), byte(codec.HelloToken >> 56)} {
-		if len(c.in) <= i && !c.more(1) || c.in[i] != b {
+		if len(c.in) <= i && !c.readMore(1) || c.in[i] != b {
 			return false
 		}
 	}
@@ -284,9 +284,9 @@ func (c *Conn) hello(text []byte) {
 	c.Send(answer(codec.StatusWelcome, Frame{ID: c.srv.table.maxHoldSeconds()}))
 }
 
-// more reads at least n further bytes, and exactly n when an order reads part
+// readMore reads at least n further bytes, and exactly n when an order reads part
 // of a frame. It reports false at the end of the stream.
-func (c *Conn) more(n int) bool {
+func (c *Conn) readMore(n int) bool {
 	size := n
 	if !c.exact {
 		size = max(n, 4096)
@@ -321,7 +321,7 @@ func (c *Conn) shakeHands() bool {
 			c.in = c.in[n:]
 			return true
 		case auth.NeedMore:
-			if !c.more(1) {
+			if !c.readMore(1) {
 				return false
 			}
 		default:

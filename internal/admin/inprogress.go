@@ -35,17 +35,17 @@ func (s *Server) eachWait(ctx context.Context, q *history.Query, now time.Time, 
 // addInProgress adds the holds and waits in progress that match: the oldest holds, then the oldest waits.
 func (s *Server) addInProgress(ctx context.Context, q *history.Query, all *api.Events) error {
 	now := time.Now()
-	keepFirst := func() {
+	sortAndTrim := func() {
 		slices.SortFunc(all.InProgress, func(a, b api.Event) int {
 			return cmp.Or(cmp.Compare(b.HeldSeconds, a.HeldSeconds), cmp.Compare(b.WaitedSeconds, a.WaitedSeconds))
 		})
 		all.InProgress = all.InProgress[:min(q.Limit, len(all.InProgress))]
 	}
-	defer keepFirst()
+	defer sortAndTrim()
 	add := func(e api.Event) {
 		all.MatchingInProgress++
 		if all.InProgress = append(all.InProgress, e); len(all.InProgress) >= q.Limit+maxPageSize {
-			keepFirst()
+			sortAndTrim()
 		}
 	}
 	addHold := func(h *loop.Lock) {

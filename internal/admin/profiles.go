@@ -20,7 +20,7 @@ const (
 
 // addProfiles registers the handlers of net/http/pprof on mux, with limits on concurrency and duration.
 func addProfiles(mux *http.ServeMux) {
-	free := make(chan struct{}, maxProfiles)
+	inProgress := make(chan struct{}, maxProfiles)
 	handle := func(path string, h http.Handler) {
 		mux.HandleFunc("GET /debug/pprof/"+path, func(w http.ResponseWriter, r *http.Request) {
 			if text := r.URL.Query().Get("seconds"); text != "" {
@@ -30,8 +30,8 @@ func addProfiles(mux *http.ServeMux) {
 				}
 			}
 			select {
-			case free <- struct{}{}:
-				defer func() { <-free }()
+			case inProgress <- struct{}{}:
+				defer func() { <-inProgress }()
 				h.ServeHTTP(w, r)
 			default:
 				w.Header().Set("Retry-After", "1")

@@ -21,10 +21,10 @@ type CA struct{ tls.Certificate }
 const clockSkew = time.Hour
 
 // NewCA creates a self-signed CA.
-func NewCA(name string, now time.Time, valid time.Duration) (*CA, error) {
+func NewCA(name string, now time.Time, validity time.Duration) (*CA, error) {
 	template := &x509.Certificate{
 		Subject:   pkix.Name{CommonName: name},
-		NotBefore: now.Add(-clockSkew), NotAfter: now.Add(valid),
+		NotBefore: now.Add(-clockSkew), NotAfter: now.Add(validity),
 		IsCA: true, BasicConstraintsValid: true, MaxPathLenZero: true,
 		KeyUsage: x509.KeyUsageCertSign | x509.KeyUsageCRLSign,
 	}

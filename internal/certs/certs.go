@@ -34,12 +34,12 @@ type Certificate struct {
 	hosts      []string // empty for a client certificate
 	alsoClient bool     // valid for both server and client authentication
 
-	former []string // earlier hosts, which Update includes in a new certificate, but does not require of an existing one
+	formerHosts []string // earlier hosts, which Update includes in a new certificate, but does not require of an existing one
 }
 
 // Keeping returns w with the node's former hosts, by which other nodes may still know it.
 func (w Certificate) Keeping(former []string) Certificate {
-	w.former = former
+	w.formerHosts = former
 	return w
 }
 
@@ -58,10 +58,10 @@ func Client(name string) Certificate {
 	return Certificate{file: name + "-client", issuer: clientsCA, name: name}
 }
 
-// Make writes the certificates, which expire after valid, and any missing CA to dir. It returns a line about
-// each. If it fails, it removes the files that it has created.
-func Make(dir string, all []Certificate, valid time.Duration) (made []string, err error) {
-	d := &directory{dir: dir, now: time.Now().Truncate(time.Second), valid: valid} // certificates have whole seconds
+// Make writes the certificates, which expire after validity, and any missing CA to dir. It returns a line
+// about each. If it fails, it removes the files that it has created.
+func Make(dir string, all []Certificate, validity time.Duration) (made []string, err error) {
+	d := &directory{dir: dir, now: time.Now().Truncate(time.Second), validity: validity} // certificates have whole seconds
 	if err := d.check(all); err != nil {
 		return nil, err
 	}
@@ -74,11 +74,11 @@ func Make(dir string, all []Certificate, valid time.Duration) (made []string, er
 
 // directory is the state of one Make or Update.
 type directory struct {
-	dir     string
-	now     time.Time
-	valid   time.Duration
-	created []string // paths to remove after a failure
-	notes   []string // messages for the operator
+	dir      string
+	now      time.Time
+	validity time.Duration
+	created  []string // paths to remove after a failure
+	notes    []string // messages for the operator
 }
 
 func (d *directory) path(name string) string { return filepath.Join(d.dir, name) }
@@ -144,7 +144,7 @@ func (d *directory) loadOrCreateCA(name string) (*CA, error) {
 }
 
 func (d *directory) issue(issuer *CA, w Certificate) error {
-	until := d.now.Add(d.valid)
+	until := d.now.Add(d.validity)
 	if until.After(issuer.Leaf.NotAfter) {
 		return fmt.Errorf("%s.crt would be valid until %s, but its CA only until %s: shorten --valid, or move the CA away for a new one",
 			w.file, formatDate(until), formatDate(issuer.Leaf.NotAfter))

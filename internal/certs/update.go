@@ -17,7 +17,7 @@ const expiryWarningPeriod = 30 * 24 * time.Hour
 // Update is Make (which issues certificates) for a directory that may already have some. It reissues those that
 // lack a host, or all if renew is set, but refuses to replace a certificate from another CA. It needs a CA's key
 // only to issue. undo restores the previous files, but keeps new CAs.
-func Update(dir string, all []Certificate, valid time.Duration, renew bool) (notes []string, undo func() error, err error) {
+func Update(dir string, all []Certificate, validity time.Duration, renew bool) (notes []string, undo func() error, err error) {
 	d := &directory{dir: dir, now: time.Now()}
 	var wanted []Certificate
 	for _, w := range all {
@@ -40,7 +40,7 @@ func Update(dir string, all []Certificate, valid time.Duration, renew bool) (not
 			}
 			continue
 		}
-		for _, host := range w.former {
+		for _, host := range w.formerHosts {
 			if !slices.Contains(w.hosts, host) {
 				w.hosts = append(slices.Clone(w.hosts), host)
 			}
@@ -48,7 +48,7 @@ func Update(dir string, all []Certificate, valid time.Duration, renew bool) (not
 		wanted = append(wanted, w)
 	}
 	undo = d.snapshot(wanted)
-	made, err := d.replace(wanted, valid)
+	made, err := d.replace(wanted, validity)
 	return append(d.notes, made...), undo, err
 }
 
@@ -115,7 +115,7 @@ func (d *directory) checkReplaceable(leaf *x509.Certificate, w Certificate) erro
 }
 
 // replace is Make over existing files, which it restores if Make fails.
-func (d *directory) replace(all []Certificate, valid time.Duration) (made []string, err error) {
+func (d *directory) replace(all []Certificate, validity time.Duration) (made []string, err error) {
 	const aside = ".replaced"
 	for _, w := range all {
 		for _, path := range []string{d.path(w.file + ".crt"), d.path(w.file + ".key")} {
@@ -131,7 +131,7 @@ func (d *directory) replace(all []Certificate, valid time.Duration) (made []stri
 			}()
 		}
 	}
-	return Make(d.dir, all, valid)
+	return Make(d.dir, all, validity)
 }
 
 // readCertificate returns the first certificate of a file.

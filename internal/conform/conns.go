@@ -23,10 +23,10 @@ type delayedConn struct {
 
 // delayedWrite is a queued write, half-close or close.
 type delayedWrite struct {
-	at    time.Time
-	bytes []byte
-	end   func() error // closes the connection or its write side; nil for a write
-	last  bool
+	at         time.Time
+	bytes      []byte
+	end        func() error // closes the connection or its write side; nil for a write
+	closesConn bool
 }
 
 func delayReplies(delay time.Duration) func(net.Conn) net.Conn {
@@ -65,7 +65,7 @@ func (c *delayedConn) deliver() {
 		} else {
 			_, _ = c.TCPConn.Write(next.bytes) // the client may have closed
 		}
-		if next.last {
+		if next.closesConn {
 			return
 		}
 	}
@@ -86,7 +86,7 @@ func (c *delayedConn) CloseWrite() error {
 }
 
 func (c *delayedConn) Close() error {
-	c.push(delayedWrite{end: c.TCPConn.Close, last: true})
+	c.push(delayedWrite{end: c.TCPConn.Close, closesConn: true})
 	return nil
 }
 

@@ -68,7 +68,7 @@ var greetingCases = []Case{
 		run: func(r *run) {
 			for _, secret := range []string{"correct horse", "ключ", "0123456789abcdef0123456789abcdef0123456789abcdef0123456789abcdef0"} {
 				s := r.server(bytewise)
-				r.secret(s, secret)
+				r.setServerSecret(s, secret)
 				r.openWith(request{Addresses: []string{s.addr}, Secret: secret})
 				c := r.lock("k", defaultParams)
 				r.release(c).want(released)
@@ -82,7 +82,7 @@ var greetingCases = []Case{
 		Core: true,
 		run: func(r *run) {
 			locked, open := r.server(), r.server()
-			r.secret(locked, "right")
+			r.setServerSecret(locked, "right")
 			for _, c := range []struct {
 				s      *server
 				secret string
@@ -99,7 +99,7 @@ var greetingCases = []Case{
 		Why:  "The program would wait for minutes for what only other settings change.",
 		run: func(r *run) {
 			s := r.server()
-			r.secret(s, "right")
+			r.setServerSecret(s, "right")
 			r.openWith(request{Addresses: []string{s.addr}, Secret: "wrong"})
 			r.acquireFor("k", acquireParams{wait: 250, lease: 30}).want(notExecuted)
 		},
@@ -140,7 +140,7 @@ var greetingCases = []Case{
 	},
 }
 
-func (r *run) secret(s *server, secret string) {
+func (r *run) setServerSecret(s *server, secret string) {
 	if err := s.Secret([]byte(secret)); err != nil {
 		r.fail("%w", err)
 	}

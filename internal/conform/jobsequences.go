@@ -170,10 +170,10 @@ var kindsOfHold = []request{{}, {Limit: new(2)}, {Shared: true}, {Keys: []string
 func (r *run) runSequence(f form, kind request, s sequence) {
 	j := r.newJob(f)
 	// Check renewals during the work, for which one form suffices, and after the job, where they must stop.
-	during := f == formHold && s.end == stepReturn && len(s.events) > 0 && !s.waitsForLoss()
-	after := f.call == formHold.call && s.end == stepReturn && len(s.events) == 0
+	checkRenewalsDuring := f == formHold && s.end == stepReturn && len(s.events) > 0 && !s.waitsForLoss()
+	checkRenewalsAfter := f.call == formHold.call && s.end == stepReturn && len(s.events) == 0
 	lease := seconds(30)
-	if during || after || s.waitsForLoss() {
+	if checkRenewalsDuring || checkRenewalsAfter || s.waitsForLoss() {
 		lease = shortLease
 	}
 	j.begin(kind, lease)
@@ -181,7 +181,7 @@ func (r *run) runSequence(f form, kind request, s sequence) {
 	for _, e := range s.events {
 		j.inject(e)
 	}
-	if during {
+	if checkRenewalsDuring {
 		j.wantRenewals(j.state == stateHeld)
 	}
 	final, result := j.finalRequest(s.end), j.outcome(s.end, s.final != "")
@@ -199,7 +199,7 @@ func (r *run) runSequence(f form, kind request, s sequence) {
 	default:
 		j.wantSent(j.model, final, true)
 	}
-	if after {
+	if checkRenewalsAfter {
 		j.wantRenewals(false)
 	}
 }

@@ -31,7 +31,7 @@ var refusalCases = []Case{
 		Why:  "The other server may accept the secret, so the client tries on. But \"connection refused\" alone hides the cause.",
 		run: func(r *run) {
 			s := r.server()
-			r.secret(s, "right")
+			r.setServerSecret(s, "right")
 			for _, addresses := range [][]string{{s.addr, unreachable}, {unreachable, s.addr}} {
 				r.openJobs(request{Addresses: addresses, Secret: "wrong"})
 				c := r.acquireFor("k", acquireParams{wait: 2, lease: 30})

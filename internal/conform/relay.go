@@ -170,24 +170,24 @@ func (c *relayedConn) Read(p []byte) (int, error) {
 
 // readHellos returns how much of data the server may see. A refused connection shows only its first hello.
 func (c *relayedConn) readHellos(data []byte) int {
-	const digits = 8 // the channel, in hex, follows Hello2Token
+	const channelDigits = 8 // the channel, in hex, follows Hello2Token
 	known := len(c.hellos)
 	c.hellos = append(c.hellos, data...)
 	before, text, _ := bytes.Cut(c.hellos, binary.BigEndian.AppendUint64(nil, codec.Hello2Token))
-	if len(text) < digits {
+	if len(text) < channelDigits {
 		return len(data)
 	}
-	c.admitted = c.relay.admit(c, string(text[:digits]))
+	c.admitted = c.relay.admit(c, string(text[:channelDigits]))
 	if c.admitted {
 		return len(data)
 	}
 	c.refused.Store(true)
-	unread := max(0, len(before)-1-known) // the bytes of data before the second hello, whose op byte precedes its token
-	if unread == 0 {
+	visible := max(0, len(before)-1-known) // the bytes of data before the second hello, whose op byte precedes its token
+	if visible == 0 {
 		// The server has the first hello already, and may have answered it.
 		time.AfterFunc(200*time.Millisecond, func() { c.Close() })
 	}
-	return unread
+	return visible
 }
 
 func (c *relayedConn) Write(p []byte) (int, error) {

@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// rotationCases test a secret file that changes while the client runs. r.secret sets the server's secret.
+// rotationCases test a secret file that changes while the client runs.
 var rotationCases = []Case{
 	{
 		Name: "the secret file is read again for each connection",
@@ -23,7 +23,7 @@ var rotationCases = []Case{
 			} {
 				r.releaseAfterReconnect(s, func() {
 					r.check(os.Rename(r.tempFile([]byte(next.file)), path))
-					r.secret(s, next.secret)
+					r.setServerSecret(s, next.secret)
 				})
 			}
 		},
@@ -34,14 +34,14 @@ var rotationCases = []Case{
 		Why:  "A file is empty or missing for a moment while it is replaced.",
 		run: func(r *run) {
 			s, path := r.serveWithSecretFile("old")
-			r.releaseAfterReconnect(s, func() { r.write(path, "new\n"); r.secret(s, "new") })
+			r.releaseAfterReconnect(s, func() { r.write(path, "new\n"); r.setServerSecret(s, "new") })
 			r.releaseAfterReconnect(s, func() { r.write(path, "") })
 			r.releaseAfterReconnect(s, func() { r.write(path, "# only\n# comments\n") })
 			r.releaseAfterReconnect(s, func() { r.check(os.Remove(path)) })
 			r.releaseAfterReconnect(s, func() { r.check(syscall.Mkfifo(path, 0o600)) }) // opening it would block
 			r.releaseAfterReconnect(s, func() {
 				r.check(os.Rename(r.tempFile([]byte("newer\n")), path))
-				r.secret(s, "newer")
+				r.setServerSecret(s, "newer")
 			})
 		},
 	},
@@ -53,7 +53,7 @@ var rotationCases = []Case{
 			s, path := r.serveWithSecretFile("old")
 			r.releaseAfterReconnect(s, func() { r.write(path, "ne") })
 			r.releaseAfterReconnect(s, func() { r.write(path, "new\n") })
-			r.releaseAfterReconnect(s, func() { r.secret(s, "new") })
+			r.releaseAfterReconnect(s, func() { r.setServerSecret(s, "new") })
 		},
 	},
 	{
@@ -63,7 +63,7 @@ var rotationCases = []Case{
 		run: func(r *run) {
 			s, path := r.server(), r.tempFile(nil)
 			r.openJobs(request{Addresses: []string{s.addr}}) // a skip must precede the pipe's writer
-			r.secret(s, "piped")
+			r.setServerSecret(s, "piped")
 			r.check(os.Remove(path))
 			r.check(syscall.Mkfifo(path, 0o600))
 			go os.WriteFile(path, []byte("piped\n"), 0o600)
@@ -92,7 +92,7 @@ var rotationCases = []Case{
 
 func (r *run) serveWithSecretFile(secret string) (s *server, path string) {
 	s, path = r.server(), r.tempFile([]byte(secret+"\n"))
-	r.secret(s, secret)
+	r.setServerSecret(s, secret)
 	r.openJobs(request{Addresses: []string{s.addr}, SecretFile: path})
 	return s, path
 }

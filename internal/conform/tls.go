@@ -68,7 +68,7 @@ var tlsCases = []Case{
 		run: func(r *run) {
 			a, ca := r.newCA()
 			s := r.server(a.wrap)
-			r.secret(s, "correct horse")
+			r.setServerSecret(s, "correct horse")
 			r.openWith(request{Addresses: []string{s.addr}, CA: ca, Secret: "correct horse"})
 			for _, key := range []string{"a", "b", "c"} {
 				c := r.lock(key, defaultParams)

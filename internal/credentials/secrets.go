@@ -30,7 +30,7 @@ type Secrets struct {
 	ValueName, FileName string // the settings' names in errors
 	WholeFile           bool   // a reload refuses a file that has lost its final newline
 
-	terminated bool // the file ended with a newline when it was last read
+	endedWithNewline bool // the file ended with a newline when it was last read
 }
 
 // Load returns the current secrets, or nil without an error if neither setting is given. A setting that is
@@ -70,7 +70,7 @@ func (s *Secrets) fromValue() (*auth.Secrets, error) {
 func (s *Secrets) fromFile() (secrets *auth.Secrets, err error) {
 	data, err := readSmall(s.File.Value, MaxSecretFile)
 	terminated := strings.HasSuffix(string(auth.DecodeText(data)), "\n")
-	if err == nil && s.WholeFile && s.terminated && !terminated {
+	if err == nil && s.WholeFile && s.endedWithNewline && !terminated {
 		err = errors.New("it no longer ends with a newline, so it may be incomplete")
 	}
 	if err == nil {
@@ -79,7 +79,7 @@ func (s *Secrets) fromFile() (secrets *auth.Secrets, err error) {
 	if err != nil {
 		return nil, setting.Refuse(s.FileName, s.File.Value, err.Error()+"; must be a file of secrets, one per line")
 	}
-	s.terminated = terminated
+	s.endedWithNewline = terminated
 	return secrets, nil
 }
 

@@ -54,7 +54,7 @@ func (e *ConnectError) Unwrap() error { return e.error }
 func Do(ctx context.Context, addr string, token []byte, method, path string, body []byte) ([]byte, error) {
 	connected := false
 	ctx = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{GotConn: func(httptrace.GotConnInfo) { connected = true }})
-	lost := func(err error) error {
+	transportError := func(err error) error {
 		if !connected {
 			return &ConnectError{err}
 		}
@@ -77,7 +77,7 @@ func Do(ctx context.Context, addr string, token []byte, method, path string, bod
 	}
 	resp, err := send(req)
 	if err != nil {
-		return nil, lost(err)
+		return nil, transportError(err)
 	}
 	defer resp.Body.Close()
 	answer, err := io.ReadAll(io.LimitReader(resp.Body, maxResponseBytes+1))
@@ -86,7 +86,7 @@ func Do(ctx context.Context, addr string, token []byte, method, path string, bod
 	}
 	switch {
 	case err != nil:
-		return nil, lost(err)
+		return nil, transportError(err)
 	case resp.StatusCode == http.StatusOK:
 		return answer, nil
 	}
@@ -101,29 +101,29 @@ func Do(ctx context.Context, addr string, token []byte, method, path string, bod
 // skips all, it returns the most important error: an unknown outcome, then "not the leader", then a node that
 // is unreachable.
 func DoOnLeader(ctx context.Context, addrs []string, token []byte, method, path string, body []byte) ([]byte, error) {
-	var lost, notLeader, unreachable error
+	var unknownOutcome, notLeader, unreachable error
 	for _, addr := range responsiveFirst(ctx, addrs) {
 		answer, err := Do(ctx, addr, token, method, path, body)
 		if err == nil {
 			return answer, nil
 		}
 		var refused *Refusal
-		is := errors.As(err, &refused)
+		isRefusal := errors.As(err, &refused)
 		err = fmt.Errorf("%s: %w", addr, err)
 		switch {
-		case !is:
+		case !isRefusal:
 			unreachable = err
 		case refused.NotLeader:
 			notLeader = err
 		case refused.Unknown:
-			lost = err
-		case lost != nil: // this refusal may be the result of the earlier attempt having succeeded
-			return nil, fmt.Errorf("%w; %v", lost, err)
+			unknownOutcome = err
+		case unknownOutcome != nil: // this refusal may be the result of the earlier attempt having succeeded
+			return nil, fmt.Errorf("%w; %v", unknownOutcome, err)
 		default:
 			return nil, err
 		}
 	}
-	return nil, cmp.Or(lost, notLeader, unreachable)
+	return nil, cmp.Or(unknownOutcome, notLeader, unreachable)
 }
 
 // responsiveFirst moves the quickest node to answer /healthz to the front, so that a hung node causes no delay.

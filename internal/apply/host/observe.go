@@ -178,8 +178,8 @@ func (h *Host) wantedFile(path string) []byte {
 // overlap is enough, because a CA is rotated through a file with both the old and the new one.
 func (h *Host) hasOtherCA() bool {
 	path := h.wanted["CLUSTER_TLS_CA_FILE"]
-	has, _ := os.ReadFile(cmp.Or(installedSettings()["CLUSTER_TLS_CA_FILE"], path)) // a new host has none
-	own, others := certificates(has), certificates(h.wantedFile(path))
+	installed, _ := os.ReadFile(cmp.Or(installedSettings()["CLUSTER_TLS_CA_FILE"], path)) // a new host has none
+	own, others := certificates(installed), certificates(h.wantedFile(path))
 	return own != nil && !slices.ContainsFunc(own, func(der string) bool { return slices.Contains(others, der) })
 }
 

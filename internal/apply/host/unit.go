@@ -171,15 +171,15 @@ func (u unit) account() (a account, err error) {
 }
 
 // exitReason returns the server's fatal error from the journal since a time. If there is none, it returns
-// known, with the last warning.
-func exitReason(since time.Time, known string) string {
+// fallback, with the last warning.
+func exitReason(since time.Time, fallback string) string {
 	_, _ = runWithTimeout("journalctl", "--sync") // otherwise the last lines may be missing
 	out, _ := runWithTimeout("journalctl", "--unit="+unitName, "--output=cat", "--lines=200", fmt.Sprintf("--since=@%d.%06d", since.Unix(), since.Nanosecond()/1000))
 	warnings, fatal := parseLog(out)
 	if len(warnings) > 0 {
-		known += "; its last warning: " + warnings[len(warnings)-1]
+		fallback += "; its last warning: " + warnings[len(warnings)-1]
 	}
-	return cmp.Or(fatal, known+"; see journalctl -u ticketing")
+	return cmp.Or(fatal, fallback+"; see journalctl -u ticketing")
 }
 
 // parseLog returns the warnings in a server's output, and the error that it last exited with.

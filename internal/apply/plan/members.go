@@ -253,11 +253,11 @@ func (s *planner) changeMembers() []Step {
 		}
 	}
 	for _, step := range slices.Concat(lost, added, working) {
-		through := s.nodesWhere(func(n Node, state *State) bool {
+		executors := s.nodesWhere(func(n Node, state *State) bool {
 			return state.Ready && state.Status != nil && n.Name != step.Member.Name
 		})
-		if through != nil && s.Refused[step.Member.Name] == "" {
-			return stepsFor(through[:1], step)
+		if executors != nil && s.Refused[step.Member.Name] == "" {
+			return stepsFor(executors[:1], step)
 		}
 	}
 	return nil

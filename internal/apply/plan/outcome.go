@@ -86,46 +86,46 @@ func (s *planner) problem(n Node) string {
 // localProblem is problem without the check that other members reach the node's peer port.
 func (s *planner) localProblem(n Node) string {
 	state := s.state(n.Name)
-	now := "stopped; "
+	condition := "stopped; "
 	switch {
 	case state.Ready:
-		now = "serves; "
+		condition = "serves; "
 	case state.Status != nil && state.Status.QuorumLost:
-		now = "not ready; the quorum is lost (if for good, see " + seeRecover + "); "
+		condition = "not ready; the quorum is lost (if for good, see " + seeRecover + "); "
 	case state.Running:
-		now = "not ready; "
+		condition = "not ready; "
 	case state.isWrongHost():
-		now = "not on this host; "
+		condition = "not on this host; "
 	}
 	switch {
 	case state.Unreachable != "":
 		return "unreachable: " + state.Unreachable
 	case state.Rejected != "":
-		return now + "unchanged, because its check failed: " + state.Rejected
+		return condition + "unchanged, because its check failed: " + state.Rejected
 	case state.Failed != "":
-		return now + state.Failed
+		return condition + state.Failed
 	case s.NoStart:
 		return ""
 	case s.Refused[n.Name] != "" && !s.isLeaving(n.Name):
-		return now + "not added: " + s.Refused[n.Name]
+		return condition + "not added: " + s.Refused[n.Name]
 	case s.startBlocker(n) != "":
-		return now + s.startBlocker(n)
+		return condition + s.startBlocker(n)
 	case !state.Running:
 		return "stopped: see journalctl -u ticketing there"
 	case state.Outdated != nil:
-		return now + "needs a restart for " + strings.Join(state.Outdated, ", ") + s.whyNotRestarted(n.Name)
+		return condition + "needs a restart for " + strings.Join(state.Outdated, ", ") + s.whyNotRestarted(n.Name)
 	case state.ReloadError != "":
-		return now + state.ReloadError
+		return condition + state.ReloadError
 	case state.Changed != nil:
-		return now + "its files differ: " + strings.Join(state.Changed, ", ")
+		return condition + "its files differ: " + strings.Join(state.Changed, ", ")
 	case !state.Ready && !s.waitsForOthers(n, state):
 		if !s.Bootstrapped {
-			return now + "the cluster bootstraps once all of " + strings.Join(n.InitialMembers, ", ") + " run and reach each other's peer port"
+			return condition + "the cluster bootstraps once all of " + strings.Join(n.InitialMembers, ", ") + " run and reach each other's peer port"
 		}
 		if s.viewIsCurrent && state.Isolated && !state.HasData {
-			return now + state.whyNotReady() + "; its check has reached no member's peer port: is a firewall in the way?"
+			return condition + state.whyNotReady() + "; its check has reached no member's peer port: is a firewall in the way?"
 		}
-		return now + state.whyNotReady()
+		return condition + state.whyNotReady()
 	}
 	return ""
 }
@@ -198,12 +198,11 @@ func (s *State) Observe(r Report, lacksSettings bool) {
 	}
 }
 
-// Reject stores the result of a node's check; failure is empty if it passed. alone is Wanted.LocalOnly. Call it
-// after Observe.
-func (s *State) Reject(failure string, alone bool) {
+// Reject stores the result of a node's check; failure is empty if it passed. Call it after Observe.
+func (s *State) Reject(failure string, localOnly bool) {
 	switch s.Rejected = failure; {
 	case !s.isWrongHost():
-	case alone:
+	case localOnly:
 		s.Rejected = "is this the wrong folder? This host needs that of " + s.OtherNode + ". Otherwise: " + failure
 	default:
 		s.Rejected = "is this the wrong address? It is the host of " + s.OtherNode + ". Otherwise: " + failure

@@ -71,15 +71,15 @@ type report struct {
 type driver struct {
 	client *client.Client
 
-	mu      sync.Mutex // guards the rest, and stdout
-	cancels map[int]context.CancelFunc
-	tickets map[int]*client.Ticket
-	jobs    map[int]func() error  // each lets the work of a "hold" return, and returns the outcome
-	steps   map[int]chan *request // queued steps for the work of a "job" (job.go)
+	mu         sync.Mutex // guards the rest, and stdout
+	cancels    map[int]context.CancelFunc
+	tickets    map[int]*client.Ticket
+	holdEnders map[int]func() error  // each lets the work of a "hold" return, and returns the outcome
+	steps      map[int]chan *request // queued steps for the work of a "job" (job.go)
 }
 
 func main() {
-	d := &driver{cancels: make(map[int]context.CancelFunc), tickets: make(map[int]*client.Ticket), jobs: make(map[int]func() error), steps: make(map[int]chan *request)}
+	d := &driver{cancels: make(map[int]context.CancelFunc), tickets: make(map[int]*client.Ticket), holdEnders: make(map[int]func() error), steps: make(map[int]chan *request)}
 	lines := bufio.NewScanner(os.Stdin)
 	for lines.Scan() {
 		var q request
@@ -152,15 +152,15 @@ func (d *driver) control(q *request) report {
 
 func (d *driver) call(ctx context.Context, c *client.Client, q *request) report {
 	d.mu.Lock()
-	ticket, endJob := d.tickets[q.Ticket], d.jobs[q.Ticket]
+	ticket, endHold := d.tickets[q.Ticket], d.holdEnders[q.Ticket]
 	d.mu.Unlock()
 	switch {
 	case q.Do == "job":
 		return d.job(ctx, c, q)
 	case q.Do == "hold":
 		return d.hold(ctx, c, q)
-	case q.Do == "release" && endJob != nil:
-		if err := endJob(); err != nil {
+	case q.Do == "release" && endHold != nil:
+		if err := endHold(); err != nil {
 			return report{Result: "indeterminate", Message: err.Error()}
 		}
 		return report{Result: "released"}
@@ -222,7 +222,7 @@ func (d *driver) hold(ctx context.Context, c *client.Client, q *request) report 
 	case t := <-begun:
 		d.mu.Lock()
 		defer d.mu.Unlock()
-		d.tickets[q.ID], d.jobs[q.ID] = t, func() error { close(stop); return <-outcome }
+		d.tickets[q.ID], d.holdEnders[q.ID] = t, func() error { close(stop); return <-outcome }
 		return report{Result: "granted", Token: strconv.FormatUint(t.Token(), 10)}
 	}
 }
