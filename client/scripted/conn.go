@@ -32,7 +32,7 @@ type Conn struct {
 	extended bool                     // the server accepts a hello, in which a client identifies itself
 	client   [codec.ClientIDSize]byte // client id from the hello; guarded by table.mu
 
-	level2  bool // it also accepts the second hello, which asks for newer protocol extensions
+	level2  bool // the server also accepts the second hello, which asks for level 2 of the protocol extensions
 	user    string
 	channel *channel // nil before the second hello; set under table.mu
 
@@ -113,7 +113,7 @@ func (c *Conn) hasEnded() bool {
 	}
 }
 
-// Ended reports whether the reader has exited.
+// Ended reports whether the connection is over, which means that its reader has exited.
 func (c *Conn) Ended() bool {
 	select {
 	case <-c.done:
@@ -123,7 +123,7 @@ func (c *Conn) Ended() bool {
 	}
 }
 
-// Done is closed when the reader has exited.
+// Done is closed when Ended becomes true.
 func (c *Conn) Done() <-chan struct{} { return c.done }
 
 func (c *Conn) signal() {
@@ -181,7 +181,7 @@ func (c *Conn) read() {
 		return
 	}
 	mayAnswerGreeting := c.secrets == nil // only without a secret, and only in the first frame
-	// After such an answer, the first acquire decides the dialect, the format of acquire frames.
+	// If the client answers the greeting, its first acquire decides the dialect, the format of acquire frames.
 	c.parser.Dialect = codec.Undecided
 	if mayAnswerGreeting {
 		c.parser.Dialect = codec.Standard

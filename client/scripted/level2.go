@@ -6,8 +6,8 @@ import (
 	"ticketing.example/codec"
 )
 
-// Level2 is like Extensions, and adds the second group of protocol extensions: channels, renewals, refusals and
-// inspect (protocol-extensions.md, from E7). The script step Honest records Frame.Waited and Frame.MixLimits
+// Level2 is like Extensions, and adds level 2 of the protocol extensions: channels, renewals, refusals and
+// inspect (protocol-extensions.md, from E7). The Order Honest records Frame.Waited and Frame.MixLimits
 // without acting on them, and rounds waits up to seconds.
 func (s *Server) Level2() {
 	s.mu.Lock()

@@ -15,7 +15,7 @@ type table struct {
 	mu     sync.Mutex
 	token  uint64                // the last fencing token issued
 	queues map[string][]*attempt // each key's holders, then its waiters
-	grants map[string]int        // counts, by key
+	grants map[string]int        // number of grants, by key
 	closed bool
 
 	maxHold time.Duration // 0 means that extend frames are rejected as an unknown op

@@ -61,7 +61,7 @@ class Client:
         self.addresses, self.secret, self.owner = addresses, secret, 0
 
     def call(self, make_frame, number, key, deadline, resendable):
-        """Send make_frame(seconds left); number is its ID or token. Return the send time, the reply's op and header."""
+        """Send make_frame(seconds left), whose owner ID or token is number. Return send time, reply op and header."""
         addresses, reason = list(self.addresses), "no answer"
         while clock() < deadline and reason != "auth_failed":
             addresses.append(addresses.pop(0))  # round robin

@@ -251,7 +251,8 @@ func (s *server) holdFirst(key string, d time.Duration) {
 }
 
 // leaseCases test that a client's lease never outlasts the server's. A budget is the lease that must be left when
-// an acquire returns. A probe is a release of token 0: a grant after its reply was made after it was sent.
+// an acquire returns. A probe is a release of token 0, sent while an acquire waits. If the grant follows the
+// probe's reply, the lease began after the probe was sent.
 var leaseCases = []Case{
 	{
 		Name: "a lease counts from before its grant, however late the grant arrives",

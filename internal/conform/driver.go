@@ -41,7 +41,7 @@ type request struct {
 	Keys []string `json:"keys,omitempty"`
 	Keep seconds  `json:"keep,omitempty"` // how long the keys stay locked after the work
 
-	Form string `json:"form,omitempty"` // job (work under a lock, directed step by step): the client call hold, lock or lead
+	Form string `json:"form,omitempty"` // job (work under a lock): the client API that runs it, hold, lock or lead
 	Step string `json:"step,omitempty"` // step: the work's next action; Call is the job's ID
 
 	Ticket int    `json:"ticket,omitempty"` // release, held: the id of the acquire
@@ -61,7 +61,7 @@ type report struct {
 
 	Confirmed  *bool `json:"confirmed"`  // released: the server confirmed the release
 	Extensions bool  `json:"extensions"` // open: the client supports the protocol extensions
-	Level      int   `json:"level"`      // open: 2 if it also supports the extensions' second level, hold and inspect
+	Level      int   `json:"level"`      // open: 2 if it also has level 2 of the extensions, and the calls hold and inspect
 	MinLevel   int   `json:"min_level"`  // open: 1 if the client extends leases only on servers with the extensions
 
 	// open
@@ -93,7 +93,7 @@ const (
 	unsupported   = "unsupported"
 )
 
-// driver is the driver's child process. A goroutine matches its reports to requests.
+// driver is the running driver, a child process. A goroutine matches its reports to requests.
 type driver struct {
 	cmd    *exec.Cmd
 	in     io.WriteCloser
@@ -192,6 +192,7 @@ func (d *driver) shutDown() {
 	<-d.exited
 }
 
+// failed returns the driver's first malformed or unexpected report, or nil.
 func (d *driver) failed() error {
 	d.mu.Lock()
 	defer d.mu.Unlock()

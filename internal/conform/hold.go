@@ -11,7 +11,7 @@ import (
 	"ticketing.example/codec"
 )
 
-// serverAt starts a server that allows lease extensions. level is its version of the protocol extensions, or 0.
+// serverAt starts a server that allows lease extensions. level is that of its protocol extensions; 0 means none.
 func (r *run) serverAt(level int) *server {
 	s := r.server()
 	s.MaxHold(time.Hour)
@@ -24,7 +24,7 @@ func (r *run) serverAt(level int) *server {
 	return s
 }
 
-// minLevel returns the lowest server level at which the client extends leases. To ask, it opens a new client.
+// minLevel returns the lowest server level at which the client extends leases. It replaces the open client.
 func (r *run) minLevel() int {
 	return min(1, r.dispatch(request{Do: "open", Addresses: []string{unreachable}}, "open").wantWithin(6*defaultTimeout, done).MinLevel)
 }

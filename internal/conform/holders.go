@@ -68,7 +68,7 @@ var holderCases = []Case{
 		Rule: "client-rules.md §7.11",
 		Why:  "A line break would end the frame. An older server would drop the name silently.",
 		run: func(r *run) {
-			for name, level := range map[string]int{"a\nb": 2, strings.Repeat("é", codec.MaxName/2+1): 2, "valid": 0} { // level is the server's version of the protocol extensions
+			for name, level := range map[string]int{"a\nb": 2, strings.Repeat("é", codec.MaxName/2+1): 2, "valid": 0} { // the server's level of the protocol extensions
 				s := r.serverAt(level)
 				r.openWithHoldNames(request{Addresses: []string{s.addr}})
 				r.hold(request{Name: name}, 30, 30).want(notExecuted)

@@ -97,7 +97,8 @@ func (j *job) expire() {
 	}
 }
 
-// wantSent requires a request of this kind if sends is set, and no other keep or release. A lost lock may be released.
+// wantSent requires that a request of this kind has arrived if sends is set, and no other keep or release. It
+// tolerates the release of a lost lock.
 func (j *job) wantSent(m model, kind string, sends bool) {
 	sent := j.takeSent()
 	for _, other := range []string{stepKeep, stepRelease} {

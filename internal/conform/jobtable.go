@@ -45,7 +45,7 @@ type transition struct {
 	events      []event
 	result      string // the result of the work's call; empty if the event is not a call
 	next        state
-	signalsStop bool
+	signalsStop bool // the work is told to stop
 }
 
 var (
@@ -163,6 +163,7 @@ func (m model) possibleEvents() (all []event) {
 	return slices.DeleteFunc(all, func(e event) bool { return e == cancellation && (m.cancelled || m.has(noCancel)) })
 }
 
+// ignoresCalls reports whether the client lets a further keep or release succeed without sending it.
 func (m model) ignoresCalls() bool {
 	return m.has(firstEndCounts) && (m.state == stateKept || m.state == stateReleased)
 }

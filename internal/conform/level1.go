@@ -10,8 +10,8 @@ import (
 	"ticketing.example/codec"
 )
 
-// openLevel1 opens a client with this holder name, and skips the case unless it has level 1, the first version,
-// of the protocol extensions.
+// openLevel1 opens a client with this holder name, and skips the case unless it has level 1 of the protocol
+// extensions.
 func (r *run) openLevel1(s *server, name string) {
 	if !r.dispatch(request{Do: "open", Addresses: []string{s.addr}, Name: name}, "open").wantWithin(6*defaultTimeout, done).Extensions {
 		panic(failure{unsupportedError("the protocol extensions")})

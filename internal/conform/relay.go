@@ -144,6 +144,7 @@ func (n *relay) shutDown() {
 	}
 }
 
+// admit reports whether c may stay open, and if so records its channel.
 func (n *relay) admit(c *relayedConn, channel string) bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -182,7 +183,7 @@ func (c *relayedConn) readHellos(data []byte) int {
 		return len(data)
 	}
 	c.refused.Store(true)
-	visible := max(0, len(before)-1-known) // the bytes of data before the second hello, whose op byte precedes its token
+	visible := max(0, len(before)-1-known) // stops at the second hello's op byte, which precedes its token
 	if visible == 0 {
 		// The server has the first hello already, and may have answered it.
 		time.AfterFunc(200*time.Millisecond, func() { c.Close() })

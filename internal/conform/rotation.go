@@ -62,7 +62,7 @@ var rotationCases = []Case{
 		Why:  "A second read of a shell's <(command) finds nothing, or blocks.",
 		run: func(r *run) {
 			s, path := r.server(), r.tempFile(nil)
-			r.openJobs(request{Addresses: []string{s.addr}}) // a skip must precede the pipe's writer
+			r.openJobs(request{Addresses: []string{s.addr}}) // may skip the case, so it comes before the writer starts
 			r.setServerSecret(s, "piped")
 			r.check(os.Remove(path))
 			r.check(syscall.Mkfifo(path, 0o600))

@@ -129,6 +129,7 @@ func (l *Limiter) update(conn net.Conn, state http.ConnState) (evicted net.Conn)
 	return evicted
 }
 
+// victim returns the oldest idle connection of the host with the most idle ones. If none is idle, Policy decides.
 func (l *Limiter) victim() (oldest *entry) {
 	most := 0
 	for _, idle := range l.idleByHost {

@@ -39,7 +39,7 @@ func (f *freedKeys) take() (all []*freedKey) {
 
 // queuedLog is a Config.Log that drops lines when its queue is full, as a logbuffer.Writer does.
 type queuedLog interface {
-	WriteReserved(lines []byte) // has a larger limit
+	WriteReserved(lines []byte) // counts against a separate, larger queue limit
 	Flush(ctx context.Context)
 }
 

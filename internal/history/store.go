@@ -16,7 +16,7 @@ type record struct {
 	name, user   string
 	at           int64 // when the hold or wait was over, in Unix nanoseconds
 	waited, held time.Duration
-	limit        uint16 // how many holders may share the key
+	limit        uint16 // how many holders may share the key; see api.ModeOf
 	keys         uint8  // number of keys; above 1 for a set
 	kept         bool   // the holder finished its work, and left the lease to expire
 	ending       shard.Ending

@@ -15,7 +15,7 @@ type Event struct {
 	Name string    `json:"name"`           // the client's name, or else its address; empty if unknown
 	User string    `json:"user,omitempty"` // the user in ACCESS_FILE
 	// Ended is released, expired, timeout, kept (left to expire on purpose), freed (by an operator) or canceled
-	// (the grant never reached its client).
+	// (by the client, or because the grant never reached it).
 	Ended         string    `json:"ended"`
 	WaitedSeconds float64   `json:"waited_seconds"`
 	HeldSeconds   float64   `json:"held_seconds"`

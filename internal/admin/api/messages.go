@@ -36,7 +36,6 @@ type Keys struct {
 }
 
 // Key is a held key. Fencing tokens and owner IDs are JSON strings, because JavaScript rounds large numbers.
-// After a crash the server pauses granting, since clients that it does not know may still hold keys.
 type Key struct {
 	Key                string    `json:"key"`
 	Label              string    `json:"label"` // Key, escaped for display
@@ -44,7 +43,7 @@ type Key struct {
 	Owner              *uint64   `json:"owner,string,omitempty"`   // the ID that the client chose for its acquire; nil if unknown
 	Holder             *Client   `json:"holder,omitempty"`         // nil: not known
 	HolderUnknown      string    `json:"holder_unknown,omitempty"` // why Holder is not known, in words
-	Granted            time.Time `json:"granted,omitzero"`         // zero: the holder is such an unknown client
+	Granted            time.Time `json:"granted,omitzero"`         // zero: the server only assumes a holder, which it may have forgotten in a crash
 	HeldSeconds        float64   `json:"held_seconds"`
 	LeftSeconds        float64   `json:"left_seconds"` // until the lease expires
 	Waiters            int       `json:"waiters"`

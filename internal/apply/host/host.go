@@ -159,7 +159,7 @@ func (h *Host) takeLock() error {
 	h.activity.Store("waiting for an earlier run to finish")
 	var touched time.Time
 	mtimeChanges := 0
-	err = pollUntil(4*h.Timeout+apply.MaxSilence, func() (bool, error) { // a restart that is rolled back waits four times
+	err = pollUntil(4*h.Timeout+apply.MaxSilence, func() (bool, error) { // a rolled-back restart takes up to four Timeouts
 		if err := syscall.Flock(int(f.Fd()), syscall.LOCK_EX|syscall.LOCK_NB); !errors.Is(err, syscall.EWOULDBLOCK) {
 			return true, err
 		}

@@ -75,6 +75,7 @@ func (h *Host) observe() (*observation, error) {
 	return obs, nil
 }
 
+// environmentOf returns the environment of the unit's process, or nil if none runs.
 func environmentOf(u unit) (prepare.Settings, error) {
 	if !u.isActive() {
 		return nil, nil

@@ -118,7 +118,7 @@ func (h *Host) launch(awaitReady bool) error {
 	if err := h.systemctl("restart"); err != nil {
 		return errors.New(exitReason(h.lastStart, err.Error()))
 	}
-	invocation := ""
+	invocation := "" // systemd's ID of the process; it changes if the process has exited
 	return pollUntil(h.Timeout, func() (done bool, err error) {
 		obs, err := h.observe()
 		switch {

@@ -252,6 +252,7 @@ func (s *planner) changeMembers() []Step {
 			added = append(added, Step{Action: Add, Member: Member{Name: n.Name, Peer: n.Peer, Client: n.Client}})
 		}
 	}
+	// Any ready node other than the changed member can ask the leader for the change.
 	for _, step := range slices.Concat(lost, added, working) {
 		executors := s.nodesWhere(func(n Node, state *State) bool {
 			return state.Ready && state.Status != nil && n.Name != step.Member.Name

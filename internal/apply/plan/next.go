@@ -23,9 +23,9 @@ const (
 	Start   Action = "start"   // install the settings, start and enable the service; do not wait for the cluster
 	Restart Action = "restart" // like Start, but roll back to the previous settings on failure
 	Stop    Action = "stop"    // stop the service of a node that exited after its start, and report the cause
-	Add     Action = "add"
-	Remove  Action = "remove"
-	Wait    Action = "wait" // observe again; after a timeout, the node is marked TimedOut
+	Add     Action = "add"     // add Step.Member to the cluster
+	Remove  Action = "remove"  // remove Step.Member
+	Wait    Action = "wait"    // observe again; after a timeout, the node is marked TimedOut
 )
 
 // Step is an action on one node.
@@ -119,6 +119,7 @@ func (s *planner) install() []Step {
 	steps := stepsFor(s.nodesWhere(func(_ Node, state *State) bool { return state.isUsable() && !state.Installed }), step)
 	for i, step := range steps {
 		state := s.state(step.On)
+		// A node without data must not start by itself, since it could bootstrap a second cluster.
 		steps[i].KeepStopped = s.Bootstrapped && !state.HasData && !state.Running
 	}
 	return steps
@@ -145,6 +146,7 @@ func (s *planner) installJoin() []Step {
 	}), Step{Action: Install})
 }
 
+// needsRestart reports whether n is an outdated member that may be restarted, once per run.
 func (s *planner) needsRestart(n Node, state *State) bool {
 	return state.isUsable() && state.isMember() && state.Outdated != nil && !state.Started && !state.Restarted && s.startBlocker(n) == ""
 }

@@ -7,7 +7,7 @@ import (
 )
 
 // This file records the results of steps in each node's State (state.go), and builds the summary that "cluster
-// apply" prints. "The directory" describes the wanted cluster; a node's "check" validates its new files.
+// apply" prints. The configuration directory describes the wanted cluster. A node's check validates its new files.
 
 // Outcome is the state of one node or member at the end of a run.
 type Outcome struct {
@@ -83,7 +83,7 @@ func (s *planner) problem(n Node) string {
 	return own + "; " + unreached
 }
 
-// localProblem is problem without the check that other members reach the node's peer port.
+// localProblem is problem without testing that other members reach the node's peer port.
 func (s *planner) localProblem(n Node) string {
 	state := s.state(n.Name)
 	condition := "stopped; "

@@ -23,7 +23,7 @@ type Wanted struct {
 
 	LocalOnly     bool // "cluster install": Nodes has only the local node, and the membership is not changed
 	NoStart       bool // only install the files
-	AllowOutage   bool // restart a node even if quorum is lost
+	AllowOutage   bool // restart a node even if that costs the quorum
 	AllowRollback bool // install even over a later revision or another CA
 }
 
@@ -31,8 +31,8 @@ type Wanted struct {
 type Node struct {
 	Name, Peer, Client string
 	InitialMembers     []string // the initial members that the node bootstraps the cluster with; nil if it joins
-	TakesSlot          bool     // the node serves client protocol 3, and takes a vacant index in those clients' address list
-	Readded            bool     // the node is no pending replacement (--remove), so its removal may be cancelled
+	TakesSlot          bool     // the node serves wire protocol 3, and on joining takes a vacant slot: an index in the clients' address list
+	Readded            bool     // the node was last named without --remove, or has joined since; a pending removal of its name may be cancelled
 	Expired            string   // the name of an expired certificate in the node's folder, if any
 }
 
