@@ -253,11 +253,11 @@ func (s *session) abandon(k *call) bool {
 	s.abandoned++
 	s.load.Store(int32(s.active))
 	s.cancelLocked(k)
-	left := s.active == 0 && s.endLocked(closeReason{kind: endNotNeeded, err: errAbandoned})
+	ended := s.active == 0 && s.endLocked(closeReason{kind: endNotNeeded, err: errAbandoned})
 	tooMany := s.abandoned == maxAbandoned && !s.usesPings()
 	s.mu.Unlock()
 	switch {
-	case left:
+	case ended:
 		s.closeOrLinger()
 	case tooMany:
 		s.c.retire(s, nil)

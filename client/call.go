@@ -42,9 +42,9 @@ func (kind callKind) answeredBy(op codec.Op) bool {
 	return op == codec.OpReleased || op == codec.OpNotHeld
 }
 
-// outlastsClose reports whether k may still be submitted during Close: it has no caller, or belongs to a Do,
+// allowedDuringClose reports whether k may still be submitted during Close: it has no caller, or belongs to a Do,
 // Hold or Lead that Close waits for.
-func (k *call) outlastsClose() bool {
+func (k *call) allowedDuringClose() bool {
 	if t := cmp.Or(k.ticket, k.extends); t != nil {
 		j := t.job.Load()
 		return j != nil && j.awaited.Load()

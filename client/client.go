@@ -25,7 +25,7 @@ type Client struct {
 	sessionCalls int // number of unanswered calls per session beyond which another session is opened
 
 	id        [codec.ClientIDSize]byte // the server accepts a cancel only with the id of its acquire
-	idOnce    sync.Once                // see drawID
+	idOnce    sync.Once                // see generateID
 	name      string                   // never empty
 	heldUntil atomic.Int64             // an instant by which all tickets have expired
 	cancels   atomic.Int64             // number of cancels queued or in flight
@@ -51,12 +51,12 @@ type Client struct {
 	nextTick  atomic.Int64  // instant at which the timer loop runs next
 	timerWake chan struct{} // capacity 1; signals that nextTick was lowered
 
-	pending atomic.Int64  // number of acquires, other requests, jobs and sessions that Close waits for
-	drained chan struct{} // capacity 1; signals that pending has reached 0
-	comp    compensations
-	counts  counters
-	seqs    extensionSeqs
-	jobs    jobs
+	pending       atomic.Int64  // number of acquires, other requests, jobs and sessions that Close waits for
+	drained       chan struct{} // capacity 1; signals that pending has reached 0
+	compensations compensations
+	counts        counters
+	seqs          extensionSeqs
+	jobs          jobs
 
 	mu           sync.Mutex
 	phase        phase
@@ -86,7 +86,7 @@ type phase uint8
 
 const (
 	phaseOpen     phase = iota
-	phaseDraining       // Close was called; only calls with outlastsClose are accepted
+	phaseDraining       // Close was called; only calls with allowedDuringClose are accepted
 	phaseClosed         // no call is accepted
 )
 
@@ -146,7 +146,7 @@ func New(cfg Config) (*Client, error) {
 func (c *Client) submit(k *call) bool {
 	deadline := k.deadline // k may be freed as soon as it is queued
 	c.mu.Lock()
-	if c.phase != phaseOpen && (!k.outlastsClose() || c.phase == phaseClosed) {
+	if c.phase != phaseOpen && (!k.allowedDuringClose() || c.phase == phaseClosed) {
 		c.mu.Unlock()
 		return false
 	}

@@ -14,13 +14,13 @@ import (
 // are answered. An epoch dates a connection, so that one outage counts only once (route.go).
 func (c *Client) runConnector() {
 	for {
-		idle := c.now()
+		idleSince := c.now()
 		select {
 		case <-c.dial:
 		case <-c.ctx.Done():
 			return
 		}
-		if c.now().sub(idle) > backoffMemory {
+		if c.now().sub(idleSince) > backoffMemory {
 			c.mu.Lock()
 			c.route.resetBackoff()
 			c.mu.Unlock()
@@ -119,7 +119,7 @@ func (c *Client) dialFailedLocked(addr string, epoch int, err error) {
 	gone := errors.As(err, new(dialError)) || errors.Is(err, errConnecting) || errors.Is(err, errNoGreeting)
 	open := slices.ContainsFunc(c.live, func(s *session) bool { return s.addr == addr })
 	if open && !gone && addr == c.route.target {
-		c.route.full++
+		c.route.fullRefusals++
 		return
 	}
 	c.route.dialFailed(epoch, err)
@@ -255,8 +255,8 @@ func (c *Client) dropLiveLocked(s *session) {
 			c.live[i] = c.live[last]
 			c.live[last] = nil
 			c.live = c.live[:last]
-			if last == 0 && c.route.full > 0 { // the server was full, and has room now
-				c.route.full = 0
+			if last == 0 && c.route.fullRefusals > 0 { // the server was full, and has room now
+				c.route.fullRefusals = 0
 				c.route.cancelDial()
 			}
 			return
@@ -322,9 +322,9 @@ func (c *Client) retireOffTargetLocked() (retired []*session) {
 // killIfIdle closes s unless calls are active on it.
 func (s *session) killIfIdle(reason error) {
 	s.mu.Lock()
-	left := s.active == 0 && s.endLocked(closeReason{kind: endNotNeeded, err: reason})
+	ended := s.active == 0 && s.endLocked(closeReason{kind: endNotNeeded, err: reason})
 	s.mu.Unlock()
-	if left {
+	if ended {
 		s.closeOrLinger()
 	}
 }

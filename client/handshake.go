@@ -63,7 +63,7 @@ func (c *Client) open(ctx context.Context, addr string, limits timeouts) (*sessi
 
 // handshake wraps a connection in a session, with TLS if configured.
 func (c *Client) handshake(ctx context.Context, addr string, raw *countedConn) (*session, error) {
-	c.drawID()
+	c.generateID()
 	s := newSession(c, addr, raw, raw)
 	_, s.direct.possible = raw.Conn.(*net.TCPConn)
 	if c.cfg.TLS != nil {
@@ -153,8 +153,8 @@ func isCertificateAlert(err error) bool {
 	if !ok || op.Op != "remote error" {
 		return false
 	}
-	const first, last, unknownCA, accessDenied, required = 42, 46, 48, 49, 116 // RFC 8446 §6.2; 42 to 46 are certificate defects
-	for _, alert := range []tls.AlertError{first, 43, 44, 45, last, unknownCA, accessDenied, required} {
+	const badCertificate, certificateUnknown, unknownCA, accessDenied, required = 42, 46, 48, 49, 116 // RFC 8446 §6.2; 42 to 46 are certificate defects
+	for _, alert := range []tls.AlertError{badCertificate, 43, 44, 45, certificateUnknown, unknownCA, accessDenied, required} {
 		if op.Err.Error() == alert.Error() {
 			return true
 		}

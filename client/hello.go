@@ -37,9 +37,9 @@ func defaultName(program string) string {
 	return strings.Join(strings.FieldsFunc(name, unicode.IsControl), "")
 }
 
-// drawID generates the client id at the first connection, not in New. Copies of a process that were restored
+// generateID generates the client id at the first connection, not in New. Copies of a process that were restored
 // from one snapshot would otherwise share it, and cancel each other's attempts (§7.1).
-func (c *Client) drawID() {
+func (c *Client) generateID() {
 	c.idOnce.Do(func() { rand.Read(c.id[:]) })
 }
 
@@ -101,13 +101,13 @@ func (c *Client) awaitsHelloLocked(s *session) bool {
 	if s.level.Load() != levelUnknown {
 		return false
 	}
-	ordered := c.level.Load() == level2 // retrying waits then need the level 2 frame
+	lastServerHadLevel2 := c.level.Load() == level2 // retrying waits then need the level 2 frame
 	depends := func(k *call) bool {
 		return k != nil && (k.minLevel > level0 || k.minMaxHold > 0 || k.flags.mixLimits || k.flags.shortLease ||
-			ordered && (k.isRetry || k.flags.survives))
+			lastServerHadLevel2 && (k.isRetry || k.flags.survives))
 	}
-	lines := c.queue.fifos()
-	if len(c.staleConns) == 0 && !slices.ContainsFunc(lines[:], func(f *fifo) bool { return slices.ContainsFunc(f.items, depends) }) {
+	fifos := c.queue.fifos()
+	if len(c.staleConns) == 0 && !slices.ContainsFunc(fifos[:], func(f *fifo) bool { return slices.ContainsFunc(f.items, depends) }) {
 		return false
 	}
 	if !s.helloWatched {

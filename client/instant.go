@@ -44,18 +44,18 @@ func (c *Client) exactNow() instant {
 // than suspensionMin is measurement noise. Some systems measure with the wall clock; setting it back does not
 // move the client's clock.
 func (c *Client) noticeSuspension() {
-	if c.newSuspension().Abs() < suspensionMin {
+	if c.uncountedSuspension().Abs() < suspensionMin {
 		return
 	}
 	c.suspensionMu.Lock()
 	defer c.suspensionMu.Unlock()
-	d := c.newSuspension()
+	d := c.uncountedSuspension()
 	c.suspended.Add(int64(max(0, d)))
 	c.suspensionSeen.Add(int64(d))
 }
 
-// newSuspension returns the suspended time not yet counted.
-func (c *Client) newSuspension() time.Duration {
+// uncountedSuspension returns the suspended time not yet counted.
+func (c *Client) uncountedSuspension() time.Duration {
 	return suspendedTime() - time.Duration(c.suspensionSeen.Load())
 }
 

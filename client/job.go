@@ -163,7 +163,7 @@ func (j *job) run(keep time.Duration, work func(context.Context) error) (err err
 }
 
 // finish releases or keeps the job's keys. Renewals stop, whatever the reply.
-func (j *job) finish(keep time.Duration) (failed error) {
+func (j *job) finish(keep time.Duration) (finishErr error) {
 	ctx := context.Background() // these requests have their own timeouts, even if the caller's context is done
 	switch first := j.tickets[0]; {
 	case j.form == formHold && first.is(ticketKept): // Do and Lead release even a key that the work has kept (§9.8)
@@ -174,16 +174,16 @@ func (j *job) finish(keep time.Duration) (failed error) {
 	for _, t := range j.tickets {
 		t.endRenewals()
 		if !t.unreleased() { // the work has called Release
-			failed = errors.Join(failed, t.Release(ctx))
+			finishErr = errors.Join(finishErr, t.Release(ctx))
 			continue
 		}
 		left, err := t.keep(ctx, keep)
 		if left > 0 { // the server cannot time the unlock
 			t.c.spawn(func() { _ = t.releaseAfter(ctx, left) }) // if the client is closed, the lease expires instead
 		}
-		failed = errors.Join(failed, err)
+		finishErr = errors.Join(finishErr, err)
 	}
-	return failed
+	return finishErr
 }
 
 // keepOf returns the duration of the option Keep, or 0.

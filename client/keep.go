@@ -55,7 +55,7 @@ func (t *Ticket) keep(ctx context.Context, d time.Duration) (left time.Duration,
 	defer t.keepMu.Unlock()
 	before, ok := t.beginKeep()
 	if !ok {
-		return 0, &CallError{Op: "keep", Key: t.key, Class: ClassNotExecuted, Err: ErrNotHeld, Cause: t.lossText()}
+		return 0, &CallError{Op: "keep", Key: t.key, Class: ClassNotExecuted, Err: ErrNotHeld, Cause: t.notHeldCause()}
 	}
 	left, err = t.sendKeep(ctx, d, maxHold, maxHoldErr)
 	t.endKeep(before, err)

@@ -52,9 +52,9 @@ func (t *Ticket) lossError(cause error) error {
 	return fmt.Errorf("%w: %q was freed, or could not be extended in time: %v", ErrLeaseExpired, t.key, cause)
 }
 
-// lossText returns the Cause for an ErrNotHeld: why the ticket was lost, or nil. It copies only the text of the
+// notHeldCause returns the Cause for an ErrNotHeld: why the ticket was lost, or nil. It copies only the text of the
 // loss, so that errors.Is cannot match it. If the loss explains nothing, MAX_HOLD may.
-func (t *Ticket) lossText() error {
+func (t *Ticket) notHeldCause() error {
 	if t == nil {
 		return nil
 	}

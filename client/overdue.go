@@ -86,7 +86,7 @@ func (s *session) tickResendable(result *tickResult, now instant) {
 	resendAll := result.hung || s.shouldResendAll(now)
 	for _, first := range s.resendable {
 		for k := first; k != nil; {
-			after := k.next
+			next := k.next
 			switch {
 			case k.state.Load() == callAbandoned: // a tombstone
 			case !resendAll && (k.replyDeadline > now || s.keepWaiting(k, now)):
@@ -105,7 +105,7 @@ func (s *session) tickResendable(result *tickResult, now instant) {
 				k.complete(outcomeIndeterminate, errNoAnswer)
 				result.completed = append(result.completed, k)
 			}
-			k = after
+			k = next
 		}
 	}
 }

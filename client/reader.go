@@ -100,11 +100,11 @@ func (s *session) handle(data []byte, at instant, in *inbox) (used int, end clos
 	if s.active+s.abandoned+s.tombstones == 0 {
 		s.direct.unansweredBytes.Store(0)
 	}
-	responsive := !s.responsive && (len(in.completed)+len(in.unwanted) > 0 || in.pingAnswered)
-	s.responsive = s.responsive || responsive
+	firstAnswer := !s.responsive && (len(in.completed)+len(in.unwanted) > 0 || in.pingAnswered)
+	s.responsive = s.responsive || firstAnswer
 	s.nextDue = min(s.nextDue, in.nextProbe)
 	// Below level 1 there are no cancels: only closing the session removes its abandoned acquires at the server.
-	abandoned := s.abandoned > 0 && s.level.Load() < level1
+	mustCloseToCancel := s.abandoned > 0 && s.level.Load() < level1
 	s.mu.Unlock()
 	if in.nextProbe != never {
 		s.c.scheduleTick(in.nextProbe)
@@ -114,7 +114,7 @@ func (s *session) handle(data []byte, at instant, in *inbox) (used int, end clos
 		s.c.takeoverDone(s)
 		s.submitCancels()
 	}
-	if responsive {
+	if firstAnswer {
 		s.c.markResponsive(s)
 	}
 	for _, g := range in.unwanted {
@@ -127,7 +127,7 @@ func (s *session) handle(data []byte, at instant, in *inbox) (used int, end clos
 	// A retired session takes no new calls. It closes once idle, unless this reply puts it back into use.
 	if s.retired.Load() && (end.kind != endNone || !s.c.maybeReinstate(s)) {
 		s.killIfIdle(errRetired)
-	} else if abandoned {
+	} else if mustCloseToCancel {
 		s.killIfIdle(errAbandoned)
 	}
 	return used, end
@@ -282,14 +282,14 @@ func (s *session) errorReply(reason string) closeReason {
 }
 
 // broken returns the close reason for a failed Read. inside means that it failed in the middle of a reply.
-func (s *session) broken(err error, inside bool) closeReason {
+func (s *session) broken(err error, midReply bool) closeReason {
 	s.mu.Lock()
 	writeErr := s.writeErr
 	s.mu.Unlock()
 	switch {
 	case writeErr != nil:
 		err = writeErr
-	case inside && errors.Is(err, io.EOF):
+	case midReply && errors.Is(err, io.EOF):
 		return closeReason{kind: endBroken, err: fmt.Errorf("%s: %w", s.addr, errTruncatedReply)}
 	default:
 		err = brokenError(s.addr, err)

@@ -50,7 +50,7 @@ func (k *call) releaseResult() error {
 	case outcomeRefused:
 		return releaseError(k.key, ClassNotExecuted, k.cause, nil)
 	case outcomeNotHeld:
-		return &CallError{Op: "release", Key: k.key, Class: ClassNotGranted, Err: ErrNotHeld, Cause: k.ticket.lossText(), Retried: k.resent}
+		return &CallError{Op: "release", Key: k.key, Class: ClassNotGranted, Err: ErrNotHeld, Cause: k.ticket.notHeldCause(), Retried: k.resent}
 	}
 	return releaseError(k.key, ClassIndeterminate, ErrIndeterminate, k.cause)
 }
@@ -92,15 +92,15 @@ func (t *Ticket) maybeResendRelease() {
 }
 
 func (c *Client) submitCompensation(k *call) {
-	c.comp.unsent.Add(1)
-	if c.comp.outstanding.Add(1) > maxCompensations || !c.submit(k) {
+	c.compensations.unsent.Add(1)
+	if c.compensations.outstanding.Add(1) > maxCompensations || !c.submit(k) {
 		c.compensationEnded(k)
 		c.free(k)
 	}
 }
 
 func (c *Client) dropCompensation(key string) {
-	c.comp.dropped.Add(1)
+	c.compensations.dropped.Add(1)
 	c.log.Warn("ticketing: a lock was not released and is held until its lease expires", "key", key)
 }
 
@@ -115,9 +115,9 @@ func (m *compensations) noteSent(k *call) {
 
 // compensationEnded updates the counters when k was answered or given up.
 func (c *Client) compensationEnded(k *call) {
-	c.comp.outstanding.Add(-1)
+	c.compensations.outstanding.Add(-1)
 	if !k.countedAsSent {
-		c.comp.unsent.Add(-1)
+		c.compensations.unsent.Add(-1)
 		c.dropCompensation(k.key)
 	}
 }

@@ -22,7 +22,7 @@ type route struct {
 	epoch                  int      // grows with each failure and each change of target
 	reinstatedEpoch        int      // epoch that the last returnTo began; dials of earlier epochs are discarded
 	failures               int      // consecutive failed connections
-	full                   int      // new connections that the target has refused, being full, while it served another
+	fullRefusals           int      // new connections that the target has refused, being full, while it served another
 	mismatches             int      // consecutive failures from wrong secret or TLS settings, weighted by mismatchWeight
 	redirects              int      // consecutive redirects
 	electionRound          int      // round, from 1, in which the cluster was found to have no leader; 0 if it was not
@@ -58,7 +58,7 @@ func (r *route) delay() time.Duration {
 
 // round returns how many rounds of the addresses have failed. Each redirect beyond freeRedirects counts as a round.
 func (r *route) round() int {
-	return (r.failures+r.full)/len(r.addrs) + max(0, r.redirects-freeRedirects)
+	return (r.failures+r.fullRefusals)/len(r.addrs) + max(0, r.redirects-freeRedirects)
 }
 
 // dialFailed records a failed connection and moves on to the next address, unless a newer epoch has begun.
@@ -67,7 +67,7 @@ func (r *route) dialFailed(epoch int, err error) {
 		return
 	}
 	r.epoch++
-	r.failures, r.full, r.targetIsPresumedLeader = r.failures+1, 0, false
+	r.failures, r.fullRefusals, r.targetIsPresumedLeader = r.failures+1, 0, false
 	// A failure after a redirect suggests that the named leader is dead, so an election is due.
 	if r.electionRound == 0 && (r.redirects > 0 || isNoLeader(err)) {
 		r.electionRound = 1 + r.round()
@@ -116,7 +116,7 @@ func (r *route) handleBalancer() {
 
 func (r *route) setTarget(addr string) {
 	if addr != r.target {
-		r.target, r.full = addr, 0
+		r.target, r.fullRefusals = addr, 0
 		r.epoch++
 		if r.cancelDial != nil {
 			r.cancelDial()
@@ -145,7 +145,7 @@ func (r *route) markResponsive() {
 }
 
 func (r *route) resetBackoff() {
-	r.failures, r.full, r.redirects, r.electionRound, r.sawBalancer = 0, 0, 0, 0, false
+	r.failures, r.fullRefusals, r.redirects, r.electionRound, r.sawBalancer = 0, 0, 0, 0, false
 }
 
 // isNoLeader reports whether a server said that no leader is known.

@@ -227,8 +227,8 @@ func (s *session) isOtherServerThan(old *session) bool {
 // is to dial by itself. If there is no room for another poll, the target becomes the address of a running one.
 func (c *Client) pollForTargetLocked() *poll {
 	q, r := &c.search, &c.route
-	onlyName := len(r.addrs) == 1 && !r.targetIsPresumedLeader // each new connection to the only address may reach another node
-	if q.silentAddr == "" || q.silentAddr == r.target || onlyName {
+	mayBeBalancer := len(r.addrs) == 1 && !r.targetIsPresumedLeader // each new connection to the only address may reach another node
+	if q.silentAddr == "" || q.silentAddr == r.target || mayBeBalancer {
 		return nil
 	}
 	if p := q.blockingPoll(); p != nil && q.polls[r.target] == nil && !r.targetIsPresumedLeader {
@@ -296,16 +296,16 @@ func (s *session) pollOthers() {
 	next := slices.Index(c.cfg.Addrs, s.addr) + 1
 	addrs := slices.Concat(c.cfg.Addrs[next:], c.cfg.Addrs[:next])
 	for i := 0; c.ctx.Err() == nil && s.isSuspect(); {
-		passed := true // addrs[i] is dealt with
+		advance := true // addrs[i] is dealt with
 		if successor := s.successor(); successor == nil {
-			passed = s.pollAndWait(addrs[i])
+			advance = s.pollAndWait(addrs[i])
 		} else if successor.level.Load() != levelUnknown { // successor's hellos are answered, so it reaches the leader
 			s.markReplaced()
 		}
-		if passed {
+		if advance {
 			i = (i + 1) % len(addrs)
 		}
-		if !passed || i == 0 {
+		if !advance || i == 0 {
 			sleep(c.ctx, pollInterval)
 		}
 	}

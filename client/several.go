@@ -145,7 +145,7 @@ func (c *Client) acquireSlot(ctx context.Context, key string, params acquirePara
 		}
 	}
 	if wait == 0 {
-		return nil, notAllHeld(err, refused)
+		return nil, downgradeErrHeld(err, refused)
 	}
 	allWereHeld := refused == nil // if so, ErrBusy below only means that a slot's queue is full
 	refused = nil
@@ -179,11 +179,11 @@ func (c *Client) acquireSlot(ctx context.Context, key string, params acquirePara
 			r.ticket.releaseInBackground()
 		}
 	}
-	return taken, notAllHeld(err, refused)
+	return taken, downgradeErrHeld(err, refused)
 }
 
-// notAllHeld returns err, but turns ErrHeld into a plain timeout if another slot was refused.
-func notAllHeld(err, refused error) error {
+// downgradeErrHeld returns err, but turns ErrHeld into a plain timeout if another slot was refused.
+func downgradeErrHeld(err, refused error) error {
 	timeout, ok := errors.AsType[*CallError](err)
 	if !ok || refused == nil || !errors.Is(err, ErrHeld) {
 		return err

@@ -39,9 +39,9 @@ func (c *Client) Stats() Stats {
 		Writes:               c.counts.writes.Load(),
 		Frames:               c.counts.frames.Load(),
 		Unmatched:            c.counts.unmatched.Load(),
-		CompensationsQueued:  int(c.comp.unsent.Load()),
-		CompensationsSent:    c.comp.sent.Load(),
-		CompensationsDropped: c.comp.dropped.Load(),
+		CompensationsQueued:  int(c.compensations.unsent.Load()),
+		CompensationsSent:    c.compensations.sent.Load(),
+		CompensationsDropped: c.compensations.dropped.Load(),
 	}
 	c.mu.Lock()
 	st.Queued = max(0, c.queue.len()-c.queue.dropped)

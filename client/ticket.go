@@ -135,10 +135,10 @@ func (t *Ticket) awaitRelease(ctx context.Context) error {
 	if t.releaseDone == nil {
 		t.releaseDone = make(chan struct{})
 	}
-	joined := t.releaseDone
+	done := t.releaseDone
 	t.mu.Unlock()
 	select {
-	case <-joined:
+	case <-done:
 		t.mu.Lock()
 		defer t.mu.Unlock()
 		return t.releaseErr

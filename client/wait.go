@@ -74,11 +74,11 @@ func (w *wait) beginLastTry(ctx context.Context, err error) bool {
 // mayRepeat reports whether another attempt is allowed after err, and could succeed.
 func (w *wait) mayRepeat(ctx context.Context, err error) bool {
 	_, refused := errors.AsType[*ServerError](err) // the server rejects our frames
-	short, late := errors.AsType[*InsufficientLeaseError](err)
+	short, leaseTooShort := errors.AsType[*InsufficientLeaseError](err)
 	switch {
 	case !w.flags.survives, ctx.Err() != nil, refused, errors.Is(err, ErrClosed):
 		return false
-	case late: // too little lease was left: Hold waits again, others only if none was
+	case leaseTooShort: // too little lease was left: Hold waits again, others only if none was
 		return w.wait > 0 && (w.flags.isHold || short.Left == 0)
 	case errors.Is(err, ErrBusy): // after a failover, all waiters retry at once and may fill the server briefly
 		return w.isRetry && w.wait > 0

@@ -139,9 +139,9 @@ func (s *session) encodeAcquire(k *call, now instant, left time.Duration, out []
 	// A delayed attempt tells the server how long it has waited, to be queued fairly. That needs the level 2 frame,
 	// which counts exact milliseconds. Waits that retry (survives) or mix semaphore limits use that frame too.
 	delayed := k.isRetry || k.waitStart < s.negotiatedAt
-	exact := level == level2 && (delayed || k.flags.survives || k.flags.mixLimits)
+	useLevel2Frame := level == level2 && (delayed || k.flags.survives || k.flags.mixLimits)
 	wait, unit := time.Duration(0), time.Second
-	if exact {
+	if useLevel2Frame {
 		unit = time.Millisecond
 	}
 	if !k.immediate {
@@ -156,7 +156,7 @@ func (s *session) encodeAcquire(k *call, now instant, left time.Duration, out []
 		s.silence.start(now)
 	}
 	due := now.add(wait + replyGrace)
-	if exact && !k.immediate {
+	if useLevel2Frame && !k.immediate {
 		due = due.add(time.Second) // the most that rounding to seconds would add
 	}
 	k.replyDeadline = max(k.deadline, due)
@@ -169,7 +169,7 @@ func (s *session) encodeAcquire(k *call, now instant, left time.Duration, out []
 	s.acquires[k.id] = k
 	out = s.appendHello(out, k.holderName)
 	switch {
-	case exact:
+	case useLevel2Frame:
 		a := codec.Attempt{Owner: k.id, WaitMillis: uint32(wait / unit), Limit: k.limit, LeaseSeconds: k.firstLease, MixLimits: k.flags.mixLimits}
 		if delayed {
 			a.WaitedMillis, a.ClockMillis = uint32(min(now.sub(k.waitStart), maxLongWait)/unit), uint32(now.sub(0)/unit)
@@ -203,7 +203,7 @@ func (s *session) encodeResendable(k *call, now instant, out []byte) []byte {
 	case k.kind == kindExtend:
 		return codec.AppendExtend(out, k.id, k.seconds, k.key)
 	case k.kind == kindCompensation:
-		s.c.comp.noteSent(k)
+		s.c.compensations.noteSent(k)
 	}
 	return codec.AppendRelease(out, k.id, k.key)
 }
@@ -220,8 +220,8 @@ func (s *session) send(out []byte) bool {
 		return true
 	}
 	sentTo := min(max(n, 0), len(out))
-	switch passed := s.raw.written.Load() - before; {
-	case s.conn != s.raw && passed > 0:
+	switch accepted := s.raw.written.Load() - before; {
+	case s.conn != s.raw && accepted > 0:
 		// Under TLS, n says nothing about a partly written record, so the whole batch may have been sent.
 		sentTo = len(out)
 	case s.conn != s.raw:
