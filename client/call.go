@@ -12,7 +12,8 @@ import (
 )
 
 // A call moves from its caller through the client's queue to a session (one connection), whose reader completes
-// it. This file has the call, its states, and the hand-over of the outcome to the caller.
+// it. This file has the call, its states, and the hand-over of the outcome to the caller. An owner ID is a number
+// that the client chooses to identify a request; a token identifies a grant.
 
 // callKind is the type of request that a call sends. Every kind but an acquire may be resent.
 type callKind uint8
@@ -153,10 +154,10 @@ type request struct {
 	stallGraceUsed bool   // replyDeadline was postponed once already (postponeAfterStall)
 	id             uint64 // owner ID of an acquire, cancel or inspect; otherwise the token
 	key            string
-	deadline       instant // the call's own timeout (§2.1, §3.1)
-	ctxDeadline    instant // the server is not asked to queue an acquire beyond this
-	sentAt         instant // a granted lease counts from it; probes advance it while an acquire waits (probe.go)
-	probeAt        instant // when an acquire's next probe is due; never while one is unanswered, or with wait 0
+	deadline       instant // when the call itself times out (§2.1, §3.1)
+	ctxDeadline    instant // deadline of the caller's context; caps the wait that is sent to the server
+	sentAt         instant // send time, from which a lease counts; advanced by probes, the dummy requests of probe.go
+	probeAt        instant // when an acquire's next probe is due; the value never if one is unanswered, or with wait 0
 	replyDeadline  instant // when an unanswered request is given up, resent or checked with a ping (overdue.go)
 	ticket         *Ticket // the ticket that this call releases, or nil
 	extends        *Ticket // the ticket that this call extends, or nil
@@ -176,7 +177,7 @@ type request struct {
 	// Acquires only.
 	waitStart  instant // when the caller's first attempt began
 	flags      acquireFlags
-	firstLease uint8         // the lease that was sent, in seconds: leaseSeconds or less
+	firstLease uint8         // the lease that was sent, in seconds; below leaseSeconds with ShortFirstLease
 	isRetry    bool          // this is a repeated attempt, so the caller may have lost a place in the server's queue
 	cancelled  bool          // the acquire is abandoned, and its cancel follows it on the same session
 	cancelAck  chan struct{} // closed once the cancel is confirmed; shared by a retrying acquire and its cancel
@@ -221,7 +222,8 @@ func (c *Client) free(k *call) {
 	c.calls.Put(k)
 }
 
-// await waits for the outcome of k. It returns false if ctx is done first.
+// await waits for the outcome of k. It returns false if ctx is done first. A caller that has written its request
+// itself first tries to read the reply itself too (direct.go).
 func (c *Client) await(ctx context.Context, k *call) bool {
 	ended := ctx.Done()
 	if s := k.directSession; s != nil {
@@ -263,7 +265,8 @@ func (c *Client) callerResumed() {
 	c.wake(s, false)
 }
 
-// roundTrip submits an extension or an inspect, waits for the outcome, and frees k.
+// roundTrip submits an extension or an inspect, and returns a copy of the request with its outcome. It takes
+// ownership of k.
 func (c *Client) roundTrip(ctx context.Context, k *call) request {
 	if !c.submit(k) {
 		c.seqs.unref(k.seq)
@@ -309,7 +312,7 @@ func (c *Client) deliver(k *call) {
 		k.ticket.completeRelease(k)
 	}
 	c.seqs.unref(k.seq)
-	pending := !k.background // read before k is freed
+	pending := !k.background // whether Close waits for k; read before k is freed
 	waits := k.callerWaits.CompareAndSwap(true, false)
 	if waits {
 		c.wakeCaller(k)

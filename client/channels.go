@@ -11,12 +11,19 @@ import "slices"
 // So each session (connection) states a channel number and a generation in its second hello, a handshake frame.
 // Sessions that are open side by side have different channels, and each new session has a higher generation.
 // Before the server answers that hello, it closes the client's older connection in the same channel. This is a
-// takeover: once the hello is answered, every request of the older connection has either executed or never will.
+// takeover: a request of the older connection executes before all requests of the new one, or never (E8.3).
 //
 // A session that closes with acquires or lease extensions unanswered leaves a staleConn behind. Until its channel
 // is taken over, the client holds back queued cancels, and Keep and Extend assume that those extensions may still
 // execute (order.go). The next session gets that channel. If calls need no new session, the client opens one only
-// for the takeover. serverfull.go handles a server that is too full to accept it.
+// for the takeover. Three cases are special, in which the new session reaches:
+//
+//   - Another node. Only a leader answers hellos, and a failover or restart closes the old leader's connections,
+//     so the answer gives the same guarantee.
+//   - A server below level 2. It closes nothing, so there is no guarantee. The client has no better proof than
+//     its answer, and counts that as a takeover.
+//   - A full server, which refuses the connection. If another session is usable, the cancels are sent there, but
+//     the extensions still count as able to execute (serverfull.go).
 
 // staleConn is a connection that the client has closed, but that may still be open at the server.
 type staleConn struct {
@@ -84,8 +91,7 @@ func (c *Client) assignChannelLocked(s *session) {
 }
 
 // takeoverDone runs when the hellos of s are answered. It forgets the stale connections of that channel, and
-// retires s (gives it no more calls) if other sessions suffice. A server below level 2 closes no older connection,
-// but offers no better proof than its answer, so the answer counts as a takeover too.
+// retires s (gives it no more calls) if other sessions suffice.
 func (c *Client) takeoverDone(s *session) {
 	c.mu.Lock()
 	c.staleConns = slices.DeleteFunc(c.staleConns, func(stale *staleConn) bool {

@@ -255,7 +255,7 @@ func (c *Client) dropLiveLocked(s *session) {
 			c.live[i] = c.live[last]
 			c.live[last] = nil
 			c.live = c.live[:last]
-			if last == 0 && c.route.fullRefusals > 0 { // the server was full, and has room now
+			if last == 0 && c.route.fullRefusals > 0 { // the server was full, but may have room now
 				c.route.fullRefusals = 0
 				c.route.cancelDial()
 			}
@@ -279,8 +279,8 @@ func (c *Client) handleLeaderHint(s *session, leader string) {
 	}
 }
 
-// updateRouteLocked chooses the next target from the reason why a connection to addr has closed. If the server was
-// responsive (had answered), all its clients now reconnect at once, which storm.go allows for.
+// updateRouteLocked chooses the next target from the reason why a connection to addr has closed. If a responsive
+// server (one that had answered) is lost, all its clients reconnect at once, which storm.go allows for.
 func (c *Client) updateRouteLocked(addr string, epoch int, end closeReason, responsive bool) {
 	r := &c.route
 	if responsive && (end.kind == endBroken || end.kind == endMoved || end.kind == endUnexecuted) {

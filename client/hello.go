@@ -101,7 +101,7 @@ func (c *Client) awaitsHelloLocked(s *session) bool {
 	if s.level.Load() != levelUnknown {
 		return false
 	}
-	lastServerHadLevel2 := c.level.Load() == level2 // retrying waits then need the level 2 frame
+	lastServerHadLevel2 := c.level.Load() == level2 // if so, waits that retry need the level 2 frame
 	depends := func(k *call) bool {
 		return k != nil && (k.minLevel > level0 || k.minMaxHold > 0 || k.flags.mixLimits || k.flags.shortLease ||
 			lastServerHadLevel2 && (k.isRetry || k.flags.survives))

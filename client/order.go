@@ -14,7 +14,7 @@ import (
 // call, by its predecessor, and by each copy (transmission) of its request. A copy drops its reference when it is
 // answered, or when the server is known to have closed its connection (channels.go). With older servers, which
 // give no such proof, the client's own close counts. An entry is therefore done only when neither its extension
-// nor an earlier one can still execute.
+// nor an earlier one can still execute after a new request.
 //
 // Keep and Extend report success only if the previous entry was done when their request was sent. Automatic
 // renewals need no entry with level 2 of the protocol extensions, where they never shorten a lease.

@@ -186,7 +186,7 @@ func (k *call) postponeAfterStall(now instant) bool {
 // resendTimeout returns how long the server may be silent before k is resent. It doubles with each resend (§3.4).
 func (s *session) resendTimeout(k *call) time.Duration {
 	timeout := resendAfter
-	if k.seconds > codec.MaxLease && !s.usesPings() { // the server writes it to disk first
+	if k.seconds > codec.MaxLease && !s.usesPings() { // the server writes so long a lease to disk first
 		timeout = storeTimeout
 	} else if time.Duration(k.seconds)*time.Second >= stormMinLease && s.c.expectsDelay(s.addr) { // see storm.go
 		timeout = stormResendAfter

@@ -55,7 +55,7 @@ func (s *session) readOnce() error {
 	in := &s.input
 	if in.r == in.w {
 		in.r, in.w = 0, 0
-	} else if len(in.buf)-in.w <= codec.MaxLevel2Frame {
+	} else if len(in.buf)-in.w <= codec.MaxLevel2Frame { // make room for the rest of the incomplete reply
 		in.r, in.w = 0, copy(in.buf, in.buf[in.r:in.w])
 	}
 	n, err := s.conn.Read(in.buf[in.w:])
@@ -83,7 +83,7 @@ func (s *session) handle(data []byte, at instant, in *inbox) (used int, end clos
 	s.silence.silentChecks, s.silence.lastReadAt = 0, at
 	for end.kind == endNone {
 		n, err := codec.ParseReply(data[used:], &reply.Reply)
-		if err != nil && s.level.Load() != level0 {
+		if err != nil && s.level.Load() != level0 { // the reply may belong to the protocol extensions
 			n, err = codec.ParseReply2(data[used:], &reply)
 		}
 		if err != nil {
@@ -98,8 +98,9 @@ func (s *session) handle(data []byte, at instant, in *inbox) (used int, end clos
 	}
 	s.load.Store(int32(s.active))
 	if s.active+s.abandoned+s.tombstones == 0 {
-		s.direct.unansweredBytes.Store(0)
+		s.direct.unansweredBytes.Store(0) // every request is answered
 	}
+	// The replies to the opening hellos do not show that the server executes requests, so they do not count.
 	firstAnswer := !s.responsive && (len(in.completed)+len(in.unwanted) > 0 || in.pingAnswered)
 	s.responsive = s.responsive || firstAnswer
 	s.nextDue = min(s.nextDue, in.nextProbe)
@@ -202,7 +203,7 @@ func (s *session) matchAcquire(reply *codec.Reply2, at instant, in *inbox) close
 	case codec.OpUnavailable:
 		k.complete(outcomeRefused, paused{}) // the server grants nothing for a while after a crash
 	case codec.OpUnsupported:
-		k.complete(outcomeRefused, errOldMember)
+		k.complete(outcomeRefused, errOldMember) // a member of the cluster is too old for this request
 	case codec.OpRefused:
 		k.complete(outcomeRefused, s.refusalError(reply.Refusal))
 	}
@@ -210,8 +211,8 @@ func (s *session) matchAcquire(reply *codec.Reply2, at instant, in *inbox) close
 	return closeReason{}
 }
 
-// matchResendable completes a release, extension, cancel or inspect. "Not held" for a resent release means that
-// the first copy probably succeeded, unless the lease may have expired (§3.2).
+// matchResendable completes a release, extension, cancel or inspect. "Not held" for a resent release is
+// outcomeUnconfirmed while the lease still runs, because the first copy has probably succeeded (§3.2).
 func (s *session) matchResendable(reply *codec.Reply2, at instant, in *inbox) {
 	k := s.takeResendable(reply)
 	if k == nil {
@@ -219,7 +220,7 @@ func (s *session) matchResendable(reply *codec.Reply2, at instant, in *inbox) {
 		return
 	}
 	if k.state.Load() == callAbandoned {
-		if k.extends != nil && reply.Op == codec.OpExtended {
+		if k.extends != nil && reply.Op == codec.OpExtended { // k is a tombstone, but a late renewal still counts
 			k.extends.raiseExpiry(k.sentAt.add(time.Duration(k.seconds) * time.Second))
 		}
 		s.freeTombstone(k)
@@ -281,7 +282,7 @@ func (s *session) errorReply(reason string) closeReason {
 	return end
 }
 
-// broken returns the close reason for a failed Read. inside means that it failed in the middle of a reply.
+// broken returns the close reason for a failed Read. midReply means that part of a reply had arrived.
 func (s *session) broken(err error, midReply bool) closeReason {
 	s.mu.Lock()
 	writeErr := s.writeErr

@@ -296,7 +296,7 @@ func (s *session) pollOthers() {
 	next := slices.Index(c.cfg.Addrs, s.addr) + 1
 	addrs := slices.Concat(c.cfg.Addrs[next:], c.cfg.Addrs[:next])
 	for i := 0; c.ctx.Err() == nil && s.isSuspect(); {
-		advance := true // addrs[i] is dealt with
+		advance := true // whether to go on to the next address
 		if successor := s.successor(); successor == nil {
 			advance = s.pollAndWait(addrs[i])
 		} else if successor.level.Load() != levelUnknown { // successor's hellos are answered, so it reaches the leader

@@ -15,6 +15,9 @@ import (
 // session is one connection to a server, with a reader and a writer goroutine, and tables of its calls in
 // flight. It begins after the login. When it closes, every unanswered call is either requeued for another
 // session or failed as indeterminate: it may have executed.
+//
+// A session is live while it takes new calls, then perhaps retired, and finally closed. Its first requests are
+// two hellos, whose replies tell the server's level of protocol extensions, 0 to 2 (hello.go).
 type session struct {
 	c      *Client
 	conn   net.Conn     // carries the frames: raw, or TLS over raw
@@ -24,7 +27,7 @@ type session struct {
 	secret auth.Secret // the secret used to log in, or nil
 
 	// A session with the same channel and a higher generation takes over: the server closes the older connection,
-	// so that none of its requests can execute later (channels.go).
+	// so that none of that connection's requests can execute after the new session's (channels.go).
 	channel, generation uint32
 
 	takeoverOnly bool // opened only to take over a channel, so it takes no calls; guarded by Client.mu
@@ -42,10 +45,10 @@ type session struct {
 	retired atomic.Bool  // takes no new calls, and closes when none is active; set under Client.mu
 	load    atomic.Int32 // approximates active, for goroutines that do not hold mu
 
-	input  input
-	direct directIO
+	input  input    // read buffer and state (reader.go)
+	direct directIO // lets a caller write and read the socket itself (direct.go)
 
-	level        atomic.Int32 // protocol level, negotiated by two hello requests (hello.go); set under mu
+	level        atomic.Int32 // protocol level; set under mu
 	helloWatched bool         // the timeout for the hellos is running; guarded by Client.mu
 
 	mu          sync.Mutex
@@ -121,7 +124,7 @@ func (s *session) run() {
 		s.direct.writing.Lock() // waits for a direct Write (direct.go), and blocks further ones
 		s.closeWrite()
 	})
-	s.c.maxHoldOutdated.Store(true)
+	s.c.maxHoldOutdated.Store(true) // this may be another server, or a restarted one
 	s.kill(s.read())
 	s.c.maxHoldOutdated.Store(true)
 	writer.Wait() // the result of the last Write decides which calls were sent
@@ -157,7 +160,8 @@ func (s *session) endLocked(end closeReason) bool {
 	}
 	s.end = end
 	if end.kind == endNotNeeded {
-		// Linger for a late grant, or an extension that may shorten a lease. Level 2 uses a takeover instead.
+		// Linger (see closeOrLinger) for a late grant, or for the reply to an extension that may shorten a lease.
+		// At level 2, a takeover makes such requests harmless instead.
 		s.lingers = s.level.Load() != level2 && (s.abandoned > 0 || s.mayShorten())
 		if s.abandoned > 0 {
 			s.delayCloseLocked()
@@ -243,7 +247,7 @@ func (s *session) finish() (requeue, completed []*call, stale *staleConn) {
 			acquireMayExecute = true
 			s.c.free(k)
 		case unexecuted || s.unsent(k):
-			k.isRetry = k.isRetry || level != levelUnknown
+			k.isRetry = k.isRetry || level != levelUnknown // the caller may have lost a place in the server's queue
 			s.markQueued(k)
 			requeue = append(requeue, k)
 		default:
@@ -280,7 +284,7 @@ func (s *session) finish() (requeue, completed []*call, stale *staleConn) {
 	s.active, s.abandoned, s.nextDue = 0, 0, never
 	s.load.Store(0)
 	slices.SortStableFunc(requeue, func(a, b *call) int { return cmp.Compare(a.id, b.id) })
-	// A takeover needs level 2, which a server that has not answered the hellos may have.
+	// A takeover needs level 2. If the level is unknown, assume level 2, unless the session has lingered instead.
 	if (acquireMayExecute || len(seqs) > 0) && !unexecuted && (level == level2 || level == levelUnknown && !s.lingers) {
 		return requeue, completed, &staleConn{channel: s.channel, generation: s.generation, seqs: seqs}
 	}
@@ -313,8 +317,8 @@ func (s *session) addResendable(k *call) {
 	first.next = k
 }
 
-// takeResendable removes and returns the oldest request that the reply can answer, or nil. "Not held" answers both
-// releases and extensions.
+// takeResendable removes and returns the oldest request that the reply can answer, or nil. The id, the kind and
+// the key must match; the reply to an inspect has no key. "Not held" answers both releases and extensions.
 func (s *session) takeResendable(reply *codec.Reply2) *call {
 	token, op := reply.Token, reply.Op
 	if op == codec.OpCancelled || op == codec.OpInspected {

@@ -11,15 +11,21 @@ import (
 // A frozen server, a lost host and a NAT that has dropped the connection all look alike: the socket stays open,
 // and nothing arrives. But a healthy server is silent too while acquires wait in its queue, and giving up the
 // connection makes those acquires indeterminate. So while calls are in flight, the timer loop checks once a
-// second whether anything was read, and sends a request that a live server answers at once. That request is a ping,
-// which repeats the connection's opening request (the hello). A session that does not use pings sends a probe, a
-// dummy release (probe.go), after five silent checks. Any input resets the count. There are three degrees:
+// second whether anything was read; any input resets the count of silent checks. To provoke input, it sends:
+//
+//   - A ping at each check, if the server has level 2 of the protocol extensions (usesPings). A ping repeats the
+//     connection's opening request, the hello. Such a server answers it at once, even while other requests wait
+//     for its disk (E8.4), so a short silence already means trouble.
+//   - Otherwise a probe, a dummy release (probe.go), after five silent checks.
+//
+// Silence has three consequences. The first two are independent: either may come first, or alone.
 //
 //   - Suspect: two silent checks, on a session that uses pings. The client polls the other nodes for a new
 //     leader (search.go). Waiting acquires stay, except for those that may never have arrived (needsPingCheck).
-//   - Retired: a request is overdue, such as a release after about 1 s without an answered ping
-//     (overdue.go). The release is resent on another connection, and the session gets no new calls. Its
-//     waiting acquires stay, and if the server answers after all, the session is reinstated (§3.4).
+//   - Retired: one request is overdue, which overdue.go decides with its own timeouts. For example, a release
+//     gets a ping after 0.5 s, and is resent on another connection if 0.5 s more pass without input. The session
+//     gets no new calls, but its waiting acquires stay. If the server answers after all, it is reinstated (§3.4).
+//   - Hung, which is final: ten silent checks, or another node has answered as the leader. All acquires in flight
 //   - Hung: ten silent checks, or another node has answered as the leader. All acquires in flight are cancelled
 //     and fail as indeterminate, other requests are resent, and the client moves on (§2.12, §2.13).
 //
@@ -80,7 +86,8 @@ func (s *session) hurryProbe(now instant) {
 }
 
 // usesPings reports whether the session tells a slow server from a lost one by pings.
-// hello.go explains the protocol levels.
+// It does at protocol level 2 (hello.go). With Config.Supervised it does at level 1 too: without pings, one
+// overdue reply would retire a session that is to be kept until its server is hung.
 func (s *session) usesPings() bool {
 	level := s.level.Load()
 	return level == level2 || level == level1 && s.c.cfg.Supervised
