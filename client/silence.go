@@ -25,7 +25,6 @@ import (
 //   - Retired: one request is overdue, which overdue.go decides with its own timeouts. For example, a release
 //     gets a ping after 0.5 s, and is resent on another connection if 0.5 s more pass without input. The session
 //     gets no new calls, but its waiting acquires stay. If the server answers after all, it is reinstated (§3.4).
-//   - Hung, which is final: ten silent checks, or another node has answered as the leader. All acquires in flight
 //   - Hung: ten silent checks, or another node has answered as the leader. All acquires in flight are cancelled
 //     and fail as indeterminate, other requests are resent, and the client moves on (§2.12, §2.13).
 //
