@@ -6,12 +6,12 @@ import { Client, NotGrantedError } from "ticketing-client";
 const client = new Client(process.argv[2] ?? "127.0.0.1:5225");
 
 const server = createServer(async (request, response) => {
-  const left = new AbortController();
-  response.on("close", () => left.abort());
+  const disconnected = new AbortController();
+  response.on("close", () => disconnected.abort());
   let began = false;
   try {
     // budgetMs is how much of the lease the work needs.
-    const options = { budgetMs: 1000, waitMs: 10_000, signal: left.signal };
+    const options = { budgetMs: 1000, waitMs: 10_000, signal: disconnected.signal };
     const result = await client.lock(`customer${request.url}`, options, async (ticket) => {
       began = true;
       return `done under token ${ticket.token}\n`;

@@ -8,18 +8,18 @@ const UPTIME_RESOLUTION = 10;
 const SUSPENSION_MIN = 50;
 
 /** How far the uptime is ahead of the monotonic clock. A suspend increases this. */
-const bootTime = () => (knowsSuspension ? uptime() * 1000 - performance.now() : 0);
-const bootTimeAtStart = bootTime();
-let wallTime = Date.now() - performance.now(); // the wall clock's offset at its last jump
+const uptimeOffset = () => (knowsSuspension ? uptime() * 1000 - performance.now() : 0);
+const uptimeOffsetAtStart = uptimeOffset();
+let wallOffset = Date.now() - performance.now(); // the wall clock's offset at its last jump
 let suspended = 0;
 
 /** Return monotonic whole milliseconds, including the time for which the machine was suspended. */
 export function now(): number {
   const time = performance.now();
   const wall = Date.now() - time;
-  if (Math.abs(wall - wallTime) > SUSPENSION_MIN / 2) {
-    wallTime = wall;
-    const more = bootTime() - bootTimeAtStart;
+  if (Math.abs(wall - wallOffset) > SUSPENSION_MIN / 2) {
+    wallOffset = wall;
+    const more = uptimeOffset() - uptimeOffsetAtStart;
     if (more > suspended + SUSPENSION_MIN) suspended = more + UPTIME_RESOLUTION;
   }
   return Math.floor(time + suspended);

@@ -115,13 +115,20 @@ export class Core extends Leases implements SessionHost {
 
   // Calls
 
-  /** Queue one acquire. `lease` is in seconds; `immediate` means wait 0; a `long` wait needs protocol level 1. */
-  acquire(key: string, immediate: boolean, lease: number, deadline: number, holderLimit = 1, long = false): Call {
+  /** Queue one acquire. `lease` is in seconds, and `immediate` means wait 0. */
+  acquire(
+    key: string,
+    immediate: boolean,
+    lease: number,
+    deadline: number,
+    holderLimit = 1,
+    needsLevel1 = false,
+  ): Call {
     this.checkOpen();
     const call = new Call("acquire", codec.encodeOwner(++this.lastOwner), key, deadline);
     call.leaseSeconds = lease;
     call.holderLimit = holderLimit;
-    call.needsLevel1 ||= holderLimit > 1 || long || this.named;
+    call.needsLevel1 ||= holderLimit > 1 || needsLevel1 || this.named;
     call.immediate = immediate;
     this.submit(call);
     return call;
@@ -171,7 +178,7 @@ export class Core extends Leases implements SessionHost {
   }
 
   private checkCancelWaits(now: number): void {
-    const unsent = [...this.queue].some((call) => call.kind === "compensation");
+    const hasQueuedCompensation = [...this.queue].some((call) => call.kind === "compensation");
     // Keys whose abandoned acquires a half-close or cancel will settle.
     const undecided = new Set(
       [...this.sessions].flatMap((session) =>
@@ -179,7 +186,7 @@ export class Core extends Leases implements SessionHost {
       ),
     );
     for (const [group, keys] of this.cancelWaits) {
-      if ((unsent || keys.some((key) => undecided.has(key))) && now < group.deadline) {
+      if ((hasQueuedCompensation || keys.some((key) => undecided.has(key))) && now < group.deadline) {
         this.scheduleTick(group.deadline);
       } else {
         this.cancelWaits.delete(group);
@@ -728,7 +735,7 @@ export class Core extends Leases implements SessionHost {
     this.discard(session);
     const mayDeliver = session.level === 2 && !how.unexecuted && !session.takeoverDone;
     // An unanswered keep may still execute, so a longer one must wait for a takeover (§5.5).
-    if (mayDeliver && session.hasUnansweredKeep) this.broken.set(session, now + TOMBSTONE_TTL);
+    if (mayDeliver && session.hasShorteningExtension) this.broken.set(session, now + TOMBSTONE_TTL);
     this.markStale(session, now);
     if (session.dnsFailure && !session.responsive) {
       // The previous DNS answer may lead to another server, so a rejection there must not fail the calls (§4.2).

@@ -82,14 +82,14 @@ export async function runLead<T>(
   const job = { mayHaveKept: false };
   ticket.job = job;
   // Campaign again after a loss or a release, unless the caller has aborted or keep() may have marked the work as done.
-  const again = () => (ticket.lost || ticket.releaseStarted) && !job.mayHaveKept && !signal?.aborted;
+  const shouldCampaignAgain = () => (ticket.lost || ticket.releaseStarted) && !job.mayHaveKept && !signal?.aborted;
   let stopForwarding: (() => void) | undefined;
   try {
     stopForwarding = forwardAbort(signal, ticket);
     const result = await work(ticket);
-    return again() ? undefined : { result };
+    return shouldCampaignAgain() ? undefined : { result };
   } catch (error) {
-    if (again()) return undefined;
+    if (shouldCampaignAgain()) return undefined;
     throw error;
   } finally {
     stopForwarding?.();

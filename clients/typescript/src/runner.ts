@@ -24,7 +24,7 @@ export class Runner {
   private timer: NodeJS.Timeout | undefined;
   private timerAt = Infinity;
   /** Whether the sockets and the timer are referenced. */
-  private busy = true;
+  private referenced = true;
   /** Unreferences sockets and timer 10 ms after the last call. Doing so after each would cost more than the call. */
   private readonly idleTimer = setTimeout(() => {
     if (!this.core.busy) this.keepAlive(false);
@@ -133,13 +133,13 @@ export class Runner {
       this.timerAt = core.nextTickAt;
       // Timers may stop while the machine is suspended, so check at least once a second.
       this.timer = setTimeout(this.wake, Math.min(core.nextTickAt - time, 1000));
-      if (!this.busy) this.timer.unref();
+      if (!this.referenced) this.timer.unref();
     }
     if (core.busy) {
-      if (!this.busy) this.keepAlive(true);
+      if (!this.referenced) this.keepAlive(true);
       if (this.undialled.size > 0) for (const session of this.undialled) this.dial(session);
     } else {
-      if (this.busy) this.idleTimer.refresh();
+      if (this.referenced) this.idleTimer.refresh();
       if (this.jobs === 0) this.drained?.();
     }
   };
@@ -149,10 +149,10 @@ export class Runner {
     this.turn();
   };
 
-  private keepAlive(busy: boolean): void {
-    this.busy = busy;
+  private keepAlive(referenced: boolean): void {
+    this.referenced = referenced;
     for (const handle of [this.timer, ...this.sockets.values()]) {
-      if (busy) handle?.ref();
+      if (referenced) handle?.ref();
       else handle?.unref();
     }
   }
@@ -237,7 +237,7 @@ export class Runner {
       this.dialGapTimer.refresh();
     });
     this.sockets.set(session, socket);
-    if (!this.busy) socket.unref();
+    if (!this.referenced) socket.unref();
     const read = () =>
       socket.on("data", (data: Buffer) => {
         session.handleData(data.toString("latin1"), now());

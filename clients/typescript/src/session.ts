@@ -185,19 +185,19 @@ export class Session extends Connection {
   }
 
   /** Whether an extension in flight can shorten a lease, as a *keep* (a ticket's final extension) can. */
-  get hasUnansweredKeep(): boolean {
-    return [...this.resendables.values()].some((calls) => calls.some((call) => this.setsLease(call)));
+  get hasShorteningExtension(): boolean {
+    return [...this.resendables.values()].some((calls) => calls.some((call) => this.canShortenLease(call)));
   }
 
   /** Whether an extension in flight here would shorten the lease if it executed after `keep`. */
   mayShorten(keep: Call): boolean {
     return (this.resendables.get(keep.replyKey) ?? []).some(
-      (call) => this.setsLease(call) && call.seconds < keep.seconds,
+      (call) => this.canShortenLease(call) && call.seconds < keep.seconds,
     );
   }
 
   /** Whether the call is an extension that can shorten a lease. A level 2 renewal cannot. */
-  private setsLease(call: Call): boolean {
+  private canShortenLease(call: Call): boolean {
     return ["extend", "tombstone"].includes(call.kind) && !(call.renewedLease && this.level === 2);
   }
 

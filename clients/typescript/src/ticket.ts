@@ -232,14 +232,14 @@ export class Ticket implements AsyncDisposable {
     checkKeep(ms);
     while (this.state === "keeping") await this.keeping;
     const { job, lost } = this;
-    const completes = job && !lost && !this.releaseStarted; // this keep can complete the job
+    const marksWorkDone = job && !lost && !this.releaseStarted;
     try {
       await (this.#lease.receivedAt + ms <= now() ? this.release() : this.keepOnce(ms));
     } catch (error) {
-      if (completes && error instanceof IndeterminateError) job.mayHaveKept = true;
+      if (marksWorkDone && error instanceof IndeterminateError) job.mayHaveKept = true;
       throw error;
     }
-    if (completes) job.mayHaveKept = true;
+    if (marksWorkDone) job.mayHaveKept = true;
   }
 
   private keepOnce(ms: number): Promise<void> {

@@ -53,7 +53,7 @@ export class Wait {
         abandoned = abandoned.filter((one) => !one.cancellation?.confirmed);
         if (call.error instanceof IndeterminateError) abandoned.push(call);
         pingCheckFailed ||= call.pingCheckFailed;
-        if (call.survives && this.isRetryable(call, error) && (await this.sleep(call, isRetry))) continue;
+        if (call.survives && this.isRetryable(call, error) && (await this.backOff(call, isRetry))) continue;
         // If an unanswered ping check (session.ts) has used up a short wait, try once more without queueing.
         const finalDeadline = call.waitStart + IMMEDIATE_TIMEOUT;
         if (pingCheckFailed && deadline <= now() && now() < finalDeadline && isUnanswered(call) && !core.closing) {
@@ -90,7 +90,7 @@ export class Wait {
   }
 
   /** Sleep between attempts that fail quickly. Return whether there is time for another. */
-  private async sleep(last: Call, isRetry: boolean): Promise<boolean> {
+  private async backOff(last: Call, isRetry: boolean): Promise<boolean> {
     if (isRetry && now() < last.sentAt + SECOND && !this.core.closing) {
       const until = Math.min(last.deadline, now() + 50 + Math.random() * 150);
       await this.runner.waitCompleted(this.core.sleep(until), this.signal);

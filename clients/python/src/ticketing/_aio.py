@@ -328,7 +328,7 @@ class AsyncTicket(BaseTicket):
             self._pending_keeps -= 1
 
 
-class _AsyncHold(Block):
+class _AsyncJob(Block):
     """Holds keys while an ``async with`` block runs, and cancels its task when a lease expires."""
 
     def __init__(self, client: AsyncClient, keys: list[bytes], terms: Terms) -> None:
@@ -347,7 +347,7 @@ class _AsyncHold(Block):
         try:
             self._tickets = await self._client._acquire(self._keys, self._terms)
         except BaseException:
-            self._allow_reentry()
+            self._unclaim()
             raise
         self._task = asyncio.current_task()
         if self._task is not None and sys.version_info >= (3, 11):
@@ -390,7 +390,7 @@ class _AsyncHold(Block):
         end_block(self._tickets)
         names, first = self._names, min(self._tickets, key=lambda ticket: ticket._lease.expiry)
         unnoticed = self._terms.holds and error is None and first._lost  # lost, but the block ended normally
-        if (self.expired and self._was_cancelled(kind)) or unnoticed:
+        if (self.expired and self._undo_expiry_cancel(kind)) or unnoticed:
             self._abandon(keeps=False)
             raise first._expired_error(first._runner.core, names) from error
         failure: TicketingError | None = None
@@ -417,7 +417,7 @@ class _AsyncHold(Block):
         abandon_tickets(runner.core, self._tickets, keeps)
         runner.schedule_turn(runner.bind_loop())
 
-    def _was_cancelled(self, kind: type[BaseException] | None) -> bool:
+    def _undo_expiry_cancel(self, kind: type[BaseException] | None) -> bool:
         """Undo the cancellation by `_check_expiry`. Return whether the block has exited for no other reason."""
         if sys.version_info >= (3, 11):
             assert self._task is not None
@@ -426,14 +426,14 @@ class _AsyncHold(Block):
         return kind is asyncio.CancelledError
 
 
-class AsyncLock(_AsyncHold):
+class AsyncLock(_AsyncJob):
     """The context manager that `AsyncClient.hold`, `lock` and `lock_set` return."""
 
     async def __aenter__(self) -> AsyncTicket:
         return (await self._enter())[0]
 
 
-class AsyncLocks(_AsyncHold):
+class AsyncLocks(_AsyncJob):
     """The context manager that `AsyncClient.lock_all` returns."""
 
     async def __aenter__(self) -> Tickets[AsyncTicket]:

@@ -35,7 +35,7 @@ class Block:
         except IndexError:
             raise RuntimeError("a lock can be entered once: call the client's method again") from None
 
-    def _allow_reentry(self) -> None:
+    def _unclaim(self) -> None:
         """Allow another entry, because acquiring the lock has failed."""
         self._vacancy = [None]
 

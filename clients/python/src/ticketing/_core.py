@@ -103,14 +103,14 @@ class Core(TicketTransitions):
     # Calls
 
     def acquire(
-        self, key: bytes, immediate: bool, lease: int, deadline: int, holder_limit: int = 1, extended: bool = False
+        self, key: bytes, immediate: bool, lease: int, deadline: int, holder_limit: int = 1, needs_level1: bool = False
     ) -> Call:
-        """Queue one attempt. `lease` is in seconds; `immediate` means wait 0; `extended` says that it needs level 1."""
+        """Queue one attempt. `lease` is in seconds, and `immediate` means wait 0."""
         self.check_open()
         self._last_owner += 1
         call = Call(Kind.ACQUIRE, self._last_owner, key, deadline)
         call.lease_seconds, call.immediate, call.holder_limit = lease, immediate, holder_limit
-        call.needs_level1 |= holder_limit > 1 or extended or self._named
+        call.needs_level1 |= holder_limit > 1 or needs_level1 or self._named
         self._submit(call)
         return call
 
@@ -131,7 +131,7 @@ class Core(TicketTransitions):
         return group
 
     def _check_cancel_waits(self, now: int) -> None:
-        unsent = any(call.kind is Kind.COMPENSATION for call in self._queue)
+        has_queued_compensation = any(call.kind is Kind.COMPENSATION for call in self._queue)
         for group, calls in list(self._cancel_waits.items()):
             undecided = any(
                 call.id in session.abandoned
@@ -139,7 +139,7 @@ class Core(TicketTransitions):
                 if session.lingering or session.has_level1
                 for call in calls
             )
-            if (unsent or undecided) and now < group.deadline:
+            if (has_queued_compensation or undecided) and now < group.deadline:
                 self.schedule_tick(group.deadline)
             else:
                 del self._cancel_waits[group]
@@ -793,7 +793,7 @@ class Core(TicketTransitions):
         self.max_hold_outdated |= not session.lingering  # the server may have been restarted with another MAX_HOLD
         self._discard(session)
         may_deliver = session.level == 2 and not unexecuted and not session.takeover_done
-        if may_deliver and session.has_unanswered_keep:  # longer keeps wait for a takeover (§5.5)
+        if may_deliver and session.has_shortening_extension:  # longer keeps wait for a takeover (§5.5)
             self._broken[session] = now + TOMBSTONE_TTL
         self._mark_stale(session, now)
         # The previous DNS answer may lead to another server, so a rejection there must not fail the calls (§4.2).

@@ -237,15 +237,16 @@ class Session:
         )
 
     @property
-    def has_unanswered_keep(self) -> bool:
-        return any(self._sets_lease(call) for calls in self.resendables.values() for call in calls)
+    def has_shortening_extension(self) -> bool:
+        return any(self._can_shorten_lease(call) for calls in self.resendables.values() for call in calls)
 
     def may_shorten(self, keep: Call) -> bool:
         return any(
-            self._sets_lease(call) and call.seconds < keep.seconds for call in self.resendables.get(keep.reply_key, ())
+            self._can_shorten_lease(call) and call.seconds < keep.seconds
+            for call in self.resendables.get(keep.reply_key, ())
         )
 
-    def _sets_lease(self, call: Call) -> bool:
+    def _can_shorten_lease(self, call: Call) -> bool:
         """Tell whether the call is an extension that can shorten a lease. A level 2 renewal cannot."""
         return call.kind in (Kind.EXTEND, Kind.TOMBSTONE) and not (call.renewed_lease and self.level == 2)
 

@@ -375,7 +375,7 @@ class _Job(GuardedExit):
             self._abandon()
             self._finalizer = None
             if not self._tickets:
-                self._allow_reentry()
+                self._unclaim()
             raise
         return self._tickets
 

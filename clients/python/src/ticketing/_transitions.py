@@ -65,9 +65,9 @@ class TicketTransitions(Leases):
         duration = round(seconds * SECOND)
         until = lease.received_at + duration  # counted from the reply, so that the key is never freed too early
         if until <= now:  # the time is over: release, which counts as the keep unless already lost or released
-            completes = lease.state not in RELEASE_STATES and not is_lost(lease, now)
+            marks_work_done = lease.state not in RELEASE_STATES and not is_lost(lease, now)
             release = self.release_lease(lease, now)
-            release.kept_until = until if completes else 0
+            release.kept_until = until if marks_work_done else 0
             return release
         if lease.state in RELEASE_STATES:
             raise NotHeldError("the ticket was released")
@@ -77,13 +77,13 @@ class TicketTransitions(Leases):
         if seconds > max_hold and lease.granted_after + duration > lease.expiry:
             raise NoExtensionsError(f"the key cannot stay locked for {seconds:g} s: {describe_max_hold(max_hold)}")
         # The seconds to ask for: the time left, rounded up, but no more than MAX_HOLD still allows.
-        whole = min(-(-(until - now) // SECOND), (lease.received_at + max_hold * SECOND - now) // SECOND)
+        extension_seconds = min(-(-(until - now) // SECOND), (lease.received_at + max_hold * SECOND - now) // SECOND)
         # If MAX_HOLD allows no extension, the current lease suffices: release the key when the time is over.
-        if seconds > max_hold or whole == 0:
+        if seconds > max_hold or extension_seconds == 0:
             self._mark_kept(lease, until, State.KEPT)
             self.release_later(lease, until)
             return None
-        call = self._new_extension(lease, whole, now)
+        call = self._new_extension(lease, extension_seconds, now)
         call.max_expiry, call.ticket_lease, call.kept_until = lease.granted_after + max_hold * SECOND, lease, until
         if by_work and self.is_renewing(lease):  # retry only while a third of the lease is left
             call.resumes_renewals, call.retry_until = True, lease.expiry - lease.seconds * SECOND // 3
