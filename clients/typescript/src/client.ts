@@ -304,8 +304,8 @@ export class Client implements AsyncDisposable {
   }
 
   /**
-   * Acquire all of these keys or none, under one deadline (§6). `params.wait` and `params.lease` are seconds;
-   * `params.keep` is the milliseconds for which a key stays locked after its grant.
+   * Acquire all of these keys or none, under one deadline and one budget (§6). `params.wait` and `params.lease` are
+   * seconds; `params.keep` is the milliseconds for which a key stays locked after its grant.
    */
   private async acquireAll(keys: readonly string[], params: AcquireParams, signal?: AbortSignal): Promise<Ticket[]> {
     if (this.closing) throw new ClientClosedError("the client is closed");

@@ -4,7 +4,7 @@
  * Events come in as method calls. Afterwards, fields tell the runner what to do:
  *
  *     core.acquire(...), core.release(...)   start a call
- *     session.handleData(...), and the like     report network events
+ *     session.handleData(...), and so on     report network events
  *     core.advance(now)                      handles timeouts, and sends queued calls
  *
  *     core.completed    calls whose callers must be woken
@@ -14,7 +14,11 @@
  * A *call* is one request. It is *queued* until a session takes it, then *sent*, and *completed* when its outcome is
  * known. A *session* is one connection (session.ts). Only the *current* session takes calls; *retired* ones wait for
  * their replies. A *compensation* releases a grant that no caller wants. A *keep* is a ticket's final lease extension,
- * which can shorten the lease.
+ * which can shorten the lease. An acquire is *abandoned* when the client stops waiting for its reply. A *job* is work
+ * that the client runs under a lock.
+ *
+ * A session begins with two *hellos*, whose replies give the protocol *level*: 0 is the base protocol, and 1 and 2
+ * extend it. A *poll* is a session that only asks whether its server is the leader (search.ts).
  *
  * Channels (E8). A request on a silent or broken session may still execute later, after a cancel or keep that was sent
  * on the next session. So at protocol level 2, a session announces a channel number and a growing generation, and the
@@ -76,12 +80,13 @@ export class Core extends Leases implements SessionHost {
   private current: Session | undefined;
   /** All sessions that are not closed. */
   private readonly sessions = new Set<Session>();
+  /** When the backoff allows the next dial. */
   private connectAt = 0;
   private generation = 0;
   /** The channel of the latest current session. */
   private channel = 0;
   private readonly staleChannels = new Set<number>();
-  /** Closed sessions whose keep may still arrive, and until when (§5.5). */
+  /** Closed sessions whose shortening extension may still arrive, and until when (§5.5). */
   private readonly broken = new Map<Session, number>();
   /** When retryTakeover may dial again. */
   private takeoverAt = 0;
@@ -179,7 +184,7 @@ export class Core extends Leases implements SessionHost {
 
   private checkCancelWaits(now: number): void {
     const hasQueuedCompensation = [...this.queue].some((call) => call.kind === "compensation");
-    // Keys whose abandoned acquires a half-close or cancel will settle.
+    // The keys of abandoned acquires that a half-close or a cancel will make the server answer.
     const undecided = new Set(
       [...this.sessions].flatMap((session) =>
         session.lingering || session.hasLevel1 ? [...session.abandoned.values()] : [],
@@ -215,6 +220,7 @@ export class Core extends Leases implements SessionHost {
     lease.resendsRelease = call.holdOrLead;
     this.heldUntil = Math.max(this.heldUntil, lease.expiry);
     try {
+      // A hold, lead or long wait (`survives`) takes a late grant (§8.4).
       if (now >= call.deadline && !call.survives) {
         throw new IndeterminateError("the grant came after the deadline and is being released");
       }
@@ -335,7 +341,7 @@ export class Core extends Leases implements SessionHost {
     this.submitCompensation(new Call("compensation", token, key, now + RELEASE_TIMEOUT));
   }
 
-  /** Resend a job's unanswered release until the lease expires. Then the token may be another holder's (§9.3). */
+  /** Resend a job's unanswered release, but not after expiry, when the token may be another holder's (§9.3). */
   resendRelease(lease: Lease, now: number): void {
     if (this.closing || now >= lease.expiry) return;
     const call = new Call("compensation", lease.token, lease.key, lease.expiry);
@@ -508,7 +514,7 @@ export class Core extends Leases implements SessionHost {
     session.isPoll = isPoll;
     session.lastReadAt = now;
     session.failedPeer = this.route.failedPeers.get(address);
-    session.channel = isPoll ? session.generation : this.nextChannel(); // a generation is unused as a channel
+    session.channel = isPoll ? session.generation : this.nextChannel(); // a new generation is a free channel
     this.sessions.add(session);
     this.changed.push(session);
     this.scheduleTick(session.deadline);
@@ -629,7 +635,7 @@ export class Core extends Leases implements SessionHost {
     }
   }
 
-  /** Fall back to a retired session, which may be why the full server has closed this new one (§3.4). */
+  /** Fall back to a retired session: it may be why the server had no connection left for this one (§3.4). */
   handleServerFull(session: Session, now: number): void {
     for (const other of this.sessions) {
       const works = other.level === 2 && !other.retiredForSilence;
@@ -711,7 +717,7 @@ export class Core extends Leases implements SessionHost {
     if (session === this.current) this.retireCurrent(now);
     this.markStale(session, now);
     if (session.abandoned.size === 0) {
-      if (session.resendables.size === 0) this.discard(session); // else it stays open for an abandoned extension
+      if (session.resendables.size === 0) this.discard(session); // else it stays open for overdue extensions
       return;
     }
     session.lingering = session.halfClose = true; // the half-close makes the server drop the session's waiters
@@ -734,7 +740,7 @@ export class Core extends Leases implements SessionHost {
     if (!session.lingering) this.maxHoldOutdated = true; // the server may have been restarted with another MAX_HOLD
     this.discard(session);
     const mayDeliver = session.level === 2 && !how.unexecuted && !session.takeoverDone;
-    // An unanswered keep may still execute, so a longer one must wait for a takeover (§5.5).
+    // A shortening extension may still execute, so a longer keep must wait for a takeover (§5.5).
     if (mayDeliver && session.hasShorteningExtension) this.broken.set(session, now + TOMBSTONE_TTL);
     this.markStale(session, now);
     if (session.dnsFailure && !session.responsive) {
@@ -768,7 +774,7 @@ export class Core extends Leases implements SessionHost {
       for (const call of [...session.acquires.values(), ...later]) this.queue.add(call);
     } else {
       for (const call of session.acquires.values()) {
-        if (session.hasLevel1 !== false) this.cancel(call, now);
+        if (session.hasLevel1 !== false) this.cancel(call, now); // a level 0 server knows no cancel
         this.complete(call, new IndeterminateError(`the connection closed without an answer: ${error.message}`), error);
       }
       for (const calls of session.resendables.values()) this.requeue(calls, now, !how.unexecuted);

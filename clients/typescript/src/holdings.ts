@@ -4,7 +4,7 @@ import type { Lease } from "./state.js";
 /** Maps each key to its leases. A lease on several keys (a set, joined by spaces) is listed under each. */
 export class Holdings {
   private readonly byKey = new Map<string, Set<Lease>>();
-  /** Calls of add left until the next sweep for expired leases, which their holders may never release. */
+  /** Calls of add left until it prunes expired leases, which their holders may never release. */
   private untilPrune = 0;
 
   add(lease: Lease, now: number): void {

@@ -8,7 +8,7 @@ export interface KeyInfo {
   waiters: number;
   /** The names of the 16 oldest holders or, if `reserved`, of the client that reserves the key. */
   names: string[];
-  /** The time until the last of their leases expires, unless it is extended. */
+  /** The time until the last lease of those 16 holders expires, unless it is extended. */
   remainingMs: number;
   /** The smallest semaphore size that a holder asked for: 1 for an exclusive lock, 0 for readers or a free key. */
   limit: number;

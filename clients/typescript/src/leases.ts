@@ -37,7 +37,7 @@ export abstract class Leases {
 
   /** Start a call that makes the lease expire `seconds` from now. */
   extend(lease: Lease, seconds: number, now: number): Call {
-    // The server may write such an extension to disk first.
+    // Allow more time if the server may write the extension to disk first.
     const timeout = seconds * SECOND > MAX_LEASE || this.level === 2 ? 3 * STORE_TIMEOUT : RELEASE_TIMEOUT;
     const call = new Call("extend", lease.token, lease.key, Math.min(lease.expiry, now + timeout));
     call.holderLimit = lease.holderLimit;

@@ -99,7 +99,8 @@ export function completeRefused(core: Completer, session: Connection, call: Call
 /** Handle an extension that was refused, probably because it would exceed the server's MAX_HOLD. */
 function handleAboveMaxHold(core: Completer, session: Connection, call: Call, now: number): void {
   const shorter = call.seconds - 1 - Math.floor((now - call.sentAt) / SECOND); // expires up to a second earlier
-  if (now + call.seconds * SECOND <= call.maxExpiry) { // within the known MAX_HOLD, so that was lowered
+  if (now + call.seconds * SECOND <= call.maxExpiry) {
+    // The known MAX_HOLD allows this extension, so it was lowered.
     core.complete(call, new NoExtensionsError(`the server's MAX_HOLD is ${session.maxHold / SECOND} s now`));
   } else if (!call.renewedLease && shorter > 0) {
     call.seconds = shorter; // a keep takes what MAX_HOLD still allows

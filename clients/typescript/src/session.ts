@@ -13,9 +13,9 @@
  * - Other requests are resendable. An overdue one is resent on another session; at protocol level 2, only if a ping is
  *   unanswered too, because the server may be waiting for its disk (§3.4, §7.8).
  *
- * Once a call is abandoned or resent, the core *retires* the session: it takes no more calls. At level 2 it is
- * reinstated if it answers while callers still wait on it. An overdue extension leaves a *tombstone*, which absorbs its
- * late reply.
+ * An acquire is *abandoned* when the client stops waiting for its reply. If a call is abandoned or resent because of
+ * silence, the core *retires* the session: it takes no more calls. At level 2 it is *reinstated* if it answers while
+ * callers still wait on it. An overdue lease extension leaves a *tombstone*, which absorbs its late reply.
  */
 import * as codec from "./codec.js";
 import { Connection, type ConnectionHost } from "./connection.js";
@@ -36,7 +36,7 @@ const PROBE_SPACING = 1;
 const SILENCE_CHECK_INTERVAL = SECOND / 2;
 /** Silent checks until a probe; twice as many mean a hung server. */
 const HANG_CHECKS = 10;
-/** Replaces HANG_CHECKS in a cluster; twice as many make the session suspected. */
+/** Silent checks until a probe in a cluster; twice as many make the session suspected. */
 const SUSPECT_CHECKS = 2;
 /** A wait this long has time to retry after a hung server (§8.4). */
 const WAIT_OUTLASTING_HANG = 15 * SECOND;
@@ -120,12 +120,12 @@ export class Session extends Connection {
   silentChecks = 0;
   /** The server is silent, and another one may be the leader by now. */
   suspected = false;
-  /** The session was retired as silent, and has had no input since (§3.4). */
+  /** At level 2, the session was retired as silent, and has had no input since (§3.4). */
   retiredForSilence = false;
 
   /** Acquires in flight, by owner ID. */
   readonly acquires = new Map<string, Call>();
-  /** Owner ID to key, for unanswered acquires whose callers have left. */
+  /** Owner ID to key, for abandoned acquires that are unanswered. */
   readonly abandoned = new Map<string, string>();
   /** When the last abandoned acquire times out at the server. */
   abandonedWaitEnd = 0;
@@ -163,6 +163,7 @@ export class Session extends Connection {
       error = new Error(`${this.address}: ${why}${hint}`, { cause: error });
     }
     this.core.closeSession(this, error, now);
+    // A server at its connection limit answers only the first hello.
     if (hint && this.level === 1) this.core.handleServerFull(this, now);
   }
 
@@ -189,7 +190,7 @@ export class Session extends Connection {
     return [...this.resendables.values()].some((calls) => calls.some((call) => this.canShortenLease(call)));
   }
 
-  /** Whether an extension in flight here would shorten the lease if it executed after `keep`. */
+  /** Whether an extension in flight here could shorten the lease if it executed after `keep`. */
   mayShorten(keep: Call): boolean {
     return (this.resendables.get(keep.replyKey) ?? []).some(
       (call) => this.canShortenLease(call) && call.seconds < keep.seconds,
@@ -254,11 +255,12 @@ export class Session extends Connection {
     // If the attempt is immediate, call.deadline may be that of a longer wait for one of several keys.
     if (this.checksByPing(call)) call.replyDeadline = Math.min(call.deadline, now + RESEND_AFTER / 2);
     else if (call.immediate) call.replyDeadline = Math.min(call.replyDeadline, now + IMMEDIATE_TIMEOUT);
-    else if (call.survives) call.replyDeadline = call.deadline + SECOND + REPLY_GRACE;
+    else if (call.survives) call.replyDeadline = call.deadline + SECOND + REPLY_GRACE; // rounding can add 1 s
     call.pingCheckAt = Infinity;
     if (call.survives && !call.immediate && this.level === 2) {
       // A short wait gets at least as long as a wait of 0 (§8.4).
       call.replyDeadline = Math.max(call.replyDeadline, call.waitStart + IMMEDIATE_TIMEOUT);
+      // Check a first attempt by ping, unless the wait is long and the session has had recent input.
       if (!call.isRetry && (wait < WAIT_OUTLASTING_HANG || now - this.lastReadAt >= SECOND))
         call.pingCheckAt = now + SECOND;
       this.core.scheduleTick(call.pingCheckAt);
@@ -353,6 +355,7 @@ export class Session extends Connection {
         this.core.complete(call, new IndeterminateError("the server has not answered in time"));
         continue;
       }
+      // Probe up to a quarter interval early, together with the calls that are due.
       if (call.probeAt <= now + this.probeInterval(call.leaseSeconds) / 4) this.probe(call, now);
       this.core.scheduleTick(Math.min(call.replyDeadline, call.probeAt, call.pingCheckAt));
     }
@@ -417,7 +420,7 @@ export class Session extends Connection {
     const threshold = inCluster ? SUSPECT_CHECKS : HANG_CHECKS;
     if (this.silentChecks >= threshold && this.probes.size === 0) {
       const waiting = [...this.acquires.values()].find((call) => call.probeAt !== Infinity);
-      if (waiting) [this.silentChecks, waiting.probeAt] = [threshold, now];
+      if (waiting) [this.silentChecks, waiting.probeAt] = [threshold, now]; // the probe gets its full time
     }
     if (this.silentChecks >= 2 * HANG_CHECKS) {
       this.abandonAll("the server hangs: it has sent nothing for 10 s", now);
@@ -430,7 +433,7 @@ export class Session extends Connection {
   // Probes also date a grant. The server answers a probe in order with the grants of its key, so a grant that arrives
   // after that reply was made after the probe was sent, and its lease counts from then (§2.11).
 
-  /** Return the probe interval for a lease of this many seconds. */
+  /** Return the time between probes: a tenth of `lease` (seconds), or up to a third if many calls wait. */
   private probeInterval(lease: number): number {
     const waiting = this.acquires.size + this.resendables.size;
     return Math.floor(Math.min(Math.max((lease * SECOND) / 10, waiting * PROBE_SPACING), (lease * SECOND) / 3));
@@ -591,6 +594,7 @@ export class Session extends Connection {
     if (call) completeResendable(this.core, this, call, reply, now);
   }
 
+  /** Handle an F reply. Its text is the refused request's op (A is an acquire), a reason byte, and the key. */
   private matchRefusal({ owner: id, text }: codec.Reply, now: number): void {
     const [op, reason] = [text[0]!, text.charCodeAt(1)];
     const call = op === "A" ? this.acquires.get(id) : this.takeCall(op, id, op === "I" ? "" : text.slice(2));

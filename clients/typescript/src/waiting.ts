@@ -42,7 +42,7 @@ export class Wait {
       const call = this.attempt(key, immediate, isRetry, deadline);
       try {
         await runner.waitCompleted(call, signal);
-        // acceptGrant takes the least lease that must be left.
+        // The budget is how much of the lease must be left at the grant.
         if (!signal?.aborted)
           return core.acceptGrant(call, call.holdOrLead ? jobBudget(params.lease) : params.budget, now());
         core.abandon(call, now());
@@ -98,7 +98,7 @@ export class Wait {
     return !this.core.closing && now() < last.deadline;
   }
 
-  /** Add the key's holder to a timeout error (§8.6). Only a hold, a real wait or a semaphore asks the server. */
+  /** Add the key's holder to a timeout error (§8.6). A lead or a plain try-lock spends no round trip on that. */
   private async nameHolder(keys: string, error: WaitTimeoutError): Promise<WaitTimeoutError> {
     const { core, params } = this;
     const ownText =

@@ -102,9 +102,9 @@ class AsyncClient(BaseClient[AsyncRunner]):
         The arguments are those of `acquire`. If the lease expires first, the task is cancelled, and the block raises
         `LeaseExpiredError`. If the block succeeds and its release fails, it raises `ReleaseError`.
 
-        If the block succeeds, the key stays locked until `keep` seconds after its grant, so that a host whose clock is
-        behind does not repeat the work. If it fails, the key is released at once. With `keep`, the default wait is a
-        third of it, 30 s at most.
+        With `keep`, a block that succeeds leaves the key locked until `keep` seconds after its grant, so that a host
+        whose clock is behind does not repeat the work. If the block fails, the key is released at once. The default
+        wait becomes a third of `keep`, 30 s at most.
         """
         terms = make_terms(budget, wait, lease, extend, keep, slots, limit=limit, shared=shared, long_wait=long_wait)
         return AsyncLock(self, check_keys([key], slots), terms)

@@ -21,7 +21,7 @@ SHARED = 65535  # the holder limit that means a read lock
 
 GRANTED, TIMEOUT, BUSY, RELEASED, NOT_HELD, EXTENDED, MOVED, LEADER, ERROR = b"ATBRNKMLE"
 HELLO_REPLY, CANCELLED, UNAVAILABLE, UNSUPPORTED, INSPECTED, REFUSED = b"HCUVIF"
-SET, KEEP, RENEW = range(3)  # modes of a lease extension: set the expiry, set it for the last time, or only lengthen
+SET, KEEP, RENEW = range(3)  # modes of a lease extension: set the expiry; also mark the work done; never shorten
 CANNOT_STORE, ABOVE_MAX_HOLD, DENIED = 1, 2, 3  # reasons in a REFUSED reply
 NEWLINE = 10
 

@@ -3,7 +3,7 @@
 Events come in as method calls. Afterwards, attributes tell the runner what to do::
 
     core.acquire(...), core.release(...)   start a call
-    session.handle_data(...), and the like    report network events
+    session.handle_data(...), and so on    report network events
     core.advance(now)                      handles timeouts, and sends queued calls
 
     core.completed      calls whose callers must be woken
@@ -12,8 +12,8 @@ Events come in as method calls. Afterwards, attributes tell the runner what to d
 
 A *call* is one request. It is *queued* until a session takes it, then *sent*, and *completed* when its outcome is
 known. A *session* is one connection (_session.py). Only the *current* session takes calls; *retired* ones wait for
-their replies. A *lingering* one is half-closed, and read only for grants to *abandoned* acquires, whose callers have
-left. A *compensation* releases a grant that no caller wants. A *keep* is a ticket's final lease extension, which can
+their replies. A *lingering* one is half-closed, and read only for grants to *abandoned* acquires, for which no caller
+waits. A *compensation* releases a grant that no caller wants. A *keep* is a ticket's final lease extension, which can
 shorten the lease. A *job* is work that the client runs under a lock.
 
 A session begins with two *hellos*, whose replies give the protocol *level*: 0 is the base protocol, and 1 and 2 extend
@@ -86,11 +86,11 @@ class Core(TicketTransitions):
         self._current: Session | None = None  # may still be connecting
         self._sessions: set[Session] = set()  # all sessions that are not closed
         self._search = LeaderSearch(self._route, self._sessions, tls is not None)
-        self._connect_at = 0
+        self._connect_at = 0  # when the backoff allows the next dial
         self._generation = 0  # the last generation given to a session
         self._channel = 0  # the channel of the latest current session
         self._stale_channels: set[int] = set()  # channels that need a takeover
-        self._broken: dict[Session, int] = {}  # closed sessions whose keep may still arrive, and until when (§5.5)
+        self._broken: dict[Session, int] = {}  # closed sessions whose extension may arrive, and until when (§5.5)
         self._takeover_at = 0  # when _retry_takeover may dial again
         self._leader = ("", 0)  # the address that last answered a hello, and when
         self._pending: dict[Call, None] = {}  # all calls that are not completed; see recover
@@ -133,7 +133,7 @@ class Core(TicketTransitions):
     def _check_cancel_waits(self, now: int) -> None:
         has_queued_compensation = any(call.kind is Kind.COMPENSATION for call in self._queue)
         for group, calls in list(self._cancel_waits.items()):
-            undecided = any(
+            undecided = any(  # a half-close or a cancel will make the server answer
                 call.id in session.abandoned
                 for session in self._sessions
                 if session.lingering or session.has_level1
@@ -205,7 +205,7 @@ class Core(TicketTransitions):
         )
         self._held_until = max(self._held_until, lease.expiry)
         try:
-            if now >= call.deadline and not call.survives:  # survives: the wait retries (§8.4)
+            if now >= call.deadline and not call.survives:  # a hold, lead or long wait takes a late grant (§8.4)
                 raise IndeterminateError("the grant came after the deadline and is being released")
             self.check_budget(lease, budget, now, call.hold_or_lead)
         except IndeterminateError:
@@ -431,7 +431,7 @@ class Core(TicketTransitions):
         return any(session.may_shorten(call) for session in [*self._sessions, *self._broken] if session is not own)
 
     def park(self, call: Call, until: int) -> None:
-        """Hold a call back until `until`, and while has_late_copy is true. At its deadline, it ends with call.error."""
+        """Requeue a call at `until`, or later if has_late_copy is true. At its deadline, call.error is its outcome."""
         call.reply_deadline = min(until, call.deadline)
         self._parked.add(call)
         self.schedule_tick(call.reply_deadline)
@@ -536,7 +536,7 @@ class Core(TicketTransitions):
         session = self._search.poll_for_calls()
         if session is None:
             target = self._route.target
-            # While another server is silent, dial a poll: if it finds the leader, it takes the silent one's channel.
+            # While another server is silent, dial a poll, which takes over a channel only if it finds the leader.
             session = self._dial(
                 target, now, is_poll=any(one.retired_for_silence and one.address != target for one in self._sessions)
             )
@@ -671,7 +671,7 @@ class Core(TicketTransitions):
             self._close_if_idle(session, now)
 
     def handle_server_full(self, session: Session, now: int) -> None:
-        """Fall back to a retired session, which may occupy the place that the full server denied this one (§3.4)."""
+        """Fall back to a retired session: it may be why the server had no connection left for this one (§3.4)."""
         for other in list(self._sessions):
             works = other.level == 2 and not other.retired_for_silence
             if self._current is None and other.address == session.address and works:
@@ -793,7 +793,7 @@ class Core(TicketTransitions):
         self.max_hold_outdated |= not session.lingering  # the server may have been restarted with another MAX_HOLD
         self._discard(session)
         may_deliver = session.level == 2 and not unexecuted and not session.takeover_done
-        if may_deliver and session.has_shortening_extension:  # longer keeps wait for a takeover (§5.5)
+        if may_deliver and session.has_shortening_extension:  # a longer keep must wait for a takeover (§5.5)
             self._broken[session] = now + TOMBSTONE_TTL
         self._mark_stale(session, now)
         # The previous DNS answer may lead to another server, so a rejection there must not fail the calls (§4.2).

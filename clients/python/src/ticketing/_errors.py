@@ -40,7 +40,7 @@ class UnavailableError(NotExecutedError, TimeoutError):
 
 
 class HandshakeError(UnavailableError):
-    """Client and server do not agree on secret or TLS. Retrying does not help."""
+    """Client and server do not agree on secret or TLS. Retrying helps only once the settings agree."""
 
 
 class PausedError(UnavailableError):

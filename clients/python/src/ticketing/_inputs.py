@@ -14,7 +14,7 @@ MAX_SET = 16  # keys in one atomic acquire
 MAX_NAME = 96  # bytes of a holder's name
 MAX_LEASE = 250
 MAX_SLOTS = 64  # slots are the keys key/1 to key/n, used as a semaphore
-MAX_KEEP = 87600 * 3600  # how long a key may stay locked after its grant
+MAX_KEEP = 87600 * 3600  # 10 years: the longest that a server lets a key stay locked
 
 Duration = float | timedelta  # a number is in seconds
 

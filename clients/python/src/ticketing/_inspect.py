@@ -20,7 +20,7 @@ class KeyInfo:
     names: list[str]
     """The names of the 16 oldest holders, or of the client that has reserved the key."""
     remaining: float
-    """Seconds until the last of the holders' leases expires, unless it is extended."""
+    """Seconds until the last lease of those 16 holders expires, unless it is extended."""
     limit: int
     """The smallest holder limit among the holders: 1 for an exclusive lock, 0 for readers or a free key."""
     largest_limit: int
@@ -31,7 +31,7 @@ class KeyInfo:
     reserved: bool
     """The key has no holder, but is reserved by an atomic acquire of a key set that waits for another key."""
     own: bool
-    """A holder, or the reserving key set, belongs to this client."""
+    """This client is one of the 16 oldest holders, or reserves the key."""
     paused: bool
     """The server has crashed recently, and may not know all holders."""
 

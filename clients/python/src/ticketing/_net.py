@@ -38,7 +38,7 @@ class Resolver:
     def look_up(self, address: str, may_use_previous: bool = False) -> tuple[Future[AddrInfos], bool]:
         """Start or join a lookup. Also return whether the caller may fall back to `previous` if it is slow.
 
-        After "no such host", only a caller with `may_use_previous` may: it will dial the addresses in UnknownHostError.
+        After "no such host", that requires `may_use_previous`: the caller will dial the addresses in UnknownHostError.
         """
         host, port = check_address(address)
         new: Future[AddrInfos] = Future()

@@ -6,19 +6,24 @@ wakes a successor (`_ensure_reader`). Output is sent by a thread that has just l
 Reader and sender are the *roles*. Each session (connection) is dialled on a short-lived thread.
 
 The helper. Lease renewals, cancels and releases of late grants have no waiting caller. If such work remains and no
-caller can read, a daemon thread, the *helper*, becomes the reader. It exits after an idle second.
+caller can read, a daemon thread, the *helper*, becomes the reader. It exits once no work remains and a second has
+passed since `_ensure_reader` last chose it.
 
 The main thread. Python runs signal handlers there, between any two steps of this code.
 
 - A handler can raise. If that happens inside the mutex, `_recover` rebuilds the shared state. Then
   `_clean_up_after_interrupt` gives up the thread's roles.
 - A handler can block, even on another thread that uses the client, so nothing may depend on the main thread. It does
-  not become the reader while leases are renewed. If the program has its own handlers, and other threads or tickets
-  depend on the client, the main thread is *excluded*. It then takes neither the mutex nor a role, except in close:
-  `_delegate` has another thread start its calls, and if it is the reader, another thread takes that role from it.
+  not become the reader while leases are renewed.
+- Blocking inside the mutex would also stall the client's *dependents*: other live threads that have used it, and
+  tickets (held locks) that it must renew or watch for loss. So the main thread is *excluded* if there are dependents
+  and the program has installed a handler; Python's default SIGINT handler only raises, and does not count. Except in
+  close, the excluded thread takes neither the mutex nor a role. `_delegate` has another thread start its calls, and if
+  it was the reader, another thread takes that role from it.
 
 Deferred work. The excluded main thread cannot take the mutex, nor can a finalizer or handler that has interrupted a
-thread inside it. They append an action to `_deferred`, which the next thread to leave the mutex runs.
+thread inside it. They append an action to `_deferred`, which the next thread to leave the mutex runs. The interrupted
+thread will do so. For the excluded thread, `_post` wakes the reader or the helper, or else starts a thread to do it.
 """
 
 from __future__ import annotations
@@ -49,7 +54,7 @@ from ._sync import Dependents, Mutex, Runtime, Waker
 
 _Begun = TypeVar("_Begun", Call, "Call | None")
 
-_HELPER_INTERVAL = 0.05  # seconds between the helper's checks; a first renewal can afford that delay
+_HELPER_INTERVAL = 0.05  # seconds between checks; may delay a renewal, which has 2/3 of a lease to spare
 
 
 class Runner(BaseRunner):
@@ -108,7 +113,7 @@ class Runner(BaseRunner):
     def release(self, begin: Callable[[], Call | None], own: Lease | None = None) -> None:
         """Run the call that `begin` starts to give up a lock, and raise its error.
 
-        `own` is the lease that the call ends. It does not count as a ticket that excludes the main thread.
+        `own` is that lock's lease, which does not count as a dependent.
         """
         me = self.ident()
         if me in self._callers or me in self._mutex.threads or me == self._reader:
@@ -147,7 +152,7 @@ class Runner(BaseRunner):
         )
 
     def _handle_interpreter_exit(self) -> None:
-        """Take all roles at exit: other threads can no longer run, but a finalized generator may still release."""
+        """Free the mutex and roles at exit: other threads have stopped, but a finalized generator may still release."""
         if self._exiting:
             return
         self._exiting, self._reader, self._sender = True, 0, 0
@@ -241,7 +246,7 @@ class Runner(BaseRunner):
                 self._maybe_preempt_main()
         while clock() < deadline:
             with self._mutex:
-                # callers: other threads are in a call or a `with` block.
+                # `callers` is true if another thread is in a call or a `with` block.
                 callers, busy = self._callers - {me} or self.core.holdings.has_other_block(me), self.core.busy
                 reads = busy and self._reader in (0, me) and (interrupted_reader or self._may_read(me))
                 if reads:
@@ -331,7 +336,7 @@ class Runner(BaseRunner):
         self._waiting.pop(waker, None)
 
     def _read_idle_sockets(self) -> None:
-        """Read without blocking, to notice a connection that was closed while nobody has read for over 1 ms."""
+        """If there has been no reader for 1 ms, read without blocking, to notice a closed connection."""
         if self._connections and not self._reader and clock() > self._read_at + SECOND // 1000:
             self._read_sockets([connection.socket.fileno() for connection in self._connections.values()])
 
@@ -454,7 +459,7 @@ class Runner(BaseRunner):
             self._helper.signal()
 
     def _run_helper(self, waker: Waker) -> None:
-        """Read when signalled, or when a periodic check finds work. A signal per short hold() would double its cost."""
+        """Read when signalled, or when a periodic check finds work. A signal would double a short hold()'s cost."""
         while True:
             waker.wait_for(_HELPER_INTERVAL)
             with self._mutex:

@@ -46,7 +46,7 @@ class Secrets:
         self._first = 0  # the index of the variant to try first
         self._rejects = 0  # rejections since the secret last changed or was accepted
         self._reading: dict[int, Future[None]] = {}  # the read in flight, by pid: a fork inherits no thread
-        self._warned = False  # a failed read was logged; cleared by a read that succeeds in time
+        self._warned = False  # a failed or slow read was logged; cleared by a read that succeeds in time
 
     def __getstate__(self) -> dict[str, object]:
         return {**self.__dict__, "_reading": {}, "_warned": False}
@@ -134,7 +134,7 @@ def decode_text(data: bytes) -> bytes:
 
 
 def read_secret(secret: object) -> list[bytes]:
-    """Return the variants of a secret. Of several lines, it is the first that is not blank or a # comment."""
+    """Return a secret's variants. Of several lines, the secret is the first that is not blank or a # comment."""
     if not secret:
         return []
     if not isinstance(secret, (str, bytes, bytearray)):

@@ -13,11 +13,12 @@ sending something that is always answered: a *probe* (a release of token 0) or a
 - Other requests are resendable. An overdue one is resent on another session; at level 2, only if a ping is unanswered
   too, because the server may be waiting for its disk (§3.4, §7.8).
 
-Once a call is abandoned or resent, the core *retires* the session: it takes no more calls. At level 2 that is undone if
-it answers while callers still wait on it. An overdue extension leaves a *tombstone*, which absorbs its late reply.
+An acquire is *abandoned* when the client stops waiting for its reply. If a call is abandoned or resent because of
+silence, the core *retires* the session: it takes no more calls. At level 2 it is *reinstated* if it answers while
+callers still wait on it. An overdue extension leaves a *tombstone*, which absorbs its late reply.
 
 An extension is either an automatic *renewal*, or a *keep*: a ticket's last extension, which may shorten the lease. The
-server's MAX_HOLD limits how long extensions can hold a key.
+server's MAX_HOLD limits how long extensions can hold a key. § cites client-rules.md.
 """
 
 from __future__ import annotations
@@ -54,7 +55,7 @@ _TLS_TIMEOUT = 5 * SECOND
 _GREETING_TIMEOUT = 3 * SECOND
 _HELLO_TIMEOUT = 3 * SECOND  # applies only while a call waits for the hello's reply
 _NUDGE_DELAY = 250 * MILLISECOND  # without a greeting by then, tick tests whether the server expects TLS
-_PROBE_SPACING = MILLISECOND  # per waiting call, which bounds the rate of probes (§2.11)
+_PROBE_SPACING = MILLISECOND  # each waiting call adds this to the probe interval, to bound the rate (§2.11)
 _SILENCE_CHECK_INTERVAL = SECOND // 2
 _HANG_CHECKS = 10  # silent checks until a probe; twice as many mean a hung server
 _SUSPECT_CHECKS = 2  # replaces _HANG_CHECKS as the probe threshold in a cluster; twice as many mean suspected
@@ -141,13 +142,13 @@ class Session:
     last_read_at = 0  # the time of the last input, or else of the dial
     silent_checks = 0  # checks since the last input
     suspected = False  # the server is silent, and another one may be the leader by now
-    retired_for_silence = False  # cleared by the next input (§3.4)
+    retired_for_silence = False  # at level 2, the session was retired as silent, and has had no input since (§3.4)
     transport: object = None  # belongs to the runner
     peer: object = None  # the socket address last dialled; None once a request is answered
     failed_peer: object = None  # the peer of the last failed session to this address
 
     _silence_check_at = NEVER  # NEVER while no acquire waits
-    _pinged = False  # cleared by the next input
+    _pinged = False  # a ping was sent since the last input
     _retired = False
     _max_hold = 0  # the server's MAX_HOLD, from the hello's reply
     _user = ""  # the user that the secret identifies, from the hello's reply
@@ -161,7 +162,7 @@ class Session:
         self.address = address
         self.deadline = deadline  # for connecting, then for the greeting, and at last for lingering
         self.acquires: dict[int, Call] = {}  # acquires in flight, by owner ID
-        self.abandoned: dict[int, bytes] = {}  # owner ID to key, for unanswered acquires whose callers have left
+        self.abandoned: dict[int, bytes] = {}  # owner ID to key, for abandoned acquires that are unanswered
         self.abandoned_wait_end = 0  # when the last abandoned acquire times out at the server
         self.resendables: dict[tuple[int, bytes], list[Call]] = {}  # all other calls in flight, by Call.reply_key
         self._core = core
@@ -241,6 +242,7 @@ class Session:
         return any(self._can_shorten_lease(call) for calls in self.resendables.values() for call in calls)
 
     def may_shorten(self, keep: Call) -> bool:
+        """Tell whether an extension in flight here could shorten the lease if it executed after `keep`."""
         return any(
             self._can_shorten_lease(call) and call.seconds < keep.seconds
             for call in self.resendables.get(keep.reply_key, ())
@@ -285,7 +287,7 @@ class Session:
         self._core.changed.append(self)
 
     def _send_acquire(self, call: Call, now: int) -> None:
-        # The wait is rounded up at the last moment (§2.3).
+        # Round the wait up at the last moment (§2.3). `survives` means that a lost attempt is repeated.
         unit = MILLISECOND if call.survives and self.level == 2 else SECOND
         wait = 0 if call.immediate else -((now - call.deadline) // unit) * unit
         call.sent_at, call.sent_on = now, (self.address, self.channel)
@@ -319,7 +321,7 @@ class Session:
         self._out.append(acquire_request(call, wait, self.level, now))
 
     def _checks_by_ping(self, call: Call) -> bool:
-        """Tell whether the acquire is abandoned once a ping is unanswered, which leaves time for a retry (§8.4)."""
+        """Tell whether this try-lock is abandoned once a ping is unanswered, which leaves time for a retry (§8.4)."""
         return call.immediate and call.survives and not call.is_retry and self.level == 2
 
     def _send_resendable(self, call: Call, now: int) -> None:
@@ -423,6 +425,7 @@ class Session:
                 self.abandon(call, now)
                 self._core.complete(call, IndeterminateError("the server has not answered in time"))
                 continue
+            # Probe up to a quarter interval early, together with the calls that are due.
             if call.probe_at <= now + self._probe_interval(call.lease_seconds) // 4:
                 self._probe(call, now)
             self._core.schedule_tick(min(call.reply_deadline, call.probe_at, call.ping_check_at))
@@ -698,9 +701,9 @@ class Session:
     def _handle_above_max_hold(self, call: Call, now: int) -> None:
         """Handle an extension that was refused, probably because it would exceed the server's MAX_HOLD."""
         shorter = call.seconds - 1 - (now - call.sent_at) // SECOND
-        if now + call.seconds * SECOND <= call.max_expiry:  # within the known MAX_HOLD, so the server's was lowered
+        if now + call.seconds * SECOND <= call.max_expiry:  # the known MAX_HOLD allows this, so it was lowered
             self._core.complete(call, NoExtensionsError(f"the server's MAX_HOLD is {self._max_hold} s now"))
-        elif call.renewed_lease is None and shorter > 0:  # a keep retries with a second less
+        elif call.renewed_lease is None and shorter > 0:  # a keep retries, to expire up to a second earlier
             call.seconds = shorter
             self._core.requeue([call], now, resent=False)
         else:
@@ -726,7 +729,7 @@ class Session:
                 self._core.complete(call, refusal)
         elif reason == codec.ABOVE_MAX_HOLD:
             self._handle_above_max_hold(call, now)
-        else:  # CANNOT_STORE; a keep is retried after a pause
+        else:  # CANNOT_STORE; a keep is retried after a delay
             kind = IndeterminateError if call.resent else UnavailableError
             call.error = kind(_CANNOT_STORE)
             if call.renewed_lease is None and now + _RESEND_AFTER < call.retry_until:

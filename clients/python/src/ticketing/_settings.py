@@ -67,7 +67,7 @@ def _read_addresses(given: Iterable[Addresses]) -> list[str]:
 
 
 def _is_certificate(block: str) -> bool:
-    """Tell whether a PEM block is intact. OpenSSL would refuse the whole file for one damaged block."""
+    """Tell whether a PEM block is intact. The ticketing command skips a damaged one; OpenSSL refuses the file."""
     try:
         ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT).load_verify_locations(cadata=block)
     except (ssl.SSLError, ValueError):

@@ -74,11 +74,12 @@ def acquire(
 ) -> Steps[list[Lease]]:
     """Acquire all of these keys or none, under one deadline and one budget (§6).
 
-    `caller` identifies the thread or task. If it can be interrupted, it passes `leases`, which is filled in place.
+    `caller` identifies the thread or task. If it can be interrupted before it has the result, it passes `leases`,
+    which is filled in place.
     """
     leases = [] if leases is None else leases
     hold_or_lead, full = terms.leads or terms.holds, terms.lease
-    # max_hold must have room for both leases.
+    # Use _FIRST_LEASE only if the call may wait, and max_hold leaves room to extend it.
     if hold_or_lead and terms.wait and _FIRST_LEASE < full <= max_hold - _FIRST_LEASE:
         terms = replace(terms, lease=_FIRST_LEASE)
     try:
@@ -213,7 +214,7 @@ def _name_holder(
 
 
 def _attempt(core: Core, key: bytes, terms: Terms, wait: int, deadline: int) -> Call:
-    # A long wait or a name requires the protocol extensions. Without them, hold() waits in several attempts.
+    # A name or a long wait requires protocol level 1, except that hold() can split its wait into several attempts.
     wait_start, long = deadline - terms.deadline(0), terms.wait > MAX_WAIT and not terms.holds
     call = core.acquire(key, wait == 0, terms.lease, deadline, terms.holders, long or bool(terms.name))
     call.wait_start, call.hold_or_lead, call.name = wait_start, terms.leads or terms.holds, terms.name

@@ -39,7 +39,8 @@ class Dependents:
     """Decides whether the main thread is *excluded* from the runner's mutex and I/O.
 
     A signal handler can block the main thread. So it is excluded if the program has its own handlers, and anything else
-    depends on the client: a live thread that has used it, or a ticket other than that of the current call.
+    depends on the client: a live thread that has used it, or a ticket that is renewed or watched for loss, other than
+    that of the current call.
     """
 
     def __init__(self) -> None:

@@ -107,9 +107,9 @@ class Client(BaseClient[Runner]):
         The arguments are those of `acquire`. A thread cannot be interrupted: check ``ticket.held`` before each step
         that must not happen twice. If the block succeeds and its release fails, it raises `ReleaseError`.
 
-        `keep` makes work run only once although the hosts' clocks differ: if the block succeeds, the key stays locked
-        until `keep` seconds after its grant. If it fails, the key is released at once. The default wait is then a third
-        of `keep`, 30 s at most.
+        With `keep`, a block that succeeds leaves the key locked until `keep` seconds after its grant, so that a host
+        whose clock is behind does not repeat the work. If the block fails, the key is released at once. The default
+        wait becomes a third of `keep`, 30 s at most.
         """
         terms = make_terms(budget, wait, lease, extend, keep, slots, limit=limit, shared=shared, long_wait=long_wait)
         return Lock(self, check_keys([key], slots), terms)

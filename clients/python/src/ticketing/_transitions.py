@@ -50,7 +50,7 @@ class TicketTransitions(Leases):
             self.check_open()
         resent, lost = lease.state in RELEASE_STATES, is_lost(lease, now)
         note = self.explain_loss(lease, now) if lost else lease.loss_note or FREED_NOTE
-        lease.resends_release &= resent or lease.state is State.HELD  # resend in the background only if not kept
+        lease.resends_release &= resent or lease.state is State.HELD  # never resend for a key that may be kept
         lease.state = State.LOST if lost else State.RELEASING
         self.forget(lease)
         call = lease.last_release = self.release(lease.key, lease.token, lease.expiry, resent, now, lease)
@@ -85,7 +85,7 @@ class TicketTransitions(Leases):
             return None
         call = self._new_extension(lease, extension_seconds, now)
         call.max_expiry, call.ticket_lease, call.kept_until = lease.granted_after + max_hold * SECOND, lease, until
-        if by_work and self.is_renewing(lease):  # retry only while a third of the lease is left
+        if by_work and self.is_renewing(lease):  # retry only while over a third of the lease is left
             call.resumes_renewals, call.retry_until = True, lease.expiry - lease.seconds * SECOND // 3
         self._submit(call)
         self.stop_renewing(lease)
