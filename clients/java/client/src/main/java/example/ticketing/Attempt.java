@@ -5,12 +5,12 @@ import static example.ticketing.Clock.SECOND;
 
 /**
  * One acquire request of a {@link Wait}, with its own owner ID. Acquires are not idempotent, so an attempt is resent
- * only if the server says that it was not executed (§2.5). A wait that <em>survives</em> makes a new attempt after a
- * lost one. A server's <em>level</em> (0 to 2) says which protocol extensions it supports.
+ * only if the server says that it was not executed (§2.5). A wait that <em>survives</em> makes a new attempt after an
+ * indeterminate one. A server's <em>level</em> (0 to 2) says which protocol extensions it supports.
  */
 final class Attempt extends Call {
   private static final int FIRST_LEASE_SECONDS = 30;
-  private static final long REPLY_GRACE = 250 * MILLISECOND;
+  private static final long REPLY_GRACE = 250 * MILLISECOND; // for the reply's transit (§2.7)
   /** A wait this long leaves time for another attempt after a hung server has been detected (§8.4). */
   private static final long MIN_WAIT_OUTLASTING_HANG = 15 * SECOND;
 
@@ -36,7 +36,8 @@ final class Attempt extends Call {
     checkSupport(server);
     int limit = wait.options.limit;
     leaseSeconds = wait.options.leaseSeconds;
-    // Hold, lead and FencedLock start with a short lease and extend it, if the server's MAX_HOLD leaves room.
+    // Hold, lead and FencedLock start with a short lease and extend it, if that fits in MAX_HOLD, the server's limit
+    // on a lock's total duration.
     if (wait.forJob && wait.nanos > 0 && server.maxHoldNanos >= (leaseSeconds + FIRST_LEASE_SECONDS) * SECOND) {
       leaseSeconds = Math.min(leaseSeconds, FIRST_LEASE_SECONDS); // a dead waiter then blocks the key briefly (§8.5)
     }
@@ -52,7 +53,7 @@ final class Attempt extends Call {
     return switch (server.level) {
       case 0 -> Wire.acquireLevel0(left, leaseSeconds, id, keys);
       case 1 -> Wire.acquireLevel1(left, leaseSeconds, limit, id, keys);
-      // The boolean lets a semaphore have holders with different limits.
+      // The fifth argument lets a semaphore have holders with different limits.
       default -> Wire.acquireLevel2(left, leaseSeconds, limit, id, wait.forJob && limit > 1 && limit < Wire.SHARED,
           waited / MILLISECOND, now / MILLISECOND, keys);
     };

@@ -116,7 +116,7 @@ final class Connection {
 
   /**
    * Sends both hello frames, which ask for protocol levels 1 and 2. The server accepts each (H) or not (N). The
-   * generation numbers the client's connections. Returns null, or the redirect (M) or error (E) that turns it away.
+   * generation numbers the client's connections. Returns null on success, or the server's redirect (M) or error (E).
    */
   Reply negotiate(byte[] hello, int generation) throws IOException {
     byte[] second = Wire.secondHello(generation);

@@ -18,7 +18,7 @@ final class Connector {
   private static final int SILENT_TIMEOUT_MILLIS = 500; // for redialling a silent server
   private static final int REDIRECTS_WITHOUT_BACKOFF = 3;
   private static final int ELECTION_ROUNDS = 30; // rounds with a short backoff during an election
-  private static final int MISMATCH_ROUNDS = 6; // see MismatchStreak and handleFailure
+  private static final int MISMATCH_ROUNDS = 6; // rounds of a rejected secret or certificate before calls fail
   private static final long BACKOFF_RESET_DELAY = 2000 * MILLISECOND; // an idle time this long resets the backoff
 
   private final Engine engine;
@@ -30,7 +30,7 @@ final class Connector {
   private final ReconnectStorm storm = new ReconnectStorm();
   private String problem = "no server has answered yet";
   private Thread thread;
-  private Connection opening;
+  private Connection opening; // the latest connection dialled, which stop closes
   private String leaderAddress; // named by a redirect or hint, and dialled next; or null
   private int nextAddress;
   private int dials; // this field and the next three are reset when a request is answered
@@ -98,7 +98,7 @@ final class Connector {
     leaderAddress = notice.op() == 'E' ? null : notice.text();
     boolean electing = leaderAddress != null || notice.text().equals("no_leader");
     boolean isBalancer = notice.op() == 'M' && from.equals(leaderAddress); // a load balancer may pick the leader next
-    // Start the quick rounds at the first sign of an election, and again at a balancer's first redirect.
+    // Keep the backoff short from the first sign of an election, and again from a balancer's first redirect.
     if (isBalancer ? !sawBalancer : electing && lastQuickRound == 0) {
       lastQuickRound = dials / settings.addresses().size() + ELECTION_ROUNDS;
     }
@@ -166,7 +166,7 @@ final class Connector {
       return new Dial(address, true, 0);
     }
     int round = dials / count;
-    // Sleep before each round but the first.
+    // Sleep before each round but the first: 25 ms, doubling up to a cap.
     boolean sleeps = dials++ % count == 0 && round > 0;
     long capMillis = round <= lastQuickRound ? 100 : engine.session() != null ? 250 : 1000;
     return new Dial(address, redirected, sleeps ? Math.min(capMillis, 25L << Math.min(round - 1, 6)) * MILLISECOND : 0);
@@ -206,7 +206,10 @@ final class Connector {
     }
   }
 
-  /** Returns each handshake step's timeout, or 0 to skip this server. A silent one is redialled only if urgent. */
+  /**
+   * Returns the timeout of each handshake step, or 0 to skip this server. The silent session's own server is
+   * redialled only if a reply is due at once (urgent).
+   */
   private int prepare(Connection connection) {
     opening = connection;
     Session silent = engine.session();

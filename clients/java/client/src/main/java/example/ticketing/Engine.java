@@ -287,7 +287,7 @@ final class Engine {
     } finally {
       lock.unlock();
     }
-    // A lone caller does its own I/O; concurrent callers batch their writes.
+    // A lone caller writes, and may read, on its own thread; concurrent callers batch their writes.
     if (reads) {
       session.inbox.readOnCallerThread();
     } else if (awake >= MIN_CALLERS_TO_BATCH) {
@@ -318,9 +318,9 @@ final class Engine {
     maybeTick();
   }
 
-  /** Whether the call must stay queued until an earlier cancel, or an extension that could undo it, is answered. */
+  /** Whether the call must wait for the reply to an earlier attempt's cancel, or to an earlier extension (§5.5). */
   private boolean mustWait(Call call) {
-    if (call instanceof Attempt attempt) { // a try-lock could find the key held by its own lost grant
+    if (call instanceof Attempt attempt) { // an attempt that cannot wait could meet its own lost grant
       return attempt.wait.isOver()
           && attempt.wait.abandoned.stream().anyMatch(each -> each.cancel != null && !each.cancel.isDone());
     }

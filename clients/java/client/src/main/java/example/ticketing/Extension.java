@@ -41,7 +41,7 @@ final class Extension extends Call {
   @Override
   byte[] encode(Connection server, long now) {
     boolean renews = mode == Wire.Mode.RENEW;
-    // MAX_HOLD counts from the grant. A renewal assumes its earliest possible time, other modes its latest.
+    // MAX_HOLD counts from the grant. A renewal assumes the earliest possible grant time, other modes the latest.
     long maxExpiry = (renews ? lease.grantedAfter : lease.arrivedAt) + server.maxHoldNanos;
     long wanted = renews ? maxSeconds : Math.max(1, Clock.roundUp(until - now, SECOND));
     seconds = Math.min(Math.min(wanted, maxSeconds), (maxExpiry - now) / SECOND);

@@ -8,7 +8,7 @@ import static example.ticketing.Clock.SECOND;
  *
  * <p>Every expiry counts from an instant before the server executed the request, so the client never believes in a
  * lease that the server has expired. A <em>keep</em> leaves the key locked after the work is done. A <em>job</em> is
- * work that the client itself runs under the lock.
+ * work under hold, lead or FencedLock, as opposed to acquire.
  */
 final class Lease {
   static final String REASON_FREED = "the server says that it is not held; an operator may have freed it";
@@ -18,7 +18,7 @@ final class Lease {
   final String keys;
   final long token;
   final Options options;
-  /** Whether the lock was taken by hold, lead or FencedLock, and not by acquire. */
+  /** Whether the lock was taken for a job. */
   final boolean forJob;
   /**
    * Whether the caller asked for renewals, and so will release, even after expireAfter. Closing the client waits for
@@ -49,9 +49,9 @@ final class Lease {
   private boolean renews;
   private long renewAt;
   private long renewSeconds;
-  private long tickedAt = arrivedAt;
-  private Extension renewal;
-  private String renewalError;
+  private long tickedAt = arrivedAt; // the last tick; a long gap means that the process stalled
+  private Extension renewal; // the renewal in flight, or null
+  private String renewalError; // why the last extension failed or fell short, or null
 
   /** The states of §9.1. A loss is final. */
   enum State {
@@ -90,7 +90,7 @@ final class Lease {
     expires = grantedAfter + grant.leaseSeconds * SECOND;
     renewSeconds = options.leaseSeconds;
     margin = forJob ? Math.min(renewSeconds * SECOND / 10, SECOND / 2) : 0;
-    if (grant.leaseSeconds == options.leaseSeconds) {
+    if (grant.leaseSeconds == options.leaseSeconds) { // otherwise renewAt stays 0, so start extends the lease at once
       renewAt = grantedAfter + renewSeconds * SECOND / 3;
       ready.set();
     }
@@ -200,7 +200,7 @@ final class Lease {
     afterFailedChange(why);
   }
 
-  /** Handles a refused change. Renewals resume only in a job, since otherwise no release may ever come (§9.2). */
+  /** Handles a refused change. Renewals resume only while the client runs the work, and so will release (§9.2). */
   void undoChange(Snapshot before, boolean inJob, String why) {
     if (state == State.LOST) {
       return;
@@ -214,6 +214,7 @@ final class Lease {
     afterFailedChange(renews ? renewalError : why);
   }
 
+  /** Records that the server has promised the lock until this instant. */
   void confirm(long until) {
     refresh();
     expires = Math.max(expires, until);

@@ -42,7 +42,7 @@ record Reply(char op, ByteBuffer header, String text) {
     int text = start + 1 + headerSize;
     for (int end = text; end < in.limit(); end++) {
       if (in.get(end) == '\n') {
-        // Only I may have no text, and no grant has token 0.
+        // Only an inspect reply may have no text, and no grant has token 0.
         if (end == text && op != 'I' || op == 'A' && in.getLong(start + 1) == 0) {
           throw new ProtocolException("malformed reply " + op);
         }

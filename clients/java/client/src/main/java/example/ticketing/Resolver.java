@@ -21,7 +21,7 @@ import java.util.regex.Pattern;
  * look-up that outlasts its caller's timeout keeps running, and serves a later connection.
  */
 final class Resolver {
-  private static final int LOOKUP_TIMEOUT_MILLIS = 250;
+  private static final int LOOKUP_TIMEOUT_MILLIS = 250; // applies only if a previous answer can be used
   private static final Pattern LITERAL = Pattern.compile("[0-9.]+|.*:.*");
   /**
    * The JVM reports every failure as an UnknownHostException. These are the texts of glibc, musl, macOS and Windows

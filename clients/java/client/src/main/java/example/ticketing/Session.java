@@ -192,11 +192,12 @@ final class Session {
         probe.attempts().add(attempt);
       }
     } else if (connection.level < 2 && !stalled && now - call.sentAt >= call.resendTimeout()) {
-      engine.retire(this);
+      engine.retire(this); // resend on another connection (§3.4)
       engine.enqueue(call);
     }
   }
 
+  /** Fails or resends the live calls. mayHaveExecuted is false if the server has said that it executed none of them. */
   void close(String why, boolean mayHaveExecuted) {
     if (closed) {
       return;
@@ -327,7 +328,7 @@ final class Session {
       call.refuse(new DeniedException(
           "user \"" + connection.user + "\" may not " + call + "; see the prefixes in the server's ACCESS_FILE"),
           call.copies - 1);
-    // F is a refusal. An extension's (K) sender handles two reasons itself.
+    // F is a refusal. The sender of an extension (K) handles the two reasons below itself.
     } else if (reply.op() != 'F'
         || call.kind == 'K' && (reply.refuses(Reply.UNAVAILABLE) || reply.refuses(Reply.ABOVE_MAX_HOLD))) {
       answered.add(call);

@@ -10,8 +10,8 @@ import java.util.concurrent.locks.ReentrantLock;
 import java.util.function.Consumer;
 
 /**
- * A granted lock. It ends with a release, or with a <em>keep</em>, which leaves the key locked for a set time. Any
- * thread may use it. Its methods ignore interrupts, so that cancelled work still releases.
+ * A granted lock. Its holder ends it with a release, or with a <em>keep</em>, which leaves the key locked for a set
+ * time. Any thread may use it. Its methods ignore interrupts, so that cancelled work still releases.
  */
 public final class Ticket implements AutoCloseable {
   final Lease lease;
@@ -24,7 +24,7 @@ public final class Ticket implements AutoCloseable {
   private volatile boolean mayHaveKept;
   /** Whether release or keepFor has already thrown because the lock was lost. */
   private volatile boolean lossReported;
-  private Future<?> timedRelease;
+  private Future<?> timedRelease; // see releaseAt
   private long releaseDue = Long.MAX_VALUE;
   private volatile boolean releaseConfirmed;
   /** Whether an unanswered final release is retried in the background (§9.3). */
@@ -56,7 +56,7 @@ public final class Ticket implements AutoCloseable {
     return Duration.ofNanos(lease.remaining());
   }
 
-  /** Whether the server confirmed the release. False if a resent release succeeded by finding the key already free. */
+  /** Whether the server confirmed the release. False if a resent release succeeded by finding the lock already gone. */
   public boolean releaseConfirmed() {
     return releaseConfirmed;
   }
@@ -109,7 +109,7 @@ public final class Ticket implements AutoCloseable {
   @Override
   public void close() {
     try {
-      if (lease.forJob || !lossReported) { // a ticket from acquire reports its loss only once
+      if (lease.forJob || !lossReported) { // for acquire, do not repeat a loss that was already thrown
         endWork(true);
       }
     } catch (TicketingException e) {
@@ -163,6 +163,7 @@ public final class Ticket implements AutoCloseable {
     });
   }
 
+  /** Runs one release, keep or expireAfter at a time, on the lease's current state. */
   private void change(Consumer<State> action) {
     changeLock.lock();
     engine.activeCallers.incrementAndGet();
@@ -256,7 +257,7 @@ public final class Ticket implements AutoCloseable {
       engine.run(() -> lease.confirmChange(Math.min(until, promisedUntil)));
     } catch (NotExecutedException e) {
       engine.run(() -> lease.undoChange(before, inJob, e.getMessage()));
-      releaseAt(inJob ? releaseDue : until);
+      releaseAt(inJob ? releaseDue : until); // a job's earlier schedule stands; other tickets still end at until
       throw e;
     } catch (IndeterminateException e) {
       mayHaveKept |= mode == Wire.Mode.KEEP;
@@ -273,7 +274,7 @@ public final class Ticket implements AutoCloseable {
   /** Returns the instant until which the server has promised the lock. */
   private long extend(long until, Wire.Mode mode, Lease.Snapshot before) {
     long deadline = Math.min(before.expires() - (inJob ? before.margin() : 0), Clock.now() + Extension.TOTAL_TIMEOUT);
-    long reserve = inJob && before.renews() ? lease.options.leaseSeconds * SECOND / 3 : 0; // for renewals to resume
+    long reserve = inJob && before.renews() ? lease.options.leaseSeconds * SECOND / 3 : 0; // time left for renewals
     long lastTry = Math.min(deadline, before.expires() - reserve) - 2 * Extension.RETRY_DELAY;
     long maxSeconds = Long.MAX_VALUE;
     boolean resent = false;
@@ -304,7 +305,7 @@ public final class Ticket implements AutoCloseable {
     }
   }
 
-  /** Schedules a release at until, if that is within 250 s, because the server rounds leases up to whole seconds. */
+  /** The server rounds leases up to whole seconds, so this schedules an exact release, if until is within 250 s. */
   private void releaseAt(long until) {
     releaseDue = until;
     if (until - Clock.now() <= Wire.MAX_LEASE_SECONDS * SECOND) {

@@ -9,8 +9,8 @@ import java.util.List;
 
 /**
  * One caller's wait for a lock, run on the caller's thread. A plain acquire makes a single {@link Attempt} (§2). A
- * wait that <em>survives</em> (hold, longWait) repeats an indeterminate attempt, such as one lost in a failover,
- * until its deadline (§8.4).
+ * wait that <em>survives</em> (hold, lead, FencedLock, longWait) repeats an indeterminate attempt, such as one lost in
+ * a failover, until its deadline (§8.4).
  */
 final class Wait {
   final Engine engine;
@@ -19,7 +19,7 @@ final class Wait {
   /** Whether this wait is for hold, lead or FencedLock, and not for acquire. */
   final boolean forJob;
   final boolean survives;
-  final long nanos; // how long to wait
+  final long nanos;
   final long waitStart = Clock.now();
   /** No attempt is sent after this instant. A very short wait gets extra time to connect. */
   long sendDeadline;
@@ -89,7 +89,7 @@ final class Wait {
       } catch (TicketingException e) {
         // Busy is final for the first attempt only, because after a failover all waiters retry at once.
         boolean busy = e instanceof BusyException && sendCount > 1;
-        // hold and lead also retry after a grant that they could not use.
+        // Hold, lead and FencedLock also retry after a grant that they could not use.
         boolean lost = e instanceof IndeterminateException && (forJob || attempt.reply == null);
         if (survives && attempt.pingCheckFailed) { // allow 5 s in all, as for a wait of 0 (§8.4)
           sendDeadline = Math.max(sendDeadline, waitStart + Call.TIMEOUT);

@@ -20,12 +20,12 @@ final class Wire {
   static final long SECOND_HELLO = 0xff54434b45585432L;
   static final int SHARED = 65535; // the limit that means a read lock
   static final int MAX_LEASE_SECONDS = 250;
-  static final int MAX_PLAIN_WAIT_SECONDS = 255; // at level 0
+  static final int MAX_PLAIN_WAIT_SECONDS = 255; // for a plain acquire, and for any wait at level 0
   static final int MAX_WAIT_SECONDS = 86_400;
 
   private Wire() {}
 
-  /** A lease extension sets the expiry, sets it for the last time, or only lengthens. The ordinal is sent. */
+  /** SET sets the expiry, KEEP also marks the work as done, and RENEW only lengthens. The ordinal is sent. */
   enum Mode { SET, KEEP, RENEW }
 
   /** The server's first line: a challenge, which digest answers. */
@@ -66,7 +66,7 @@ final class Wire {
         .array();
   }
 
-  /** mixLimits tolerates holders with other limits. waitedMillis, measured at clock (ms), keeps a retry's place. */
+  /** mixLimits tolerates holders with other limits. waitedMillis, as of clock (ms), keeps a retry's queue position. */
   static byte[] acquireLevel2(long waitMillis, int lease, int limit, long owner, boolean mixLimits,
       long waitedMillis, long clock, String keys) {
     return frame('W', 24, keys).putInt((int) waitMillis).put((byte) lease).putShort((short) limit).putLong(owner)
