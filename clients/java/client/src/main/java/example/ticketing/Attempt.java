@@ -38,13 +38,13 @@ final class Attempt extends Call {
     leaseSeconds = wait.options.leaseSeconds;
     // Hold, lead and FencedLock start with a short lease and extend it, if that fits in MAX_HOLD, the server's limit
     // on a lock's total duration.
-    if (wait.forJob && wait.nanos > 0 && server.maxHoldNanos >= (leaseSeconds + FIRST_LEASE_SECONDS) * SECOND) {
+    if (wait.forJob && wait.waitNanos > 0 && server.maxHoldNanos >= (leaseSeconds + FIRST_LEASE_SECONDS) * SECOND) {
       leaseSeconds = Math.min(leaseSeconds, FIRST_LEASE_SECONDS); // a dead waiter then blocks the key briefly (§8.5)
     }
     long unit = server.level == 2 ? MILLISECOND : SECOND;
-    long left = Clock.roundUp(wait.nanos - Math.max(0, now - wait.waitStart), unit);
+    long left = Clock.ceilDiv(wait.waitNanos - Math.max(0, now - wait.waitStart), unit);
     // The time already waited keeps a retry's place in the server's queue.
-    long waited = wait.sendCount++ == 0 ? 0 : Math.min(now - wait.waitStart, wait.nanos);
+    long waited = wait.sendCount++ == 0 ? 0 : Math.min(now - wait.waitStart, wait.waitNanos);
     grantedAfter = now;
     replyDeadline = Math.max(deadline, now + left * unit + REPLY_GRACE + (wait.survives ? SECOND : 0));
     if (wait.survives && server.level == 2) { // allow as long for the reply as a wait of 0 does (§8.4)
@@ -66,19 +66,20 @@ final class Attempt extends Call {
 
   @Override
   boolean isUrgent() {
-    return wait.survives && wait.nanos == 0;
+    return wait.survives && wait.waitNanos == 0;
   }
 
   /** Whether to ping soon after a first attempt, in case a NAT has dropped the connection (§8.4). */
   boolean needsPingCheck(Connection server, boolean wasIdle) {
-    return wait.survives && wait.nanos > 0 && wait.sendCount == 1 && server.level == 2
-        && (wait.nanos < MIN_WAIT_OUTLASTING_HANG || wasIdle);
+    return wait.survives && wait.waitNanos > 0 && wait.sendCount == 1 && server.level == 2
+        && (wait.waitNanos < MIN_WAIT_OUTLASTING_HANG || wasIdle);
   }
 
   /** Whether grantedAfter is stale: older than 1 ms per waiting call, clamped to 1/10 to 1/3 of the lease (§2.11). */
   boolean needsProbe(long now, int waitingCalls) {
     long lease = leaseSeconds * SECOND;
-    return wait.nanos > 0 && now - grantedAfter > Math.min(lease / 3, Math.max(lease / 10, waitingCalls * MILLISECOND));
+    return wait.waitNanos > 0
+        && now - grantedAfter > Math.min(lease / 3, Math.max(lease / 10, waitingCalls * MILLISECOND));
   }
 
   private void checkSupport(Connection server) {
@@ -89,7 +90,7 @@ final class Attempt extends Call {
         throw Extension.aboveMaxHold(keys, server.maxHoldNanos);
       }
     }
-    if (options.limit > 1 || keys.contains(" ") || wait.nanos > Wire.MAX_PLAIN_WAIT_SECONDS * SECOND
+    if (options.limit > 1 || keys.contains(" ") || wait.waitNanos > Wire.MAX_PLAIN_WAIT_SECONDS * SECOND
         || wait.engine.settings.name() != null || !options.name.isEmpty()) {
       require(server, 1, "a limit, a read lock, a set, a wait above 255 s or a holder name");
     }

@@ -10,7 +10,7 @@ import java.time.Duration;
  * interrupt of the caller.
  */
 final class Candidacy {
-  private static final long STOP_MILLIS = 1000; // how long interrupted work may run before a warning
+  private static final long STOP_WARNING_MILLIS = 1000; // how long interrupted work may run before a warning
 
   private final Work<?> work;
   private final Runnable onLost;
@@ -118,7 +118,7 @@ final class Candidacy {
       onLost.run();
     }
     try {
-      worker.join(STOP_MILLIS);
+      worker.join(STOP_WARNING_MILLIS);
     } catch (InterruptedException e) {
       Thread.currentThread().interrupt();
     }

@@ -30,7 +30,7 @@ final class Clock {
     return running + suspended;
   }
 
-  static long roundUp(long nanos, long unit) {
+  static long ceilDiv(long nanos, long unit) {
     return Math.max(0, nanos + unit - 1) / unit;
   }
 

@@ -180,7 +180,7 @@ final class Connector {
       Connection connection = new Connection(address, new InetSocketAddress(host, hostPort.getPort()));
       boolean adopted = false;
       try {
-        int timeoutMillis = engine.get(() -> prepare(connection));
+        int timeoutMillis = engine.get(() -> beginDial(connection));
         if (timeoutMillis > 0) {
           boolean busy = settings.tls() != null
               && engine.get(() -> storm.isBusy(connection.remote, target.redirected()));
@@ -210,7 +210,7 @@ final class Connector {
    * Returns the timeout of each handshake step, or 0 to skip this server. The silent session's own server is
    * redialled only if a reply is due at once (urgent).
    */
-  private int prepare(Connection connection) {
+  private int beginDial(Connection connection) {
     opening = connection;
     Session silent = engine.session();
     if (!engine.needsSession()) {
@@ -257,16 +257,16 @@ final class Connector {
       mismatches.remove(address);
       return;
     }
-    int before = rounds(address);
+    int before = mismatchRounds(address);
     mismatches.put(address, new MismatchStreak(problem, mismatch.mayBeRotation ? before + 1 : MISMATCH_ROUNDS));
-    if (settings.addresses().stream().allMatch(each -> rounds(each) >= MISMATCH_ROUNDS)) {
+    if (settings.addresses().stream().allMatch(each -> mismatchRounds(each) >= MISMATCH_ROUNDS)) {
       engine.refuseQueued(problem);
-    } else if (before < MISMATCH_ROUNDS && rounds(address) >= MISMATCH_ROUNDS) {
+    } else if (before < MISMATCH_ROUNDS && mismatchRounds(address) >= MISMATCH_ROUNDS) {
       engine.warn(problem + "; still trying the other addresses");
     }
   }
 
-  private int rounds(String address) {
+  private int mismatchRounds(String address) {
     return mismatches.containsKey(address) ? mismatches.get(address).rounds() : 0;
   }
 }

@@ -44,7 +44,7 @@ final class Engine {
   final Nesting holdNesting = new Nesting();
   /** Like holdNesting, for acquire. Such tickets often move between threads, so this only enriches error texts. */
   final Nesting acquireNesting = new Nesting();
-  final Map<FencedLock.ThreadKey, FencedLock.Entry> locks = new ConcurrentHashMap<>();
+  final Map<FencedLock.ThreadKey, FencedLock.Entry> fencedLocks = new ConcurrentHashMap<>();
   /** Counts callers inside an acquire, release or keepFor. Close waits for them, since they may have to release. */
   final AtomicInteger activeCallers = new AtomicInteger();
 
@@ -256,7 +256,7 @@ final class Engine {
   }
 
   /** Removes a closed session. */
-  void forget(Session session, String problem) {
+  void removeSession(Session session, String problem) {
     if (current == session) {
       connector.handleServerLoss(session.connection, problem);
     }
@@ -371,7 +371,7 @@ final class Engine {
 
   private boolean hasWork() {
     return activeCallers.get() > 0 || !queued.isEmpty() || sessions.stream().anyMatch(Session::needsReply)
-        || leases.stream().anyMatch(lease -> lease.guardsWork);
+        || leases.stream().anyMatch(lease -> lease.renewalsRequested);
   }
 
   private void maybeTick() {
@@ -389,7 +389,7 @@ final class Engine {
       List.copyOf(sessions).forEach(session -> session.tick(now, now - due >= TICK));
       takeQueued().forEach(this::enqueue);
       List.copyOf(leases).forEach(lease -> lease.tick(now));
-      locks.keySet().removeIf(owner -> !owner.thread().isAlive());
+      fencedLocks.keySet().removeIf(threadKey -> !threadKey.thread().isAlive());
       connector.maybeStart();
     } finally {
       ticking = false;

@@ -43,7 +43,7 @@ final class Extension extends Call {
     boolean renews = mode == Wire.Mode.RENEW;
     // MAX_HOLD counts from the grant. A renewal assumes the earliest possible grant time, other modes the latest.
     long maxExpiry = (renews ? lease.grantedAfter : lease.arrivedAt) + server.maxHoldNanos;
-    long wanted = renews ? maxSeconds : Math.max(1, Clock.roundUp(until - now, SECOND));
+    long wanted = renews ? maxSeconds : Math.max(1, Clock.ceilDiv(until - now, SECOND));
     seconds = Math.min(Math.min(wanted, maxSeconds), (maxExpiry - now) / SECOND);
     long end = now + seconds * SECOND;
     // Give up if no second is left, the lease would shrink unasked, or until is over 1 s past MAX_HOLD.

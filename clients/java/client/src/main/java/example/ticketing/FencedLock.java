@@ -42,7 +42,7 @@ public final class FencedLock implements Lock {
 
   FencedLock(Engine engine, String key, Options options) {
     this.engine = engine;
-    this.entries = engine.locks;
+    this.entries = engine.fencedLocks;
     this.key = key;
     this.options = options;
   }

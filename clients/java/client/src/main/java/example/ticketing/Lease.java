@@ -24,7 +24,7 @@ final class Lease {
    * Whether the caller asked for renewals, and so will release, even after expireAfter. Closing the client waits for
    * that release (§9.5).
    */
-  final boolean guardsWork;
+  final boolean renewalsRequested;
   /** The grant lies between these two instants. */
   final long grantedAfter;
   final long arrivedAt = Clock.now();
@@ -84,8 +84,8 @@ final class Lease {
     options = grant.wait.options;
     forJob = grant.wait.forJob;
     nesting = forJob ? engine.holdNesting : engine.acquireNesting;
-    guardsWork = grant.wait.renews();
-    renews = guardsWork;
+    renewalsRequested = grant.wait.renews();
+    renews = renewalsRequested;
     grantedAfter = grant.grantedAfter;
     expires = grantedAfter + grant.leaseSeconds * SECOND;
     renewSeconds = options.leaseSeconds;
@@ -126,7 +126,7 @@ final class Lease {
     setNestingThread(thread);
     if (options.onLost != null) {
       lossNotifier = () -> Threads.create("lost", options.onLost).start();
-    } else if (guardsWork) {
+    } else if (renewalsRequested) {
       lossNotifier = () -> engine.warn(loss);
     }
     return true;
@@ -134,11 +134,11 @@ final class Lease {
 
   void setNestingThread(Thread next) {
     if (nestingThread != null) {
-      nesting.add(nestingThread, keys, options.limit, -1);
+      nesting.adjust(nestingThread, keys, options.limit, -1);
     }
     nestingThread = next;
     if (next != null) {
-      nesting.add(next, keys, options.limit, 1);
+      nesting.adjust(next, keys, options.limit, 1);
     }
   }
 
@@ -222,7 +222,7 @@ final class Lease {
 
   /** Reports a loss when the client closes, because it can then neither renew nor report the expiry. */
   void handleClose() {
-    if (state.protectsWork() && (renews || guardsWork && lossNotifier != null)) {
+    if (state.protectsWork() && (renews || renewalsRequested && lossNotifier != null)) {
       lose(Engine.CLOSED);
     }
   }

@@ -35,7 +35,7 @@ final class Nesting {
   }
 
   /** Adds a hold (change is 1) or removes one (-1). */
-  void add(Thread thread, String keys, int limit, int change) {
+  void adjust(Thread thread, String keys, int limit, int change) {
     for (String key : keys.split(" ")) {
       claims.merge(new Claim(thread, key), new Holds(change, limit == 1), Holds::plus);
     }

@@ -53,7 +53,7 @@ public final class Options {
     if (time.isNegative() || time.isZero() || time.compareTo(Duration.ofSeconds(Wire.MAX_LEASE_SECONDS)) > 0) {
       throw new IllegalArgumentException("lease is " + time + ", must be 1..250 s; hold extends it for longer work");
     }
-    int seconds = (int) Clock.roundUp(time.toNanos(), SECOND);
+    int seconds = (int) Clock.ceilDiv(time.toNanos(), SECOND);
     return new Options(wait, longWait, seconds, limit, keepNanos, autoExtend, onLost, name);
   }
 

@@ -206,7 +206,7 @@ final class Session {
     connection.close();
     outbox.close();
     String problem = connection.address + ": " + why;
-    engine.forget(this, problem);
+    engine.removeSession(this, problem);
     for (Call call : liveCalls()) {
       if (!mayHaveExecuted) {
         call.copies--;

@@ -275,7 +275,7 @@ public final class Ticket implements AutoCloseable {
   private long extend(long until, Wire.Mode mode, Lease.Snapshot before) {
     long deadline = Math.min(before.expires() - (inJob ? before.margin() : 0), Clock.now() + Extension.TOTAL_TIMEOUT);
     long reserve = inJob && before.renews() ? lease.options.leaseSeconds * SECOND / 3 : 0; // time left for renewals
-    long lastTry = Math.min(deadline, before.expires() - reserve) - 2 * Extension.RETRY_DELAY;
+    long retryUntil = Math.min(deadline, before.expires() - reserve) - 2 * Extension.RETRY_DELAY;
     long maxSeconds = Long.MAX_VALUE;
     boolean resent = false;
     try {
@@ -291,7 +291,7 @@ public final class Ticket implements AutoCloseable {
           mayHaveKept |= resent && mode == Wire.Mode.KEEP;
           engine.run(() -> lease.lose(Lease.REASON_FREED));
           throw notHeld();
-        } else if (Clock.now() >= lastTry) {
+        } else if (Clock.now() >= retryUntil) {
           throw new UnavailableException(call + " was not executed: " + Lease.REASON_NOT_STORED);
         } else {
           Threads.backOffUninterruptibly(Extension.RETRY_DELAY);

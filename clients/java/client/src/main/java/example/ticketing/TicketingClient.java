@@ -155,7 +155,7 @@ public final class TicketingClient implements AutoCloseable {
   }
 
   private String describeHolder(Wait wait) {
-    if (!wait.forJob && wait.nanos == 0 && (wait.options.limit == 1 || wait.options.limit == Wire.SHARED)) {
+    if (!wait.forJob && wait.waitNanos == 0 && (wait.options.limit == 1 || wait.options.limit == Wire.SHARED)) {
       return ""; // acquire with wait 0 skips the extra round trip, except for a semaphore
     }
     long deadline = Clock.now() + SECOND / 2;

@@ -19,7 +19,7 @@ final class Wait {
   /** Whether this wait is for hold, lead or FencedLock, and not for acquire. */
   final boolean forJob;
   final boolean survives;
-  final long nanos;
+  final long waitNanos;
   final long waitStart = Clock.now();
   /** No attempt is sent after this instant. A very short wait gets extra time to connect. */
   long sendDeadline;
@@ -36,10 +36,11 @@ final class Wait {
     this.forJob = forJob;
     this.budget = budget;
     survives = forJob || options.longWait;
-    nanos = survives ? options.waitNanos() : Clock.roundUp(options.waitNanos(), SECOND) * SECOND;
-    sendDeadline = waitStart + (nanos == 0 ? Call.TIMEOUT : Math.max(nanos, SECOND));
-    if (!survives && nanos > Wire.MAX_PLAIN_WAIT_SECONDS * SECOND) {
-      throw new IllegalArgumentException("wait is " + nanos / SECOND + " s, must be 0..255 s; use hold or longWait");
+    waitNanos = survives ? options.waitNanos() : Clock.ceilDiv(options.waitNanos(), SECOND) * SECOND;
+    sendDeadline = waitStart + (waitNanos == 0 ? Call.TIMEOUT : Math.max(waitNanos, SECOND));
+    if (!survives && waitNanos > Wire.MAX_PLAIN_WAIT_SECONDS * SECOND) {
+      throw new IllegalArgumentException(
+          "wait is " + waitNanos / SECOND + " s, must be 0..255 s; use hold or longWait");
     }
     if (options.limit > 1 && keys.contains(" ")) {
       throw new IllegalArgumentException("a set of several keys cannot have a limit or be shared");
@@ -61,7 +62,7 @@ final class Wait {
 
   /** Whether the wait is 0 or used up, so that an attempt does not queue. */
   boolean isOver() {
-    return Clock.now() - waitStart >= nanos;
+    return Clock.now() - waitStart >= waitNanos;
   }
 
   Ticket runUninterruptibly() {
@@ -95,7 +96,7 @@ final class Wait {
           sendDeadline = Math.max(sendDeadline, waitStart + Call.TIMEOUT);
         }
         if (!survives || !busy && !lost || Clock.now() >= sendDeadline) {
-          throw outcome(e);
+          throw finalError(e);
         }
         if (busy && interruptible) {
           engine.sleep(100 * MILLISECOND);
@@ -152,7 +153,7 @@ final class Wait {
   }
 
   /** Returns the last attempt's error, or an indeterminate one if an abandoned attempt's cancel got no reply. */
-  private TicketingException outcome(TicketingException last) {
+  private TicketingException finalError(TicketingException last) {
     if (last instanceof IndeterminateException
         || engine.get(() -> abandoned.stream().allMatch(each -> each.cancel != null && each.cancel.reply != null))) {
       return last;
