@@ -175,7 +175,7 @@ export class Client implements AsyncDisposable {
     const params = {
       ...checkParams({ budgetMs: 0, waitMs: 255_000, leaseMs, extend: true, signal }),
       isLead: true,
-      survives: true,
+      retriesIndeterminate: true,
       name: checkName(options.name),
     };
     const keys = checkKeys([key]);

@@ -220,8 +220,8 @@ export class Core extends Leases implements SessionHost {
     lease.resendsRelease = call.holdOrLead;
     this.heldUntil = Math.max(this.heldUntil, lease.expiry);
     try {
-      // A hold, lead or long wait (`survives`) takes a late grant (§8.4).
-      if (now >= call.deadline && !call.survives) {
+      // A hold, lead or long wait (`retriesIndeterminate`) takes a late grant (§8.4).
+      if (now >= call.deadline && !call.retriesIndeterminate) {
         throw new IndeterminateError("the grant came after the deadline and is being released");
       }
       this.checkBudget(lease, budget, now, call.holdOrLead);
@@ -363,7 +363,7 @@ export class Core extends Leases implements SessionHost {
   cancel(call: Call, now: number): void {
     const deadline = Math.max(
       now + Math.max(RELEASE_TIMEOUT, call.leaseSeconds * SECOND),
-      call.survives ? call.deadline : 0,
+      call.retriesIndeterminate ? call.deadline : 0,
     );
     call.cancellation = this.submitCancel(call.id, call.key, deadline, now + RELEASE_TIMEOUT);
     call.cancellation.sentOn = call.sentOn;
@@ -764,7 +764,7 @@ export class Core extends Leases implements SessionHost {
     }
     if (how.unexecuted && !this.closing) {
       for (const call of session.acquires.values()) {
-        call.isRetry ||= session.level === 2 || call.survives;
+        call.isRetry ||= session.level === 2 || call.retriesIndeterminate;
         this.scheduleTick(call.deadline);
       }
       // Requeue at the front. An acquire must not overtake the cancel or release of an earlier grant of its key.

@@ -106,7 +106,7 @@ export interface AcquireParams {
   holderLimit: number;
   isHold: boolean;
   /** An acquire whose outcome is unknown, as after a lost connection, is repeated (§8.4). */
-  survives: boolean;
+  retriesIndeterminate: boolean;
   /** The holder's name; empty means the client's name. */
   name: string;
 }
@@ -141,7 +141,7 @@ export function checkParams(options: WorkOptions, isHold = false): AcquireParams
     throw new InvalidInputError(`budgetMs is ${budgetMs}, which is more than the lease of ${lease} seconds${LONG_JOB}`);
   }
   const holderLimit = checkHolderLimit(options);
-  const survives = isHold || options.longWaitMs !== undefined;
+  const retriesIndeterminate = isHold || options.longWaitMs !== undefined;
   return {
     budget: budgetMs,
     wait,
@@ -152,7 +152,7 @@ export function checkParams(options: WorkOptions, isHold = false): AcquireParams
     isLead: false,
     holderLimit,
     isHold,
-    survives,
+    retriesIndeterminate,
     name: "",
   };
 }

@@ -5,14 +5,14 @@ import { type Call, SECOND } from "./state.js";
 
 /**
  * Encode an acquire. `wait` is in milliseconds; below level 2 it must be whole seconds. A call that may be retried
- * (`survives`) uses the server's newest frame. At level 2, a retry reports how long it has waited, to keep its place.
+ * (`retriesIndeterminate`) uses the server's newest frame. At level 2, a retry reports how long it has waited, to keep its place.
  */
 export function acquireRequest(call: Call, wait: number, level: number, now: number): string {
-  if (level === 2 && (call.survives || call.isRetry)) {
+  if (level === 2 && (call.retriesIndeterminate || call.isRetry)) {
     const waited = call.isRetry ? Math.min(now - call.waitStart, MAX_LONG_WAIT) : 0;
     return codec.waitFrame(call.id, wait, call.leaseSeconds, call.holderLimit, call.mixesLimits, waited, now, call.key);
   }
-  if (level > 0 && (call.needsLevel1 || call.survives)) {
+  if (level > 0 && (call.needsLevel1 || call.retriesIndeterminate)) {
     return codec.acquireWithFrame(call.id, wait / SECOND, call.leaseSeconds, call.holderLimit, call.key);
   }
   return codec.acquireFrame(call.id, wait / SECOND, call.leaseSeconds, call.key);

@@ -59,7 +59,7 @@ const REPLIES_BY_KIND: Partial<Record<Kind, string>> = {
 const isLeaseExtension = (call: Call): boolean => call.kind === "extend" || call.kind === "maxHold";
 
 const dependsOnLevel = (call: Call): boolean =>
-  call.needsLevel1 || call.survives || call.isRetry || call.kind === "inspect" || isLeaseExtension(call);
+  call.needsLevel1 || call.retriesIndeterminate || call.isRetry || call.kind === "inspect" || isLeaseExtension(call);
 
 /** Return the tombstone of an overdue extension, so that its late reply is not matched to a newer one. */
 function tombstone(call: Call, now: number): Call {
@@ -245,19 +245,19 @@ export class Session extends Connection {
 
   /** Note the call as sent, and return its frame. */
   private trackAcquire(call: Call, now: number): string {
-    // Round the wait up at the last moment (§2.3). `survives` means that a lost attempt is repeated.
-    const unit = call.survives && this.level === 2 ? 1 : SECOND;
+    // Round the wait up at the last moment (§2.3). `retriesIndeterminate` means that a lost attempt is repeated.
+    const unit = call.retriesIndeterminate && this.level === 2 ? 1 : SECOND;
     const wait = call.immediate ? 0 : Math.ceil((call.deadline - now) / unit) * unit;
     call.sentAt = now;
     call.sentOn = this;
     call.replyDeadline = Math.max(call.deadline, now + wait + REPLY_GRACE);
     call.waitTruncated = wait > MAX_WAIT && !this.hasLevel1;
     // If the attempt is immediate, call.deadline may be that of a longer wait for one of several keys.
-    if (this.checksByPing(call)) call.replyDeadline = Math.min(call.deadline, now + RESEND_AFTER / 2);
+    if (this.isFailFastTryLock(call)) call.replyDeadline = Math.min(call.deadline, now + RESEND_AFTER / 2);
     else if (call.immediate) call.replyDeadline = Math.min(call.replyDeadline, now + IMMEDIATE_TIMEOUT);
-    else if (call.survives) call.replyDeadline = call.deadline + SECOND + REPLY_GRACE; // rounding can add 1 s
+    else if (call.retriesIndeterminate) call.replyDeadline = call.deadline + SECOND + REPLY_GRACE; // rounding can add 1 s
     call.pingCheckAt = Infinity;
-    if (call.survives && !call.immediate && this.level === 2) {
+    if (call.retriesIndeterminate && !call.immediate && this.level === 2) {
       // A short wait gets at least as long as a wait of 0 (§8.4).
       call.replyDeadline = Math.max(call.replyDeadline, call.waitStart + IMMEDIATE_TIMEOUT);
       // Check a first attempt by ping, unless the wait is long and the session has had recent input.
@@ -279,8 +279,8 @@ export class Session extends Connection {
   }
 
   /** Whether this immediate acquire is abandoned once a ping is unanswered, which leaves time for a retry (§8.4). */
-  private checksByPing(call: Call): boolean {
-    return call.immediate && call.survives && !call.isRetry && this.level === 2;
+  private isFailFastTryLock(call: Call): boolean {
+    return call.immediate && call.retriesIndeterminate && !call.isRetry && this.level === 2;
   }
 
   private trackResendable(call: Call, now: number): string {
@@ -343,7 +343,7 @@ export class Session extends Connection {
     let silent = this.hasLevel1 === undefined && this.helloDeadline <= now;
     this.core.scheduleTick(this.silenceCheckAt);
     for (const call of this.acquires.values()) {
-      if (this.checksByPing(call)) this.maybeWaitLonger(call, now);
+      if (this.isFailFastTryLock(call)) this.maybeWaitLonger(call, now);
       if (call.replyDeadline <= now && !call.stallGraceUsed && now - call.replyDeadline >= STALL_THRESHOLD) {
         call.stallGraceUsed = true; // the reply may be unread in the socket
         call.replyDeadline = now + REPLY_GRACE;

@@ -73,7 +73,7 @@ export class Call {
   /** The grant's fencing token. */
   token = "";
   /** If this attempt's outcome is lost, another attempt follows (§8.4). */
-  survives = false;
+  retriesIndeterminate = false;
   /** The attempt may share a semaphore with holders of other limits. */
   mixesLimits = false;
   /** The attempt was made by hold() or lead(). */

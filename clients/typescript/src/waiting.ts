@@ -53,7 +53,7 @@ export class Wait {
         abandoned = abandoned.filter((one) => !one.cancellation?.confirmed);
         if (call.error instanceof IndeterminateError) abandoned.push(call);
         pingCheckFailed ||= call.pingCheckFailed;
-        if (call.survives && this.isRetryable(call, error) && (await this.backOff(call, isRetry))) continue;
+        if (call.retriesIndeterminate && this.isRetryable(call, error) && (await this.backOff(call, isRetry))) continue;
         // If an unanswered ping check (session.ts) has used up a short wait, try once more without queueing.
         const finalDeadline = call.waitStart + IMMEDIATE_TIMEOUT;
         if (pingCheckFailed && deadline <= now() && now() < finalDeadline && isUnanswered(call) && !core.closing) {
@@ -74,7 +74,7 @@ export class Wait {
     const long = params.wait * SECOND > MAX_WAIT && !params.isHold;
     const call = this.core.acquire(key, immediate, params.lease, deadline, params.holderLimit, long);
     call.waitStart = this.deadline - (params.wait * SECOND || IMMEDIATE_TIMEOUT); // params.wait is in seconds
-    call.survives = params.survives && params.slots === 0;
+    call.retriesIndeterminate = params.retriesIndeterminate && params.slots === 0;
     call.mixesLimits = params.isHold;
     call.name = params.name;
     call.needsLevel1 ||= params.name !== "";

@@ -28,7 +28,7 @@ function connect(core: Core, now: number): Session {
 
 /** Begin an attempt of a wait that survives. */
 function wait(core: Core, key: string, immediate = false): Call {
-  return Object.assign(core.acquire(key, immediate, 30, 3_600_000), { survives: true });
+  return Object.assign(core.acquire(key, immediate, 30, 3_600_000), { retriesIndeterminate: true });
 }
 
 test("a renewal that waits for a connection is not sent after the release has failed", () => {
@@ -74,7 +74,7 @@ test("a connection on which callers wait keeps its channel, so a cancel on anoth
 test("a grant just after the deadline is taken only by a wait that survives", () => {
   const core = newCore("a:1");
   const [plain, job] = [core.acquire("a", false, 30, 1000), core.acquire("b", false, 30, 1000)];
-  job.survives = true;
+  job.retriesIndeterminate = true;
   connect(core, 0).handleData(`A${TOKEN}${plain.id}a\nA${TOKEN}${job.id}b\n`, 1000);
   assert.throws(() => core.acceptGrant(plain, 0, 1000), /after the deadline/);
   assert.equal(core.acceptGrant(job, 0, 1000).token, TOKEN);

@@ -103,7 +103,7 @@ test("a hold whose last grant is too late names neither a budget nor hold()", as
   const { acceptGrant } = Core.prototype;
   t.mock.method(Core.prototype, "acceptGrant", function (this: Core, ...args: Parameters<Core["acceptGrant"]>) {
     args[0].sentAt -= 23_000; // simulate a stall that outlasts the wait
-    args[0].survives = false;
+    args[0].retriesIndeterminate = false;
     return acceptGrant.apply(this, args);
   });
   await assert.rejects(client.hold("too-late", {}, never), (error: Error) => {

@@ -205,7 +205,8 @@ class Core(TicketTransitions):
         )
         self._held_until = max(self._held_until, lease.expiry)
         try:
-            if now >= call.deadline and not call.survives:  # a hold, lead or long wait takes a late grant (§8.4)
+            # a hold, lead or long wait takes a late grant (§8.4)
+            if now >= call.deadline and not call.retries_indeterminate:
                 raise IndeterminateError("the grant came after the deadline and is being released")
             self.check_budget(lease, budget, now, call.hold_or_lead)
         except IndeterminateError:
@@ -414,7 +415,9 @@ class Core(TicketTransitions):
 
     def cancel(self, call: Call, now: int) -> None:
         """Cancel a sent acquire. The cancel is retried while a lost grant could block the key or the caller (§7.3)."""
-        deadline = max(now + max(RELEASE_TIMEOUT, call.lease_seconds * SECOND), call.deadline if call.survives else 0)
+        deadline = max(
+            now + max(RELEASE_TIMEOUT, call.lease_seconds * SECOND), call.deadline if call.retries_indeterminate else 0
+        )
         call.cancellation = self._cancel(call.id, call.key, deadline)
         call.cancellation.sent_on = call.sent_on
 
@@ -816,7 +819,7 @@ class Core(TicketTransitions):
         resendables = [call for calls in session.resendables.values() for call in calls]
         if unexecuted and not self.closing:
             for call in acquires:
-                call.is_retry |= session.level == 2 or call.survives
+                call.is_retry |= session.level == 2 or call.retries_indeterminate
                 self.schedule_tick(call.deadline)
             # Requeue at the front. An acquire must not overtake the cancel or release of an earlier grant of its key.
             later, self._queue = self._queue, {}

@@ -10,16 +10,16 @@ from ._state import Call, Kind
 def acquire_request(call: Call, wait: int, level: int, now: int) -> bytes:
     """Encode an acquire. `wait` is in nanoseconds; below level 2 it must be whole seconds.
 
-    A call that is repeated if its outcome is lost (`survives`) uses the newest frame that the server knows. At level 2,
+    A call that is repeated if its outcome is lost (`retries_indeterminate`) uses the newest frame that the server knows. At level 2,
     a retry reports how long it has waited, to be queued fairly.
     """
-    if level == 2 and (call.survives or call.is_retry):
+    if level == 2 and (call.retries_indeterminate or call.is_retry):
         waited = min(now - call.wait_start, MAX_LONG_WAIT * SECOND) if call.is_retry else 0
         times = waited // MILLISECOND, now // MILLISECOND
         return codec.wait_frame(
             call.id, wait // MILLISECOND, call.lease_seconds, call.holder_limit, call.mixes_limits, *times, call.key
         )
-    if level and (call.needs_level1 or call.survives):
+    if level and (call.needs_level1 or call.retries_indeterminate):
         return codec.acquire_with_frame(call.id, wait // SECOND, call.lease_seconds, call.holder_limit, call.key)
     return codec.acquire_frame(call.id, wait // SECOND, call.lease_seconds, call.key)
 

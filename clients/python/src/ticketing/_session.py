@@ -257,7 +257,8 @@ class Session:
         if self.is_poll:
             return False
         if self.has_level1 is None and any(
-            call.needs_level1 or call.survives or call.is_retry or call.kind in _DEPEND_ON_LEVEL for call in calls
+            call.needs_level1 or call.retries_indeterminate or call.is_retry or call.kind in _DEPEND_ON_LEVEL
+            for call in calls
         ):
             timeout = HANDSHAKE_TIMEOUT if self._core.expects_delay(self, now) else _HELLO_TIMEOUT
             self._hello_deadline = min(self._hello_deadline, now + timeout)
@@ -287,19 +288,19 @@ class Session:
         self._core.changed.append(self)
 
     def _send_acquire(self, call: Call, now: int) -> None:
-        # Round the wait up at the last moment (§2.3). `survives` means that a lost attempt is repeated.
-        unit = MILLISECOND if call.survives and self.level == 2 else SECOND
+        # Round the wait up at the last moment (§2.3). `retries_indeterminate` means that a lost attempt is repeated.
+        unit = MILLISECOND if call.retries_indeterminate and self.level == 2 else SECOND
         wait = 0 if call.immediate else -((now - call.deadline) // unit) * unit
         call.sent_at, call.sent_on = now, (self.address, self.channel)
         call.reply_deadline = max(call.deadline, now + wait + _REPLY_GRACE)
         call.wait_truncated = wait > MAX_WAIT * SECOND and not self.has_level1
         if call.wait_truncated:
             wait = MAX_WAIT * SECOND
-        if self._checks_by_ping(call):
+        if self._is_fail_fast_try_lock(call):
             call.reply_deadline = min(call.deadline, now + _RESEND_AFTER // 2)
         elif call.immediate:  # call.deadline may be that of a longer wait for one of several keys
             call.reply_deadline = min(call.reply_deadline, now + IMMEDIATE_TIMEOUT)
-        elif call.survives:
+        elif call.retries_indeterminate:
             call.reply_deadline = call.deadline + SECOND + _REPLY_GRACE  # rounding the wait can add 1 s
             if self.level == 2:  # a short wait gets at least as long as a wait of 0 (§8.4)
                 call.reply_deadline = max(call.reply_deadline, call.wait_start + IMMEDIATE_TIMEOUT)
@@ -320,9 +321,9 @@ class Session:
             self._set_holder_name(call.name)
         self._out.append(acquire_request(call, wait, self.level, now))
 
-    def _checks_by_ping(self, call: Call) -> bool:
+    def _is_fail_fast_try_lock(self, call: Call) -> bool:
         """Tell whether this try-lock is abandoned once a ping is unanswered, which leaves time for a retry (§8.4)."""
-        return call.immediate and call.survives and not call.is_retry and self.level == 2
+        return call.immediate and call.retries_indeterminate and not call.is_retry and self.level == 2
 
     def _send_resendable(self, call: Call, now: int) -> None:
         resend_timeout = STORE_TIMEOUT if call.seconds > MAX_LEASE else _RESEND_AFTER
@@ -406,7 +407,7 @@ class Session:
         silent = self.has_level1 is None and self._hello_deadline <= now
         self._core.schedule_tick(self._silence_check_at)
         for call in list(self.acquires.values()):
-            if self._checks_by_ping(call):
+            if self._is_fail_fast_try_lock(call):
                 self._maybe_wait_longer(call, now)
             if (
                 call.reply_deadline <= now

@@ -73,7 +73,7 @@ class Call:
     sent_at = 0  # when sent (any kind of call), advanced by probes; a lease starts no earlier (§2.11)
     probe_at = NEVER  # when to send the next probe
     token = 0  # the grant's fencing token
-    survives = False  # if this attempt's outcome is lost, another attempt follows (§8.4)
+    retries_indeterminate = False  # if this attempt's outcome is lost, another attempt follows (§8.4)
     mixes_limits = False  # may share a semaphore with holders of other limits
     hold_or_lead = False  # made by hold() or lead()
     is_retry = False  # the call repeats an earlier request; level 2 credits the time already waited

@@ -151,7 +151,7 @@ def _wait_for(core: Core, key: bytes, terms: Terms, deadline: int, caller: objec
     while True:
         call = _attempt(core, key, terms, wait, deadline)
         call.wait_start = wait_start
-        call.survives, call.mixes_limits, call.is_retry = terms.survives, terms.holds, attempts > 0
+        call.retries_indeterminate, call.mixes_limits, call.is_retry = terms.survives, terms.holds, attempts > 0
         attempts += 1
         try:
             return (yield from _await_grant(core, call, terms))
