@@ -39,7 +39,7 @@ def connect(core: Core, now: int) -> Session:
 
 
 def wait(core: Core, immediate: bool = False) -> Call:
-    """Begin an attempt of a wait that survives for an hour."""
+    """Begin an attempt of a one-hour wait that retries."""
     call = core.acquire(b"k", immediate, 30, 3600 * SECOND)
     call.retries_indeterminate = True
     return call

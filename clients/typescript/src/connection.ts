@@ -72,6 +72,7 @@ export abstract class Connection {
   handleConnected(now: number): void {
     this.connected = true;
     this.deadline = now + GREETING_TIMEOUT;
+    // A server that expects a secret would reject the nudge as a wrong one.
     if (!this.core.tls && !this.core.secrets.hasSecret) {
       this.nudgeAt = now + NUDGE_DELAY;
       this.core.scheduleTick(this.nudgeAt);

@@ -13,19 +13,21 @@
  *
  * A *call* is one request. It is *queued* until a session takes it, then *sent*, and *completed* when its outcome is
  * known. A *session* is one connection (session.ts). Only the *current* session takes calls; *retired* ones wait for
- * their replies. A *compensation* releases a grant that no caller wants. A *keep* is a ticket's final lease extension,
- * which can shorten the lease. An acquire is *abandoned* when the client stops waiting for its reply. A *job* is work
- * that the client runs under a lock.
+ * their replies. An acquire is *abandoned* when the client stops waiting for its reply. A *compensation* releases a
+ * grant that no caller wants.
+ *
+ * A *ticket* is the caller's handle on a granted lock. A *keep* is a ticket's final lease extension, which can shorten
+ * the lease. A *job* is work that the client runs under a lock, as in hold() and in lead(), the leader election.
  *
  * A session begins with two *hellos*, whose replies give the protocol *level*: 0 is the base protocol, and 1 and 2
  * extend it. A *poll* is a session that only asks whether its server is the leader (search.ts).
  *
  * Channels (E8). A request on a silent or broken session may still execute later, after a cancel or keep that was sent
  * on the next session. So at protocol level 2, a session announces a channel number and a growing generation, and the
- * server closes the channel's older connection before it serves the new one. After this *takeover*, nothing from the
- * old session executes. A new session normally reuses the channel. If callers still wait on the old session, the new
- * session gets a new channel instead; once the old session is given up, its channel is *stale*, and a short-lived extra
- * session takes it over.
+ * server closes the channel's older connection before it serves the new one. After this *takeover*, a request of the
+ * old session executes before all requests of the new one, or never. A new session normally reuses the channel. If
+ * callers still wait on the old session, the new session gets a new channel instead; once the old session is given up,
+ * its channel is *stale*, and a short-lived extra session takes it over.
  *
  * § cites docs/reference/client-rules.md, and E cites protocol-extensions.md.
  */
@@ -86,7 +88,7 @@ export class Core extends Leases implements SessionHost {
   /** The channel of the latest current session. */
   private channel = 0;
   private readonly staleChannels = new Set<number>();
-  /** Closed sessions whose shortening extension may still arrive, and until when (§5.5). */
+  /** Closed sessions whose shortening extension may still execute, each with the time to forget it (§5.5). */
   private readonly broken = new Map<Session, number>();
   /** When retryTakeover may dial again. */
   private takeoverAt = 0;
@@ -167,10 +169,13 @@ export class Core extends Leases implements SessionHost {
     return call;
   }
 
-  /** Query the server's MAX_HOLD. The result is in the call's token. */
+  /**
+   * Query the server's MAX_HOLD. The result is in the call's token. The query makes a level 0 server without MAX_HOLD
+   * close the connection. So it is sent at level 0 only if `dedicated` says that this core has no other calls (§5.1).
+   */
   queryMaxHold(deadline: number, dedicated = false): Call {
     const call = new Call("maxHold", codec.NO_TOKEN, "max-hold", deadline);
-    call.needsLevel1 = !dedicated; // an older server may close the connection at the query (§5.1)
+    call.needsLevel1 = !dedicated;
     this.submit(call);
     return call;
   }
@@ -220,7 +225,7 @@ export class Core extends Leases implements SessionHost {
     lease.resendsRelease = call.holdOrLead;
     this.heldUntil = Math.max(this.heldUntil, lease.expiry);
     try {
-      // A hold, lead or long wait (`retriesIndeterminate`) takes a late grant (§8.4).
+      // A call that would be retried accepts a grant even after its deadline (§8.4).
       if (now >= call.deadline && !call.retriesIndeterminate) {
         throw new IndeterminateError("the grant came after the deadline and is being released");
       }
@@ -247,7 +252,8 @@ export class Core extends Leases implements SessionHost {
   explainLoss(lease: Lease, now: number): string {
     this.noteStall(lease, now);
     const outage = this.current?.responsive ? undefined : (this.route.mismatch ?? this.route.error);
-    if (lease.lossNote === FREED_NOTE || lease.maxExpiry === 0) return lease.lossNote; // 0: never renewed
+    // The connection is not the cause if the server has reported the loss, or renewals never started (maxExpiry 0).
+    if (lease.lossNote === FREED_NOTE || lease.maxExpiry === 0) return lease.lossNote;
     return lease.lossNote + (this.closing ? "; the client is closed" : outage ? `; ${outage.message}` : "");
   }
 
@@ -385,7 +391,10 @@ export class Core extends Leases implements SessionHost {
     return [...this.sessions, ...this.broken.keys()].some((session) => session !== own && session.mayShorten(call));
   }
 
-  /** Resend a call at `until`, or later if hasLateCopy is true. At its deadline, call.error is its outcome. */
+  /**
+   * Hold a call back until `until`. A sleep then completes. A keep is requeued instead, once hasLateCopy is false. If
+   * its deadline comes first, it fails with call.error.
+   */
   park(call: Call, until: number): void {
     call.replyDeadline = Math.min(until, call.deadline);
     this.parked.add(call);
@@ -635,7 +644,7 @@ export class Core extends Leases implements SessionHost {
     }
   }
 
-  /** Fall back to a retired session: it may be why the server had no connection left for this one (§3.4). */
+  /** A server at its connection limit has refused `session`. Reinstate a retired session to it instead (§3.4). */
   handleServerFull(session: Session, now: number): void {
     for (const other of this.sessions) {
       const works = other.level === 2 && !other.retiredForSilence;
@@ -644,8 +653,8 @@ export class Core extends Leases implements SessionHost {
   }
 
   /**
-   * Make a retired session current again if callers still wait on it: the server may allow no other (§3.4). Because
-   * callers wait there, no later session has taken its channel (see nextChannel).
+   * Make a retired session current again if callers still wait on it (§3.4). The server may refuse a second connection.
+   * No later session has taken this one's channel (see nextChannel).
    */
   private maybeReinstate(session: Session, now: number): void {
     if (session.acquires.size === 0 || session.closed || this.leader.address !== session.address) return;
@@ -678,7 +687,7 @@ export class Core extends Leases implements SessionHost {
     if (awaited.length === 0 || now < this.takeoverAt || [...this.sessions].some((session) => session.takeoverOnly))
       return;
     this.takeoverAt = now + SECOND;
-    // A full server would evict a silent session, and end its waits (E12.4).
+    // Ping first: a full server evicts a connection whose client is idle, with its waiting acquires (E12.4).
     for (const session of this.sessions)
       if (session.acquires.size > 0 && session.level === 2 && !session.halfClose) session.ping();
     for (const session of awaited) this.staleChannels.add(session.channel);
@@ -692,6 +701,7 @@ export class Core extends Leases implements SessionHost {
     for (const other of this.sessions)
       if (other === current || other.acquires.size > 0) this.staleChannels.delete(other.channel);
     for (const channel of this.staleChannels) {
+      // The session is dialled as a poll only so that dial does not call nextChannel.
       Object.assign(this.dial(current.address, now, true), { channel, isPoll: false, takeoverOnly: true });
     }
     this.staleChannels.clear();
@@ -700,7 +710,8 @@ export class Core extends Leases implements SessionHost {
   /** Retire the current session. The next one is dialled when calls are queued, after the backoff. */
   private retireCurrent(now: number): void {
     if (this.current?.responsive && this.current.hasLevel1 && now < this.heldUntil && !this.closing) {
-      // This no-op cancel forces a reconnect, so that operators see the holder as connected (§7.6).
+      // The client may hold a lock, so operators should see it as connected (§7.6). Only a queued call causes a dial,
+      // so queue a dummy cancel, for owner 0 and a key that no caller can hold.
       this.submitCancel(codec.encodeOwner(0), "hello\r", this.heldUntil, 0);
     }
     if (this.current && this.current.hasLevel1 === undefined) this.outage.handleFailure(this.route.error, now);

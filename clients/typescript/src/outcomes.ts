@@ -55,7 +55,8 @@ export function completeResendable(
   call.token = reply.token;
   call.confirmed = reply.op !== "N";
   if (call.kind === "cancel") {
-    // On the same server, a cancel may have overtaken an acquire that was sent on another channel (see core.ts).
+    // A cancel that reaches the same server on another channel (core.ts) may have overtaken its acquire. It then stays
+    // unconfirmed, and a failed wait is reported as indeterminate (waiting.ts).
     call.confirmed = call.sentOn?.address !== session.address || call.sentOn.channel === session.channel;
     core.complete(call);
   } else if (call.confirmed && call.racesLateCopy) {

@@ -4,8 +4,9 @@ import { MAX_LONG_WAIT } from "./inputs.js";
 import { type Call, SECOND } from "./state.js";
 
 /**
- * Encode an acquire. `wait` is in milliseconds; below level 2 it must be whole seconds. A call that may be retried
- * (`retriesIndeterminate`) uses the server's newest frame. At level 2, a retry reports how long it has waited, to keep its place.
+ * Encode an acquire. `wait` is in milliseconds; below level 2 it must be whole seconds. A call with
+ * `retriesIndeterminate` uses the server's newest frame. At level 2, a retry reports how long it has waited, to keep
+ * its place.
  */
 export function acquireRequest(call: Call, wait: number, level: number, now: number): string {
   if (level === 2 && (call.retriesIndeterminate || call.isRetry)) {

@@ -6,7 +6,7 @@ import { setTimeout } from "./timers.js";
 /** Milliseconds to wait for a lookup before the previous answer is used. */
 const LOOKUP_TIMEOUT = 250;
 
-/** DNS says "no such host" for a host that resolved before. Its `previous` addresses may be reassigned by now. */
+/** DNS says "no such host" for a host that resolved before. The IPs in `previous` may be reassigned by now. */
 export class UnknownHostError extends Error {
   /** Marks this as a network error, so that runner.ts does not take it for a TLS error. */
   readonly syscall = "getaddrinfo";
@@ -38,8 +38,9 @@ export class Resolver {
   private readonly previous = new Map<string, Answer>();
 
   /**
-   * Resolve the host, or use the previous answer if the lookup is slow. After "no such host", that answer is thrown as
-   * an UnknownHostError. Only a caller that will dial it (`mayUsePrevious`) gets it early; others await the lookup.
+   * Resolve the host, or use the previous answer if the lookup is slow. After "no such host", that answer is thrown
+   * inside an UnknownHostError. `mayUsePrevious` says that the caller will catch the error and dial the IP addresses in
+   * it. Other callers cannot use them, and so wait for the slow lookup.
    */
   async lookUp(host: string, options: dns.LookupOptions, mayUsePrevious = false): Promise<LookupAddress[]> {
     const pending = this.pending.get(host) ?? this.query(host, options).finally(() => this.pending.delete(host));

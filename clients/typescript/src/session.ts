@@ -13,6 +13,9 @@
  * - Other requests are resendable. An overdue one is resent on another session; at protocol level 2, only if a ping is
  *   unanswered too, because the server may be waiting for its disk (§3.4, §7.8).
  *
+ * The Go client checks at other intervals, and mostly by ping; the rules allow both. Probes have a second purpose here:
+ * they move forward the time from which a waiting acquire's lease counts (see above probeInterval).
+ *
  * An acquire is *abandoned* when the client stops waiting for its reply. If a call is abandoned or resent because of
  * silence, the core *retires* the session: it takes no more calls. At level 2 it is *reinstated* if it answers while
  * callers still wait on it. An overdue lease extension leaves a *tombstone*, which absorbs its late reply.
@@ -38,7 +41,7 @@ const SILENCE_CHECK_INTERVAL = SECOND / 2;
 const HANG_CHECKS = 10;
 /** Silent checks until a probe in a cluster; twice as many make the session suspected. */
 const SUSPECT_CHECKS = 2;
-/** A wait this long has time to retry after a hung server (§8.4). */
+/** A wait this long can detect a hang (10 s) and still retry (§8.4). */
 const WAIT_OUTLASTING_HANG = 15 * SECOND;
 /** By then, the server has closed a connection that delivers nothing (protocol.md §1.9). */
 export const TOMBSTONE_TTL = 60 * SECOND;
@@ -197,7 +200,7 @@ export class Session extends Connection {
     );
   }
 
-  /** Whether the call is an extension that can shorten a lease. A level 2 renewal cannot. */
+  /** Whether the call can shorten a lease. At level 2, the server never lets a renewal do so. */
   private canShortenLease(call: Call): boolean {
     return ["extend", "tombstone"].includes(call.kind) && !(call.renewedLease && this.level === 2);
   }
@@ -243,9 +246,14 @@ export class Session extends Connection {
     return this.name ? codec.helloWithName(this.core.hello, this.name) : this.core.hello;
   }
 
-  /** Note the call as sent, and return its frame. */
+  /**
+   * Note the acquire as sent, and return its frame. It is abandoned at replyDeadline, which is normally REPLY_GRACE
+   * after its wait expires. A try-lock (wait 0) gets at most IMMEDIATE_TIMEOUT; a fail-fast one gets 0.5 s, and more
+   * while pings are answered. A wait that retries gets 1 s extra, because rounding can add that much, and at level 2 at
+   * least as long as a try-lock (§8.4).
+   */
   private trackAcquire(call: Call, now: number): string {
-    // Round the wait up at the last moment (§2.3). `retriesIndeterminate` means that a lost attempt is repeated.
+    // The wait on the wire is the time left, rounded up (§2.3).
     const unit = call.retriesIndeterminate && this.level === 2 ? 1 : SECOND;
     const wait = call.immediate ? 0 : Math.ceil((call.deadline - now) / unit) * unit;
     call.sentAt = now;
@@ -255,10 +263,9 @@ export class Session extends Connection {
     // If the attempt is immediate, call.deadline may be that of a longer wait for one of several keys.
     if (this.isFailFastTryLock(call)) call.replyDeadline = Math.min(call.deadline, now + RESEND_AFTER / 2);
     else if (call.immediate) call.replyDeadline = Math.min(call.replyDeadline, now + IMMEDIATE_TIMEOUT);
-    else if (call.retriesIndeterminate) call.replyDeadline = call.deadline + SECOND + REPLY_GRACE; // rounding can add 1 s
+    else if (call.retriesIndeterminate) call.replyDeadline = call.deadline + SECOND + REPLY_GRACE;
     call.pingCheckAt = Infinity;
     if (call.retriesIndeterminate && !call.immediate && this.level === 2) {
-      // A short wait gets at least as long as a wait of 0 (§8.4).
       call.replyDeadline = Math.max(call.replyDeadline, call.waitStart + IMMEDIATE_TIMEOUT);
       // Check a first attempt by ping, unless the wait is long and the session has had recent input.
       if (!call.isRetry && (wait < WAIT_OUTLASTING_HANG || now - this.lastReadAt >= SECOND))
@@ -278,7 +285,7 @@ export class Session extends Connection {
     return acquireRequest(call, call.waitTruncated ? MAX_WAIT : wait, this.level, now);
   }
 
-  /** Whether this immediate acquire is abandoned once a ping is unanswered, which leaves time for a retry (§8.4). */
+  /** Whether this try-lock is abandoned once a ping is unanswered, which leaves time for a retry (§8.4). */
   private isFailFastTryLock(call: Call): boolean {
     return call.immediate && call.retriesIndeterminate && !call.isRetry && this.level === 2;
   }
@@ -345,7 +352,7 @@ export class Session extends Connection {
     for (const call of this.acquires.values()) {
       if (this.isFailFastTryLock(call)) this.maybeWaitLonger(call, now);
       if (call.replyDeadline <= now && !call.stallGraceUsed && now - call.replyDeadline >= STALL_THRESHOLD) {
-        call.stallGraceUsed = true; // the reply may be unread in the socket
+        call.stallGraceUsed = true; // this process has stalled, so the reply may be unread in the socket
         call.replyDeadline = now + REPLY_GRACE;
       }
       if (call.pingCheckAt <= now) this.checkPing(call, now);
@@ -376,7 +383,10 @@ export class Session extends Connection {
     if (silent) this.core.handleSilence(this, now);
   }
 
-  /** Ping, and postpone an overdue call while pings are answered: the server may wait for its disk (§7.8). */
+  /**
+   * Postpone an overdue call and send a ping, unless the call's previous ping is unanswered. A server that answers
+   * pings is alive, and may only be waiting for its disk (§7.8).
+   */
   private maybeWaitLonger(call: Call, now: number): void {
     if (this.level < 2 || now < call.replyDeadline || now >= call.deadline || this.lastReadAt < call.pingedAt) return;
     call.pingedAt = now;
@@ -384,7 +394,10 @@ export class Session extends Connection {
     this.ping();
   }
 
-  /** Ping after a first attempt, and abandon it if no input follows: a NAT may have dropped the session (§8.4). */
+  /**
+   * Check that a NAT has not dropped the connection under a waiting first attempt (§8.4). The first run sends a ping.
+   * The next, 1 s later, sets pingCheckFailed if no input has arrived.
+   */
   private checkPing(call: Call, now: number): void {
     if (call.pingedAt === 0) {
       call.pingedAt = now;
@@ -393,7 +406,7 @@ export class Session extends Connection {
     } else if (this.lastReadAt >= call.pingedAt) {
       call.pingCheckAt = Infinity;
     } else if (now - call.pingCheckAt >= STALL_THRESHOLD && !call.stallGraceUsed) {
-      call.stallGraceUsed = true; // the reply may be unread in the socket
+      call.stallGraceUsed = true; // this process has stalled, so the reply may be unread in the socket
       call.pingCheckAt = now + REPLY_GRACE;
     } else {
       call.pingCheckFailed = true;
@@ -420,7 +433,7 @@ export class Session extends Connection {
     const threshold = inCluster ? SUSPECT_CHECKS : HANG_CHECKS;
     if (this.silentChecks >= threshold && this.probes.size === 0) {
       const waiting = [...this.acquires.values()].find((call) => call.probeAt !== Infinity);
-      if (waiting) [this.silentChecks, waiting.probeAt] = [threshold, now]; // the probe gets its full time
+      if (waiting) [this.silentChecks, waiting.probeAt] = [threshold, now]; // restart the count, so the probe has time
     }
     if (this.silentChecks >= 2 * HANG_CHECKS) {
       this.abandonAll("the server hangs: it has sent nothing for 10 s", now);

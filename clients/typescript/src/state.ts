@@ -17,7 +17,7 @@ export const RESEND_AFTER = SECOND;
 export const IMMEDIATE_TIMEOUT = 5 * SECOND;
 /** Return how much of its lease a job needs to start. With less, there is no time to extend it (§8.4). */
 export const jobBudget = (leaseSeconds: number): number => (leaseSeconds * SECOND) / 4;
-/** The reply timeout of an extension above 250 s, which the server writes to disk first. */
+/** The reply timeout of an extension above MAX_LEASE (250 s), which the server writes to disk first. */
 export const STORE_TIMEOUT = 5 * SECOND;
 
 /** The lossNote after the server has answered "not held". */
@@ -52,7 +52,10 @@ export class Call {
   name = "";
   /** The call requires protocol level 1, as a key set does. */
   needsLevel1: boolean;
-  /** While queued, the call keeps the process alive until this time. With 0, it never does, even when sent. */
+  /**
+   * While the call is queued, it keeps the Node process from exiting until this time. 0 marks a background call, which
+   * never delays the exit, whether queued or sent.
+   */
   keepAliveUntil = Infinity;
   /** When the caller began to wait. */
   waitStart = 0;
@@ -66,19 +69,22 @@ export class Call {
   immediate = false;
   /** The call was given extra time once, after the process stalled. */
   stallGraceUsed = false;
-  /** When the call (of any kind) was sent. A lease starts no earlier; answered probes advance this (§2.11). */
+  /**
+   * When the call (of any kind) was sent. A granted lease counts from this time, so a waiting acquire moves it forward
+   * to the send time of each answered probe (§2.11).
+   */
   sentAt = 0;
   /** When to send the next probe. */
   probeAt = Infinity;
   /** The grant's fencing token. */
   token = "";
-  /** If this attempt's outcome is lost, another attempt follows (§8.4). */
+  /** Another attempt follows if this one's outcome is unknown (§8.4). */
   retriesIndeterminate = false;
-  /** The attempt may share a semaphore with holders of other limits. */
+  /** The attempt may join a semaphore whose holders asked for a different holderLimit. */
   mixesLimits = false;
   /** The attempt was made by hold() or lead(). */
   holdOrLead = false;
-  /** The call repeats an earlier request. Protocol level 2 credits the time already waited. */
+  /** The call repeats an earlier request. A level 2 server queues it as if it had arrived at waitStart. */
   isRetry = false;
   /** When to check by ping that the attempt has reached the server (§8.4). */
   pingCheckAt = Infinity;
@@ -86,6 +92,7 @@ export class Call {
   pingCheckFailed = false;
   /** The wait was cut to the 255 s that an older server allows. */
   waitTruncated = false;
+  /** The cancel request for this acquire, if one was made. */
   cancellation: Call | undefined;
 
   // Releases and extensions:
@@ -106,7 +113,10 @@ export class Call {
   renewedLease: Lease | undefined;
   /** When the session was last pinged for this call (§7.8). */
   pingedAt = 0;
-  /** When this keep was sent, a shorter extension that could undo it was in flight on another session (§5.5). */
+  /**
+   * When this keep was sent, a *late copy* was in flight on another session: an earlier, shorter extension, which could
+   * execute after the keep and undo it (§5.5).
+   */
   racesLateCopy = false;
 
   constructor(
@@ -136,7 +146,7 @@ export class Lease {
   /** The time of the next renewal or delayed release. */
   dueAt = Infinity;
   releaseWhenDue = false;
-  /** `expiry` is this much earlier than the server's. */
+  /** hold() and lead() make `expiry` this much earlier, so that work stops before the next holder starts. */
   expiryMargin = 0;
   /** The grant was made no later than this. */
   receivedAt: number;
@@ -144,6 +154,7 @@ export class Lease {
   lossNote = "";
   /** An unanswered final release is resent in the background (§9.3). */
   resendsRelease = false;
+  /** The latest automatic extension. */
   renewal: Call | undefined;
   /** Called when the server says that the lock is lost. */
   onLost: (() => void) | undefined;

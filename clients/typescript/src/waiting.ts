@@ -20,8 +20,8 @@ const isUnanswered = ({ error }: Call): boolean =>
   error instanceof IndeterminateError || (error instanceof UnavailableError && !(error instanceof PausedError));
 
 /**
- * Sends acquire attempts until one is granted or the wait fails. If the wait *survives* (hold, lead and long waits), an
- * attempt that was lost with its connection is followed by another, under the same deadline.
+ * Sends acquire attempts until one is granted or the wait fails. In hold(), lead() and long waits, an attempt that was
+ * lost with its connection is followed by another, under the same deadline.
  */
 export class Wait {
   constructor(

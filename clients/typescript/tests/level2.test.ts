@@ -26,7 +26,7 @@ function connect(core: Core, now: number): Session {
   return session;
 }
 
-/** Begin an attempt of a wait that survives. */
+/** Begin an attempt of a wait that retries. */
 function wait(core: Core, key: string, immediate = false): Call {
   return Object.assign(core.acquire(key, immediate, 30, 3_600_000), { retriesIndeterminate: true });
 }

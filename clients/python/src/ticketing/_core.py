@@ -12,19 +12,21 @@ Events come in as method calls. Afterwards, attributes tell the runner what to d
 
 A *call* is one request. It is *queued* until a session takes it, then *sent*, and *completed* when its outcome is
 known. A *session* is one connection (_session.py). Only the *current* session takes calls; *retired* ones wait for
-their replies. A *lingering* one is half-closed, and read only for grants to *abandoned* acquires, for which no caller
-waits. A *compensation* releases a grant that no caller wants. A *keep* is a ticket's final lease extension, which can
-shorten the lease. A *job* is work that the client runs under a lock.
+their replies. An acquire is *abandoned* when no caller waits for it any more. A *lingering* session is half-closed, and
+read only for grants to abandoned acquires. A *compensation* releases a grant that no caller wants.
+
+A *ticket* is the caller's handle on a granted lock. A *keep* is a ticket's final lease extension, which can shorten the
+lease. A *job* is work that the client runs under a lock, as in hold() and in lead(), the leader election.
 
 A session begins with two *hellos*, whose replies give the protocol *level*: 0 is the base protocol, and 1 and 2 extend
 it. A *poll* is a session that only asks whether its server is the leader (_search.py).
 
 Channels (E8). A request on a silent or broken session may still execute later, after a cancel or keep that was sent on
 the next session. So at protocol level 2, a session announces a channel number and a growing generation, and the server
-closes the channel's older connection before it serves the new one. After this *takeover*, nothing from the old session
-executes. A new session normally reuses the channel. If callers still wait on the old session, the new session gets a
-new channel instead; once the old session is given up, its channel is *stale*, and a short-lived extra session takes it
-over.
+closes the channel's older connection before it serves the new one. After this *takeover*, a request of the old session
+executes before all requests of the new one, or never. A new session normally reuses the channel. If callers still wait
+on the old session, the new session gets a new channel instead; once the old session is given up, its channel is
+*stale*, and a short-lived extra session takes it over.
 
 § cites docs/reference/client-rules.md, and E cites protocol-extensions.md.
 """
@@ -90,7 +92,8 @@ class Core(TicketTransitions):
         self._generation = 0  # the last generation given to a session
         self._channel = 0  # the channel of the latest current session
         self._stale_channels: set[int] = set()  # channels that need a takeover
-        self._broken: dict[Session, int] = {}  # closed sessions whose extension may arrive, and until when (§5.5)
+        # Closed sessions whose shortening extension may still execute, each with the time to forget it (§5.5).
+        self._broken: dict[Session, int] = {}
         self._takeover_at = 0  # when _retry_takeover may dial again
         self._leader = ("", 0)  # the address that last answered a hello, and when
         self._pending: dict[Call, None] = {}  # all calls that are not completed; see recover
@@ -174,10 +177,11 @@ class Core(TicketTransitions):
     def query_max_hold(self, deadline: int, now: int, dedicated: bool = False) -> Call:
         """Query the server's MAX_HOLD, for at most 5 s. The result is in the call's token.
 
-        `dedicated` means that this core has no other calls, so it may risk its connection.
+        The query makes a level 0 server without MAX_HOLD close the connection. So it is sent at level 0 only if
+        `dedicated` says that this core has no other calls, which would fail too (§5.1).
         """
         call = Call(Kind.MAX_HOLD, 0, b"max-hold", min(deadline, now + RELEASE_TIMEOUT))
-        call.needs_level1 = not dedicated  # an older server may close the connection at the query (§5.1)
+        call.needs_level1 = not dedicated
         self._submit(call)
         return call
 
@@ -205,7 +209,7 @@ class Core(TicketTransitions):
         )
         self._held_until = max(self._held_until, lease.expiry)
         try:
-            # a hold, lead or long wait takes a late grant (§8.4)
+            # A call that would be retried accepts a grant even after its deadline (§8.4).
             if now >= call.deadline and not call.retries_indeterminate:
                 raise IndeterminateError("the grant came after the deadline and is being released")
             self.check_budget(lease, budget, now, call.hold_or_lead)
@@ -238,7 +242,8 @@ class Core(TicketTransitions):
             if self._current is not None and self._current.responsive
             else self._route.mismatch or self._route.error
         )
-        if lease.loss_note == FREED_NOTE or not lease.max_expiry:  # or it was never renewed
+        # The connection is not the cause if the server has reported the loss, or renewals never started (max_expiry 0).
+        if lease.loss_note == FREED_NOTE or not lease.max_expiry:
             return lease.loss_note
         return lease.loss_note + ("; the client is closed" if self.closing else f"; {outage}" if outage else "")
 
@@ -306,7 +311,7 @@ class Core(TicketTransitions):
             for session in self._sessions:
                 session.forget(call)
             self.complete(call, ClientClosedError("the client was closed"))
-        # ID 0 marks the MAX_HOLD query and the no-op cancel of _retire_current.
+        # Drop queued acquires, renewals, and calls with ID 0: the MAX_HOLD query and _retire_current's dummy cancel.
         for call in [call for call in self._queue if call.kind is Kind.ACQUIRE or call.renewed_lease or not call.id]:
             del self._queue[call]
             self.complete(call, ClientClosedError("the client was closed"))
@@ -318,8 +323,10 @@ class Core(TicketTransitions):
                 session.abandon(call, now)
                 self.complete(call, IndeterminateError("the client was closed"))
             self._close_if_idle(session, now)
+            # Do not wait for a session that has lingered for RELEASE_TIMEOUT and has no other requests in flight. From
+            # level 1 on, its abandoned acquires were cancelled, which releases any late grant.
             if session.has_level1 and not session.resendables and now >= session.lingering_since + RELEASE_TIMEOUT:
-                self._discard(session)  # the cancels release a late grant
+                self._discard(session)
 
     def abort(self, now: int) -> None:
         """Close all sessions, and fail all calls."""
@@ -434,7 +441,10 @@ class Core(TicketTransitions):
         return any(session.may_shorten(call) for session in [*self._sessions, *self._broken] if session is not own)
 
     def park(self, call: Call, until: int) -> None:
-        """Requeue a call at `until`, or later if has_late_copy is true. At its deadline, call.error is its outcome."""
+        """Hold a call back until `until`. A sleep then completes.
+
+        A keep is requeued instead, once has_late_copy is false. If its deadline comes first, it fails with call.error.
+        """
         call.reply_deadline = min(until, call.deadline)
         self._parked.add(call)
         self.schedule_tick(call.reply_deadline)
@@ -674,16 +684,16 @@ class Core(TicketTransitions):
             self._close_if_idle(session, now)
 
     def handle_server_full(self, session: Session, now: int) -> None:
-        """Fall back to a retired session: it may be why the server had no connection left for this one (§3.4)."""
+        """A server at its connection limit has refused `session`. Reinstate a retired session to it instead (§3.4)."""
         for other in list(self._sessions):
             works = other.level == 2 and not other.retired_for_silence
             if self._current is None and other.address == session.address and works:
                 self._maybe_reinstate(other, now)
 
     def _maybe_reinstate(self, session: Session, now: int) -> None:
-        """Make a retired session current again if callers still wait on it: the server may allow no other (§3.4).
+        """Make a retired session current again if callers still wait on it (§3.4).
 
-        Because callers wait there, no later session has taken its channel (see _next_channel).
+        The server may refuse a second connection. No later session has taken this one's channel (see _next_channel).
         """
         if not session.acquires or session.closed or session.half_close or self._leader[0] != session.address:
             return
@@ -710,9 +720,10 @@ class Core(TicketTransitions):
         channels = {session.channel for session in self._broken if session.may_shorten(keep)}
         if channels and now >= self._takeover_at and not any(session.takeover_only for session in self._sessions):
             self._takeover_at = now + SECOND
+            # Ping first: a full server evicts a connection whose client is idle, with its waiting acquires (E12.4).
             for session in self._sessions:
                 if session.acquires and session.level == 2 and not session.half_close:
-                    session.ping()  # a full server would evict a silent session, and end its waits (E12.4)
+                    session.ping()
             self._stale_channels |= channels
             self._take_over_stale_channels(now)
 
@@ -724,6 +735,7 @@ class Core(TicketTransitions):
         for channel in self._stale_channels - {
             other.channel for other in self._sessions if other is session or other.acquires
         }:
+            # is_poll is True only so that _dial does not call _next_channel.
             takeover = self._dial(session.address, now, is_poll=True)
             takeover.is_poll, takeover.takeover_only, takeover.channel = False, True, channel
         self._stale_channels.clear()
@@ -742,7 +754,8 @@ class Core(TicketTransitions):
         if session and session.has_level1 is None:
             self.outage.handle_failure(self._route.error, now)
         if session and session.responsive and session.has_level1 and now < self._held_until and not self.closing:
-            # This no-op cancel forces a reconnect, so that operators see the holder as connected (§7.6).
+            # The client may hold a lock, so operators should see it as connected (§7.6). Only a queued call causes a
+            # dial, so queue a dummy cancel, for owner 0 and a key that no caller can hold.
             self._cancel(0, b"hello\r", self._held_until)
         self._connect_at = now + self._route.backoff()
 

@@ -1,4 +1,7 @@
-"""DNS lookups and socket options, for asyncio and threads (client-rules.md §4.2)."""
+"""DNS lookups and socket options, for asyncio and threads (client-rules.md §4.2).
+
+An `address` is a "host:port" string. A lookup's *answer* is a list of IP addresses.
+"""
 
 from __future__ import annotations
 
@@ -17,14 +20,14 @@ _NO_SUCH_HOST = socket.EAI_NONAME, getattr(socket, "EAI_NODATA", socket.EAI_NONA
 
 
 class UnknownHostError(OSError):
-    """DNS says "no such host" for a host that resolved before. Its `previous` addresses may be reassigned by now."""
+    """DNS says "no such host" for a host that resolved before. The IPs in `previous` may be reassigned by now."""
 
     def __init__(self, message: str, previous: AddrInfos) -> None:
         super().__init__(message)
         self.previous = previous
 
     def __reduce__(self) -> tuple[object, ...]:
-        return OSError, self.args
+        return OSError, self.args  # the default would unpickle by calling __init__ without `previous`
 
 
 class Resolver:
@@ -33,17 +36,18 @@ class Resolver:
     def __init__(self) -> None:
         self._pending: dict[str, Future[AddrInfos]] = {}
         self._previous: dict[str, AddrInfos] = {}
-        self._unknown: dict[str, str] = {}  # the addresses whose lookup said "no such host", and its message
+        self._unknown: dict[str, str] = {}  # by address, the message of a "no such host" error
 
     def look_up(self, address: str, may_use_previous: bool = False) -> tuple[Future[AddrInfos], bool]:
-        """Start or join a lookup. Also return whether the caller may fall back to `previous` if it is slow.
+        """Start or join a lookup. Return its future, and whether the caller may call `previous` if the lookup is slow.
 
-        After "no such host", that requires `may_use_previous`: the caller will dial the addresses in UnknownHostError.
+        The flag is true if the host has resolved before. After "no such host", it also requires `may_use_previous`,
+        by which the caller says that it will catch UnknownHostError and dial the IP addresses in it.
         """
         host, port = check_address(address)
         new: Future[AddrInfos] = Future()
         new.set_running_or_notify_cancel()  # no caller can cancel it
-        with contextlib.suppress(ValueError):
+        with contextlib.suppress(ValueError):  # an IPv4 literal needs no lookup; any other host raises ValueError
             ipaddress.IPv4Address(host)
             new.set_result([(socket.AF_INET, socket.SOCK_STREAM, 0, "", (host, port))])
             return new, False
@@ -53,6 +57,7 @@ class Resolver:
         return future, address in self._previous and (may_use_previous or address not in self._unknown)
 
     def previous(self, address: str) -> AddrInfos:
+        """Return the last answer. After "no such host", raise it inside an UnknownHostError instead."""
         if unknown := self._unknown.get(address):
             raise UnknownHostError(unknown, self._previous[address])
         return self._previous[address]
@@ -77,7 +82,7 @@ class Resolver:
 
 
 def start_after(found: AddrInfos, failed: object) -> AddrInfos:
-    """Rotate the addresses so that the failed one comes last (§4.2).
+    """Rotate the IP addresses so that the failed one comes last (§4.2).
 
     The first address family stays in front, because the other one may be unreachable.
     """

@@ -10,8 +10,8 @@ from ._state import Call, Kind
 def acquire_request(call: Call, wait: int, level: int, now: int) -> bytes:
     """Encode an acquire. `wait` is in nanoseconds; below level 2 it must be whole seconds.
 
-    A call that is repeated if its outcome is lost (`retries_indeterminate`) uses the newest frame that the server knows. At level 2,
-    a retry reports how long it has waited, to be queued fairly.
+    A call with `retries_indeterminate` uses the newest frame that the server knows. At level 2, a retry reports how
+    long it has waited, to be queued fairly.
     """
     if level == 2 and (call.retries_indeterminate or call.is_retry):
         waited = min(now - call.wait_start, MAX_LONG_WAIT * SECOND) if call.is_retry else 0

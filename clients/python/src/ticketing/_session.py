@@ -13,6 +13,9 @@ sending something that is always answered: a *probe* (a release of token 0) or a
 - Other requests are resendable. An overdue one is resent on another session; at level 2, only if a ping is unanswered
   too, because the server may be waiting for its disk (§3.4, §7.8).
 
+The Go client checks at other intervals, and mostly by ping; the rules allow both. Probes have a second purpose here:
+they move forward the time from which a waiting acquire's lease counts (see above _probe_interval).
+
 An acquire is *abandoned* when the client stops waiting for its reply. If a call is abandoned or resent because of
 silence, the core *retires* the session: it takes no more calls. At level 2 it is *reinstated* if it answers while
 callers still wait on it. An overdue extension leaves a *tombstone*, which absorbs its late reply.
@@ -59,8 +62,9 @@ _PROBE_SPACING = MILLISECOND  # each waiting call adds this to the probe interva
 _SILENCE_CHECK_INTERVAL = SECOND // 2
 _HANG_CHECKS = 10  # silent checks until a probe; twice as many mean a hung server
 _SUSPECT_CHECKS = 2  # replaces _HANG_CHECKS as the probe threshold in a cluster; twice as many mean suspected
-_WAIT_OUTLASTING_HANG = 15 * SECOND  # a wait this long has time to retry after a hung server (§8.4)
+_WAIT_OUTLASTING_HANG = 15 * SECOND  # a wait this long can detect a hang (10 s) and still retry (§8.4)
 TOMBSTONE_TTL = 60 * SECOND  # the server closes a connection that delivers nothing for this long (protocol.md §1.9)
+# The second cause: after a crash, the server restores a hold from its next extension, unless the key's quota is full.
 _CANNOT_STORE = (
     "the server is unavailable: its disk cannot store the extension"
     "; or, after a crash, the hold has no place in its quota"
@@ -178,7 +182,10 @@ class Session:
 
     @property
     def may_use_previous_address(self) -> bool:
-        """Whether the previous DNS answer may be used after "no such host": only a holder with TLS may (§4.2)."""
+        """Whether the previous DNS answer may be used after "no such host" (§4.2).
+
+        That IP address may be another server's by now, so TLS must verify the server, and a lease must be at stake.
+        """
         return self.had_live_lease and getattr(self._core.tls, "check_hostname", False)
 
     def handle_connected(self, now: int) -> None:
@@ -189,7 +196,7 @@ class Session:
             self.deadline = now + _TLS_TIMEOUT
             self._tls = Tls(self._core.tls, check_address(self.address)[0])
             self._core.changed.append(self)
-        elif not self._core.secrets.pick():
+        elif not self._core.secrets.pick():  # a server that expects a secret would reject the nudge as a wrong one
             self._nudge_at = now + _NUDGE_DELAY
             self._core.schedule_tick(self._nudge_at)
 
@@ -249,7 +256,7 @@ class Session:
         )
 
     def _can_shorten_lease(self, call: Call) -> bool:
-        """Tell whether the call is an extension that can shorten a lease. A level 2 renewal cannot."""
+        """Tell whether the call can shorten a lease. At level 2, the server never lets a renewal do so."""
         return call.kind in (Kind.EXTEND, Kind.TOMBSTONE) and not (call.renewed_lease and self.level == 2)
 
     def can_send(self, calls: Iterable[Call], now: int) -> bool:
@@ -288,7 +295,10 @@ class Session:
         self._core.changed.append(self)
 
     def _send_acquire(self, call: Call, now: int) -> None:
-        # Round the wait up at the last moment (§2.3). `retries_indeterminate` means that a lost attempt is repeated.
+        # The acquire is abandoned at reply_deadline, which is normally _REPLY_GRACE after its wait expires. A try-lock
+        # (wait 0) gets at most IMMEDIATE_TIMEOUT; a fail-fast one gets 0.5 s, and more while pings are answered. A wait
+        # that retries gets 1 s extra, and at level 2 at least as long as a try-lock (§8.4).
+        # The wait on the wire is the time left, rounded up (§2.3).
         unit = MILLISECOND if call.retries_indeterminate and self.level == 2 else SECOND
         wait = 0 if call.immediate else -((now - call.deadline) // unit) * unit
         call.sent_at, call.sent_on = now, (self.address, self.channel)
@@ -302,7 +312,7 @@ class Session:
             call.reply_deadline = min(call.reply_deadline, now + IMMEDIATE_TIMEOUT)
         elif call.retries_indeterminate:
             call.reply_deadline = call.deadline + SECOND + _REPLY_GRACE  # rounding the wait can add 1 s
-            if self.level == 2:  # a short wait gets at least as long as a wait of 0 (§8.4)
+            if self.level == 2:
                 call.reply_deadline = max(call.reply_deadline, call.wait_start + IMMEDIATE_TIMEOUT)
                 call.ping_check_at = NEVER
                 # Check a first attempt by ping, unless the wait is long and the session has had recent input.
@@ -451,7 +461,10 @@ class Session:
             self._core.handle_silence(self, now)
 
     def _maybe_wait_longer(self, call: Call, now: int) -> None:
-        """Ping, and postpone an overdue call while pings are answered: the server may wait for its disk (§7.8)."""
+        """Postpone an overdue call and send a ping, unless the call's previous ping is unanswered.
+
+        A server that answers pings is alive, and may only be waiting for its disk (§7.8).
+        """
         if self.level == 2 and call.reply_deadline <= now < call.deadline and self.last_read_at >= call.pinged_at:
             call.pinged_at, call.reply_deadline = (
                 now,
@@ -460,13 +473,16 @@ class Session:
             self.ping()
 
     def _check_ping(self, call: Call, now: int) -> None:
-        """Ping after a first attempt, and abandon it if no input follows: a NAT may have dropped the session (§8.4)."""
+        """Check that a NAT has not dropped the connection under a waiting first attempt (§8.4).
+
+        The first run sends a ping. The next, 1 s later, sets ping_check_failed if no input has arrived.
+        """
         if not call.pinged_at:
             call.pinged_at, call.ping_check_at = now, now + SECOND
             self.ping()
         elif self.last_read_at >= call.pinged_at:
             call.ping_check_at = NEVER
-        # The reply may be unread in the socket.
+        # This process has stalled, so the reply may be unread in the socket.
         elif now - call.ping_check_at >= _STALL_THRESHOLD and not call.stall_grace_used:
             call.stall_grace_used, call.ping_check_at = True, now + _REPLY_GRACE
         else:
@@ -492,7 +508,7 @@ class Session:
         if self.silent_checks >= threshold and not self._probes:
             waiting = next((call for call in self.acquires.values() if call.probe_at != NEVER), None)
             if waiting is not None:
-                self.silent_checks, waiting.probe_at = threshold, now  # the probe gets its full time
+                self.silent_checks, waiting.probe_at = threshold, now  # restart the count, so that the probe has time
         if self.silent_checks >= 2 * _HANG_CHECKS:
             self.abandon_all("the server hangs: it has sent nothing for 10 s", now)
         elif in_cluster and self.silent_checks >= 2 * threshold:
@@ -683,14 +699,17 @@ class Session:
         if call is None:
             return
         call.token, call.confirmed = token, op != codec.NOT_HELD
-        if call.kind is Kind.CANCEL:  # unconfirmed if it may have overtaken its acquire: same server, other channel
+        if call.kind is Kind.CANCEL:
+            # A cancel that reaches the same server on another channel may have overtaken its acquire. It then stays
+            # unconfirmed, and a failed wait is reported as indeterminate (_steps.py).
             call.confirmed = call.sent_on[0] != self.address or call.sent_on[1] == self.channel
             self._core.complete(call)
         elif call.confirmed and call.races_late_copy:  # a shorter extension on another session may undo this keep
             call.resent = True
             call.error = IndeterminateError("an earlier extension is unanswered, and may still shorten the lease")
             self._core.park(call, now)
-        elif call.confirmed or (call.resent and now < call.expiry):  # an earlier copy has probably released it (§3.2)
+        # If a resent release gets NOT_HELD before the lease expires, an earlier copy has probably succeeded (§3.2).
+        elif call.confirmed or (call.resent and now < call.expiry):
             self._core.complete(call)
         elif call.kind is Kind.EXTEND and self.level < 2 and now + call.seconds * SECOND > call.max_expiry:
             self._handle_above_max_hold(call, now)  # NOT_HELD may only mean that MAX_HOLD is reached (§5.3)
@@ -704,7 +723,7 @@ class Session:
         shorter = call.seconds - 1 - (now - call.sent_at) // SECOND
         if now + call.seconds * SECOND <= call.max_expiry:  # the known MAX_HOLD allows this, so it was lowered
             self._core.complete(call, NoExtensionsError(f"the server's MAX_HOLD is {self._max_hold} s now"))
-        elif call.renewed_lease is None and shorter > 0:  # a keep retries, to expire up to a second earlier
+        elif call.renewed_lease is None and shorter > 0:  # a keep retries with fewer seconds, which MAX_HOLD may allow
             call.seconds = shorter
             self._core.requeue([call], now, resent=False)
         else:

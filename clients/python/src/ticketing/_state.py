@@ -16,7 +16,7 @@ NEVER = 1 << 63
 RELEASE_TIMEOUT = 5 * SECOND  # the total time of a release, with resends (§3.1)
 HANDSHAKE_TIMEOUT = 10 * SECOND  # also the server's limit for a handshake (protocol.md §8.5)
 CLOSE_TIMEOUT = SECOND  # close waits this long for work, late grants and releases (§9.5)
-STORE_TIMEOUT = 5 * SECOND  # for an extension above 250 s, which the server writes to disk first
+STORE_TIMEOUT = 5 * SECOND  # for an extension above MAX_LEASE (250 s), which the server writes to disk first
 IMMEDIATE_TIMEOUT = 5 * SECOND  # the total time of an acquire with wait 0 (§2.4)
 
 
@@ -70,18 +70,20 @@ class Call:
     stall_grace_used = False  # the call was given extra time once, after the process stalled
     group: Call | None = None  # the GROUP call that waits for this one (Core.first_of)
     open_calls = 0  # the number of a GROUP's calls that have not completed
-    sent_at = 0  # when sent (any kind of call), advanced by probes; a lease starts no earlier (§2.11)
+    # When the call (of any kind) was sent. A granted lease counts from this time, so a waiting acquire moves it forward
+    # to the send time of each answered probe (§2.11).
+    sent_at = 0
     probe_at = NEVER  # when to send the next probe
     token = 0  # the grant's fencing token
-    retries_indeterminate = False  # if this attempt's outcome is lost, another attempt follows (§8.4)
-    mixes_limits = False  # may share a semaphore with holders of other limits
+    retries_indeterminate = False  # another attempt follows if this one's outcome is unknown (§8.4)
+    mixes_limits = False  # may join a semaphore whose holders asked for a different holder_limit
     hold_or_lead = False  # made by hold() or lead()
-    is_retry = False  # the call repeats an earlier request; level 2 credits the time already waited
+    is_retry = False  # repeats an earlier request; a level 2 server queues it as if it had arrived at wait_start
     ping_check_at = NEVER  # when to check by ping that the attempt has reached the server (§8.4)
     ping_check_failed = False  # the ping of that check was not answered, so the attempt was abandoned
     wait_truncated = False  # the wait was cut to the 255 s that an older server allows
     abandoned = False  # Core.abandon has handled the call
-    cancellation: Call | None = None
+    cancellation: Call | None = None  # the cancel request for this acquire, if one was made
 
     # Releases and extensions:
     expiry = 0  # the lease's earliest expiry; 0 if unknown
@@ -92,7 +94,9 @@ class Call:
     seconds = 0  # the lease that an extension asks for
     max_expiry = 0  # MAX_HOLD forbids extending beyond this time
     renewed_lease: Lease | None = None  # set in an automatic renewal, and None in a keep
-    races_late_copy = False  # when this keep was sent, a shorter extension was in flight on another session (§5.5)
+    # When this keep was sent, a *late copy* was in flight on another session: an earlier, shorter extension, which
+    # could execute after the keep and undo it (§5.5).
+    races_late_copy = False
     loss_note = ""  # appended to a NotHeldError
     ticket_lease: Lease | None = None  # the lease whose state follows the outcome of this keep or release
     kept_until = 0  # when a keep should free the key
@@ -122,7 +126,7 @@ class Lease:
     max_expiry = 0  # MAX_HOLD forbids renewing beyond this time
     holder_limit = 1
     name = ""  # the holder's name, as in Call
-    expiry_margin = 0  # expiry is this much earlier than the server's
+    expiry_margin = 0  # hold() and lead() expire this much early, so work stops before the next holder starts
     due_at = NEVER  # the time of the next renewal or delayed release
     release_when_due = False
     renewal: Call | None = None  # the latest renewal
