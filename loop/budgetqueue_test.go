@@ -43,7 +43,7 @@ func TestOnePassFillsTheLane(t *testing.T) {
 // Else busy threads would keep each other's releases in line for ever, once the lane has been full.
 func TestLaneWithRoomIgnoresOtherLoops(t *testing.T) {
 	here, there := twoLoops(t)
-	there.queueForPermit(&session{}, here.srv.releaseLane)
+	there.queueForPermit(&session{}, here.srv.tenantlessBudget)
 	if !here.takePermit(&session{}, &message{}, releasePermit) {
 		t.Error("a release waits although the lane has room")
 	}
@@ -96,7 +96,7 @@ func TestWaitForAPermitHoldsNoReplyBack(t *testing.T) {
 	l, _ := twoLoops(t)
 	s := &session{state: open, inFlight: 1}
 	before := l.delaysOutput(s)
-	if l.queueForPermit(s, l.srv.releaseLane); !before || l.delaysOutput(s) {
+	if l.queueForPermit(s, l.srv.tenantlessBudget); !before || l.delaysOutput(s) {
 		t.Errorf("output is held before the wait: %v, and in it: %v", before, l.delaysOutput(s))
 	}
 }

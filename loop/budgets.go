@@ -44,11 +44,11 @@ type tenant struct {
 }
 
 // userBudget is a tenant's part of one server-wide budget. Sessions without a tenant all use the same one,
-// Server.releaseLane, which spans the whole budget of releases.
+// Server.tenantlessBudget, which spans the whole budget of releases.
 type userBudget struct {
 	kind    permitKind
 	perPass int           // how many sessions a loop resumes in one pass of the poller
-	used    atomic.Int32  // permits held; stays 0 for releaseLane, which may thus use the whole budget (see level)
+	used    atomic.Int32  // permits held; stays 0 for tenantlessBudget, which may thus use the whole budget (see level)
 	waiting atomic.Int32  // queued sessions, on all loops
 	queues  []budgetQueue // indexed by loop; each loop accesses only its own
 }
@@ -75,7 +75,7 @@ func newTenant(loops int) *tenant {
 	return t
 }
 
-func newReleaseLane(loops int) *userBudget {
+func newTenantlessBudget(loops int) *userBudget {
 	return &userBudget{kind: releasePermit, perPass: budgetLevels[releasePermit].reserve, queues: make([]budgetQueue, loops)}
 }
 
@@ -99,7 +99,7 @@ func (l *loop) hasRoom(budget *userBudget) bool {
 // takePermit takes a permit for the request m, or queues s and returns false. A tenant's session does not
 // overtake the tenant's waiting sessions, unless it has just been resumed.
 func (l *loop) takePermit(s *session, m *message, p permitKind) bool {
-	budget, scheduler := l.srv.releaseLane, &l.scheduler
+	budget, scheduler := l.srv.tenantlessBudget, &l.scheduler
 	if s.tenant != nil {
 		budget = &s.tenant.budgets[p]
 	}

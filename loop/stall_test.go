@@ -99,7 +99,7 @@ func sendAll(clients []*peer, n int, frame func(i int) []byte) {
 
 // inLane returns the sessions of l that wait for the release lane.
 func inLane(l *loop) (waiting []*session) {
-	line := &l.srv.releaseLane.queues[l.idx].sessions
+	line := &l.srv.tenantlessBudget.queues[l.idx].sessions
 	for i := range line.Len() {
 		waiting = append(waiting, *line.At(i))
 	}
@@ -308,7 +308,7 @@ func TestTheLaneIsFair(t *testing.T) {
 // A permit that is freed just before a session is on the list of those that wait is not missed.
 func TestLaneLosesNoWake(t *testing.T) {
 	l, _ := twoLoops(t)
-	if l.queueForPermit(&session{}, l.srv.releaseLane); !l.woken.Load() || !l.awaitsPermits.Load() || !l.srv.permitsAwaited.Load() {
+	if l.queueForPermit(&session{}, l.srv.tenantlessBudget); !l.woken.Load() || !l.awaitsPermits.Load() || !l.srv.permitsAwaited.Load() {
 		t.Error("the session would wait until another place is freed")
 	}
 }

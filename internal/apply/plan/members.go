@@ -138,7 +138,7 @@ func (s *planner) startBlocker(n Node) string {
 }
 
 func (s *planner) runsWithData(name string) bool {
-	return s.wanted(name) != nil && s.state(name).Unreachable == "" && s.state(name).isMember()
+	return s.wanted(name) != nil && s.state(name).Unreachable == "" && s.state(name).runsAsMember()
 }
 
 // removedInitialMembers returns those of n's initial members that are no longer wanted as such.

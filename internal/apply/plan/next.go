@@ -97,8 +97,8 @@ func Next(w Wanted, a Actual) []Step {
 // isUsable reports whether steps may be taken on the node.
 func (s *State) isUsable() bool { return s.Unreachable == "" && s.Rejected == "" && s.Failed == "" }
 
-// isMember reports whether stopping the node could cost the cluster a vote.
-func (s *State) isMember() bool {
+// runsAsMember reports whether stopping the node could cost the cluster a vote.
+func (s *State) runsAsMember() bool {
 	return s.Running && (s.Ready || s.HasData || s.Status != nil && len(s.Status.Members) > 0)
 }
 
@@ -129,7 +129,7 @@ func (s *planner) install() []Step {
 // outdated nodes that still wait for their cluster, since the new settings may be what they lack.
 func (s *planner) start() []Step {
 	stopped := s.nodesWhere(func(n Node, state *State) bool {
-		due := !state.Running || !state.isMember() && state.Outdated != nil
+		due := !state.Running || !state.runsAsMember() && state.Outdated != nil
 		return due && state.isUsable() && !state.Started && !state.Restarted && s.startBlocker(n) == ""
 	})
 	exited := s.nodesWhere(func(_ Node, state *State) bool { return state.isUsable() && state.Started && !state.Running })
@@ -140,7 +140,7 @@ func (s *planner) start() []Step {
 // cluster after losing their data.
 func (s *planner) installJoin() []Step {
 	return stepsFor(s.nodesWhere(func(_ Node, state *State) bool {
-		upToDate := state.isMember() && state.Outdated == nil
+		upToDate := state.runsAsMember() && state.Outdated == nil
 		due := state.LacksJoin && !state.SettingsInstalled
 		return due && upToDate && state.isUsable()
 	}), Step{Action: Install})
@@ -148,7 +148,7 @@ func (s *planner) installJoin() []Step {
 
 // needsRestart reports whether n is an outdated member that may be restarted, once per run.
 func (s *planner) needsRestart(n Node, state *State) bool {
-	return state.isUsable() && state.isMember() && state.Outdated != nil && !state.Started && !state.Restarted && s.startBlocker(n) == ""
+	return state.isUsable() && state.runsAsMember() && state.Outdated != nil && !state.Started && !state.Restarted && s.startBlocker(n) == ""
 }
 
 // awaitReady waits for the nodes that can become ready by themselves.

@@ -28,7 +28,7 @@ func Outcomes(w Wanted, a Actual) (all []Outcome) {
 	for _, n := range w.Nodes {
 		state := s.state(n.Name)
 		o := Outcome{Name: n.Name, Text: s.problem(n), MayAcceptOldSecret: state.mayAcceptOldSecret(w.NoStart)}
-		lacksJoin := state.LacksJoin || state.Unreachable != "" || slices.Contains(state.Outdated, Join) && !state.isMember()
+		lacksJoin := state.LacksJoin || state.Unreachable != "" || slices.Contains(state.Outdated, Join) && !state.runsAsMember()
 		o.MayBootstrap = s.Bootstrapped && n.InitialMembers != nil && lacksJoin
 		if s.LocalOnly && state.isWrongHost() { // the command ran on another node's host, so it says nothing about this node
 			o.MayAcceptOldSecret, o.MayBootstrap = false, false
@@ -193,7 +193,7 @@ func (a Actual) Record(step Step, failure string) {
 // restart a member.
 func (s *State) Observe(r Report, lacksSettings bool) {
 	s.Report, s.LacksJoin = r, lacksSettings && !r.Joins
-	if s.isMember() && slices.Equal(s.Outdated, []string{Join}) {
+	if s.runsAsMember() && slices.Equal(s.Outdated, []string{Join}) {
 		s.Outdated = nil
 	}
 }
