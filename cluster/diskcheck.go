@@ -23,12 +23,12 @@ func (l *links) maybeFinishDiskCheck() {
 	if !n.checkingDisk.Load() {
 		return
 	}
-	// A member that was added but has not joined knows nothing about this disk, so one failed hello ends the
-	// wait for it. That hello only checks whether it runs a rival cluster.
+	// A member that was added but has not joined has no ID in the membership yet. It knows nothing about this disk,
+	// so one failed hello ends the wait for it. That hello only checks whether it runs a rival cluster.
 	absentNewMember := func(p *peer) bool { return p.member.ID == 0 && p.failures > 0 && len(n.view.Load().Members) != 0 }
 	for _, p := range l.known {
 		switch seen := l.infoOf(p).Seen; {
-		case l.infoOf(p).ID == 0 && !absentNewMember(p): // no answer yet
+		case l.infoOf(p).ID == 0 && !absentNewMember(p): // infoOf(p).ID comes from the peer's answer, so 0 means none yet
 			if time.Since(p.lastAnswer) < cmp.Or(n.cfg.diskCheckTimeout, diskCheckTimeout) {
 				return
 			}

@@ -19,8 +19,8 @@ import (
 // node, and cause elections that do not help if all disks are slow.
 //
 // So a second goroutine, the heartbeater, wakes once per Raft tick while a write is in flight. If the write is slow,
-// it takes over the peer connections. On a leader it sends heartbeats. On a follower it answers them, and tells a
-// candidate that this node is still writing its vote. It sends only messages that promise nothing about the disk
+// it takes over the peer connections. On a leader it sends heartbeats. On any other node it answers them, and tells
+// a candidate that this node is still writing its vote. It sends only messages that promise nothing about the disk
 // (core/keepalive.go). All other received messages stay queued for the Raft goroutine.
 //
 // The heartbeater must not hide a bad disk, so it goes silent after hungWriteTimeout. On a leader it goes silent
@@ -41,14 +41,17 @@ const (
 	// hungWriteTimeout is how long a write may take before any node goes silent.
 	hungWriteTimeout = 10 * time.Second
 
-	// A leader's write times out as soon as it exceeds either of two limits: slowWriteFactor times the leader's
-	// slowest recent write, or slowWriteFactor times the same write on a quorum of followers. So a leader is
-	// replaced if its disk suddenly slows down or is the only slow one, and stays if all disks are steadily slow.
+	// A leader's write times out as soon as it exceeds either of two limits. One is slowWriteFactor times the
+	// slowest of its last 15 syncs (meter.recentSyncs). The other is slowWriteFactor times the same write on a quorum
+	// of followers. So a leader is replaced if its disk suddenly slows down or is the only slow one, and stays if all
+	// disks are steadily slow.
 	slowWriteFactor = 3
 
-	// minStall is close to the election timeout, so a stall could cause an election. If another voter has stalled
-	// within stallWindow, an election may find no better leader. The leader then keeps sending heartbeats at least
-	// until its lag plus the write in flight reaches maxDiskLag, and chooses its successor itself (slowdisk.go).
+	// minStall is close to the election timeout, so a stall could cause an election.
+	//
+	// If another voter has stalled within stallWindow, an election might choose a leader that is no better. So
+	// the leader's write timeout is then extended, until its lag plus the write in flight reaches maxDiskLag.
+	// The leader chooses its successor itself instead (slowdisk.go).
 	minStall    = 400 * time.Millisecond
 	stallWindow = time.Minute
 	maxDiskLag  = 3 * time.Second

@@ -27,13 +27,14 @@ import (
 // user) counts the permits that it holds, and gets another only while that count is less than the number still
 // free under the budget's ceiling (budgetLevels). A single busy tenant thus gets half, and n busy tenants approach
 // 1/(n+1) each, which leaves one share free. But shares even out only as permits return. Until then each newcomer
-// takes half of the rest, and a dozen can use it up. So a tenant's first permit may come from a reserve above the
-// ceiling. A permit counts against its tenant until the first answer, even if the session has closed; otherwise
-// reconnecting would reset the count.
+// takes half of the rest, and a dozen can use it up. So a tenant's first permit has a higher threshold than the
+// ceiling, called reserve. A permit counts against its tenant until the first answer, even if the session has
+// closed; otherwise reconnecting would reset the count.
 //
 // The acquires of AUTH_SECRET, the secret that belongs to no user, are not limited to a share. A flood of them can
-// slow each user to one acquire at a time, and can even fill the reserve. Users then wait only until permits
-// return, because from that point the flood is refused as busy for a while (shard.Admission).
+// slow each user to one acquire at a time. It can even push the count past reserve, where users get no permit at
+// all. But there the flood is refused as busy, until the count falls to the ceiling, or is back at reserve
+// after 2 s (shard.Admission). So users wait only until some permits return.
 
 // tenant is a party with budgets of its own: a user, all clients of AUTH_SECRET together, or the HTTP API of
 // one node. It survives a reload of ACCESS_FILE.
@@ -44,7 +45,7 @@ type tenant struct {
 }
 
 // userBudget is a tenant's part of one server-wide budget. Sessions without a tenant all use the same one,
-// Server.tenantlessBudget, which spans the whole budget of releases.
+// Server.tenantlessBudget, which may take every permit of the release lane.
 type userBudget struct {
 	kind    permitKind
 	perPass int           // how many sessions a loop resumes in one pass of the poller

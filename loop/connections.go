@@ -42,8 +42,10 @@ func (c *Connection) Label() string {
 
 // connections is the registry that shows operators who holds a lock. A shard stores only a connection's
 // number, and this type has the details. A lock outlives its connection, so a closed connection is remembered
-// while one of its leases could still run. It is safe for concurrent use. On the request path, only a
-// connection's first hello and the HTTP API's first mention of a user take the mutex.
+// while one of its leases could still run.
+//
+// It is safe for concurrent use. The request path takes the mutex only for two kinds of hello (the frame that
+// identifies a client): a connection's first, and the first in which the HTTP API names a given user.
 type connections struct {
 	mu                sync.Mutex
 	last              uint32 // the last number assigned
@@ -76,7 +78,7 @@ func (c *connections) add(s *session, started time.Time) {
 		c.byNumber, c.byClient = map[uint32]Connection{}, map[string][]uint32{}
 	}
 	s.number = c.nextNumber()
-	s.holderNumber = s.number
+	s.holderNumber = s.number // shards record this number; the HTTP API replaces it with a user's alias
 	c.byNumber[s.number] = Connection{Number: s.number, Addr: s.addr, Name: name, Started: started}
 }
 
@@ -221,7 +223,7 @@ type LiveConnection struct {
 }
 
 const (
-	connectionsPerTurn = 256 // per query of a loop; each costs a system call
+	connectionsPerTurn = 256 // connections that a loop examines before it serves requests again; each costs a system call
 	awaitedShown       = 5   // keys in LiveConnection.Awaited
 )
 

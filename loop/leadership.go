@@ -20,13 +20,14 @@ var ErrStopped = errors.New("the server has stopped")
 var errLoad = errors.New("a loop could not take over its keys")
 
 const (
-	// lostLeaderTimeout is how long a session (a client connection) whose requests may have been executed
-	// waits for the new leader's address, which its last frame, L, carries. An election nearly always takes
-	// less.
+	// lostLeaderTimeout is how long a session (a client connection) waits for the new leader's address, if its
+	// requests may have been executed. The session's last frame, L (leadership lost), carries that address. An
+	// election nearly always takes less time.
 	lostLeaderTimeout = 2 * time.Second
 
-	// movedTimeout is how long a session waits for that address for a redirect (the frame M, moved), before it
-	// gets the error no_leader. After a leadership transfer, the new leader is known within milliseconds.
+	// movedTimeout is how long a session waits for that address in order to be redirected (the frame M, moved).
+	// Without the address it gets the error no_leader. After a leadership transfer, the new leader is known within
+	// milliseconds.
 	movedTimeout = 150 * time.Millisecond
 
 	// loadsPerTurn is how many holds (granted locks) a new leader's loop loads in one turn, the handling of
@@ -93,12 +94,12 @@ func (srv *Server) Lead(epoch uint64, state replica.State) error {
 		pausedUntil = srv.clock().Add(state.Pause)
 	}
 	srv.pausedUntil.Store(int64(pausedUntil))
-	// Three steps, each on all loops: a shard must be active before another sends it mail, and must have all
-	// its keys before any loop sends it a request.
+	// Three steps follow, each on all loops: activate the shard, load its holds, and take requests. A shard must
+	// be active before another sends it a message. It must have all its keys before any loop sends it a request.
 	err := srv.onEveryLoop(func(l *loop) {
 		l.member.begin(epoch)
-		// After a cluster's recovery, grants pause. MaxInt64 makes every token count as pre-crash, since any known
-		// hold may have an unknown successor.
+		// After a cluster's recovery, grants pause (shard/pause.go). The recovery may have lost a later grant of any
+		// key that is known to be held. So MaxInt64 makes every token count as pre-crash.
 		l.shard.Pause(pausedUntil, math.MaxInt64)
 	})
 	for from := 0; err == nil && slices.ContainsFunc(parts, func(p []shard.Restored) bool { return len(p) > from }); from += loadsPerTurn {
@@ -313,8 +314,8 @@ func (m *member) resolveLastFrame(s *session) bool {
 	if m == nil || !endings[s.endReason].undone && s.endReason != EndLeadershipLost {
 		return true
 	}
-	// Wait until all loops have stepped down. This loop may not have begun to, but if s has a doubt and began to
-	// close in this epoch, another loop has.
+	// Wait until all loops have stepped down, even if this loop has not begun to. A session that has a doubt and
+	// began to close in this epoch shows that another loop has begun.
 	if m.steppingDown || m.deciding != 0 && s.doubt != noDoubt && s.since > m.decidesSince {
 		return false
 	}

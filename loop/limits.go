@@ -85,9 +85,12 @@ const (
 	silenceTimeout = 1500 * time.Millisecond
 )
 
-// budgetLevels bound the tenants' (usually users') part of each budget, as counts of all permits in use: a tenant's
-// first permit must fit under reserve, and further ones under ceiling (userBudget.level). For acquires, refusals as
-// busy begin only above reserve, so users never cause them; they stop at ceiling, at the latest (§7.4).
+// budgetLevels are two thresholds on the count of all permits in use in each budget. A tenant (usually a user) gets
+// its first permit while that count is below reserve. It gets another while that count plus its own permits is
+// below ceiling (userBudget.level).
+//
+// The budget of 4096 acquires starts refusing as busy at 3687 (90 %), and admits again at 3071 (below 75 %; §7.4).
+// Its reserve is one less than 3687, so users never cause refusals. For releases, reserve is the whole budget.
 var budgetLevels = [permitKinds]struct{ ceiling, reserve int }{acquirePermit: {3071, 3686}, releasePermit: {448, 512}}
 
 // Hard caps of the settings (§7).

@@ -36,8 +36,9 @@ type persister struct {
 	lastErr      atomic.Pointer[error] // the result of the last write, for operators
 	work         chan struct{}         // signals that there is something to write
 
-	// granting is set once the disk is prepared for grants, which after a crash is near the end of the pause. Until
-	// then no token is reserved and waiters' leases need no cover, so a second crash costs only the rest of the pause.
+	// granting is set once the disk is prepared for grants: a write has reserved tokens and covered the leases. After
+	// a crash, that happens near the end of the pause. Until then the disk has only the rest of the pause, so a second
+	// crash does not start a full pause again.
 	granting atomic.Bool
 
 	inbox struct {
@@ -141,8 +142,8 @@ func (p *persister) run(ctx context.Context) {
 }
 
 // nextCountdown returns the delay until the remaining pause is written again. That is normally when it reaches a
-// whole second, since it is stored in seconds. A slow disk rests for 8 times its write time, which leaves it free
-// for the extensions of pre-crash holders, but not beyond the time to prepare for grants.
+// whole second, since it is stored in seconds. On a slow disk the delay is 8 times the last write's duration, which
+// leaves the disk free for the extensions of pre-crash holders. That longer delay stops at grantPrepTime.
 func (p *persister) nextCountdown() time.Duration {
 	p.writeMu.Lock()
 	defer p.writeMu.Unlock()
@@ -194,7 +195,9 @@ func (p *persister) write() error {
 	if p.srv.isStopped() {
 		return ErrStopped // a write would replace the locks that saveLocks has saved
 	}
-	now := p.srv.clock() // read first, or a lease could seem expired whose extension is in the next write
+	// Read the clock before taking the changes. Otherwise a lease could seem expired, although its extension
+	// is waiting for the next write.
+	now := p.srv.clock()
 	changes, counts := p.takeChanges()
 	longest, begun := p.wantedLease.Load(), time.Now()
 	plan := statedir.Plan{Tokens: p.srv.budgets.Tokens.Last() + tokenBlock, Pause: p.srv.pauseLeft()}
@@ -292,7 +295,7 @@ func (p *persister) wake() {
 	}
 }
 
-// report tells the loops the result of a write, and up to which of their changes it went.
+// report tells each loop the result of a write, and how many of the loop's changes have been taken so far.
 func (p *persister) report(counts *[MaxLoops]uint64, err error) {
 	failed := err != nil
 	p.lastErr.Store(&err)

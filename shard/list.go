@@ -11,9 +11,10 @@ import (
 )
 
 // This file has the read-only queries behind the admin API. A hold is a granted lock; a key has several if it
-// is a semaphore or a read lock. A set is several keys that are locked together.
+// is a semaphore or a read lock. A set is several keys that are locked together. An attempt is an acquire
+// request. A hold is adopted if a server crash lost it, and its holder's next extension restored it (pause.go).
 
-// ListPiece is a batch size for List and ListWaiters that takes about 100 µs.
+// ListPiece is the recommended steps argument of List and ListWaiters. A call then takes about 100 µs.
 const ListPiece = 2048
 
 // Hold is a key and one of its holders, as operators see them.
@@ -21,7 +22,7 @@ type Hold struct {
 	Key          []byte // valid only during the callback
 	Token        uint64
 	Owner        uint64        // the ID of the acquire; 0 if unknown
-	OwnerLost    bool          // the holder reclaimed the key after a crash, which lost Owner
+	OwnerLost    bool          // the hold was adopted, so Owner is unknown
 	Connection   uint32        // the number of the holder's connection; 0 if the hold predates a restart or failover
 	Granted      lease.Instant // 0 if the key is only presumed held, after a crash (pause.go)
 	Deadline     lease.Instant
@@ -111,13 +112,16 @@ func (s *Shard) holdOf(now lease.Instant, i uint32, e *entry) (h Hold, ok bool) 
 		h.Owner, h.Connection, h.Client, h.Granted = by.owner, by.connection, s.clients.get(by.client), e.granted
 	case e.kind == reserved:
 		h.Owner, h.Connection, h.Client = st.Owner, st.Connection, st.Client
+		// Only a set's first key has the hold. Its other keys stay reserved after the grant, so once the set has
+		// a token, they are reported with the set's hold.
 		if h.Token = st.token.Load(); h.Token != 0 {
 			h.Granted, h.Deadline, h.Kept = lease.Instant(st.granted.Load()), lease.Instant(st.deadline.Load()), st.kept.Load()
 		} else {
 			h.Granted, h.Deadline, h.Reserved = st.since, st.since.Add(st.Wait), true
 		}
 	}
-	// Owners from lostOwner up mark a reclaimed hold, but only if it predates the restart.
+	// An adopted hold has no known owner. A set records its adoption, and a single key gets an owner from lostOwner
+	// up. An acquire may have such an ID too, so the value counts only if the hold predates the restart.
 	if st != nil && st.adoption != nil || h.Owner >= lostOwner && (h.Token < s.oldTokenBound || h.Connection == 0) {
 		h.Owner, h.OwnerLost = 0, true
 	}

@@ -8,9 +8,9 @@ import (
 	"ticketing.example/lease"
 )
 
-// waiter is an attempt (an acquire request) in a key's FIFO queue. Unless it belongs to a set (an acquire of
-// several keys), it is also in the list of its session (client connection), so that a disconnect can remove it.
-// Both lists are linked by indexes in Shard.waiters. 80 bytes.
+// waiter is an attempt (an acquire request) in a key's FIFO queue. It is also in the list of its session (client
+// connection), so that a disconnect can remove it. The waiter of a set (an acquire of several keys) is not in
+// that list. Both lists are linked by indexes in Shard.waiters. 80 bytes.
 type waiter struct {
 	holder
 	session            Session
@@ -80,7 +80,8 @@ func (s *Shard) park(now lease.Instant, a *Attempt, part, i uint32, e *entry) Ou
 	return Parked
 }
 
-// isFirst reports whether a key's queue is empty, or the attempt can wait and is backdated to before its head.
+// isFirst reports whether an attempt would be at the head of the key's queue. That is so if the queue is empty, or
+// if the attempt can wait and its backdated arrival precedes that of the current head.
 func (s *Shard) isFirst(now lease.Instant, a *Attempt, e *entry) bool {
 	head := s.readExtra(e).head
 	return head == 0 || a.Waited > 0 && a.wait() > 0 && now.Add(-a.Waited) < s.waiters.At(head).since
@@ -153,7 +154,7 @@ func (s *Shard) timeOut(j uint32, w *waiter, e *entry) {
 }
 
 // RemoveWaiters removes all waiters of a closed session, without events (§3.7). The session's grants stay, and
-// other waiters keep their order. A set that has had no answer still gets its first.
+// other waiters keep their order. The exception is a set that has had no answer yet: it still gets one.
 func (s *Shard) RemoveWaiters(now lease.Instant, ended Session) { s.leave(now, ended, leftSilently) }
 
 // Dismiss is RemoveWaiters, with the event Undone (not executed) for each waiter.
@@ -177,7 +178,9 @@ func (s *Shard) leave(now lease.Instant, ended Session, how departure) {
 	for of.sets != nil {
 		s.leaveSet(of.sets, how)
 	}
-	var sharedKeys []uint32 // promoted last, or the session's next waiter would be granted
+	// Shared keys are offered to their waiters only after the loop. Otherwise another waiter of this session
+	// could be granted the key.
+	var sharedKeys []uint32
 	for of.waiters != 0 {
 		w := s.waiters.At(of.waiters)
 		checkSession(w, ended)

@@ -8,9 +8,11 @@ import (
 )
 
 // This file ends holds, by release or by expiry, and hands the key over to its waiters. A key's state is an
-// entry (entry.go), which is passed around as its index i (0 for none) and its pointer e. For a while after a
-// crash, the pause, a key may have a holder that the server has forgotten, an unknownHolder (pause.go). A permit
-// is one unit of the limit on keys, or of a quota.
+// entry (entry.go), which is passed around as its index i (0 for none) and its pointer e. A permit is one unit of
+// the limit on keys, or of a quota.
+//
+// After a crash, the server grants nothing for a while: the pause (pause.go). A key may then have a holder that
+// the server has forgotten, an unknownHolder.
 
 // Release frees a key if token holds it and its lease has not expired, and reports whether it did (§4). The
 // first waiter is granted the key in the same step.
@@ -170,7 +172,7 @@ func (s *Shard) promote(now lease.Instant, i uint32, e *entry) {
 		}
 		s.endWait(j, w, e, o, token)
 	}
-	// Each shared hold needs a permit, and the key's own permit covers the first.
+	// Each shared hold needs a permit, and the key's own permit covers the first. Return any surplus.
 	if needed := max(x.holders, 1) - 1; x.extraPermits > needed {
 		s.releaseKeyPermits(e, int(x.extraPermits-needed))
 		x.extraPermits = needed

@@ -7,9 +7,9 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 )
 
-// Raft produces no messages between Ready and Persisted, that is, during a disk write. The methods here build
-// the messages that promise nothing about the disk, so that a slow write does not look like a dead node.
-// cluster/heartbeater.go calls them, and explains the mechanism.
+// Raft produces no messages between Ready and Persisted, that is, during a disk write. AnswerHeartbeat and
+// KeepAlive build the messages that promise nothing about the disk, so that a slow write does not look like a
+// dead node. cluster/heartbeater.go calls them, and explains the mechanism.
 
 // voteTicks is how long a candidate's election timeout pauses when a voter signals that it is still writing
 // its vote.
@@ -21,7 +21,8 @@ func (c *Core) AnswerHeartbeat(m *raftpb.Message) *raftpb.Message {
 	if m.GetType() != raftpb.MsgHeartbeat || m.GetTerm() != c.raft.BasicStatus().GetTerm() || c.isLeader {
 		return nil
 	}
-	if c.Step(m) != nil { // Step restarts the election timeout, as the response implies
+	// The response promises the leader that this node has restarted its election timeout, so Step must succeed.
+	if c.Step(m) != nil {
 		return nil
 	}
 	answer := c.message(raftpb.MsgHeartbeatResp, m.GetFrom())
@@ -32,7 +33,7 @@ func (c *Core) AnswerHeartbeat(m *raftpb.Message) *raftpb.Message {
 // KeepAlive returns the messages to send at each tick of a slow write. A leader sends heartbeats. A voter
 // that is writing its vote sends the candidate a MsgHeartbeatResp, as a signal to keep waiting.
 func (c *Core) KeepAlive() (out []*raftpb.Message) {
-	for p := range c.Others() {
+	for p := range c.Others() { // empty unless this node is the leader
 		out = append(out, c.message(raftpb.MsgHeartbeat, p.ID))
 	}
 	for _, m := range c.raftReady.Messages {
@@ -44,7 +45,8 @@ func (c *Core) KeepAlive() (out []*raftpb.Message) {
 }
 
 // Outrun reports whether a quorum of followers has already written the entries that this leader is still
-// writing. received holds the messages that have not been passed to Step yet.
+// writing. The caller uses it to compare this disk's speed with theirs. received holds the messages that have
+// not been passed to Step yet.
 func (c *Core) Outrun(received []*raftpb.Message) bool {
 	if len(c.raftReady.Entries) == 0 {
 		return false
@@ -71,6 +73,7 @@ func (c *Core) noteSlowVoter(m *raftpb.Message) {
 	}
 }
 
+// awaitsVote reports whether this candidate's election timeout is paused for a slow voter.
 func (c *Core) awaitsVote() bool {
 	return c.ticks <= c.awaitVoteUntil && c.raft.BasicStatus().RaftState == raft.StateCandidate
 }

@@ -156,7 +156,8 @@ func (c *Core) successor(wanted uint64) uint64 {
 func (c *Core) Transferring() bool { return c.transfer.to != 0 }
 
 // maybeStartTransfer starts Raft's part of a transfer once no turn or leadership check (verifySeq) is in flight.
-// A leader elected early also waits out the margin, in which its predecessor may still confirm grants (early.go).
+// A leader that was elected before the election timeout also waits for the margin to pass. That is the time in
+// which its predecessor may still confirm grants (early.go).
 func (c *Core) maybeStartTransfer() {
 	if t := &c.transfer; t.to != 0 && !t.started && c.turns.unconfirmed() == 0 && c.verifySeq == 0 && !c.inMargin() {
 		t.started = true

@@ -10,8 +10,8 @@ import (
 )
 
 // Submit queues a turn, an event loop's decisions for one event. A NoticeConfirm follows, or a NoticeDepose if
-// leadership is lost. A turn of a past epoch (period of serving) is dropped without notice. The core reads
-// t.Records until it proposes the turn, normally in the next Ready.
+// leadership is lost. An epoch is one period in which this node serves as the leader. A turn of a past epoch is
+// dropped without notice. The core reads t.Records until it proposes the turn, normally in the next Ready.
 func (c *Core) Submit(t replica.Turn) {
 	if c.role != Leading || t.Epoch != c.epoch {
 		c.counts.Dropped++
@@ -28,7 +28,7 @@ func (c *Core) Submit(t replica.Turn) {
 type batch struct {
 	seq  uint64   // sequence number of the entry or the read index
 	read bool     // the batch has no entry
-	done bool     // a batch without an entry needs no further proof of leadership
+	done bool     // only if read: the leadership is proven, or the turns need no proof
 	upTo []uint64 // each loop's last turn in the batch; 0 if it has none
 
 	clock time.Duration // the entry's reading of the cluster clock, which times leases (clock.go)
@@ -121,10 +121,10 @@ func (c *Core) propose() {
 	q.queue = q.queue[:0]
 }
 
-// mayPropose reports whether this node proposes now. A leadership transfer stops proposals, unless it cannot
-// start yet because of an early election (inMargin). A pending verification of leadership (verifySeq, apply.go)
-// stops them too: on a slow disk each write would trigger another verification, and nothing would ever be
-// confirmed.
+// mayPropose reports whether this node proposes now. A leadership transfer stops proposals, except while it
+// cannot start because of an early election (inMargin). A pending verification of leadership (verifySeq, apply.go)
+// stops them too. Otherwise each write to a slow disk would trigger another verification, and nothing would ever
+// be confirmed.
 func (c *Core) mayPropose() bool {
 	return c.role == Leading && (c.transfer.to == 0 || c.inMargin()) && c.verifySeq == 0
 }

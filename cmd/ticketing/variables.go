@@ -25,7 +25,8 @@ func variablesOf(node *kong.Node) (all []string) {
 }
 
 // checkVariables refuses an unknown variable with the prefix TICKETING_. Only some client settings have that
-// prefix, so such a variable is probably a server setting that would be silently ignored.
+// prefix, so such a variable is probably a server setting that would be silently ignored. The error lists the
+// variables that do have the prefix. Names that begin with TICKETING_TEST_ are exempt, because tests set them.
 func checkVariables(app *kong.Node, environ []string) error {
 	known := append(variablesOf(app), keyVariable, tokenVariable)
 	known = slices.DeleteFunc(known, func(name string) bool { return !strings.HasPrefix(name, "TICKETING_") })

@@ -33,7 +33,7 @@ var ErrTooOld = errors.New("its ticketing package is too old for cluster apply")
 type remoteAgent struct {
 	cmd         *exec.Cmd
 	stderr      strings.Builder // may be read once exited is closed
-	loginOutput string          // the last line of stdout, until the agent answers; may be read once messages is closed
+	loginOutput string          // the login's last line, if the agent never answered; may be read once messages is closed
 	exited      chan struct{}
 	messages    chan message // closed when the output ends
 	activity    atomic.Value // the string for Activity
@@ -94,6 +94,7 @@ func (r *remoteAgent) read(out io.Reader) {
 	}
 }
 
+// sendHeartbeats sends empty lines until ssh exits. An idle agent exits if it gets none for MaxSilence.
 func (r *remoteAgent) sendHeartbeats() {
 	defer Every(Heartbeat, func() { r.send(nil) })()
 	<-r.exited

@@ -19,9 +19,9 @@
 //     guard and all descendants.
 //
 // Both processes are subreapers (PR_SET_CHILD_SUBREAPER), so orphans remain their descendants, and both
-// repeat SIGKILL until no descendant is left. Even a program that forks and exits in a loop, in its own
-// session, did not escape this. A cgroup would find no more processes, few users may create one, and it
-// would take CMD out of its systemd unit's cgroup.
+// repeat SIGKILL until no descendant is left. In practice that catches even a program that forks and exits
+// in a loop, in its own session. A cgroup is not used, because it would catch no additional process. Also,
+// few users may create one, and it would take CMD out of its systemd unit's cgroup.
 //
 // On a terminal, each of the two also forks a lock-witness, which detects Ctrl-C (keyboard.go, witness.go).
 //

@@ -23,7 +23,7 @@ type Keyboard struct{}
 // Watch does nothing.
 func (*Keyboard) Watch() {}
 
-// StopScript does nothing.
+// StopScript does nothing. On Linux it passes Ctrl-C on to a calling script (keyboard.go).
 func (*Keyboard) StopScript(bool) {}
 
 // IsMain reports false: no process is a guard.
@@ -48,7 +48,8 @@ func bootTime() time.Duration { return time.Duration(time.Now().UnixNano()) }
 const clockPoll = 50 * time.Millisecond
 
 // Run runs the command until it exits, and forwards the signals from caught. leaseExpiry returns the lease's
-// current expiry, and is polled.
+// current expiry, and is polled. The command gets SIGTERM job.Grace before that expiry, and is killed
+// job.KillMargin before it.
 func (g *Guard) Run(job Job, leaseExpiry func() time.Time, caught chan os.Signal) (report Report, err error) {
 	cmd := &exec.Cmd{
 		Path: job.Path, Args: job.Argv, Env: job.Environ,

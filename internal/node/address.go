@@ -53,7 +53,8 @@ func (a *Address) Refuse(problem string) *setting.Error {
 	return setting.Refuse(a.settingName, a.given, problem)
 }
 
-// refuseOnMachine returns the error for a well-formed address that this machine cannot use.
+// refuseOnMachine returns the error for a well-formed address that this machine cannot use. With Machine set, the
+// process exits with the code of a failed operation, not of a bad setting.
 func (a *Address) refuseOnMachine(problem string) *setting.Error {
 	err := a.Refuse(problem)
 	err.Machine = true

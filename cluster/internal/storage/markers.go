@@ -10,8 +10,8 @@ import (
 )
 
 // maxHoldMarker is the prefix of empty files in the data directory that record each new maximum of MAX_HOLD, the
-// longest time that a lock can be held. A recovery can thus tell how long leases may last, without the node's
-// settings.
+// longest time that a lock can be held. The recovery from a lost quorum (cluster/recover.go) pauses grants until
+// all old leases have expired. These files tell it how long that may take, without the node's settings.
 const maxHoldMarker = "max-hold-"
 
 // RecordMaxHold durably records hold, if it exceeds all recorded values.

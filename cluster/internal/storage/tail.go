@@ -36,12 +36,12 @@ var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 //   - The file is shorter than its preallocated size, and no interrupted start explains that (reopen.go).
 //   - The records after the first broken one prove that it had been synced (hasLaterWrite).
 //
-// Otherwise etcd's reader runs. If it reports a torn write, Open zeroes the bytes after the valid prefix and
-// reads again.
+// Otherwise etcd's reader runs. If it finds a torn write, it fails and repairs nothing. Open then zeroes the bytes
+// after the valid prefix, and reads again.
 //
 // The repair thus never changes the valid prefix. But damage to synced records may pass for a torn write whenever
 // hasLaterWrite finds no proof, which can be so for the last several writes. The remaining defense is that peers
-// report how far this disk must have got (cluster/diskcheck.go).
+// report how far this disk must have got (cluster/diskcheck.go). A cluster of one member lacks that defense.
 type tail struct {
 	*fileutil.LockedFile
 	size     int64
@@ -87,8 +87,8 @@ func readAll(f *os.File) ([]byte, error) {
 	return data, err
 }
 
-// check returns an error if synced data is missing. It must run before etcd's reader, which overwrites
-// everything after the end that it finds.
+// check returns an error if synced data is missing. It must run before etcd's reader. If that reader takes damage
+// for the normal end of the log, it zeroes the rest of the file, and with it the evidence.
 func (t *tail) check() error {
 	if t.size < wal.SegmentSizeBytes { // a segment is preallocated before its first write
 		cause := errDamaged

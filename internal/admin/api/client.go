@@ -29,7 +29,7 @@ const (
 	maxResponseBytes = 16 << 20
 )
 
-// Refusal is a node's error response.
+// Refusal is a node's error response. With Unknown set, it may also stand for a change that got no response.
 type Refusal struct{ ClusterAnswer }
 
 func (r *Refusal) Error() string {

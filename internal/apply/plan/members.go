@@ -47,9 +47,9 @@ const (
 	targetGone
 )
 
-// targetOf identifies the member by its ID if possible, and otherwise by the data on its host or by its peer
-// address. successor is the wanted node of the same name. If the operator has re-added the member itself
-// (mayStay), the removal is cancelled, which counts as targetGone.
+// targetOf returns the state of the member that r removes. It identifies the member by its ID if possible, and
+// otherwise by the data on its host or by its peer address. successor is the wanted node of the same name. If the
+// operator has re-added the member itself (mayStay), the removal is cancelled, which counts as targetGone.
 func (s *planner) targetOf(r Removal) targetState {
 	m, successor, host := s.member(r.Name), s.wanted(r.Name), s.state(r.Name)
 	mayStay := successor != nil && successor.Readded && m != nil && m.ID == r.ID
@@ -195,7 +195,7 @@ func (s *planner) blocksJoin(r Removal, n Node) bool {
 }
 
 // lacksCapacity reports whether the cluster has no room for n: it has MaxMembers, or no free slot. A slot is an
-// index in the address list of a protocol 3 client, which has one for each wanted node.
+// index in the address list of a protocol 3 client. There are as many slots as wanted nodes.
 func (s *planner) lacksCapacity(n Node) bool {
 	taken := len(s.view.Members)
 	lacksSlot := n.TakesSlot && taken-len(s.unlistedMembers()) >= len(s.Wanted.Nodes)
@@ -207,8 +207,8 @@ func (s *planner) awaitsRemoval(n Node) bool {
 }
 
 // removalBlocker returns why a working voter must stay for now, or "" if it may be removed. It may be removed
-// once all new nodes have joined. It may also make way for a node that it blocks, if all the nodes still to
-// join have passed their checks and only wait for a removal.
+// once all new nodes have joined. It may also be removed earlier, to make way for a node that it blocks. For
+// that, every node still to join must have passed its checks, and be waiting only for a removal.
 func (s *planner) removalBlocker(r Removal) string {
 	joiningNodes := s.joiningNodes()
 	for _, n := range joiningNodes {

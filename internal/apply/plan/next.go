@@ -10,8 +10,9 @@ import (
 )
 
 // This file chooses the next steps of "cluster apply", which converges a cluster on the files in its
-// configuration directory. Each node's report and progress are a State (state.go). A node is outdated if only
-// a restart can put its wanted settings into effect.
+// configuration directory. A wanted node is one that the directory lists. Its files are its settings, secrets,
+// access rules and certificates. A node is outdated if only a restart can put them into effect. Each node's
+// report and progress are a State (state.go).
 
 // Action is a kind of step.
 type Action string
@@ -50,6 +51,9 @@ type Member struct {
 
 // Refuse returns an error if the configuration directory is older than a node's files, or has another cluster's
 // CA. AllowRollback overrides both, unless a node with the other CA is running.
+//
+// Each change of the directory makes a numbered revision, and a node remembers the one that it was given. The
+// same number with another ID means that the node's files came from a differently edited copy of the directory.
 func Refuse(w Wanted, a Actual) error {
 	var otherCA, later []string
 	otherCARuns := false
@@ -94,10 +98,12 @@ func Next(w Wanted, a Actual) []Step {
 	return nil
 }
 
-// isUsable reports whether steps may be taken on the node.
+// isUsable reports whether steps may be taken on the node: it is reachable, the check of its files has not
+// rejected them, and no step on it has failed.
 func (s *State) isUsable() bool { return s.Unreachable == "" && s.Rejected == "" && s.Failed == "" }
 
-// runsAsMember reports whether stopping the node could cost the cluster a vote.
+// runsAsMember reports whether the node runs and shows any sign of belonging to a cluster. Stopping such a node
+// could cost the cluster a vote.
 func (s *State) runsAsMember() bool {
 	return s.Running && (s.Ready || s.HasData || s.Status != nil && len(s.Status.Members) > 0)
 }
@@ -184,7 +190,8 @@ func (s *State) whyNotReady() string {
 	return s.Status.NotReady
 }
 
-// failedNode returns a node whose failure stops further restarts, since the next node might fail alike; or "".
+// failedNode returns a node on which a step has failed, or a running node whose files were rejected; or "". Such
+// a node stops further restarts, since the next node might fail alike.
 func (s *planner) failedNode() string {
 	for _, n := range s.Wanted.Nodes {
 		state := s.state(n.Name)
@@ -215,15 +222,16 @@ func (s *planner) restart() []Step {
 	switch {
 	case outage == "" || s.AllowOutage:
 		return []Step{{Action: Restart, On: name, AwaitReady: recovers, Why: outage}}
-	case s.LocalOnly && len(s.voters()) >= 3 && !s.state(name).TimedOut: // the outage may be only one late reply
+	case s.LocalOnly && len(s.voters()) >= 3 && !s.state(name).TimedOut:
+		// A local run judges the other voters by isHealthy, which one late reply can fail. So it observes again.
 		return []Step{{Action: Wait, On: name, Why: outage, Brief: true}}
 	}
 	return nil
 }
 
 const (
-	// A member that the run does not contact counts as ready within these limits of silence and log entries
-	// behind. Members check each other twice a second.
+	// A member that the run does not contact counts as ready if it was heard from within maxSilentSeconds, and
+	// lags by fewer than maxBehind log entries. Members check each other twice a second.
 	maxSilentSeconds = 1.5
 	maxBehind        = 1000
 )
@@ -255,7 +263,8 @@ func (s *planner) outage(name string) (why string, recovers bool) {
 	return why, ready+1 >= quorum
 }
 
-// isReady reports whether a voter counts toward a quorum. A wanted node must also run with that member's disk.
+// isReady reports whether a voter counts toward a quorum. If the directory lists the name, that node must report
+// itself ready, and its data directory must have the voter's member ID.
 func (s *planner) isReady(name string) bool {
 	m := s.member(name)
 	if s.wanted(name) != nil {
