@@ -81,7 +81,7 @@ func (w *wait) attempt(ctx context.Context) (*Ticket, error) {
 		c.awaitOutcome(k) // the call completed first
 	}
 	w.isRetry = k.isRetry
-	if k.outcome == outcomeIndeterminate && params.flags.survives {
+	if k.outcome == outcomeIndeterminate && params.flags.retriesIndeterminate {
 		w.cancelAcks = append(w.cancelAcks, k.cancelAck)
 	}
 	first, budget := time.Duration(k.firstLease)*time.Second, w.budget
@@ -146,7 +146,7 @@ func (c *Client) nextOwner() (uint64, bool) {
 func (c *Client) issueTicket(ctx context.Context, k *call, lease, budget time.Duration) (*Ticket, error) {
 	result, cause, key, token, deadline := k.outcome, k.cause, k.key, k.token, k.deadline
 	ends, limit, name := k.sentAt.add(lease), k.limit, k.holderName
-	if k.flags.survives { // a wait that retries lost attempts accepts a grant as long as a wait of 0 would (§8.4)
+	if k.flags.retriesIndeterminate { // a wait that retries lost attempts accepts a grant as long as a wait of 0 would (§8.4)
 		deadline = max(deadline, k.waitStart.add(immediateTimeout))
 	}
 	c.free(k)

@@ -14,7 +14,7 @@ func (s *session) cancelLocked(k *call) {
 	// The cancel is useful for as long as an unseen grant would block the key.
 	timeout := max(releaseTimeout, time.Duration(k.leaseSeconds)*time.Second)
 	cancel := s.c.newCall(kindCancel, k.id, k.key, s.c.now().add(timeout))
-	if k.flags.survives { // the caller retries until k.deadline, and needs the cancel's confirmation
+	if k.flags.retriesIndeterminate { // the caller retries until k.deadline, and needs the cancel's confirmation
 		k.cancelAck = make(chan struct{})
 		cancel.cancelAck, cancel.deadline = k.cancelAck, max(cancel.deadline, k.deadline)
 	}

@@ -104,7 +104,7 @@ func (c *Client) awaitsHelloLocked(s *session) bool {
 	lastServerHadLevel2 := c.level.Load() == level2 // if so, waits that retry need the level 2 frame
 	depends := func(k *call) bool {
 		return k != nil && (k.minLevel > level0 || k.minMaxHold > 0 || k.flags.mixLimits || k.flags.shortLease ||
-			lastServerHadLevel2 && (k.isRetry || k.flags.survives))
+			lastServerHadLevel2 && (k.isRetry || k.flags.retriesIndeterminate))
 	}
 	fifos := c.queue.fifos()
 	if len(c.staleConns) == 0 && !slices.ContainsFunc(fifos[:], func(f *fifo) bool { return slices.ContainsFunc(f.items, depends) }) {

@@ -15,8 +15,8 @@ import (
 // The lease, 30 s by default, is how long there may be no leader after one has died. If the server does not
 // extend leases (MAX_HOLD is 0), it is also the length of each term. The options Wait and Keep are ignored.
 func (c *Client) Lead(ctx context.Context, key string, fn func(context.Context, *Ticket) error, opts ...Option) error {
-	// optionSurvive repeats an attempt whose connection is lost.
-	opts = append(opts[:len(opts):len(opts)], Wait(maxWait), Keep(0), ShortFirstLease(), Option{field: optionSurvive})
+	// optionRetryIndeterminate repeats an attempt whose connection is lost.
+	opts = append(opts[:len(opts):len(opts)], Wait(maxWait), Keep(0), ShortFirstLease(), Option{field: optionRetryIndeterminate})
 	for {
 		t, err := c.Acquire(ctx, key, 0, opts...)
 		switch {

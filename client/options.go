@@ -32,7 +32,7 @@ const (
 	optionMixLimits
 	optionNameHolder
 	optionShortLease
-	optionSurvive // sets acquireFlags.survives; only Lead uses it
+	optionRetryIndeterminate // sets acquireFlags.retriesIndeterminate; only Lead uses it
 )
 
 // Wait is how long the acquire may wait for the key: 0 to 255 s, rounded up to whole seconds; 30 s by default.
@@ -92,11 +92,11 @@ func ShortFirstLease() Option { return Option{field: optionShortLease} }
 
 // acquireFlags select how a caller waits. The last three are set by MixLimits, NameHolder and ShortFirstLease.
 type acquireFlags struct {
-	isHold     bool // the call is Hold or HoldSet
-	survives   bool // the wait survives a lost connection: an unanswered attempt is cancelled and repeated
-	mixLimits  bool
-	nameHolder bool
-	shortLease bool
+	isHold               bool // the call is Hold or HoldSet
+	retriesIndeterminate bool // the wait survives a lost connection: an unanswered attempt is cancelled and repeated
+	mixLimits            bool
+	nameHolder           bool
+	shortLease           bool
 }
 
 // acquireParams are the validated options of one acquire, with defaults filled in.
@@ -142,8 +142,8 @@ func validateParams(key string, budget time.Duration, opts []Option, flags acqui
 			p.flags.nameHolder = true
 		case optionShortLease:
 			p.flags.shortLease = true
-		case optionSurvive:
-			p.flags.survives = true
+		case optionRetryIndeterminate:
+			p.flags.retriesIndeterminate = true
 		case optionLease:
 			p.lease = o.value
 		case optionExtend:
@@ -168,7 +168,7 @@ func validateParams(key string, budget time.Duration, opts []Option, flags acqui
 	}
 	semaphore := limited && p.limit > 1
 	p.limitGiven = limited || shared
-	p.flags.survives = p.flags.survives || longest == maxLongWait // true for LongWait and Hold
+	p.flags.retriesIndeterminate = p.flags.retriesIndeterminate || longest == maxLongWait // true for LongWait and Hold
 	p.flags.mixLimits = p.flags.mixLimits && semaphore
 	p.flags.nameHolder = p.flags.nameHolder || semaphore && p.wait > 0
 	return p.withRoundedDurations(key, budget, longest)

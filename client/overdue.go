@@ -155,10 +155,10 @@ func (s *session) shouldResendAll(now instant) bool {
 
 // checksByPing reports whether the acquire k is abandoned as soon as a ping is unanswered, which leaves time for
 // another attempt if the connection was dropped silently (§8.4). That applies to the first attempt of a try-lock
-// (wait 0) that retries (survives), unless it is part of a longer wait. Supervised connections are exempt,
+// (wait 0) that retries (retriesIndeterminate), unless it is part of a longer wait. Supervised connections are exempt,
 // because they close by themselves when their server is replaced.
 func (s *session) checksByPing(k *call) bool {
-	return k.immediate && k.flags.survives && !k.isRetry && k.deadline <= k.sentAt.add(immediateTimeout) && s.usesPings() && !s.c.cfg.Supervised
+	return k.immediate && k.flags.retriesIndeterminate && !k.isRetry && k.deadline <= k.sentAt.add(immediateTimeout) && s.usesPings() && !s.c.cfg.Supervised
 }
 
 // failAndAbandon completes an in-flight acquire as indeterminate, and cancels it. An abandoned copy stays in

@@ -131,12 +131,12 @@ func (s *session) markReplaced() {
 // needsPingCheck reports whether the acquire k is abandoned if s becomes suspect. That leaves time for another
 // attempt, in case a NAT has dropped the connection (§8.4). It applies if:
 //
-//   - k is the first attempt of a wait that retries (survives), and no answered ping shows that it has arrived;
+//   - k is the first attempt of a wait that retries (retriesIndeterminate), and no answered ping shows that it has arrived;
 //   - no proxy watches the connection (Supervised); and
 //   - the wait is too short to outlast a hung server, or the connection was idle before k. A busy connection is
 //     more likely stalled than dropped.
 func (s *session) needsPingCheck(k *call) bool {
-	return k.flags.survives && !k.isRetry && k.batch > s.silence.confirmedBatch && k.state.Load() == callInFlight && !s.c.cfg.Supervised &&
+	return k.flags.retriesIndeterminate && !k.isRetry && k.batch > s.silence.confirmedBatch && k.state.Load() == callInFlight && !s.c.cfg.Supervised &&
 		(k.deadline.sub(k.sentAt) < outlastsHang || k.sentAt.sub(s.silence.lastReadAt) >= silenceCheckInterval)
 }
 

@@ -10,7 +10,7 @@ import (
 )
 
 // wait is one caller's wait for a key or a key set. A plain wait makes one attempt: one acquire request with
-// its own owner ID. The wait of Hold, Lead and LongWait survives lost connections (flags.survives): an attempt
+// its own owner ID. The wait of Hold, Lead and LongWait survives lost connections (retriesIndeterminate): an attempt
 // that got no reply is called lost, and is cancelled and repeated until the deadline (§8.4).
 type wait struct {
 	acquireParams
@@ -76,7 +76,7 @@ func (w *wait) mayRepeat(ctx context.Context, err error) bool {
 	_, refused := errors.AsType[*ServerError](err) // the server rejects our frames
 	short, leaseTooShort := errors.AsType[*InsufficientLeaseError](err)
 	switch {
-	case !w.flags.survives, ctx.Err() != nil, refused, errors.Is(err, ErrClosed):
+	case !w.flags.retriesIndeterminate, ctx.Err() != nil, refused, errors.Is(err, ErrClosed):
 		return false
 	case leaseTooShort: // too little lease was left: Hold waits again, others only if none was
 		return w.wait > 0 && (w.flags.isHold || short.Left == 0)

@@ -137,9 +137,9 @@ func (s *session) encode(batch []*call, out []byte) ([]byte, bool) {
 func (s *session) encodeAcquire(k *call, now instant, left time.Duration, out []byte) []byte {
 	level := s.level.Load()
 	// A delayed attempt tells the server how long it has waited, to be queued fairly. That needs the level 2 frame,
-	// which counts exact milliseconds. Waits that retry (survives) or mix semaphore limits use that frame too.
+	// which counts exact milliseconds. Waits that retry (retriesIndeterminate) or mix semaphore limits use that frame too.
 	delayed := k.isRetry || k.waitStart < s.negotiatedAt
-	useLevel2Frame := level == level2 && (delayed || k.flags.survives || k.flags.mixLimits)
+	useLevel2Frame := level == level2 && (delayed || k.flags.retriesIndeterminate || k.flags.mixLimits)
 	wait, unit := time.Duration(0), time.Second
 	if useLevel2Frame {
 		unit = time.Millisecond

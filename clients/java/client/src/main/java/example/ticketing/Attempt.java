@@ -46,8 +46,8 @@ final class Attempt extends Call {
     // The time already waited keeps a retry's place in the server's queue.
     long waited = wait.sendCount++ == 0 ? 0 : Math.min(now - wait.waitStart, wait.waitNanos);
     grantedAfter = now;
-    replyDeadline = Math.max(deadline, now + left * unit + REPLY_GRACE + (wait.survives ? SECOND : 0));
-    if (wait.survives && server.level == 2) { // allow as long for the reply as a wait of 0 does (§8.4)
+    replyDeadline = Math.max(deadline, now + left * unit + REPLY_GRACE + (wait.retriesIndeterminate ? SECOND : 0));
+    if (wait.retriesIndeterminate && server.level == 2) { // allow as long for the reply as a wait of 0 does (§8.4)
       replyDeadline = Math.max(replyDeadline, wait.waitStart + TIMEOUT);
     }
     return switch (server.level) {
@@ -66,12 +66,12 @@ final class Attempt extends Call {
 
   @Override
   boolean isUrgent() {
-    return wait.survives && wait.waitNanos == 0;
+    return wait.retriesIndeterminate && wait.waitNanos == 0;
   }
 
   /** Whether to ping soon after a first attempt, in case a NAT has dropped the connection (§8.4). */
   boolean needsPingCheck(Connection server, boolean wasIdle) {
-    return wait.survives && wait.waitNanos > 0 && wait.sendCount == 1 && server.level == 2
+    return wait.retriesIndeterminate && wait.waitNanos > 0 && wait.sendCount == 1 && server.level == 2
         && (wait.waitNanos < MIN_WAIT_OUTLASTING_HANG || wasIdle);
   }
 

@@ -113,9 +113,9 @@ public final class Options {
     return time.toNanos();
   }
 
-  private Options withWait(Duration time, boolean survives) {
+  private Options withWait(Duration time, boolean isLongWait) {
     long nanos = nanos("wait", time, Wire.MAX_WAIT_SECONDS, "; lead and FencedLock.lock wait without a limit");
-    return new Options(nanos, survives, leaseSeconds, limit, keepNanos, autoExtend, onLost, name);
+    return new Options(nanos, isLongWait, leaseSeconds, limit, keepNanos, autoExtend, onLost, name);
   }
 
   private Options withLimit(int holders) {

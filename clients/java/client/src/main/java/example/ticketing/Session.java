@@ -174,7 +174,7 @@ final class Session {
    */
   private boolean needsPingCheck(List<Call> live) {
     return pingCheckAttempt != null && !pingCheckAttempt.isDone()
-        && live.stream().noneMatch(call -> call instanceof Attempt attempt && !attempt.wait.survives);
+        && live.stream().noneMatch(call -> call instanceof Attempt attempt && !attempt.wait.retriesIndeterminate);
   }
 
   private void tick(Call call, long now, boolean stalled, int waitingCalls) {

@@ -18,7 +18,7 @@ final class Wait {
   final Options options;
   /** Whether this wait is for hold, lead or FencedLock, and not for acquire. */
   final boolean forJob;
-  final boolean survives;
+  final boolean retriesIndeterminate;
   final long waitNanos;
   final long waitStart = Clock.now();
   /** No attempt is sent after this instant. A very short wait gets extra time to connect. */
@@ -35,10 +35,10 @@ final class Wait {
     this.options = options;
     this.forJob = forJob;
     this.budget = budget;
-    survives = forJob || options.longWait;
-    waitNanos = survives ? options.waitNanos() : Clock.ceilDiv(options.waitNanos(), SECOND) * SECOND;
+    retriesIndeterminate = forJob || options.longWait;
+    waitNanos = retriesIndeterminate ? options.waitNanos() : Clock.ceilDiv(options.waitNanos(), SECOND) * SECOND;
     sendDeadline = waitStart + (waitNanos == 0 ? Call.TIMEOUT : Math.max(waitNanos, SECOND));
-    if (!survives && waitNanos > Wire.MAX_PLAIN_WAIT_SECONDS * SECOND) {
+    if (!retriesIndeterminate && waitNanos > Wire.MAX_PLAIN_WAIT_SECONDS * SECOND) {
       throw new IllegalArgumentException(
           "wait is " + waitNanos / SECOND + " s, must be 0..255 s; use hold or longWait");
     }
@@ -92,10 +92,10 @@ final class Wait {
         boolean busy = e instanceof BusyException && sendCount > 1;
         // Hold, lead and FencedLock also retry after a grant that they could not use.
         boolean lost = e instanceof IndeterminateException && (forJob || attempt.reply == null);
-        if (survives && attempt.pingCheckFailed) { // allow 5 s in all, as for a wait of 0 (§8.4)
+        if (retriesIndeterminate && attempt.pingCheckFailed) { // allow 5 s in all, as for a wait of 0 (§8.4)
           sendDeadline = Math.max(sendDeadline, waitStart + Call.TIMEOUT);
         }
-        if (!survives || !busy && !lost || Clock.now() >= sendDeadline) {
+        if (!retriesIndeterminate || !busy && !lost || Clock.now() >= sendDeadline) {
           throw finalError(e);
         }
         if (busy && interruptible) {
@@ -117,7 +117,7 @@ final class Wait {
       await(attempt.done, interruptible);
       checkGranted(attempt.await());
       lease = new Lease(engine, attempt);
-      if (!survives && Clock.now() > sendDeadline) {
+      if (!retriesIndeterminate && Clock.now() > sendDeadline) {
         throw new IndeterminateException(attempt + " was granted after its deadline, and is being released");
       }
       if (lease.remaining() <= (forJob ? Lease.jobBudget(attempt.leaseSeconds) : budget)) {
