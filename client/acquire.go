@@ -60,7 +60,7 @@ func (w *wait) attempt(ctx context.Context) (*Ticket, error) {
 	k.leaseSeconds, k.immediate, k.ctxDeadline = uint8(params.lease/time.Second), params.wait == 0, never
 	k.limit, k.holderName, k.flags = params.limit, params.holderName, params.flags
 	k.waitStart, k.isRetry, k.minMaxHold, k.queriedMaxHold = w.start, w.isRetry, params.requiredMaxHold(), w.queriedMaxHold
-	// These need level 1 of the protocol extensions. Without it, Hold splits a long wait into several attempts.
+	// The options below need level 1 of the protocol extensions. Hold's long wait does not: it can be split into attempts.
 	if params.limit > 1 || params.wait > maxWait && !params.flags.isHold || params.holderName != "" || c.cfg.Name != "" {
 		k.minLevel = level1
 	}
@@ -146,7 +146,8 @@ func (c *Client) nextOwner() (uint64, bool) {
 func (c *Client) issueTicket(ctx context.Context, k *call, lease, budget time.Duration) (*Ticket, error) {
 	result, cause, key, token, deadline := k.outcome, k.cause, k.key, k.token, k.deadline
 	ends, limit, name := k.sentAt.add(lease), k.limit, k.holderName
-	if k.flags.retriesIndeterminate { // a wait that retries lost attempts accepts a grant as long as a wait of 0 would (§8.4)
+	// A wait that retries gets at least the time of a try-lock, before a grant counts as too late (§8.4).
+	if k.flags.retriesIndeterminate {
 		deadline = max(deadline, k.waitStart.add(immediateTimeout))
 	}
 	c.free(k)

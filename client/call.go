@@ -157,7 +157,7 @@ type request struct {
 	deadline       instant // when the call itself times out (§2.1, §3.1)
 	ctxDeadline    instant // deadline of the caller's context; caps the wait that is sent to the server
 	sentAt         instant // send time, from which a lease counts; advanced by probes, the dummy requests of probe.go
-	probeAt        instant // when an acquire's next probe is due; the value never if one is unanswered, or with wait 0
+	probeAt        instant // when an acquire's next probe is due; never while a probe is unanswered, or with wait 0
 	replyDeadline  instant // when an unanswered request is given up, resent or checked with a ping (overdue.go)
 	ticket         *Ticket // the ticket that this call releases, or nil
 	extends        *Ticket // the ticket that this call extends, or nil

@@ -14,16 +14,18 @@ import "slices"
 // takeover: a request of the older connection executes before all requests of the new one, or never (E8.3).
 //
 // A session that closes with acquires or lease extensions unanswered leaves a staleConn behind. Until its channel
-// is taken over, the client holds back queued cancels, and Keep and Extend assume that those extensions may still
-// execute (order.go). The next session gets that channel. If calls need no new session, the client opens one only
-// for the takeover. Three cases are special, in which the new session reaches:
+// is taken over, the client holds back queued cancels. Keep and Extend assume meanwhile that the unanswered
+// extensions may still execute (order.go). The next session gets the stale connection's channel. If calls need no
+// new session, the client opens one only for the takeover. Three cases are special, in which the new session reaches:
 //
-//   - Another node. Only a leader answers hellos, and a failover or restart closes the old leader's connections,
-//     so the answer gives the same guarantee.
+//   - Another node. Only a leader answers hellos, and a failover or restart closes the old leader's connections.
+//     A frozen or partitioned old leader closes them late, but can commit nothing more. So the guarantee holds.
 //   - A server below level 2. It closes nothing, so there is no guarantee. The client has no better proof than
 //     its answer, and counts that as a takeover.
-//   - A full server, which refuses the connection. If another session is usable, the cancels are sent there, but
-//     the extensions still count as able to execute (serverfull.go).
+//   - A full server, which refuses the connection. It would have admitted a takeover, so the stale connection is
+//     almost certainly gone. If another session is usable, the cancels are sent there: at worst, a late acquire
+//     blocks a key for one lease. A late extension could give a key two holders, so extensions still count as able
+//     to execute (serverfull.go).
 
 // staleConn is a connection that the client has closed, but that may still be open at the server.
 type staleConn struct {

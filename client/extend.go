@@ -159,7 +159,7 @@ func (t *Ticket) noteRenewal(end, until instant, err error) {
 		t.renewalErr = err
 	}
 	// The state is not checked, because Ticket.Keep may be waiting for this reply. If Keep has set another expiry,
-	// the swap fails. The ticket expires t.margin before the server's lease.
+	// the swap fails. The ticket expires t.margin before the server's lease does.
 	if err == nil && t.inLease() {
 		t.expiresAt.CompareAndSwap(int64(end), int64(max(end, until.add(-t.margin))))
 	}
@@ -169,8 +169,8 @@ func (t *Ticket) noteRenewal(end, until instant, err error) {
 	}
 }
 
-// raiseExpiry records that the lease lasts at least until the given instant. A reply that arrives after its
-// renewal has timed out counts too, because an older server with a slow disk answers no renewal in time.
+// raiseExpiry records that the lease lasts at least until the given instant. It also runs for a reply that arrives
+// after its renewal has timed out. An older server with a slow disk may answer every renewal that late.
 func (t *Ticket) raiseExpiry(until instant) {
 	t.c.noteLease(until)
 	t.mu.Lock()

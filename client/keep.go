@@ -12,8 +12,8 @@ import (
 // the key locked. d is 10 years at most.
 //
 // If the server extends leases (its MAX_HOLD, the longest total time of a hold, is set), Keep sets the expiry and
-// returns at once. Otherwise it blocks until d is over and releases the key, unless the lease expires then anyway;
-// if ctx is done first, the key is free when its lease expires. After an error, the key may be free before d is over.
+// returns at once. Otherwise it blocks until d is over and releases the key, unless the lease expires then anyway.
+// If ctx is done first, the key is free when its lease expires. After an error, the key may be free before d is over.
 //
 // Call Keep last. The ticket is no longer renewed, and expires with its current lease even if the key stays
 // locked for longer. Work that still runs then is cancelled.
@@ -100,8 +100,8 @@ func (t *Ticket) endKeep(before ticketState, err error) {
 	}
 }
 
-// sendKeep sets the expiry by a lease extension if maxHold allows. Otherwise it relies on the current lease,
-// and returns the delay until a release is due, or 0 if none is. maxHoldErr is the error of the MAX_HOLD query.
+// sendKeep sets the expiry by a lease extension if maxHold allows. Otherwise it relies on the current lease.
+// It returns the delay until a release is due, or 0 if none is. maxHoldErr is the error of the MAX_HOLD query.
 func (t *Ticket) sendKeep(ctx context.Context, d, maxHold time.Duration, maxHoldErr error) (time.Duration, error) {
 	c, until, extends := t.c, t.receivedAt.add(d), maxHoldErr == nil && d <= maxHold
 	t.mu.Lock()

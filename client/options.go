@@ -93,7 +93,7 @@ func ShortFirstLease() Option { return Option{field: optionShortLease} }
 // acquireFlags select how a caller waits. The last three are set by MixLimits, NameHolder and ShortFirstLease.
 type acquireFlags struct {
 	isHold               bool // the call is Hold or HoldSet
-	retriesIndeterminate bool // the wait survives a lost connection: an unanswered attempt is cancelled and repeated
+	retriesIndeterminate bool // an unanswered attempt is cancelled and repeated, as after a lost connection
 	mixLimits            bool
 	nameHolder           bool
 	shortLease           bool

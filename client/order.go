@@ -12,9 +12,9 @@ import (
 //
 // So the extensions of a hold (one grant) form a chain of extensionSeq entries. An entry is referenced by its
 // call, by its predecessor, and by each copy (transmission) of its request. A copy drops its reference when it is
-// answered, or when the server is known to have closed its connection (channels.go). With older servers, which
-// give no such proof, the client's own close counts. An entry is therefore done only when neither its extension
-// nor an earlier one can still execute after a new request.
+// answered, or when the server is known to have closed its connection (channels.go). Older servers give no such
+// proof, so there the copy drops it when the client closes the connection. An entry without references is done:
+// neither its extension nor an earlier one can still execute after a new request.
 //
 // Keep and Extend report success only if the previous entry was done when their request was sent. Automatic
 // renewals need no entry with level 2 of the protocol extensions, where they never shorten a lease.
@@ -78,9 +78,9 @@ func (all *extensionSeqs) unref(seq *extensionSeq) {
 	}
 }
 
-// awaitSeq waits until seq, which may be nil, is done, and returns false if the deadline passes first. Meanwhile
-// the client retries takeovers (connections that make the server close an older one) that a full server has
-// refused (serverfull.go).
+// awaitSeq waits until seq, which may be nil, is done. It returns false if the deadline passes first. seq may
+// depend on a takeover, a new connection that makes the server close an older one. If a full server has refused
+// that takeover, the client retries it meanwhile (serverfull.go).
 func (c *Client) awaitSeq(ctx context.Context, seq *extensionSeq, deadline instant) bool {
 	if seq == nil || isClosed(seq.done) {
 		return true

@@ -47,7 +47,7 @@ func (s *session) checkSilence(now instant) tickResult {
 	hung, failedChecks := s.checkHung(now), 0
 	if s.silence.silentChecks > checks && s.isSuspectLocked() {
 		failedChecks = s.countPingChecks()
-		hung = hung || failedChecks == s.active // no call would remain, so close s and let the next session take over its channel
+		hung = hung || failedChecks == s.active // s closes if no call would remain, so that the next session takes over its channel
 	}
 	return tickResult{hung: hung, pingCheckFailed: failedChecks > 0, silent: hung || failedChecks > 0, dropped: failedChecks > 0, next: never}
 }
@@ -67,7 +67,7 @@ func (s *session) tickAcquires(result *tickResult, now instant) {
 			result.next = min(result.next, k.replyDeadline, s.maybeProbe(k, now))
 			continue
 		case !s.usesPings():
-			result.silent = true // a session with pings lets the cancel of k test the connection instead
+			result.silent = true // a session with pings is not retired yet: the cancel of k will test its connection
 		case s.checksByPing(k) && s.silence.lastReadAt < k.pingedAt:
 			result.dropped = true
 		}
@@ -153,10 +153,10 @@ func (s *session) shouldResendAll(now instant) bool {
 	return false
 }
 
-// checksByPing reports whether the acquire k is abandoned as soon as a ping is unanswered, which leaves time for
-// another attempt if the connection was dropped silently (§8.4). That applies to the first attempt of a try-lock
-// (wait 0) that retries (retriesIndeterminate), unless it is part of a longer wait. Supervised connections are exempt,
-// because they close by themselves when their server is replaced.
+// checksByPing reports whether the acquire k is abandoned as soon as a ping is unanswered. That leaves time for
+// another attempt if the connection was dropped silently (§8.4). It applies to the first attempt of a try-lock
+// (wait 0) that retries, unless the try-lock is part of a longer wait. Supervised connections are exempt, because
+// they close by themselves when their server is replaced. Acquires that wait have needsPingCheck instead.
 func (s *session) checksByPing(k *call) bool {
 	return k.immediate && k.flags.retriesIndeterminate && !k.isRetry && k.deadline <= k.sentAt.add(immediateTimeout) && s.usesPings() && !s.c.cfg.Supervised
 }
@@ -226,7 +226,7 @@ func (s *session) leaveTombstone(k *call) {
 	if k.seq != nil {
 		tombstone.seq = s.c.seqs.ref(k.seq)
 	}
-	// A cancel that leaves this session no longer follows its acquire.
+	// The cancel k will be resent elsewhere, where it could overtake its acquire.
 	if acquire := s.acquires[k.id]; acquire != nil && k.kind == kindCancel {
 		acquire.cancelled = false
 	}

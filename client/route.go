@@ -14,22 +14,26 @@ import (
 // addresses until one answers, and follows redirects to the leader. It is guarded by Client.mu.
 //
 // Several connections can fail for one cause. So each remembers the epoch in which it was opened, and only the
-// first failure of an epoch advances to the next address.
+// first failure of an epoch advances to the next address. A dial that succeeds after its epoch is still used if its
+// address is the target. The exception is a dial from before returnTo, which has put an old connection back into use.
+//
+// A server that closes a new connection while it serves another connection of this client is full. Such a refusal
+// lengthens the backoff as a failure does, but the target stays, because that server works.
 type route struct {
 	addrs                  []string // the configured addresses
 	target                 string   // the address to dial; a redirect may name one outside addrs
 	index                  int      // position in addrs of the last address tried
 	epoch                  int      // grows with each failure and each change of target
-	reinstatedEpoch        int      // epoch that the last returnTo began; dials of earlier epochs are discarded
+	reinstatedEpoch        int      // the epoch that the last returnTo began
 	failures               int      // consecutive failed connections
-	fullRefusals           int      // new connections that the target has refused, being full, while it served another
-	mismatches             int      // consecutive failures from wrong secret or TLS settings, weighted by mismatchWeight
+	fullRefusals           int      // refusals by the target because it is full
+	mismatches             int      // consecutive rejections of the secret or TLS settings; see isMismatched
 	redirects              int      // consecutive redirects
 	electionRound          int      // round, from 1, in which the cluster was found to have no leader; 0 if it was not
 	sawBalancer            bool     // a server has redirected to its own address since the backoff was reset
 	targetIsPresumedLeader bool     // since the last failure, a redirect has named the target or it has answered
-	reason                 error    // the last failure; before any, the current step of connecting
-	failed                 bool     // reason is a failure
+	reason                 error    // explains a call's timeout: the last failure, or else the current step of connecting
+	failed                 bool     // reason is a failure, not a step
 	lastMismatch           error    // kept until a server answers, so that a server that is down does not hide it
 
 	cancelDial func() // interrupts the current backoff or dial; nil before the first
@@ -39,8 +43,9 @@ type route struct {
 
 func (r *route) init(addrs []string) { r.addrs, r.target = addrs, addrs[0] }
 
-// delay returns the backoff before the next dial: none until every address was tried, then doubling with each
-// round, with the upper half random.
+// delay returns the backoff before the next dial. It is 0 until every address was tried, and then doubles with each
+// round up to backoffMax. For the first electionRounds rounds of an election, the cap is the shorter backoffElection.
+// The upper half of the delay is random.
 func (r *route) delay() time.Duration {
 	round := r.round()
 	if round == 0 {
@@ -154,5 +159,6 @@ func isNoLeader(err error) bool {
 	return ok && server.Reason == codec.ReasonNoLeader.String()
 }
 
-// isMismatched reports whether every server keeps rejecting the client's secret or TLS settings.
+// isMismatched reports whether every server keeps rejecting the client's secret or TLS settings. A rejection that
+// a credential rotation could explain counts 1. Any other counts mismatchRounds, so one round of those is enough.
 func (r *route) isMismatched() bool { return r.mismatches >= mismatchRounds*len(r.addrs) }

@@ -19,10 +19,12 @@ import (
 // one. Hanging up on a busy node adds to its load, and waiting for a frozen one loses time. So the client
 // leaves the slow connection open, and polls one more address.
 //
-// Polls are started, and shared, by a silent session on which callers wait (pollOthers) and by the connector, the
-// goroutine that dials sessions (awaitPoll). An address has one poll at a time, and the poll that finds the leader
-// becomes the next session. A poll sends only the first of a session's two hellos. The second would take over a
-// channel: have the server close an older connection (channels.go). So a poll harms no session if it arrives
+// Two goroutines start polls, and share them. One belongs to a silent session on which callers wait (pollOthers).
+// The other is the connector, which dials sessions (awaitPoll). An address has one poll at a time, and the poll that
+// finds the leader becomes the next session.
+//
+// A poll sends only the first of a session's two hellos. The second would make the server close an older connection
+// of this client, which is called taking over its channel (channels.go). So a poll harms no session if it arrives
 // late, or reaches the silent server under another name.
 type leaderSearch struct {
 	silentAddr string           // empty if no search is running
@@ -164,9 +166,9 @@ func readReply(r io.Reader, reply *codec.Reply2) error {
 	}
 }
 
-// offerLeader offers found, the connection of poll p to the leader, to the connector, and reports whether the
-// connector took it. First it closes the silent sessions with other servers and waits until they are gone, so
-// that found takes over one of their channels and no further connection is needed for that (§7.7).
+// offerLeader offers found, the connection of poll p to the leader, to the connector. It reports whether the
+// connector took it. First it closes the silent sessions with other servers, and waits until they are gone. Then
+// found can take over one of their channels, which would otherwise need a further connection (§7.7).
 func (c *Client) offerLeader(ctx context.Context, p *poll, found *session) bool {
 	c.mu.Lock()
 	sessions := c.sessionsLocked()
@@ -237,8 +239,8 @@ func (c *Client) pollForTargetLocked() *poll {
 	return c.pollLocked(r.target, r.targetIsPresumedLeader)
 }
 
-// awaitPoll takes the place of the connector's dial during a search. With TLS it gives up on a slow address once
-// there is room for another poll, but p goes on.
+// awaitPoll takes the place of the connector's dial during a search. With TLS, it stops waiting for a slow poll once
+// there is room for another. The slow poll keeps running.
 func (c *Client) awaitPoll(ctx context.Context, p *poll, epoch int) {
 	for {
 		select {

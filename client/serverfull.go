@@ -56,9 +56,9 @@ func (c *Client) reuseSessionLocked(addr string) bool {
 // that the server has no connection left in that channel (§7.7). Another takeover could only evict the session
 // in use, or take a connection that another client needs.
 //
-// But a connection that breaks between the two hellos looks like a refusal, so requests on the stale (closed,
-// not yet taken over) connection may still execute. A late acquire only blocks a key for one lease. A late lease
-// extension could give a key two holders, so a connection with unanswered extensions (seqs) stays on the list.
+// But a connection that breaks between the two hellos looks like a refusal. So requests may still execute on the
+// stale connection, which the client has closed but not taken over. A late acquire only blocks a key for one lease.
+// A late extension could give a key two holders, so a connection with unanswered extensions (seqs) stays listed.
 func (c *Client) giveUpTakeoverLocked(refused *session) {
 	var others, withSeqs []*staleConn
 	for _, stale := range c.staleConns {

@@ -32,8 +32,8 @@ type session struct {
 
 	takeoverOnly bool // opened only to take over a channel, so it takes no calls; guarded by Client.mu
 
-	// silentGeneration is Client.generation when s was retired for silence, or 0 if s may not be used again
-	// (maybeReinstate). It is guarded by Client.mu.
+	// silentGeneration is Client.generation at the time when s was retired for silence. While it is not 0, a reply
+	// can put s back into use (maybeReinstate). It is guarded by Client.mu.
 	silentGeneration uint32
 
 	wake chan struct{} // capacity 1; wakes the writer
@@ -160,8 +160,8 @@ func (s *session) endLocked(end closeReason) bool {
 	}
 	s.end = end
 	if end.kind == endNotNeeded {
-		// Linger (see closeOrLinger) for a late grant, or for the reply to an extension that may shorten a lease.
-		// At level 2, a takeover makes such requests harmless instead.
+		// The session lingers (see closeOrLinger) if a late grant may come, or the reply to an extension that may
+		// shorten a lease. At level 2 it need not, because a takeover makes such requests harmless.
 		s.lingers = s.level.Load() != level2 && (s.abandoned > 0 || s.mayShorten())
 		if s.abandoned > 0 {
 			s.delayCloseLocked()

@@ -11,7 +11,7 @@ import (
 // A frozen server, a lost host and a NAT that has dropped the connection all look alike: the socket stays open,
 // and nothing arrives. But a healthy server is silent too while acquires wait in its queue, and giving up the
 // connection makes those acquires indeterminate. So while calls are in flight, the timer loop checks once a
-// second whether anything was read; any input resets the count of silent checks. To provoke input, it sends:
+// second whether anything was read. Any input resets the count of silent checks. To provoke input, the loop sends:
 //
 //   - A ping at each check, if the server has level 2 of the protocol extensions (usesPings). A ping repeats the
 //     connection's opening request, the hello. Such a server answers it at once, even while other requests wait
@@ -24,9 +24,13 @@ import (
 //     leader (search.go). Waiting acquires stay, except for those that may never have arrived (needsPingCheck).
 //   - Retired: one request is overdue, which overdue.go decides with its own timeouts. For example, a release
 //     gets a ping after 0.5 s, and is resent on another connection if 0.5 s more pass without input. The session
-//     gets no new calls, but its waiting acquires stay. If the server answers after all, it is reinstated (§3.4).
+//     gets no new calls. An acquire that is itself overdue is cancelled and fails as indeterminate, but the others
+//     keep waiting. If the server answers after all, the session is reinstated (§3.4).
 //   - Hung: ten silent checks, or another node has answered as the leader. All acquires in flight are cancelled
 //     and fail as indeterminate, other requests are resent, and the client moves on (§2.12, §2.13).
+//
+// The invariant is that silence never counts as proof that a request was not executed. So a false alarm can fail
+// a call, but cannot give a key two holders.
 //
 // The detector counts checks instead of elapsed time, and ignores a check that runs late. Otherwise a stall of
 // this process, with replies unread in the socket, would be blamed on the server.
@@ -85,8 +89,8 @@ func (s *session) hurryProbe(now instant) {
 }
 
 // usesPings reports whether the session tells a slow server from a lost one by pings.
-// It does at protocol level 2 (hello.go). With Config.Supervised it does at level 1 too: without pings, one
-// overdue reply would retire a session that is to be kept until its server is hung.
+// It does at protocol level 2 (hello.go). With Config.Supervised it does at level 1 too. A supervised session must
+// be kept until its server is hung, and without pings one overdue reply would retire it.
 func (s *session) usesPings() bool {
 	level := s.level.Load()
 	return level == level2 || level == level1 && s.c.cfg.Supervised
@@ -131,10 +135,10 @@ func (s *session) markReplaced() {
 // needsPingCheck reports whether the acquire k is abandoned if s becomes suspect. That leaves time for another
 // attempt, in case a NAT has dropped the connection (§8.4). It applies if:
 //
-//   - k is the first attempt of a wait that retries (retriesIndeterminate), and no answered ping shows that it has arrived;
+//   - k is the first attempt of a wait that retries, and no answered ping shows that k has arrived;
 //   - no proxy watches the connection (Supervised); and
-//   - the wait is too short to outlast a hung server, or the connection was idle before k. A busy connection is
-//     more likely stalled than dropped.
+//   - the wait is too short to retry after the ten silent checks, or the connection was idle before k. A busy
+//     connection is more likely stalled than dropped.
 func (s *session) needsPingCheck(k *call) bool {
 	return k.flags.retriesIndeterminate && !k.isRetry && k.batch > s.silence.confirmedBatch && k.state.Load() == callInFlight && !s.c.cfg.Supervised &&
 		(k.deadline.sub(k.sentAt) < outlastsHang || k.sentAt.sub(s.silence.lastReadAt) >= silenceCheckInterval)
@@ -163,9 +167,9 @@ func (c *Client) closeOtherIdleSessions(s *session) {
 	}
 }
 
-// maybeReinstate gives calls again to a session that was retired for silence and has now answered, and
-// reports whether it did (§3.4). The session that replaced s is retired instead, because the server may allow
-// the client only one connection.
+// maybeReinstate puts s back into use if it was retired for silence and has now answered (§3.4). It reports
+// whether it did. The session that replaced s is retired instead, because the server may allow the client only
+// one connection.
 func (c *Client) maybeReinstate(s *session) bool {
 	c.mu.Lock()
 	if s.silentGeneration == 0 || !c.mayReinstateLocked(s) {

@@ -10,8 +10,8 @@ import (
 )
 
 // wait is one caller's wait for a key or a key set. A plain wait makes one attempt: one acquire request with
-// its own owner ID. The wait of Hold, Lead and LongWait survives lost connections (retriesIndeterminate): an attempt
-// that got no reply is called lost, and is cancelled and repeated until the deadline (§8.4).
+// its own owner ID. An attempt that gets no reply is called lost. Hold, Lead and LongWait cancel a lost attempt and
+// make another, until the deadline (flags.retriesIndeterminate, §8.4).
 type wait struct {
 	acquireParams
 	c               *Client
@@ -58,9 +58,9 @@ func (w *wait) run(ctx context.Context) (*Ticket, error) {
 	}
 }
 
-// beginLastTry gives a short wait one more attempt, as a try-lock (wait 0), if a lost attempt has used up its time.
-// It reports whether it did. A try-lock has immediateTimeout to replace a connection, and a wait above 0 must not
-// get less (§8.4). The lost attempts must first be confirmed as cancelled.
+// beginLastTry allows one more attempt, as a try-lock (wait 0), if a lost attempt has used up a short wait. It
+// reports whether it did. A try-lock has immediateTimeout to replace a connection, and a caller that is willing to
+// wait must not get less time (§8.4). The server must first confirm the cancels of the lost attempts.
 func (w *wait) beginLastTry(ctx context.Context, err error) bool {
 	deadline := w.start.add(immediateTimeout)
 	unanswered := errors.Is(err, ErrIndeterminate) || errors.Is(err, errNeverSent) || errors.Is(err, ErrUnavailable) && !errors.Is(err, paused{})
@@ -78,7 +78,7 @@ func (w *wait) mayRepeat(ctx context.Context, err error) bool {
 	switch {
 	case !w.flags.retriesIndeterminate, ctx.Err() != nil, refused, errors.Is(err, ErrClosed):
 		return false
-	case leaseTooShort: // too little lease was left: Hold waits again, others only if none was
+	case leaseTooShort: // too little lease was left; Hold always waits again, other callers only if the lease had expired
 		return w.wait > 0 && (w.flags.isHold || short.Left == 0)
 	case errors.Is(err, ErrBusy): // after a failover, all waiters retry at once and may fill the server briefly
 		return w.isRetry && w.wait > 0

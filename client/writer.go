@@ -67,8 +67,8 @@ func (s *session) encode(batch []*call, out []byte) ([]byte, bool) {
 		return out, false
 	}
 	s.batch++
-	// The first batch begins with two hello frames. appendHello omits the first if the search for the leader has
-	// sent it: a server at its connection limit would refuse a repeat (E12.4).
+	// The first batch begins with two hello frames. appendHello omits the first hello if the search for the leader has
+	// already sent it. A server at its connection limit would refuse a repeat (E12.4).
 	if s.batch == 1 {
 		out = codec.AppendHello2(s.appendHello(out, ""), s.channel, s.generation)
 	}
@@ -136,8 +136,9 @@ func (s *session) encode(batch []*call, out []byte) ([]byte, bool) {
 // after a healthy server would have sent it (§2.7).
 func (s *session) encodeAcquire(k *call, now instant, left time.Duration, out []byte) []byte {
 	level := s.level.Load()
-	// A delayed attempt tells the server how long it has waited, to be queued fairly. That needs the level 2 frame,
-	// which counts exact milliseconds. Waits that retry (retriesIndeterminate) or mix semaphore limits use that frame too.
+	// An attempt is delayed if it is a retry, or had to wait for the hellos. It tells the server how long it has
+	// waited, to be queued fairly. That needs the level 2 frame, which counts exact milliseconds. Waits that retry or
+	// mix semaphore limits use that frame too.
 	delayed := k.isRetry || k.waitStart < s.negotiatedAt
 	useLevel2Frame := level == level2 && (delayed || k.flags.retriesIndeterminate || k.flags.mixLimits)
 	wait, unit := time.Duration(0), time.Second
@@ -157,10 +158,10 @@ func (s *session) encodeAcquire(k *call, now instant, left time.Duration, out []
 	}
 	due := now.add(wait + replyGrace)
 	if useLevel2Frame && !k.immediate {
-		due = due.add(time.Second) // the most that rounding to seconds would add
+		due = due.add(time.Second) // allow as long as a frame with whole seconds could take
 	}
 	k.replyDeadline = max(k.deadline, due)
-	if k.immediate { // k.deadline may be that of a whole wait for Slots
+	if k.immediate { // k.deadline may be much later, if this try-lock is one step of a wait for Slots
 		k.replyDeadline = min(k.replyDeadline, now.add(immediateTimeout))
 	}
 	if s.checksByPing(k) {

@@ -5,8 +5,8 @@ import static example.ticketing.Clock.SECOND;
 
 /**
  * One acquire request of a {@link Wait}, with its own owner ID. Acquires are not idempotent, so an attempt is resent
- * only if the server says that it was not executed (§2.5). A wait that <em>survives</em> makes a new attempt after an
- * indeterminate one. A server's <em>level</em> (0 to 2) says which protocol extensions it supports.
+ * only if the server says that it was not executed (§2.5). After an indeterminate attempt, the wait may make a new
+ * one. A server's <em>level</em> (0 to 2) says which protocol extensions it supports.
  */
 final class Attempt extends Call {
   private static final int FIRST_LEASE_SECONDS = 30;
@@ -75,7 +75,10 @@ final class Attempt extends Call {
         && (wait.waitNanos < MIN_WAIT_OUTLASTING_HANG || wasIdle);
   }
 
-  /** Whether grantedAfter is stale: older than 1 ms per waiting call, clamped to 1/10 to 1/3 of the lease (§2.11). */
+  /**
+   * Whether grantedAfter is old enough to need a probe (§2.11). The interval is 1 ms per waiting call, but at least a
+   * tenth and at most a third of the lease.
+   */
   boolean needsProbe(long now, int waitingCalls) {
     long lease = leaseSeconds * SECOND;
     return wait.waitNanos > 0

@@ -83,7 +83,10 @@ class Call {
     done.runListener();
   }
 
-  /** Fails the call: a release always as indeterminate, an inspect never, and any other if a copy may have run. */
+  /**
+   * Fails the call. A release always fails as indeterminate, and an inspect as not executed. Any other call is
+   * indeterminate if a copy may have been executed.
+   */
   final void fail(String why) {
     complete(null, kind == 'R' || copies > 0 && kind != 'I'
         ? new IndeterminateException(this + " may have been executed: " + why)

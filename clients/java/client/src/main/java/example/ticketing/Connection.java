@@ -54,7 +54,7 @@ final class Connection {
 
   /**
    * Hides write errors, also from the TLS layer. The next read fails too, but may first deliver the server's reason
-   * for closing: that nothing was executed (§2.5), or that the client's certificate is rejected.
+   * for closing. That may be that nothing was executed (§2.5), or that the client's certificate is rejected.
    */
   private static final class QuietWriteSocket extends Socket {
     @Override
@@ -97,7 +97,9 @@ final class Connection {
     } catch (SSLException e) { // TLS 1.3 refuses a client's certificate after the client's handshake
       throw classify(e);
     } catch (SocketTimeoutException silent) {
-      write("\n\n\n\n\n".getBytes(UTF_8)); // a TLS port is silent until it has a record header
+      // A TLS port sends nothing until it has read a record header, which is five bytes. It then rejects these with
+      // an alert.
+      write("\n\n\n\n\n".getBytes(UTF_8));
       socket.setSoTimeout(timeoutMillis / 10);
       throw in.read() == TLS_ALERT ? new Mismatch("the server requires TLS", false) : silent;
     }
@@ -129,6 +131,7 @@ final class Connection {
           answers++;
           level++;
           maxHoldNanos = Math.min(reply.id(), 0xffffffffL) * SECOND; // an H carries MAX_HOLD in place of an ID
+          // The text of the second H is "2", or "2=" followed by the name of the user that the secret identifies.
           user = reply.text().startsWith("2=") ? reply.text().substring(2) : "";
         }
         case 'N' -> answers++;

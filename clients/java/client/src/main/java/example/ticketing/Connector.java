@@ -120,7 +120,7 @@ final class Connector {
     }
   }
 
-  /** Ignores a silent session, which will either recover or be closed. */
+  /** Tells Outage that no server is reachable. A silent session does not count: it will recover or be closed. */
   private void maybeNoteOutage() {
     if (engine.session() == null && engine.needsSession()) {
       engine.outage.handleFailure(problem(), Clock.now());
@@ -128,8 +128,8 @@ final class Connector {
   }
 
   /**
-   * Resolves and dials one address. After "no such host", the IP addresses of the previous lookup may be another
-   * server's. They are used only while a lock may be held, and only with TLS, which verifies the host name (§4.2).
+   * Resolves and dials one address. After "no such host", the IP addresses of the previous lookup may belong to another
+   * server. They are used only while a lock may be held, and only with TLS, which verifies the host name (§4.2).
    */
   private void dial(Dial target) throws IOException {
     String host = Settings.parseAddress(target.address()).getHostString();
@@ -207,8 +207,8 @@ final class Connector {
   }
 
   /**
-   * Returns the timeout of each handshake step, or 0 to skip this server. The silent session's own server is
-   * redialled only if a reply is due at once (urgent).
+   * Returns the timeout of each handshake step, or 0 to skip this server. The server of a silent session is skipped,
+   * unless a call on that session needs its reply at once (is urgent).
    */
   private int beginDial(Connection connection) {
     opening = connection;

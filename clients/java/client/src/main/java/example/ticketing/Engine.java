@@ -155,7 +155,7 @@ final class Engine {
     enqueue(new Call('R', token, keys, Clock.now() + Call.TIMEOUT));
   }
 
-  /** Retries an unanswered release until the lease expires. Then the token may be another holder's (§9.3). */
+  /** Retries an unanswered release until the lease expires. After that, the token may be another holder's (§9.3). */
   void resendRelease(Lease lease) {
     if (state != State.OPEN || backgroundReleases == MAX_BACKGROUND_RELEASES) {
       return;
@@ -320,7 +320,7 @@ final class Engine {
 
   /** Whether the call must wait for the reply to an earlier attempt's cancel, or to an earlier extension (§5.5). */
   private boolean mustWait(Call call) {
-    if (call instanceof Attempt attempt) { // an attempt that cannot wait could meet its own lost grant
+    if (call instanceof Attempt attempt) { // a try-lock could be refused because of its own lost grant
       return attempt.wait.isOver()
           && attempt.wait.abandoned.stream().anyMatch(each -> each.cancel != null && !each.cancel.isDone());
     }

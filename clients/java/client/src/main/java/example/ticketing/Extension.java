@@ -46,7 +46,8 @@ final class Extension extends Call {
     long wanted = renews ? maxSeconds : Math.max(1, Clock.ceilDiv(until - now, SECOND));
     seconds = Math.min(Math.min(wanted, maxSeconds), (maxExpiry - now) / SECOND);
     long end = now + seconds * SECOND;
-    // Give up if no second is left, the lease would shrink unasked, or until is over 1 s past MAX_HOLD.
+    // Give up if MAX_HOLD leaves no whole second, or if the lease would shrink although nobody asked for that. Also
+    // give up if until is more than 1 s past MAX_HOLD.
     boolean pointless = seconds < 1 || (renews || seconds < wanted) && end < lease.expires();
     if (pointless || !renews && until > maxExpiry + SECOND) {
       throw aboveMaxHold(keys, server.maxHoldNanos);

@@ -21,14 +21,14 @@ final class Lease {
   /** Whether the lock was taken for a job. */
   final boolean forJob;
   /**
-   * Whether the caller asked for renewals, and so will release, even after expireAfter. Closing the client waits for
-   * that release (§9.5).
+   * Whether the caller asked for renewals. Such a caller will release the lock, even if expireAfter has stopped them.
+   * Closing the client waits for that release (§9.5).
    */
   final boolean renewalsRequested;
   /** The grant lies between these two instants. */
   final long grantedAfter;
   final long arrivedAt = Clock.now();
-  /** Set once the lease has its full length, or at stopTracking. A job's first lease may be shorter (§8.5). */
+  /** Set once the lease has its full length, or by stopTracking. A job may begin with a shorter lease (§8.5). */
   final Event ready = new Event();
   /** Whether only the acquiring thread can release the lock. Renewals then stop if that thread dies. */
   volatile boolean threadBound;
@@ -200,7 +200,7 @@ final class Lease {
     afterFailedChange(why);
   }
 
-  /** Handles a refused change. Renewals resume only while the client runs the work, and so will release (§9.2). */
+  /** Handles a refused change. Renewals resume only in a job, because only then is a release certain (§9.2). */
   void undoChange(Snapshot before, boolean inJob, String why) {
     if (state == State.LOST) {
       return;

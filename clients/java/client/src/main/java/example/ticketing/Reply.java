@@ -18,7 +18,7 @@ record Reply(char op, ByteBuffer header, String text) {
   static final int ABOVE_MAX_HOLD = 2;
   static final int DENIED = 3;
 
-  private static final int MAX_NOTICE_BYTES = 192; // for M, L and E
+  private static final int MAX_NOTICE_BYTES = 192; // for the notices M, L and E, which answer no particular request
   private static final int MAX_BYTES = 2080; // a grant of the largest key set
 
   /** Consumes one frame, or returns null if it is incomplete. */
@@ -75,7 +75,10 @@ record Reply(char op, ByteBuffer header, String text) {
     return header.get(9) & 0xff;
   }
 
-  /** Whether this reply can answer a request of this {@link Call#kind}. */
+  /**
+   * Whether this reply can answer a request of this {@link Call#kind}. A kind is named by the letter of its success
+   * reply: A for an acquire, R for a release, and so on.
+   */
   boolean answers(char kind) {
     return switch (op) {
       case 'F' -> kind == header.get(8);

@@ -17,10 +17,10 @@ import java.util.Set;
  * server on which an acquire simply waits. So while calls are pending, the session measures the time since the last
  * reply, and escalates (§2.12, §2.13, §7.8):
  * <ol>
- * <li>It sends a ping (a repeated hello): after 0.5 s if a reply is due at once (<em>urgent</em>), else after 1 s in
- *     a cluster, else after 5 s.
- * <li>If the ping is unanswered for 0.5 s, the session is <em>silent</em>. With acquires pending it gets 1 s, because
- *     replacing it fails their attempts.
+ * <li>It sends a ping (a repeated hello). If a reply is due at once, the session is <em>urgent</em> and pings after
+ *     0.5 s. Otherwise it pings after 1 s in a cluster, and after 5 s with a single server.
+ * <li>If the ping is unanswered for 0.5 s, the session is <em>silent</em>. With acquires pending, the ping gets 1 s,
+ *     because replacing the session fails those acquires.
  * <li>A silent session that is urgent or in a cluster is <em>suspect</em>. It stays in use while the {@link
  *     Connector} dials, and is replaced when a new connection completes its handshake. Any reply clears the
  *     suspicion.
@@ -60,7 +60,7 @@ final class Session {
   private long lastSentAt = Clock.now();
   /** The holder name in the last hello frame (§7.11). Empty means the client's. */
   private String name = "";
-  /** The latest attempt that makes the session urgent, to detect a dropped connection (§8.4). Any reply clears it. */
+  /** The latest attempt that a ping must follow, in case the connection was dropped (§8.4). Any reply clears it. */
   private Attempt pingCheckAttempt;
   private boolean urgent;
   private boolean hasWaiters; // an acquire is pending
@@ -169,8 +169,8 @@ final class Session {
   }
 
   /**
-   * Whether pingCheckAttempt still waits. False while an acquire that cannot be repeated waits too: replacing the
-   * session would fail that acquire, and its probes keep a NAT's entry alive anyway.
+   * Whether pingCheckAttempt still waits, which makes the session urgent. The check is skipped while an acquire that
+   * cannot be repeated waits too, because replacing the session would fail it. Its probes keep a NAT's entry alive.
    */
   private boolean needsPingCheck(List<Call> live) {
     return pingCheckAttempt != null && !pingCheckAttempt.isDone()

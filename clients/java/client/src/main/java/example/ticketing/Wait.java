@@ -8,9 +8,9 @@ import java.util.ArrayList;
 import java.util.List;
 
 /**
- * One caller's wait for a lock, run on the caller's thread. A plain acquire makes a single {@link Attempt} (§2). A
- * wait that <em>survives</em> (hold, lead, FencedLock, longWait) repeats an indeterminate attempt, such as one lost in
- * a failover, until its deadline (§8.4).
+ * One caller's wait for a lock, run on the caller's thread. A plain acquire makes a single {@link Attempt} (§2). Hold,
+ * lead, FencedLock and longWait set retriesIndeterminate. They repeat an attempt whose outcome is unknown, such as one
+ * lost in a failover, until the deadline (§8.4).
  */
 final class Wait {
   final Engine engine;
@@ -88,7 +88,8 @@ final class Wait {
       try {
         return new Ticket(engine, attempt(attempt, interruptible));
       } catch (TicketingException e) {
-        // Busy is final for the first attempt only, because after a failover all waiters retry at once.
+        // Busy is final for the first attempt. A later one is repeated, because after a failover all waiters retry at
+        // once and may fill the server briefly.
         boolean busy = e instanceof BusyException && sendCount > 1;
         // Hold, lead and FencedLock also retry after a grant that they could not use.
         boolean lost = e instanceof IndeterminateException && (forJob || attempt.reply == null);

@@ -66,7 +66,10 @@ final class Wire {
         .array();
   }
 
-  /** mixLimits tolerates holders with other limits. waitedMillis, as of clock (ms), keeps a retry's queue position. */
+  /**
+   * mixLimits tolerates holders with other limits. waitedMillis, the time already waited, keeps a retry's place in the
+   * queue. clock is the client's monotonic time in ms when waitedMillis was measured.
+   */
   static byte[] acquireLevel2(long waitMillis, int lease, int limit, long owner, boolean mixLimits,
       long waitedMillis, long clock, String keys) {
     return frame('W', 24, keys).putInt((int) waitMillis).put((byte) lease).putShort((short) limit).putLong(owner)
