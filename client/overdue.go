@@ -68,7 +68,7 @@ func (s *session) tickAcquires(result *tickResult, now instant) {
 			continue
 		case !s.usesPings():
 			result.silent = true // a session with pings is not retired yet: the cancel of k will test its connection
-		case s.checksByPing(k) && s.silence.lastReadAt < k.pingedAt:
+		case s.isFailFastTryLock(k) && s.silence.lastReadAt < k.pingedAt:
 			result.dropped = true
 		}
 		s.failAndAbandon(k, cause)
@@ -78,7 +78,7 @@ func (s *session) tickAcquires(result *tickResult, now instant) {
 
 // postponeAcquire gives an overdue attempt more time, if the server answers pings or this process has stalled.
 func (s *session) postponeAcquire(k *call, now instant) bool {
-	return s.checksByPing(k) && s.keepWaiting(k, now) || k.postponeAfterStall(now)
+	return s.isFailFastTryLock(k) && s.keepWaiting(k, now) || k.postponeAfterStall(now)
 }
 
 // tickResendable resends the overdue requests other than acquires, and fails those whose deadline has passed.
@@ -153,11 +153,11 @@ func (s *session) shouldResendAll(now instant) bool {
 	return false
 }
 
-// checksByPing reports whether the acquire k is abandoned as soon as a ping is unanswered. That leaves time for
+// isFailFastTryLock reports whether the acquire k is abandoned as soon as a ping is unanswered. That leaves time for
 // another attempt if the connection was dropped silently (§8.4). It applies to the first attempt of a try-lock
 // (wait 0) that retries, unless the try-lock is part of a longer wait. Supervised connections are exempt, because
 // they close by themselves when their server is replaced. Acquires that wait have needsPingCheck instead.
-func (s *session) checksByPing(k *call) bool {
+func (s *session) isFailFastTryLock(k *call) bool {
 	return k.immediate && k.flags.retriesIndeterminate && !k.isRetry && k.deadline <= k.sentAt.add(immediateTimeout) && s.usesPings() && !s.c.cfg.Supervised
 }
 

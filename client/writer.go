@@ -164,7 +164,7 @@ func (s *session) encodeAcquire(k *call, now instant, left time.Duration, out []
 	if k.immediate { // k.deadline may be much later, if this try-lock is one step of a wait for Slots
 		k.replyDeadline = min(k.replyDeadline, now.add(immediateTimeout))
 	}
-	if s.checksByPing(k) {
+	if s.isFailFastTryLock(k) {
 		k.replyDeadline = s.firstReplyDeadline(k, now)
 	}
 	s.acquires[k.id] = k
