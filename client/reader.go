@@ -100,7 +100,7 @@ func (s *session) handle(data []byte, at instant, in *inbox) (used int, end clos
 	if s.active+s.abandoned+s.tombstones == 0 {
 		s.direct.unansweredBytes.Store(0) // every request is answered
 	}
-	// The replies to the opening hellos do not show that the server executes requests, so they do not count.
+	// The replies to the opening hellos do not count.
 	firstAnswer := !s.responsive && (len(in.completed)+len(in.unwanted) > 0 || in.pingAnswered)
 	s.responsive = s.responsive || firstAnswer
 	s.nextDue = min(s.nextDue, in.nextProbe)

@@ -97,8 +97,8 @@ final class Connection {
     } catch (SSLException e) { // TLS 1.3 refuses a client's certificate after the client's handshake
       throw classify(e);
     } catch (SocketTimeoutException silent) {
-      // A TLS port sends nothing until it has read a record header, which is five bytes. It then rejects these with
-      // an alert.
+      // A TLS port is silent until the client sends. It rejects these five bytes, a record header's length, with an
+      // alert.
       write("\n\n\n\n\n".getBytes(UTF_8));
       socket.setSoTimeout(timeoutMillis / 10);
       throw in.read() == TLS_ALERT ? new Mismatch("the server requires TLS", false) : silent;

@@ -200,7 +200,7 @@ final class Lease {
     afterFailedChange(why);
   }
 
-  /** Handles a refused change. Renewals resume only in a job, because only then is a release certain (§9.2). */
+  /** Handles a refused change. Renewals resume only while the client runs the work, and will release (§9.2). */
   void undoChange(Snapshot before, boolean inJob, String why) {
     if (state == State.LOST) {
       return;

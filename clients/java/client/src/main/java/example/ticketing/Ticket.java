@@ -257,7 +257,7 @@ public final class Ticket implements AutoCloseable {
       engine.run(() -> lease.confirmChange(Math.min(until, promisedUntil)));
     } catch (NotExecutedException e) {
       engine.run(() -> lease.undoChange(before, inJob, e.getMessage()));
-      releaseAt(inJob ? releaseDue : until); // a job's earlier schedule stands; other tickets still end at until
+      releaseAt(inJob ? releaseDue : until); // running work's earlier schedule stands; other tickets end at until
       throw e;
     } catch (IndeterminateException e) {
       mayHaveKept |= mode == Wire.Mode.KEEP;
