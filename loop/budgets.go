@@ -33,8 +33,8 @@ import (
 //
 // The acquires of AUTH_SECRET, the secret that belongs to no user, are not limited to a share. A flood of them can
 // slow each user to one acquire at a time. It can even push the count past reserve, where users get no permit at
-// all. But there the flood is refused as busy, until the count falls to the ceiling, or is back at reserve
-// after 2 s (shard.Admission). So users wait only until some permits return.
+// all. But at that point, 90 % of the budget, the flood's acquires are refused as busy until the count has
+// fallen again (shard.Admission). So users wait only until some permits return.
 
 // tenant is a party with budgets of its own: a user, all clients of AUTH_SECRET together, or the HTTP API of
 // one node. It survives a reload of ACCESS_FILE.

@@ -7,8 +7,8 @@ import (
 )
 
 // Level2 is like Extensions, and adds level 2 of the protocol extensions: channels, renewals, refusals and
-// inspect (protocol-extensions.md, from E7). The Order Honest records Frame.Waited and Frame.MixLimits
-// without acting on them, and rounds waits up to seconds.
+// inspect (protocol-extensions.md, from E7). A server that follows the order Honest (order.go) records
+// Frame.Waited and Frame.MixLimits without acting on them, and rounds waits up to seconds.
 func (s *Server) Level2() {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -34,7 +34,7 @@ var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 //
 // So Open examines the segment before etcd's reader does, and refuses it in two cases (check):
 //   - The file is shorter than its preallocated size, and no interrupted start explains that (reopen.go).
-//   - The records after the first broken one prove that it had been synced (hasLaterWrite).
+//   - The records after the first broken one show a later sync, so it had been synced too (hasLaterWrite).
 //
 // Otherwise etcd's reader runs. If it finds a torn write, it fails and repairs nothing. Open then zeroes the bytes
 // after the valid prefix, and reads again.
