@@ -39,7 +39,7 @@ type poll struct {
 
 	found chan *session // unbuffered; offers the connection to the connector, if the server leads
 	done  chan struct{} // closed when the poll is over, and end is set
-	end   closeReason   // zero if the server leads or the poll was cancelled; only err is set if connecting failed
+	end   closeReason   // why the poll failed; zero if the server leads or the poll was cancelled. A failed dial sets only err
 }
 
 // blockingPoll returns the poll to wait for instead of starting another: one whose server is presumed to lead, or
@@ -166,9 +166,14 @@ func readReply(r io.Reader, reply *codec.Reply2) error {
 	}
 }
 
-// offerLeader offers found, the connection of poll p to the leader, to the connector. It reports whether the
-// connector took it. First it closes the silent sessions with other servers, and waits until they are gone. Then
-// found can take over one of their channels, which would otherwise need a further connection (§7.7).
+// offerLeader hands found, the connection of poll p to the leader, to the connector, and reports whether the
+// connector took it. It does so in three steps:
+//
+//  1. If a session with another server is silent or closing, or no session is in use, make the leader the route's
+//     target. That retires the sessions with other addresses: they get no new calls.
+//  2. Treat the silent or closing ones as hung, and wait until those that have a channel have closed. Then found
+//     can take over one of their channels, which would otherwise need a further connection (§7.7).
+//  3. Offer found for as long as the connector is dialing that address.
 func (c *Client) offerLeader(ctx context.Context, p *poll, found *session) bool {
 	c.mu.Lock()
 	sessions := c.sessionsLocked()
@@ -184,7 +189,7 @@ func (c *Client) offerLeader(ctx context.Context, p *poll, found *session) bool 
 	var retired []*session
 	c.mu.Lock()
 	if ctx.Err() == nil && (len(replaced) > 0 || len(c.live) == 0) {
-		c.route.redirect(c.route.target, found.addr)
+		c.route.redirect(c.route.target, found.addr) // as if the current target had named the leader
 		retired = c.retireOffTargetLocked()
 	}
 	c.mu.Unlock()
@@ -192,7 +197,7 @@ func (c *Client) offerLeader(ctx context.Context, p *poll, found *session) bool 
 		old.killIfIdle(errRetired)
 	}
 	for _, s := range replaced {
-		s.markReplaced()
+		s.markReplaced()              // the next tick fails its acquires, and resends its other requests
 		if s.level.Load() == level1 { // at protocol level 1, s has no channel, and stays open for late grants
 			continue
 		}

@@ -4,5 +4,4 @@
 // The package has only tests, which check these files against the real binary. They run it under the unit's
 // limits, as far as that is possible without systemd, and check that it exports the metrics that the rules and
 // the dashboard use.
-// imports it.
 package deploy

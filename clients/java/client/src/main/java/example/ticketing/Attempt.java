@@ -7,6 +7,10 @@ import static example.ticketing.Clock.SECOND;
  * One acquire request of a {@link Wait}, with its own owner ID. Acquires are not idempotent, so an attempt is resent
  * only if the server says that it was not executed (§2.5). After an indeterminate attempt, the wait may make a new
  * one. A server's <em>level</em> (0 to 2) says which protocol extensions it supports.
+ *
+ * <p>An attempt is sent only until {@code deadline}. Once sent, it is abandoned if no reply has come by
+ * {@code replyDeadline}: shortly after the wait is over, but never before {@code deadline}. A wait of 0, or one that
+ * retries at level 2, gets at least 5 s in all. The § marks cite docs/reference/client-rules.md.
  */
 final class Attempt extends Call {
   private static final int FIRST_LEASE_SECONDS = 30;
@@ -46,6 +50,7 @@ final class Attempt extends Call {
     // The time already waited keeps a retry's place in the server's queue.
     long waited = wait.sendCount++ == 0 ? 0 : Math.min(now - wait.waitStart, wait.waitNanos);
     grantedAfter = now;
+    // The server answers at the latest when the wait is over. A wait that would retry gives that reply a second more.
     replyDeadline = Math.max(deadline, now + left * unit + REPLY_GRACE + (wait.retriesIndeterminate ? SECOND : 0));
     if (wait.retriesIndeterminate && server.level == 2) { // allow as long for the reply as a wait of 0 does (§8.4)
       replyDeadline = Math.max(replyDeadline, wait.waitStart + TIMEOUT);
@@ -64,6 +69,7 @@ final class Attempt extends Call {
     return wait.options.name;
   }
 
+  /** A try-lock that retries expects its reply at once, so silence justifies another connection. */
   @Override
   boolean isUrgent() {
     return wait.retriesIndeterminate && wait.waitNanos == 0;
@@ -76,8 +82,8 @@ final class Attempt extends Call {
   }
 
   /**
-   * Whether grantedAfter is old enough to need a probe (§2.11). The interval is 1 ms per waiting call, but at least a
-   * tenth and at most a third of the lease.
+   * Whether grantedAfter is old enough to need a probe, a request whose reply shows that no grant has preceded it
+   * (§2.11). The interval is 1 ms per waiting call, but at least a tenth and at most a third of the lease.
    */
   boolean needsProbe(long now, int waitingCalls) {
     long lease = leaseSeconds * SECOND;

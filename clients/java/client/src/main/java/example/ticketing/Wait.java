@@ -18,6 +18,7 @@ final class Wait {
   final Options options;
   /** Whether this wait is for hold, lead or FencedLock, and not for acquire. */
   final boolean forJob;
+  /** Whether an attempt with an unknown outcome is followed by another, until sendDeadline (§8.4). */
   final boolean retriesIndeterminate;
   final long waitNanos;
   final long waitStart = Clock.now();
