@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import dataclasses
 import os
 import pickle
 import threading
@@ -164,7 +165,24 @@ class AsyncioTest(unittest.IsolatedAsyncioTestCase):
         self.assertRegex(logs.output[0], "the lock 'gathered' is lost, and its work must stop")
 
 
+@dataclasses.dataclass(frozen=True)
+class FrozenError(Exception):
+    """Neither contextlib.contextmanager nor unittest can pass this on, because they assign __traceback__."""
+
+
 class OutageTest(unittest.TestCase):
+    def test_lead_passes_on_an_immutable_exception(self) -> None:
+        def work(_: Any) -> Any:
+            raise FrozenError
+
+        async def lead_in_a_task() -> None:
+            async with AsyncClient(server.address) as client:
+                await client.lead("frozen", work)
+
+        with ThreadPoolExecutor() as threads, Client(server.address) as client:
+            calls = [threads.submit(client.lead, "frozen", work), threads.submit(asyncio.run, lead_in_a_task())]
+            self.assertEqual([type(call.exception(60)) for call in calls], [FrozenError, FrozenError])
+
     def test_a_candidate_warns_once_per_outage(self) -> None:
         absent = Server()
         absent.stop()

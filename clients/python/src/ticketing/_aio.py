@@ -202,7 +202,9 @@ class AsyncClient(BaseClient[AsyncRunner]):
         """
         terms, keys = lead_terms(lease, name), check_keys([key])
         check_work(work)
-        with self._runner.core.outage.candidacy(key):
+        outage = self._runner.core.outage
+        outage.watch(key)
+        try:
             while True:
                 lock, done = AsyncLock(self, keys, terms), False
                 try:
@@ -228,6 +230,8 @@ class AsyncClient(BaseClient[AsyncRunner]):
                     return result  # the lease will expire
                 else:
                     return result
+        finally:
+            outage.unwatch(key)
 
     async def _acquire(self, keys: list[bytes], terms: Terms) -> list[AsyncTicket]:
         deadline, max_hold, caller = terms.deadline(clock()), 0, asyncio.current_task()

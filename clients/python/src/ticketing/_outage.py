@@ -5,9 +5,7 @@ lead() retries forever, so without the warning it would look like a healthy stan
 
 from __future__ import annotations
 
-import contextlib
 import logging
-from collections.abc import Iterator
 
 from ._inputs import SECOND
 
@@ -22,14 +20,12 @@ class Outage:
         self._started_at: int | None = None  # when the first connection failed
         self._warned = False
 
-    @contextlib.contextmanager
-    def candidacy(self, key: str) -> Iterator[None]:
-        """Report outages while the block runs. Thread-safe."""
+    def watch(self, key: str) -> None:
+        """Report outages until unwatch(key) is called. Both are thread-safe."""
         self._candidacies.append(key)
-        try:
-            yield
-        finally:
-            self._candidacies.remove(key)
+
+    def unwatch(self, key: str) -> None:
+        self._candidacies.remove(key)
 
     def handle_failure(self, reason: Exception | None, now: int) -> None:
         """Note a connection that has failed before its handshake was complete."""

@@ -213,7 +213,9 @@ class Client(BaseClient[Runner]):
         if inspect.iscoroutinefunction(work) or inspect.isasyncgenfunction(work):
             raise InvalidInputError(_ASYNC_WORK)
         check_work(work)
-        with self._runner.core.outage.candidacy(key):
+        outage = self._runner.core.outage
+        outage.watch(key)
+        try:
             while True:
                 ticket, lost = None, False
                 try:
@@ -234,6 +236,8 @@ class Client(BaseClient[Runner]):
                     raise InvalidInputError(_ASYNC_WORK)
                 if not lost:
                     return result
+        finally:
+            outage.unwatch(key)
 
     def _acquire(self, keys: list[bytes], terms: Terms, on_lost: Callable[[Lease], None] | None = None) -> list[Ticket]:
         runner = self._runner
