@@ -74,6 +74,19 @@ func TestClientsInstall(t *testing.T) {
 	}
 }
 
+// An offline build installs the tools first, and packs the client later without the registry or npm's cache.
+func TestTypeScriptPacksOffline(t *testing.T) {
+	needTools(t, "npm")
+	cmd := exec.Command("sh", "-ec", `git -C ../clients/typescript ls-files | tar -C ../clients/typescript -cT - | tar -xC "$0"
+		cd "$0"
+		npm ci --include=dev --ignore-scripts --no-audit
+		npm_config_offline=true npm_config_cache="$0/empty-cache" npm pack
+		tar -tzf ticketing-client-*.tgz`, t.TempDir())
+	if out := output(t, cmd); !strings.Contains(out, "package/dist/index.js") {
+		t.Errorf("want the compiled client:\n%s", out)
+	}
+}
+
 // The archive takes the place of make in the steps of go.md. A test of package client runs those as they are.
 func TestGoClientInstalls(t *testing.T) {
 	page, project := source(t, "", "docs/guide/go.md"), t.TempDir()
