@@ -59,13 +59,23 @@ func (s *planner) hasReadyWitness(m *replica.Member) bool {
 	return witnesses != nil
 }
 
+// mayHaveWitness reports whether another wanted node can observe m, or could if it were up. None can if m is the
+// only member that stays and the others run on hosts that are no longer listed.
+func (s *planner) mayHaveWitness(m *replica.Member) bool {
+	return slices.ContainsFunc(s.Wanted.Nodes, func(n Node) bool {
+		_, canTell := s.healthSeenBy(n.Name, m)
+		stays := s.member(n.Name) != nil && !s.isLeaving(n.Name)
+		return canTell || stays && n.Name != m.Name
+	})
+}
+
 // hasJoined reports whether an added voter works well enough to replace another voter.
 func (s *planner) hasJoined(m *replica.Member) bool {
 	state := s.state(m.Name)
 	isDown := state.Unreachable != "" || !state.Running
 	wasTried := state.Started || state.Restarted || state.Failed != ""
 	switch {
-	case len(s.Wanted.Nodes) == 1: // there is no witness
+	case !s.mayHaveWitness(m):
 		return true
 	case isDown && wasTried: // this run has seen it fail
 		return false

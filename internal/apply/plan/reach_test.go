@@ -28,6 +28,13 @@ func TestAMemberThatNobodyReaches(t *testing.T) {
 	const held = "n3: not removed yet: it still works, and "
 	silentFor := func(seconds float64) *replica.Health { return &replica.Health{SilentSeconds: seconds} }
 	replace := func(w *world) { w.remove("n3"); w.votes("n4") }
+	// n3 was added once, and the other two move to new hosts under their names.
+	moveOthers := func(w *world) {
+		w.Wanted.Nodes[2].InitialMembers = nil
+		w.remove("n1 n2")
+		w.add("n1", "new:1")
+		w.add("n2", "new:2")
+	}
 	for _, c := range []struct {
 		name    string
 		change  func(*world)
@@ -58,6 +65,14 @@ func TestAMemberThatNobodyReaches(t *testing.T) {
 			w.hear("n1", "n3", nil)
 		}, "", "n3", "n2: not removed yet: it still works, and n3 has not joined yet"},
 		{"the cluster shrinks to one added node", func(w *world) { w.votes("n4"); w.remove("n1 n2 n3") }, "remove n1, remove n2, remove n3", "", ""},
+		{"all that could reach it are being replaced", moveOthers, "remove n1, add n1, start n1, remove n2, add n2, start n2", "", ""},
+		{"one of them still runs on a listed host", func(w *world) {
+			old := w.node("n2")
+			moveOthers(w)
+			w.Wanted.Nodes[2].Peer, w.Actual.Nodes["n2"] = "n2:1", old
+			w.hear("n2", "n3", nil)
+		}, "", "n3", "n1: not removed yet: it still works, and n3 has not joined yet"},
+		{"the others stay, and ssh does not reach them", func(w *world) { replace(w); w.cutOff("n1 n2") }, "", "", held + "n4 has not joined yet"},
 
 		{"an initial member", func(w *world) { w.hear("n1 n2", "n3", nil) }, "", "n3", ""},
 		{"holds no restart back", func(w *world) { w.hear("n1 n2", "n3", nil); w.outdate("n1 n2 n3") }, "restart n2, restart n3, restart n1", "n3", ""},
