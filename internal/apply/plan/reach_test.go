@@ -66,6 +66,13 @@ func TestAMemberThatNobodyReaches(t *testing.T) {
 		}, "", "n3", "n2: not removed yet: it still works, and n3 has not joined yet"},
 		{"the cluster shrinks to one added node", func(w *world) { w.votes("n4"); w.remove("n1 n2 n3") }, "remove n1, remove n2, remove n3", "", ""},
 		{"all that could reach it are being replaced", moveOthers, "remove n1, add n1, start n1, remove n2, add n2, start n2", "", ""},
+		{"by nodes that need their slots", func(w *world) {
+			w.Wanted.Nodes[2].InitialMembers = nil
+			w.remove("n1 n2")
+			w.add("n4", "n4:1")
+			w.add("n5", "n5:1")
+			w.takeSlots()
+		}, "remove n1, add n4, start n4, remove n2, add n5, start n5", "", ""},
 		{"one of them still runs on a listed host", func(w *world) {
 			old := w.node("n2")
 			moveOthers(w)
