@@ -11,8 +11,9 @@ import (
 var full = os.Getenv("E2E_FULL") != ""
 
 // sleepers is how many parallel tests run at once. They mostly wait for
-// seconds to pass; whatever needs the processor is not parallel.
-const sleepers = 64
+// seconds to pass; whatever needs the processor is not parallel. Each also starts a
+// server and its clients, so too many at once miss their deadlines on two cores.
+const sleepers = 24
 
 func TestMain(m *testing.M) {
 	if os.Getenv(mortalAddr) != "" {
