@@ -171,7 +171,6 @@ func New(cfg Config) (*Server, error) {
 	mux.HandleFunc("GET /readyz", s.handleReady)
 	mux.HandleFunc("GET /status", s.onLeaderIfRequested(s.handleStatus))
 	mux.HandleFunc("GET /{$}", handlePage)
-	mux.HandleFunc("GET /page/{module}", handleModule)
 	mux.HandleFunc("POST /resume", s.onLeader(s.handleResume))
 	mux.HandleFunc("GET /history", s.onLeaderIfRequested(s.handleSamples))
 	mux.HandleFunc("GET /history/events", s.handleEvents)

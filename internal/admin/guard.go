@@ -41,10 +41,6 @@ func isCrossSite(r *http.Request) bool {
 		if profile {
 			return strings.HasPrefix(r.UserAgent(), "Mozilla/")
 		}
-		// A browser sends Origin even for the page's own modules, and a proxy may have changed Host. They contain no data.
-		if moduleAt(r.URL.Path) != nil {
-			return false
-		}
 		accept := r.Header.Get("Accept")
 		from, err := url.Parse(cmp.Or(r.Header.Get("Origin"), r.Referer()))
 		foreign := err != nil || from.String() != "" && from.Host != r.Host
@@ -97,15 +93,13 @@ func refuseHost(w http.ResponseWriter, r *http.Request) {
 		http.StatusMisdirectedRequest)
 }
 
-// isPublic reports whether a path needs no token: health probes have none, and the dashboard's files contain no data.
-func isPublic(path string) bool {
-	return slices.Contains([]string{"/healthz", "/readyz", "/"}, path) || moduleAt(path) != nil
-}
+// publicPaths need no token: health probes have none, and the dashboard's page contains no data.
+var publicPaths = []string{"/healthz", "/readyz", "/"}
 
 // refuseAnonymous returns why ADMIN_REQUIRE_TOKEN forbids a request, or "" if the request is allowed.
 func (s *Server) refuseAnonymous(r *http.Request) (why string) {
 	switch {
-	case !s.tokenForReads || isFromNode(r) || isPublic(r.URL.Path):
+	case !s.tokenForReads || isFromNode(r) || slices.Contains(publicPaths, r.URL.Path):
 	case hasBearerToken(r, s.readToken): // the read-only token; Server.guard has already refused changes with it
 	case strings.HasPrefix(r.Header.Get("Authorization"), "Bearer "):
 		_, why = s.refuseChange(r)

@@ -64,9 +64,6 @@ func TestCrossSiteRequests(t *testing.T) {
 		{"/", "Sec-Fetch-Site=cross-site Sec-Fetch-Dest=iframe", 403},
 		{"/", "Sec-Fetch-Site=cross-site Sec-Fetch-Dest=document", 200},
 		{"/", "Referer=http://wiki.example/ Accept=text/html", 200},
-		{"/page/dashboard.js", "Origin=http://proxy.example", 200},
-		{"/page/dashboard.js", "Sec-Fetch-Site=cross-site Sec-Fetch-Dest=script", 403},
-		{"/page/../keys", "Origin=http://proxy.example", 403},
 	} {
 		r, w := httptest.NewRequest("GET", c.path, nil), httptest.NewRecorder()
 		for header := range strings.FieldsSeq(c.headers) {

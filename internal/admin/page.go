@@ -5,7 +5,9 @@ import (
 	"embed"
 	"encoding/base64"
 	"net/http"
+	"regexp"
 	"strings"
+	"sync"
 )
 
 //go:embed page/dashboard.html
@@ -14,20 +16,20 @@ var pageHTML string
 //go:embed page/dashboard.css
 var pageCSS string
 
-// modules are the dashboard's ES modules, which the browser loads as they are. page/dashboard.js is the entry.
-//
 //go:embed page/*.js
 var modules embed.FS
 
-var (
-	// page is the dashboard's document. It loads nothing from other servers, so it works without internet access.
-	page = []byte(strings.Replace(pageHTML, "/*css*/", pageCSS, 1))
+// pageJS returns the dashboard's script. It is built at first use, so that other commands do not start later.
+var pageJS = sync.OnceValue(func() string {
+	return "'use strict';\n{\n" + joinModules("dashboard.js", map[string]bool{}) + "}\n"
+})
 
-	// pagePolicy is the Content-Security-Policy. It allows only the page's own scripts and style, and requests
-	// to this server, so that markup in a key cannot run.
-	pagePolicy = strings.Join([]string{
+// pagePolicy returns the Content-Security-Policy. It allows only the page's own script and style, and requests
+// to this server, so that markup in a key cannot run.
+func pagePolicy() string {
+	return strings.Join([]string{
 		"default-src 'none'",
-		"script-src 'self'", // with nosniff, no response but a module can run
+		"script-src '" + sourceHash(pageJS()) + "'",
 		"style-src '" + sourceHash(pageCSS) + "'",
 		"connect-src 'self'",
 		"img-src data:",
@@ -35,33 +37,43 @@ var (
 		"form-action 'none'",
 		"frame-ancestors 'none'",
 	}, "; ")
+}
+
+var (
+	importStatement = regexp.MustCompile(`(?m)^import \{(?:\s*\w+,)*\s*\w*\s*\} from "\./(\w+\.js)";\n`)
+	exportKeyword   = regexp.MustCompile(`(?m)^export `)
 )
 
-// sourceHash names an inline style in a Content-Security-Policy.
+// joinModules returns an ES module as a plain script, after those that it imports and that are not yet joined.
+// They share one scope, so top-level names must be unique, and an import cannot rename.
+func joinModules(name string, joined map[string]bool) string {
+	if joined[name] {
+		return ""
+	}
+	joined[name] = true
+	source, err := modules.ReadFile("page/" + name)
+	if err != nil {
+		panic(err) // a misspelt import, which any test of the page finds
+	}
+	var script strings.Builder
+	for _, match := range importStatement.FindAllSubmatch(source, -1) {
+		script.WriteString(joinModules(string(match[1]), joined))
+	}
+	script.Write(exportKeyword.ReplaceAll(importStatement.ReplaceAll(source, nil), nil))
+	return script.String()
+}
+
+// sourceHash names an inline script or style in a Content-Security-Policy.
 func sourceHash(text string) string {
 	sum := sha256.Sum256([]byte(text))
 	return "sha256-" + base64.StdEncoding.EncodeToString(sum[:])
 }
 
+// handlePage serves the dashboard as one document, so that it works without internet access, behind a proxy that
+// passes only listed paths, and behind a balancer whose nodes run different releases.
 func handlePage(w http.ResponseWriter, _ *http.Request) {
 	h := w.Header()
 	h.Set("Content-Type", "text/html; charset=utf-8")
-	h.Set("Content-Security-Policy", pagePolicy)
-	w.Write(page)
-}
-
-// moduleAt returns the module at a request's path, or nil.
-func moduleAt(path string) []byte {
-	source, _ := modules.ReadFile(strings.TrimPrefix(path, "/")) // fails only if there is no such file
-	return source
-}
-
-func handleModule(w http.ResponseWriter, r *http.Request) {
-	source := moduleAt(r.URL.Path)
-	if source == nil {
-		http.NotFound(w, r)
-		return
-	}
-	w.Header().Set("Content-Type", "text/javascript; charset=utf-8")
-	w.Write(source)
+	h.Set("Content-Security-Policy", pagePolicy())
+	strings.NewReplacer("/*css*/", pageCSS, "/*js*/", pageJS()).WriteString(w, pageHTML)
 }

@@ -22,10 +22,6 @@ import (
 
 func TestPageLoadsNothingFromElsewhere(t *testing.T) {
 	_, body, header := request(t, newServer(t, newFake()), "GET", "/")
-	files, _ := modules.ReadDir("page")
-	for _, file := range files {
-		body += string(moduleAt("/page/" + file.Name()))
-	}
 	if m := regexp.MustCompile(`(?i)(https?:)?//[a-z0-9.-]+\.[a-z]{2,}`).FindAllString(body, -1); len(m) > 0 {
 		for _, address := range m {
 			if address != "http://www.w3.org" { // the name of a namespace
@@ -33,11 +29,11 @@ func TestPageLoadsNothingFromElsewhere(t *testing.T) {
 			}
 		}
 	}
-	if strings.Contains(body, "/*css*/") {
+	if strings.Contains(body, "/*css*/") || strings.Contains(body, "/*js*/") {
 		t.Error("a part of the page is missing")
 	}
 	policy := header.Get("Content-Security-Policy")
-	for _, part := range []string{"default-src 'none'", "script-src 'self';", sourceHash(pageCSS), "frame-ancestors 'none'"} {
+	for _, part := range []string{"default-src 'none'", sourceHash(pageJS()), sourceHash(pageCSS), "frame-ancestors 'none'"} {
 		if !strings.Contains(policy, part) {
 			t.Errorf("policy %q lacks %q", policy, part)
 		}
@@ -182,6 +178,7 @@ var claims = regexp.MustCompile(`No key is held|No contention|no client waits|is
 func TestPageClaimsNothingBeforeItHasLoaded(t *testing.T) {
 	_, body, _ := request(t, newServer(t, newFake()), "GET", "/")
 	_, shown, _ := strings.Cut(body, "<body>")
+	shown, _, _ = strings.Cut(shown, "<script>")
 	for _, empty := range regexp.MustCompile(`class="empty"[^>]*>([^<]*)`).FindAllStringSubmatch(shown, -1) {
 		if empty[1] != "Not loaded yet." {
 			t.Errorf("the page says %q", empty[1])
@@ -205,13 +202,13 @@ func TestPageAfterFailedRequestsInABrowser(t *testing.T) {
 		"no answer": func(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) },
 	} {
 		front := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-			if isPublic(r.RequestURI) || r.RequestURI == "/status" {
+			if r.RequestURI == "/" || r.RequestURI == "/status" {
 				node.ServeHTTP(w, r)
 			} else {
 				fail(w, r)
 			}
 		}))
-		shown := browse(t, path, front.URL+"/#deploy", "--dump-dom")
+		shown, _, _ := strings.Cut(browse(t, path, front.URL+"/#deploy", "--dump-dom"), "<script>")
 		front.Close()
 		if claim := claims.FindString(shown); claim != "" {
 			t.Errorf("%s: the page claims %q", want, claim)
