@@ -9,6 +9,14 @@ func TestChangeTheCAs(t *testing.T) {
 
 	steps := blocks(t, "change-ca.md", "With `cluster prepare`")
 	create, trustBoth, issue, removeOld := steps[0], steps[1], steps[2], steps[3]
+	const checksums = "find prod -type f -exec sha256sum {} + | sort"
+	before := s.run(checksums)
+	for _, step := range steps[1:] {
+		s.fails("set +e; "+step, "No such file") // a terminal's shell goes on after an error
+		if s.run(checksums) != before {
+			t.Fatalf("without step 1, this changes prod:\n%s", step)
+		}
+	}
 	s.run(create)
 	s.run(trustBoth, allServe)
 	s.run(`systemd-run --unit=job --remain-after-exit --same-dir ticketing lock job --lease=90s --secret-file=prod/secrets` + client +
