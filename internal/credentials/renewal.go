@@ -30,14 +30,25 @@ func (s *ServerTLS) Renewal(served Chain, now time.Time) (*tls.Certificate, erro
 		return nil, err
 	}
 	// A certificate that some clients would refuse may have been put in place early.
-	switch {
-	case now.After(served.Expires()):
-	case !next.hasIssuersOf(served):
-		return nil, errors.New("the new certificate has another issuer or chain, so it waits for a reload, or until the old one has expired")
-	case !hasNamesOf(next[0], served[0]):
-		return nil, errors.New("the new certificate has fewer names, so it waits for a reload, or until the old one has expired")
+	if change := next.riskyChange(served, now); change != "" && !now.After(served.Expires()) {
+		return nil, fmt.Errorf("the new certificate has %s, so it waits for a reload, or until the old one has expired", change)
 	}
 	return pair, nil
+}
+
+// riskyChange returns why a client that accepts old might refuse c, or "".
+func (c Chain) riskyChange(old Chain, now time.Time) string {
+	switch {
+	case !c.hasIssuersOf(old):
+		return "another issuer or chain, or no authority key ID"
+	case !hasNamesOf(c[0], old[0]):
+		return "fewer names"
+	case !hasAlgorithmsOf(c[0], old[0]):
+		return "another type of key or signature"
+	case !c.suitsAServer(now):
+		return "a usage or constraint that clients may refuse"
+	}
+	return ""
 }
 
 // renewal reads certificate and key again, and returns them if they are valid now.
@@ -52,7 +63,7 @@ func (c *ClientTLS) renewal(now time.Time) (*tls.Certificate, error) {
 	return pair, nil
 }
 
-// loadRenewal is loadPair, but refuses a chain that breaks off, whose last block crypto/tls would skip.
+// loadRenewal is loadPair, but refuses a damaged chain: crypto/tls skips a block that breaks off, and parses only the first.
 func loadRenewal(cert, key pemFile) (*tls.Certificate, error) {
 	data, err := cert.read()
 	if err != nil {
@@ -62,8 +73,8 @@ func loadRenewal(cert, key pemFile) (*tls.Certificate, error) {
 	if err != nil {
 		return nil, err
 	}
-	if bytes.Count(data, []byte("-----BEGIN CERTIFICATE-")) > len(pair.Certificate) {
-		return nil, cert.invalid(errors.New("a certificate in it is incomplete"), "a PEM certificate file")
+	if bytes.Count(data, []byte("-----BEGIN CERTIFICATE-")) > len(parseAll(pair.Certificate)) {
+		return nil, cert.invalid(errors.New("a certificate in it is incomplete or damaged"), "a PEM certificate file")
 	}
 	return &pair, nil
 }
@@ -84,6 +95,9 @@ func (c Chain) hasIssuersOf(old Chain) bool {
 	if len(c) < len(old) || isSelfSigned(c[0]) {
 		return false
 	}
+	if top := len(old) - 1; len(old[top].AuthorityKeyId) == 0 && !c[top].Equal(old[top]) {
+		return false // nothing shows which key has signed it
+	}
 	return slices.EqualFunc(c[:len(old)], old, func(a, b *x509.Certificate) bool {
 		return bytes.Equal(a.RawIssuer, b.RawIssuer) && bytes.Equal(a.AuthorityKeyId, b.AuthorityKeyId)
 	})
@@ -93,8 +107,36 @@ func isSelfSigned(cert *x509.Certificate) bool {
 	return cert.CheckSignature(cert.SignatureAlgorithm, cert.RawTBSCertificate, cert.Signature) == nil
 }
 
+func hasAlgorithmsOf(cert, old *x509.Certificate) bool {
+	sameKeySize := len(cert.RawSubjectPublicKeyInfo) == len(old.RawSubjectPublicKeyInfo)
+	return cert.PublicKeyAlgorithm == old.PublicKeyAlgorithm && sameKeySize && cert.SignatureAlgorithm == old.SignatureAlgorithm
+}
+
+// suitsAServer verifies the chain like a client that trusts its last certificate.
+func (c Chain) suitsAServer(now time.Time) bool {
+	options := x509.VerifyOptions{Roots: x509.NewCertPool(), Intermediates: x509.NewCertPool(), CurrentTime: now}
+	options.Roots.AddCert(c[len(c)-1])
+	for _, cert := range c[1:] {
+		options.Intermediates.AddCert(cert)
+	}
+	_, err := c[0].Verify(options)
+	maySign := c[0].KeyUsage == 0 || c[0].KeyUsage&x509.KeyUsageDigitalSignature != 0 // Verify ignores this
+	return err == nil && maySign
+}
+
+// hostInSubject returns the common name if clients in other languages take it for a host name, or else "".
+func hostInSubject(cert *x509.Certificate) string {
+	if len(cert.DNSNames) > 0 {
+		return ""
+	}
+	return cert.Subject.CommonName
+}
+
 func hasNamesOf(cert, old *x509.Certificate) bool {
 	lacksName := func(name string) bool { return cert.VerifyHostname(name) != nil }
+	if host := hostInSubject(old); host != "" && host != hostInSubject(cert) && lacksName(host) {
+		return false
+	}
 	lacksIP := func(ip net.IP) bool { return lacksName(ip.String()) }
 	lacksURI := func(uri *url.URL) bool {
 		return !slices.ContainsFunc(cert.URIs, func(own *url.URL) bool { return own.String() == uri.String() })

@@ -1,6 +1,9 @@
 package credentials
 
 import (
+	"crypto/ecdsa"
+	"crypto/elliptic"
+	"crypto/rand"
 	"crypto/x509"
 	"crypto/x509/pkix"
 	"errors"
@@ -34,6 +37,26 @@ func issue(t *testing.T, by *certs.CA, from, to time.Duration, hosts ...string) 
 	return &certs.CA{Certificate: c}
 }
 
+type files struct{ cert, key []byte }
+
+func encode(chain ...*certs.CA) (f files) {
+	for _, c := range slices.Backward(chain) {
+		cert, key, _ := certs.EncodePEM(&c.Certificate)
+		f = files{append(cert, f.cert...), key}
+	}
+	return f
+}
+
+func (f files) install(t *testing.T) *ServerTLS {
+	t.Helper()
+	dir := t.TempDir()
+	s := &ServerTLS{Cert: setting.Text{Given: true, Value: filepath.Join(dir, "cert")}, Key: setting.Text{Given: true, Value: filepath.Join(dir, "key")}}
+	if err := errors.Join(os.WriteFile(s.Cert.Value, f.cert, 0o600), os.WriteFile(s.Key.Value, f.key, 0o600)); err != nil {
+		t.Fatal(err)
+	}
+	return s
+}
+
 func TestDue(t *testing.T) {
 	for life, window := range map[time.Duration]time.Duration{365 * day: 21 * day, 40 * day: 10 * day, day: 6 * time.Hour} {
 		c := Chain{{NotBefore: today.Add(-life), NotAfter: today}}
@@ -62,16 +85,9 @@ func TestRenewal(t *testing.T) {
 	root := issue(t, &certs.CA{}, -900*day, 900*day)
 	ca, other := issue(t, root, -900*day, 900*day), issue(t, root, -900*day, 900*day)
 	served := Chain{issue(t, ca, -80*day, day, "a", "*.b").Leaf, ca.Leaf}
-	type files struct{ cert, key []byte }
-	encode := func(chain ...*certs.CA) (f files) {
-		for _, c := range slices.Backward(chain) {
-			cert, key, _ := certs.EncodePEM(&c.Certificate)
-			f = files{append(cert, f.cert...), key}
-		}
-		return f
-	}
 	leaf := issue(t, ca, 0, 90*day, "A", "*.b", "c")
 	good := encode(leaf, ca)
+	damaged := []byte("-----BEGIN CERTIFICATE-----\nMIIB\n-----END CERTIFICATE-----\n")
 	for name, c := range map[string]struct {
 		files
 		problem               string
@@ -83,15 +99,12 @@ func TestRenewal(t *testing.T) {
 		"another key":          {files{good.cert, encode(ca).key}, "does not match", false, false},
 		"empty":                {files{nil, good.key}, "TLS_CERT_FILE", false, false},
 		"half a chain":         {files{good.cert[:len(good.cert)-100], good.key}, "incomplete", false, false},
+		"a damaged block":      {files{slices.Concat(good.cert, damaged), good.key}, "incomplete", false, false},
 		"without intermediate": {encode(leaf), "another issuer", false, true},
 		"another issuer":       {encode(issue(t, other, 0, 90*day, "a", "*.b"), other), "another issuer", false, true},
 		"fewer names":          {encode(issue(t, ca, 0, 90*day, "a", "x.b"), ca), "fewer names", false, true},
 	} {
-		dir := t.TempDir()
-		s := ServerTLS{Cert: setting.Text{Value: filepath.Join(dir, "cert")}, Key: setting.Text{Value: filepath.Join(dir, "key")}}
-		if err := errors.Join(os.WriteFile(s.Cert.Value, c.cert, 0o600), os.WriteFile(s.Key.Value, c.key, 0o600)); err != nil {
-			t.Fatal(err)
-		}
+		s := c.install(t)
 		pair, err := s.Renewal(served, today.Add(day))
 		if (pair != nil) != c.whileDue || (err == nil) != (c.problem == "") || err != nil && !strings.Contains(err.Error(), c.problem) {
 			t.Errorf("%s, while due: taken %v, %v", name, pair != nil, err)
@@ -100,6 +113,49 @@ func TestRenewal(t *testing.T) {
 			t.Errorf("%s, once expired: taken %v, %v", name, pair != nil, err)
 		}
 	}
+}
+
+func TestASuccessorThatClientsMayRefuseWaits(t *testing.T) {
+	type template = x509.Certificate
+	ca := issue(t, &certs.CA{}, -900*day, 900*day)
+	sign := func(c template, curve elliptic.Curve, left time.Duration) (leaf certs.CA) {
+		c.NotBefore, c.NotAfter = today.Add(-80*day), today.Add(left)
+		key, _ := ecdsa.GenerateKey(curve, rand.Reader)
+		der, err := x509.CreateCertificate(rand.Reader, &c, ca.Leaf, key.Public(), ca.PrivateKey)
+		if err != nil {
+			t.Fatal(err)
+		}
+		leaf.Certificate.Certificate, leaf.PrivateKey = [][]byte{der}, key
+		return leaf
+	}
+	usual, name := elliptic.P256(), pkix.Name{CommonName: "a"}
+	check := func(what string, c template, curve elliptic.Curve, want bool) {
+		old, next := sign(template{Subject: name}, usual, day), sign(c, curve, 90*day)
+		pair, err := encode(&next).install(t).Renewal(ChainOf(&old.Certificate), today)
+		if (pair != nil) != want || (err == nil) != want {
+			t.Errorf("%s: taken %v, %v", what, pair != nil, err)
+		}
+	}
+	for what, c := range map[string]template{
+		"the same":                      {Subject: name},
+		"for servers only":              {Subject: name, KeyUsage: x509.KeyUsageDigitalSignature, ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth}},
+		"the common name as a DNS name": {DNSNames: []string{"a"}},
+	} {
+		check(what, c, usual, true)
+	}
+	for what, c := range map[string]template{
+		"for clients only":     {Subject: name, ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth}},
+		"not for signatures":   {Subject: name, KeyUsage: x509.KeyUsageContentCommitment},
+		"a critical extension": {Subject: name, ExtraExtensions: []pkix.Extension{{Id: []int{1, 2, 3}, Critical: true}}},
+		"another signature":    {Subject: name, SignatureAlgorithm: x509.ECDSAWithSHA512},
+		"another common name":  {Subject: pkix.Name{CommonName: "b"}},
+		"a hidden common name": {Subject: name, DNSNames: []string{"b"}},
+	} {
+		check(what, c, usual, false)
+	}
+	check("another curve", template{Subject: name}, elliptic.P224(), false)
+	ca.Leaf.SubjectKeyId = nil
+	check("an issuer without a key ID", template{Subject: name}, usual, false)
 }
 
 // Clients trust a self-signed certificate itself, so they would refuse its successor.
