@@ -47,8 +47,17 @@ func latestIssuer(cert *x509.Certificate, candidates []*x509.Certificate) (lates
 	return latest
 }
 
-// ChainOf returns the chain that a handshake with pair presents.
-func ChainOf(pair *tls.Certificate) Chain { return NewChain(parseAll(pair.Certificate), nil) }
+// ChainOf returns the chain that a handshake with pair presents. Above the direct issuer, it leaves out a CA that had
+// expired before the certificate began, such as an old cross-signed root: no client can ever have relied on that.
+func ChainOf(pair *tls.Certificate) Chain {
+	chain := NewChain(parseAll(pair.Certificate), nil)
+	for i := 2; i < len(chain); i++ {
+		if chain[i].NotAfter.Before(chain[0].NotBefore) {
+			return chain[:i]
+		}
+	}
+	return chain
+}
 
 // ReadCertificates returns the certificates in a PEM file, or none if it cannot be read.
 func ReadCertificates(path string) []*x509.Certificate {
@@ -109,6 +118,7 @@ func (c Chain) Warning(role Role, now time.Time) string {
 	cure := "renew it, as with `ticketing cluster prepare --renew` and `cluster apply`; see docs/operating/secure.md"
 	if first != c[0] {
 		subject, cure = "a CA of "+subject, "renew the chain, or replace that CA; see docs/operating/change-ca.md"
+		role.loss += " if they rely on that CA"
 	}
 	at := first.NotAfter.UTC().Format(time.RFC3339)
 	if now.After(first.NotAfter) {

@@ -29,8 +29,9 @@ func (s *ServerTLS) Renewal(served Chain, now time.Time) (*tls.Certificate, erro
 	if err := next.checkValid(now); err != nil {
 		return nil, err
 	}
-	// A certificate that some clients would refuse may have been put in place early.
-	if change := next.riskyChange(served, now); change != "" && !now.After(served.Expires()) {
+	// A certificate that some clients would refuse may have been put in place early. An expired CA does not show
+	// that there is nothing to lose, because clients may trust another copy of it.
+	if change := next.riskyChange(served, now); change != "" && !now.After(served[0].NotAfter) {
 		return nil, fmt.Errorf("the new certificate has %s, so it waits for a reload, or until the old one has expired", change)
 	}
 	return pair, nil

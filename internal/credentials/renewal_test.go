@@ -193,3 +193,35 @@ func TestTheLaterCopyOfACACounts(t *testing.T) {
 		}
 	}
 }
+
+// Clients that trust the root itself ignore its cross-signed copy, so they are still served after that has expired.
+func TestAnExpiredCrossSignedRoot(t *testing.T) {
+	for expired, counts := range map[time.Duration]bool{-81 * day: false, -79 * day: true} {
+		root := issue(t, issue(t, &certs.CA{}, -900*day, expired), -900*day, expired)
+		ca := issue(t, root, -900*day, 900*day)
+		cfg, err := encode(issue(t, ca, -80*day, 50*day, "a"), ca, root).install(t).Load()
+		if err != nil {
+			t.Fatal(err)
+		}
+		served := ChainOf(&cfg.Certificates[0])
+		if warning := served.Warning(ServerRole, today); served.IsDue(today) != counts || strings.Contains(warning, "if they rely on") != counts {
+			t.Errorf("expired at %v: %q", expired, warning)
+		}
+		staged := issue(t, issue(t, &certs.CA{}, 0, 900*day), 0, 90*day, "a")
+		if pair, _ := encode(staged).install(t).Renewal(served, today); pair != nil {
+			t.Errorf("expired at %v: a certificate of another CA was taken", expired)
+		}
+		if pair, err := encode(issue(t, ca, 0, 90*day, "a"), ca, root).install(t).Renewal(served, today.Add(50*day+1)); pair == nil {
+			t.Errorf("expired at %v: the renewal was not taken: %v", expired, err)
+		}
+	}
+}
+
+func TestTheDirectIssuerAlwaysCounts(t *testing.T) {
+	ca := issue(t, &certs.CA{}, -900*day, -day)
+	pair := issue(t, ca, 0, 90*day, "a").Certificate
+	pair.Certificate = append(pair.Certificate, ca.Leaf.Raw)
+	if got := ChainOf(&pair).Expires(); !got.Equal(ca.Leaf.NotAfter) {
+		t.Errorf("expires at %v, want %v", got, ca.Leaf.NotAfter)
+	}
+}

@@ -74,8 +74,8 @@ func (n *node) watchCertificates(ctx context.Context) {
 			}
 		}
 		delay := certificateCheckInterval
-		if left := chainOf(n.certificates.served.Load()).Expires().Sub(now); left > 0 {
-			delay = min(delay, left) // a successor may be waiting for the expiry
+		if chain := chainOf(n.certificates.served.Load()); len(chain) > 0 && chain[0].NotAfter.After(now) {
+			delay = min(delay, chain[0].NotAfter.Sub(now)) // a successor may be waiting for the expiry
 		}
 		select {
 		case <-ctx.Done():
