@@ -3,6 +3,8 @@ package client
 import (
 	"bytes"
 	"crypto/tls"
+	"errors"
+	"net"
 	"slices"
 	"sync"
 )
@@ -59,9 +61,16 @@ func (c *certificates) handleResult(presented *tls.Certificate, err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	switch kept := new(*presented); { // a copy, because the program may reuse its variable
-	case isCertificateAlert(err):
+	case isAlert(err):
 		c.refused = kept
 	case err == nil && !sameCertificate(kept, c.accepted[0]):
 		c.accepted = [2]*tls.Certificate{kept, c.accepted[0]}
 	}
+}
+
+// isAlert reports whether the server has sent a TLS alert. Not every refusal names the certificate: TLS 1.2 answers
+// a missing one with handshake_failure, and a damaged chain gets decode_error.
+func isAlert(err error) bool {
+	op, ok := errors.AsType[*net.OpError](err)
+	return ok && op.Op == "remote error"
 }

@@ -58,6 +58,10 @@ func (m *mutualTLS) checkFallback(current string) {
 	m.staysWith(current, func() { m.install(m.issue("not yet valid", time.Hour)) })
 	m.staysWith(current, func() { m.install(m.issue("expired", -3*time.Hour)) })
 	m.reconnectsAs(current, func() { m.renew("refused") })
+	m.reconnectsAs(current, func() { // the server's alert, decode_error, does not blame the certificate
+		cert, key := m.issue("damaged chain", -time.Hour)
+		m.install(cert+"-----BEGIN CERTIFICATE-----\nMIIB\n-----END CERTIFICATE-----\n", key)
+	})
 	m.reconnectsAs(current, func() { m.renew("early") })
 	m.reconnectsAs("early", func() {})
 
