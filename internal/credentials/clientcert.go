@@ -12,7 +12,7 @@ const readWait = 250 * time.Millisecond
 
 // renewingPair is a client's certificate and key, which each handshake reads again.
 type renewingPair struct {
-	load func(now time.Time) (*tls.Certificate, error)
+	load func(last *tls.Certificate, now time.Time) (*tls.Certificate, error)
 	warn func(error)
 
 	mu      sync.Mutex
@@ -53,14 +53,14 @@ func (p *renewingPair) startRead() (done <-chan struct{}) {
 	defer p.mu.Unlock()
 	if p.reading == nil {
 		p.reading = make(chan struct{})
-		go p.read()
+		go p.read(p.last)
 	}
 	return p.reading
 }
 
-func (p *renewingPair) read() {
+func (p *renewingPair) read(last *tls.Certificate) {
 	begun := time.Now()
-	pair, err := p.load(begun)
+	pair, err := p.load(last, begun)
 	if err != nil {
 		p.maybeWarn(err)
 	}

@@ -52,10 +52,10 @@ func (c Chain) riskyChange(old Chain, now time.Time) string {
 	return ""
 }
 
-// renewal reads certificate and key again, and returns them if they are valid now.
-func (c *ClientTLS) renewal(now time.Time) (*tls.Certificate, error) {
+// renewal reads certificate and key again, and returns them if they are valid now, or the same as last.
+func (c *ClientTLS) renewal(last *tls.Certificate, now time.Time) (*tls.Certificate, error) {
 	pair, err := loadRenewal(pemFile{clientCert, c.Cert.Value}, pemFile{clientKey, c.Key.Value})
-	if err == nil {
+	if err == nil && !slices.EqualFunc(pair.Certificate, last.Certificate, bytes.Equal) {
 		err = ChainOf(pair).checkValid(now)
 	}
 	if err != nil {
