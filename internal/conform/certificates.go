@@ -64,6 +64,8 @@ func (m *mutualTLS) checkFallback(current string) {
 	})
 	m.reconnectsAs(current, func() { m.renew("early") })
 	m.reconnectsAs("early", func() {})
+	m.reconnectsAs(current, func() {}) // like a failover to a node that does not trust the new CA yet
+	m.reconnectsAs("early", func() {})
 
 	// A second address that fails every handshake must not take all the turns of the accepted certificate.
 	m.open(r.server(testCA{serverCert: m.ca.otherHostCert}.wrap).addr)

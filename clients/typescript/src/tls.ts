@@ -27,12 +27,14 @@ export class Tls {
   #identity: Identity | undefined;
   /** The first options, until a server has accepted others. */
   #accepted: ConnectionOptions | undefined;
-  /** The addresses that get #accepted next. */
+  /** What was accepted before #latest was read: one node may accept what the next refuses. */
+  #fallback: ConnectionOptions | undefined;
+  /** The addresses that get #fallback next. */
   readonly #refusedLatest = new Set<string>();
 
   constructor(tls: ClientOptions["tls"]) {
     if (typeof tls === "function") this.#source = new Source(NAME, "certificate", tls, (given) => this.store(given));
-    else if (tls) this.#latest = this.#accepted = readTls(typeof tls === "object" ? tls : {});
+    else if (tls) this.#latest = this.#fallback = readTls(typeof tls === "object" ? tls : {});
   }
 
   /** Call the function, and wait briefly for it. Return undefined if there is none. */
@@ -42,7 +44,7 @@ export class Tls {
 
   /** Return the options for a new connection, or undefined for plaintext. Call it after refresh. */
   pick(address: string): ConnectionOptions | undefined {
-    return this.#refusedLatest.has(address) ? this.#accepted : this.#latest;
+    return this.#refusedLatest.has(address) ? this.#fallback : this.#latest;
   }
 
   handleAccepted(options: ConnectionOptions): void {
@@ -72,6 +74,7 @@ export class Tls {
     this.#latest = readTls({ ...(this.#latest ?? given), ...identity });
     this.#identity = identity;
     this.#accepted ??= this.#latest;
+    this.#fallback = this.#accepted;
     this.#refusedLatest.clear();
   }
 }

@@ -17,11 +17,13 @@ final class Tls {
   private final Set<InetSocketAddress> refusedLatest = new HashSet<>();
   private SSLContext latest;
   private SSLContext accepted; // the first context, until a server has accepted another
+  private SSLContext fallback; // what was accepted before latest was read: one node may accept what the next refuses
 
   /** The function reread returns the same context for as long as the certificate is unchanged. It may be null. */
   Tls(SSLContext first, Callable<SSLContext> reread) {
     latest = first;
     accepted = first;
+    fallback = first;
     source = reread == null ? null : new Source<>("certificate", reread, this::store);
   }
 
@@ -32,7 +34,7 @@ final class Tls {
   }
 
   SSLContext pick(InetSocketAddress server) {
-    return refusedLatest.contains(server) ? accepted : latest;
+    return refusedLatest.contains(server) ? fallback : latest;
   }
 
   void handleAccepted(InetSocketAddress server, Consumer<String> warn) {
@@ -54,6 +56,7 @@ final class Tls {
   private void store(SSLContext found) {
     if (found != latest) {
       latest = found;
+      fallback = accepted;
       refusedLatest.clear();
     }
   }
