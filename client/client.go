@@ -35,7 +35,7 @@ type Client struct {
 	suspensionMu   sync.Mutex   // serializes updates of the two fields above
 	wallAhead      atomic.Int64 // how far the wall clock was ahead of the monotonic clock at the last check
 
-	secrets      *secrets // a pointer, so that fmt shows only an address where it cannot call Format
+	secrets      *secrets // a pointer, so that fmt shows only an address where it cannot call String
 	certificates certificates
 
 	wokenCallers atomic.Int64 // callers that have an outcome and have not run yet
