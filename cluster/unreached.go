@@ -1,6 +1,8 @@
 package cluster
 
 import (
+	"cmp"
+	"slices"
 	"time"
 
 	"ticketing.example/cluster/core"
@@ -40,8 +42,11 @@ func (l *links) checkReached(v *view, interval time.Duration) (successor string)
 	if unreached <= maxUnreached || v.Role != core.Leading || l.transferring.Load() {
 		return ""
 	}
+	slices.SortFunc(candidates, func(a, b *hello) int { return cmp.Compare(a.stalledAtMost(), b.stalledAtMost()) })
 	for _, c := range candidates {
-		if l.node.peers.Load().of(c.ID).behind <= maxSuccessorLag {
+		info := l.node.peers.Load().of(c.ID)
+		votes := 1 + max(1, len(info.Connected)) // version 0.1.0 lists no connections, but gets this node's vote
+		if info.behind <= maxSuccessorLag && votes > len(v.Voters)/2 {
 			return c.Node
 		}
 	}

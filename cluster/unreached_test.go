@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"testing"
+	"time"
 
 	"ticketing.example/cluster/core"
 	"ticketing.example/cluster/state"
@@ -41,4 +42,28 @@ func TestWhenAnUnreachedLeaderHandsOver(t *testing.T) {
 		n.updatePeers(func(t *peerTable) { t.edit(2).behind = lag })
 		rounds("beside a member that lags", 1, want)
 	}
+}
+
+func TestSuccessorOfAnUnreachedLeader(t *testing.T) {
+	n := byHand(t)
+	v := &view{Role: core.Leading, Voters: []uint64{n.id, 2, 3, 4, 5}}
+	report := func(name string, id uint64, stalled time.Duration, connected ...uint64) {
+		n.links.link(state.Member{Name: name, ID: id})
+		n.noteAnswer(name, &helloAnswer{hello: hello{Node: name, ID: id, Stalled: &stalled}, Connected: connected})
+	}
+	expect := func(when, want string) {
+		t.Helper()
+		for range 100 { // candidates come in random order
+			if got := n.links.checkReached(v, 2*maxUnreached); got != want {
+				t.Errorf("%s: the successor is %q, want %q", when, got, want)
+				return
+			}
+		}
+	}
+	report("n2", 2, 0, n.id)
+	expect("without a quorum", "")
+	report("n3", 3, time.Second, n.id, 4)
+	expect("with a quorum", "n3")
+	report("n4", 4, 0, n.id, 3)
+	expect("with a steadier disk", "n4")
 }
