@@ -17,6 +17,10 @@ const (
 	// wakeupsPerWrite is how often a synced write may wait for a CPU: after the data, the journal and the flush, and
 	// in Go's scheduler.
 	wakeupsPerWrite = 4
+
+	// slowestExcusedDisk limits the fastest of the recent syncs. Some writes get a CPU at once, so if all take longer,
+	// the disk is to blame too.
+	slowestExcusedDisk = 50 * time.Millisecond
 )
 
 // cpuProbe measures the CPU wait: how long this process has to wait for a CPU when it wakes.
@@ -67,10 +71,7 @@ func (p *cpuProbe) wait(now time.Time) time.Duration {
 	return s.averageAt(now)
 }
 
-// diskShare returns the part of a write's duration that the CPU wait does not explain. p may be nil.
+// diskShare returns the part of a write's duration that the CPU wait does not explain.
 func (p *cpuProbe) diskShare(took time.Duration, now time.Time) time.Duration {
-	if p == nil {
-		return took
-	}
 	return max(0, took-wakeupsPerWrite*p.wait(now))
 }

@@ -38,7 +38,7 @@ func TestCPUWaitFollowsLateWakeups(t *testing.T) {
 	}
 }
 
-func TestCPUWaitIsNoSlowDisk(t *testing.T) {
+func TestCPUWaitExcusesOnlyTheMedian(t *testing.T) {
 	const write = minStall
 	for wait, wantBlamed := range map[time.Duration]bool{0: true, write / 20: true, write / wakeupsPerWrite: false} {
 		n := byHand(t)
@@ -49,23 +49,34 @@ func TestCPUWaitIsNoSlowDisk(t *testing.T) {
 		for range n.meter.recentSyncs {
 			n.meter.recordSync(write)
 		}
+		n.meter.recordSync(slowestExcusedDisk)
 		now := time.Now()
 		n.diskWrites.begin(now.Add(-write))
 		n.diskWrites.quorumTook = heartbeatInterval
 		n.diskWrites.end(now)
 		n.meter.cpu.hold(0) // the writes stay excused when the load is over
 		n.links.maybeTransferForSlowDisk()
-		for trigger, blamed := range map[string]bool{
-			"stall": n.diskWrites.stalledRecently(), "lag": n.diskWrites.lag.Load() > 0, "median": n.links.slowChecks > 0,
-		} {
-			if blamed != wantBlamed {
-				t.Errorf("with a CPU wait of %v, the %s blames the disk: %v", wait, trigger, blamed)
-			}
+		if blamed := n.links.slowChecks > 0; blamed != wantBlamed {
+			t.Errorf("with a CPU wait of %v, the median blames the disk: %v", wait, blamed)
+		}
+		if !n.diskWrites.stalledRecently() || n.diskWrites.lag.Load() == 0 {
+			t.Errorf("a CPU wait of %v hides a stall or a lag", wait)
 		}
 	}
 }
 
-func TestLeaderShortOfCPUKeepsSendingHeartbeats(t *testing.T) {
+func TestCPUWaitExcusesNoDiskWithoutAFastWrite(t *testing.T) {
+	var m meter
+	m.cpu.hold(time.Second)
+	for range m.recentSyncs {
+		m.recordSync(slowestExcusedDisk + 1)
+	}
+	if excused := time.Duration(m.cpuInSync.Load()); excused != 0 {
+		t.Errorf("%v of the median is excused", excused)
+	}
+}
+
+func TestCPUWaitDoesNotExtendTheWriteTimeout(t *testing.T) {
 	n := byHand(t)
 	n.found(t, state.Member{Name: "n2", ID: 2})
 	term := n.core.Term() + 1
@@ -78,6 +89,7 @@ func TestLeaderShortOfCPUKeepsSendingHeartbeats(t *testing.T) {
 		n.passes(t)
 	}
 	clear(n.meter.recentSyncs[:]) // so that the timeout does not depend on this machine's disk
+	n.meter.cpu.hold(time.Minute)
 
 	var sent bool
 	mesh, err := transport.NewMesh(transport.Hooks{Divert: func(m *raftpb.Message) bool {
@@ -92,19 +104,19 @@ func TestLeaderShortOfCPUKeepsSendingHeartbeats(t *testing.T) {
 	n.mesh = mesh
 
 	for _, c := range []struct {
-		write, wait time.Duration
-		want        bool
+		write, usual time.Duration
+		want         bool
 	}{
 		{minStall, 0, false},
 		{minStall, time.Minute, true},
 		{hungWriteTimeout + time.Second, time.Minute, false},
 	} {
 		sent = false
-		n.meter.cpu.hold(c.wait)
+		n.meter.recentSyncs[0] = c.usual
 		n.diskWrites.begin(time.Now().Add(-c.write))
 		n.maybeKeepAlive()
 		if sent != c.want {
-			t.Errorf("a write of %v with a CPU wait of %v: heartbeat sent: %v", c.write, c.wait, sent)
+			t.Errorf("a write of %v after one of %v: heartbeat sent: %v", c.write, c.usual, sent)
 		}
 	}
 }

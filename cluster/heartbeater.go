@@ -32,8 +32,6 @@ import (
 //   - A leader's slow write lags if it takes more than slowWriteFactor times as long as on a quorum of followers,
 //     whether or not it is a stall. The disk's lag is the duration of its current run of lagging writes.
 //
-// Time that a shortage of CPU explains (cpuwait.go) makes no write stall or lag, and no leader's write time out.
-//
 // The two goroutines never use the core or the connections at the same time. The heartbeater touches them
 // only while it holds writeMonitor.mu and a write is in flight, and Node.write needs that mutex to return.
 
@@ -71,7 +69,6 @@ type writeMonitor struct {
 	ended      time.Time     // end of the previous write
 	quorumTook time.Duration // time that a quorum of followers needed for this write; 0 until they finish
 	begun      chan struct{} // wakes the heartbeater when a write begins
-	cpu        *cpuProbe
 
 	// Any goroutine may read these fields.
 	lastStall atomic.Pointer[time.Time]    // nil before the first stall
@@ -91,7 +88,7 @@ func (w *writeMonitor) end(now time.Time) {
 	defer w.mu.Unlock()
 	w.maybeNoteStall(now)
 	switch took := now.Sub(w.began); {
-	case w.quorumTook == 0 || w.cpu.diskShare(took, now) <= slowWriteFactor*w.quorumTook:
+	case w.quorumTook == 0 || took <= slowWriteFactor*w.quorumTook:
 		w.lag.Store(0)
 	case w.lag.Load() > 0 && w.began.Sub(w.ended) < maxLagGap:
 		w.lag.Add(int64(now.Sub(w.ended)))
@@ -101,10 +98,9 @@ func (w *writeMonitor) end(now time.Time) {
 	w.began, w.ended = time.Time{}, now
 }
 
-// maybeNoteStall records the write in flight as a stall once it has taken minStall, unless the CPU wait explains
-// most of it. The caller holds mu.
+// maybeNoteStall records the write in flight as a stall once it has taken minStall. The caller holds mu.
 func (w *writeMonitor) maybeNoteStall(now time.Time) {
-	if took := now.Sub(w.began); took >= minStall && w.cpu.diskShare(took, now) >= took/2 {
+	if now.Sub(w.began) >= minStall {
 		w.stalls.Store(new(w.history().with(stall{w.began, now})))
 		w.lastStall.Store(new(now))
 	}
@@ -182,8 +178,7 @@ func (n *Node) maybeKeepAlive() {
 	n.diskWrites.maybeNoteStall(time.Now())
 	took := time.Since(n.diskWrites.began)
 	// Every role but Follower is a state of the Raft leader; candidates and learners count as Follower.
-	leaderTimedOut := n.core.Role() != core.Follower && n.meter.cpu.diskShare(took, time.Now()) > n.leaderWriteTimeout()
-	if took < heartbeatInterval/2 || took > hungWriteTimeout || leaderTimedOut {
+	if took < heartbeatInterval/2 || took > hungWriteTimeout || n.core.Role() != core.Follower && took > n.leaderWriteTimeout() {
 		return
 	}
 	for _, w := range n.inbox.takeConns() {

@@ -19,7 +19,7 @@ type meter struct {
 	diskShares  syncRing // the same, each without the time that it may have waited for a CPU
 	syncCount   int
 	medianSync  atomic.Int64 // median of recentSyncs in ns; 0 until the ring is full
-	cpuInSync   atomic.Int64 // ns by which medianSync exceeds the median of diskShares
+	cpuInSync   atomic.Int64 // ns of medianSync that the CPU wait excuses
 
 	fsync   sharedHistogram
 	commits sharedHistogram // from the proposal of an entry to its commit
@@ -44,7 +44,11 @@ func (m *meter) recordSync(took time.Duration) {
 	m.syncCount++
 	if m.syncCount >= len(m.recentSyncs) {
 		median := m.recentSyncs.median()
-		m.cpuInSync.Store(int64(median - m.diskShares.median()))
+		var excused time.Duration
+		if slices.Min(m.recentSyncs[:]) <= slowestExcusedDisk {
+			excused = median - m.diskShares.median()
+		}
+		m.cpuInSync.Store(int64(excused))
 		m.medianSync.Store(int64(median))
 	}
 }

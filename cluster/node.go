@@ -95,7 +95,7 @@ func Open(cfg Config) (*Node, error) {
 		return nil, err
 	}
 	n := &Node{cfg: cfg, started: time.Now(), log: cfg.Logger, stopped: make(chan struct{}), notesChanged: make(chan struct{}, 1)}
-	n.diskWrites.begun, n.diskWrites.cpu = make(chan struct{}, 1), &n.meter.cpu
+	n.diskWrites.begun = make(chan struct{}, 1)
 	n.space.Store(&diskSpace{})
 	n.peerCAs = credentials.ReadCertificates(cfg.CAFile)
 	var err error

@@ -20,7 +20,8 @@ import (
 //  4. Another voter's median sync time has been clearly lower for minSlowChecks. Leadership is transferred to
 //     that voter (fasterDisk).
 //
-// No trigger counts the time that the leader has waited for a CPU (cpuwait.go).
+// Trigger 4 does not count the time that the leader has waited for a CPU (cpuwait.go). The others do: that time is
+// only an estimate, and writes as slow as theirs endanger leases, whatever the cause.
 
 const (
 	// A disk is clearly faster if its writes take less than a third of the time, and at least fasterBy less.
