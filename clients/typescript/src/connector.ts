@@ -339,15 +339,17 @@ export class Connector implements SessionSupervisor {
       }
       this.retireCurrent(now);
     } else if (session.isPoll && how.leader && !session.presumedLeader) {
-      this.followPollRedirect(how.leader, now);
+      this.followPollRedirect(session, how.leader, now);
     }
     this.core.takeBackCalls(session, error, now, how.unexecuted ?? false);
   }
 
   /** Follow a poll's redirect: mark the session to `leader` as the presumed leader, and dial one if there is none. */
-  private followPollRedirect(leader: string, now: number): void {
+  private followPollRedirect(poll: Session, leader: string, now: number): void {
     if (!parseAddress(leader)) return;
     const known = [...this.sessions].find((session) => session.address === leader);
-    (known ?? this.dial(leader, now, true)).presumeLeader();
+    const target = known ?? this.dial(leader, now, true);
+    const isBalancer = leader === poll.address && this.route.addresses.length === 1;
+    if (!isBalancer) target.presumeLeader(); // a load balancer may pick the frozen node next (§4.3)
   }
 }

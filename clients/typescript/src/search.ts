@@ -57,8 +57,7 @@ export class LeaderSearch {
 
   /** Whether the address names one node. A sole configured address may be a load balancer. */
   private isOneNode(session: Session): boolean {
-    const { addresses } = this.route;
-    return addresses.length > 1 || (session.presumedLeader && session.address !== addresses[0]);
+    return session.presumedLeader || this.route.addresses.length > 1;
   }
 
   get polls(): Session[] {

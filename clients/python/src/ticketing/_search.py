@@ -53,8 +53,7 @@ class LeaderSearch:
 
     def _is_one_node(self, session: Session) -> bool:
         """Tell whether the address names one node. A sole configured address may be a load balancer."""
-        addresses = self._route.addresses
-        return len(addresses) > 1 or (session.presumed_leader and session.address != addresses[0])
+        return session.presumed_leader or len(self._route.addresses) > 1
 
     @property
     def polls(self) -> list[Session]:

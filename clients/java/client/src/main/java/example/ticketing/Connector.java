@@ -180,8 +180,7 @@ final class Connector {
   private void dialEach(Dial target, InetAddress[] hosts) throws IOException {
     String address = target.address();
     InetSocketAddress hostPort = Settings.parseAddress(address);
-    // The only configured address may reach another node each time, including the lost one (§4.3).
-    boolean mayBeBalancer = settings.addresses().equals(List.of(address));
+    boolean isOnlyAddress = settings.addresses().equals(List.of(address));
     IOException failure = null;
     for (InetAddress host : Resolver.startAfter(hosts, lastFailedIp.get(address))) {
       Connection connection = new Connection(address, new InetSocketAddress(host, hostPort.getPort()));
@@ -189,8 +188,8 @@ final class Connector {
       try {
         int timeoutMillis = engine.get(() -> beginDial(connection));
         if (timeoutMillis > 0) {
-          boolean busy = settings.tls() != null && !mayBeBalancer
-              && engine.get(() -> storm.isBusy(connection.remote, target.redirected()));
+          boolean busy = settings.tls() != null
+              && engine.get(() -> storm.isBusy(connection.remote, target.redirected(), isOnlyAddress && sawBalancer));
           adopted = handshake(connection, busy ? ReconnectStorm.HANDSHAKE_MILLIS : timeoutMillis);
           return;
         }
