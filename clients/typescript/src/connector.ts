@@ -339,17 +339,15 @@ export class Connector implements SessionSupervisor {
       }
       this.retireCurrent(now);
     } else if (session.isPoll && how.leader && !session.presumedLeader) {
-      this.followPollRedirect(session, how.leader, now);
+      this.followPollRedirect(how.leader, now);
     }
     this.core.takeBackCalls(session, error, now, how.unexecuted ?? false);
   }
 
   /** Follow a poll's redirect: mark the session to `leader` as the presumed leader, and dial one if there is none. */
-  private followPollRedirect(poll: Session, leader: string, now: number): void {
+  private followPollRedirect(leader: string, now: number): void {
     if (!parseAddress(leader)) return;
     const known = [...this.sessions].find((session) => session.address === leader);
-    const target = known ?? this.dial(leader, now, true);
-    const isBalancer = leader === poll.address && this.route.addresses.length === 1;
-    if (!isBalancer) target.presumeLeader(); // a load balancer may pick the frozen node next (§4.3)
+    (known ?? this.dial(leader, now, true)).presumeLeader();
   }
 }

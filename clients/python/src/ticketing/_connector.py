@@ -374,15 +374,12 @@ class Connector:
                 self._route.handle_failure(error, failed_peer, electing)
             self._retire_current(now)
         elif session.is_poll and leader and not session.presumed_leader:
-            self._follow_poll_redirect(session, leader, now)
+            self._follow_poll_redirect(leader, now)
         self._core.take_back_calls(session, error, now, unexecuted)
 
-    def _follow_poll_redirect(self, poll: Session, leader: str, now: int) -> None:
+    def _follow_poll_redirect(self, leader: str, now: int) -> None:
         """Follow a poll's redirect: mark the session to `leader` as the presumed leader; dial one if there is none."""
         with contextlib.suppress(ValueError):
             check_address(leader)
             known = next((session for session in self.sessions if session.address == leader), None)
-            target = known or self._dial(leader, now, is_poll=True)
-            is_balancer = leader == poll.address and len(self._route.addresses) == 1
-            if not is_balancer:  # a load balancer may pick the frozen node next (§4.3)
-                target.presume_leader()
+            (known or self._dial(leader, now, is_poll=True)).presume_leader()

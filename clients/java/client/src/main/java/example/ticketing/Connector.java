@@ -5,7 +5,6 @@ import static example.ticketing.Clock.MILLISECOND;
 import java.io.IOException;
 import java.net.InetAddress;
 import java.net.InetSocketAddress;
-import java.util.List;
 import java.util.Map;
 import java.util.TreeMap;
 
@@ -180,7 +179,6 @@ final class Connector {
   private void dialEach(Dial target, InetAddress[] hosts) throws IOException {
     String address = target.address();
     InetSocketAddress hostPort = Settings.parseAddress(address);
-    boolean isOnlyAddress = settings.addresses().equals(List.of(address));
     IOException failure = null;
     for (InetAddress host : Resolver.startAfter(hosts, lastFailedIp.get(address))) {
       Connection connection = new Connection(address, new InetSocketAddress(host, hostPort.getPort()));
@@ -189,7 +187,7 @@ final class Connector {
         int timeoutMillis = engine.get(() -> beginDial(connection));
         if (timeoutMillis > 0) {
           boolean busy = settings.tls() != null
-              && engine.get(() -> storm.isBusy(connection.remote, target.redirected(), isOnlyAddress && sawBalancer));
+              && engine.get(() -> storm.isBusy(connection.remote, target.redirected()));
           adopted = handshake(connection, busy ? ReconnectStorm.HANDSHAKE_MILLIS : timeoutMillis);
           return;
         }

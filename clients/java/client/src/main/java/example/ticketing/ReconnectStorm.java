@@ -12,8 +12,7 @@ import java.net.SocketTimeoutException;
  * <p>All clients of a lost leader reconnect at once, and the other nodes need seconds for the handshakes. A client
  * that gives up on a busy node adds to the load, but one that waits for a frozen node loses time. So for 30 s after a
  * loss, the lost server and the first slow node get the usual timeout, in case they are frozen. Any further node, or
- * a redirect's target, is presumed busy and gets HANDSHAKE_MILLIS. A load balancer's redirect to itself names no node,
- * so it counts only after a first timeout.
+ * a redirect's target, is presumed busy and gets HANDSHAKE_MILLIS.
  */
 final class ReconnectStorm {
   static final int HANDSHAKE_MILLIS = 10_000;
@@ -44,14 +43,8 @@ final class ReconnectStorm {
   }
 
   /** Whether this server, if it is slow, is more likely busy than frozen. */
-  boolean isBusy(InetSocketAddress server, boolean redirected, boolean isBalancer) {
-    if (!inStorm() || server.equals(lostServer)) {
-      return false;
-    }
-    if (slowServer == null) {
-      return redirected && !isBalancer;
-    }
-    return redirected || !server.equals(slowServer);
+  boolean isBusy(InetSocketAddress server, boolean redirected) {
+    return inStorm() && !server.equals(lostServer) && (redirected || slowServer != null && !server.equals(slowServer));
   }
 
   private boolean inStorm() {
