@@ -43,6 +43,15 @@ func (c *Core) Clock() time.Duration {
 	return c.clock.reading - max(0, c.clock.pausedUntil-c.clock.now)
 }
 
+// stamp returns the cluster time for a new entry. A node that is only elected may not have applied its predecessor's
+// entries, so its reading can be ahead of theirs. It therefore leaves the replicated clock where it is.
+func (c *Core) stamp() time.Duration {
+	if c.role != Leading {
+		return c.machine.Clock()
+	}
+	return c.clock.reading
+}
+
 // clockEntryDue reports whether the leader must propose an entry just to replicate the clock: keys are held,
 // and it has proposed nothing for clockEntryTicks.
 func (c *Core) clockEntryDue() bool {

@@ -2,6 +2,7 @@ package core
 
 import (
 	"fmt"
+	"slices"
 	"testing"
 	"time"
 
@@ -281,5 +282,53 @@ func TestLeaseOfAGrantThatWaitsForTheProof(t *testing.T) {
 	honest := answered + lease - w.now
 	if left := w.nodes[2].leaseOf(t); left < honest {
 		t.Errorf("the lease lasts %v more; it was to last %v", left, honest)
+	}
+}
+
+// A follower's clock runs from the last entry that it has applied, so it can be minutes ahead of a restarted leader's.
+func TestProposalsOfAnElectedNodeDoNotAdvanceTheClock(t *testing.T) {
+	for name, propose := range map[string]func(*node) error{
+		"set a member":    func(n *node) error { return n.SetMember(state.Member{Name: "n9", Client: "c9"}) },
+		"remove a member": func(n *node) error { return n.Remove(state.Member{Name: "n8"}) },
+		"add a learner":   func(n *node) error { return n.AddLearner(state.Member{ID: 9, Name: "n9", Client: "c9"}) },
+		"resume":          (*node).Resume,
+	} {
+		t.Run(name, func(t *testing.T) {
+			w := newNet(t, 3)
+			transfer := func(from, to uint64) {
+				t.Helper()
+				if err := w.nodes[from].Transfer(to); err != nil {
+					t.Fatal(err)
+				}
+				w.runUntilIdle()
+			}
+			if err := w.elect(2).SetMember(state.Member{Name: "n8", Client: "c8"}); err != nil {
+				t.Fatal(err)
+			}
+			w.tick(120_000 / TickMillis)
+			w.start(1, w.nodes[1].storage)
+			w.tick(2 * electionTicks)
+			transfer(2, 1)
+			sent := w.now
+			w.nodes[1].submit(0, 1, grant("a", 1))
+			w.runUntilIdle()
+			w.lost = func(m *raftpb.Message) bool { return m.GetType() == raftpb.MsgAppResp && m.GetTo() == 2 }
+			transfer(1, 2)
+			if w.nodes[1].confirmed[0] != 1 || w.nodes[2].Role() != Elected {
+				t.Fatalf("turn %d is confirmed, and the successor is %v", w.nodes[1].confirmed[0], w.nodes[2].Role())
+			}
+			if err := propose(w.nodes[2]); err != nil {
+				t.Fatal(err)
+			}
+			w.runUntilIdle()
+			w.lost = nil
+			w.tick(6)
+			transfer(2, 3)
+			last := w.nodes[3]
+			held := slices.Collect(last.Machine().Held)[0]
+			if left, promised := held.Ends-last.Clock(), sent+held.Lease-w.now; left < promised {
+				t.Errorf("the lease has %v left, and its holder relies on %v", left, promised)
+			}
+		})
 	}
 }

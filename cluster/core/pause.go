@@ -11,7 +11,7 @@ func (c *Core) Resume() error {
 	if !c.isLeader {
 		return replica.ErrNotLeader
 	}
-	return c.raft.Propose(state.EncodeResume(nil, c.clock.reading))
+	return c.raft.Propose(state.EncodeResume(nil, c.stamp()))
 }
 
 // tickPause has the leader propose the removal of an expired pause.
