@@ -43,6 +43,7 @@ func TestFollowersLearnTheNewAddressOfTheLeader(t *testing.T) {
 	if err := n.SetMember(state.Member{ID: 1, Name: "n1", Client: "new"}); err != nil {
 		t.Fatal(err)
 	}
+	w.runUntilIdle()
 	w.tick(1)
 	if got := w.nodes[2].follow; got != "new" {
 		t.Errorf("the leader is said to be at %q, want %q", got, "new")

@@ -1,15 +1,12 @@
 package core
 
-import (
-	"ticketing.example/cluster/replica"
-	"ticketing.example/cluster/state"
-)
+import "ticketing.example/cluster/state"
 
 // Resume proposes to end the pause. After a disaster recovery, the cluster grants nothing for a while,
 // because clients may still hold locks that it has forgotten (state.PauseKey).
 func (c *Core) Resume() error {
-	if !c.isLeader {
-		return replica.ErrNotLeader
+	if err := c.checkAdmin(); err != nil {
+		return err
 	}
 	return c.raft.Propose(state.EncodeResume(nil, c.stamp()))
 }

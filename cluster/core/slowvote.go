@@ -1,0 +1,38 @@
+package core
+
+import (
+	"go.etcd.io/raft/v3"
+	"go.etcd.io/raft/v3/raftpb"
+)
+
+// A vote must be on disk before it counts. If that takes longer than the election timeout, each election would end
+// the previous one, and none would succeed. So the timeout pauses while a vote is being written: a node's own, or
+// that of a voter, which tells its candidate so at each tick with a MsgHeartbeatResp.
+
+// voteTicks is how long a candidate's election timeout pauses at each such signal.
+const voteTicks = 3
+
+// electionWaitsForDisk reports whether this node's election timeout is paused.
+func (c *Core) electionWaitsForDisk() bool {
+	status := c.raft.BasicStatus()
+	if status.Lead == 0 && !c.backlog.Empty() {
+		return true
+	}
+	return status.RaftState == raft.StateCandidate && c.ticks <= c.awaitVoteUntil
+}
+
+// appendSlowVote appends the signal, if it is due.
+func (c *Core) appendSlowVote(out []*raftpb.Message) []*raftpb.Message {
+	if vote := c.unsyncedVote; c.slowVoteDue && vote != nil && vote.GetTerm() == c.term {
+		out = append(out, c.message(raftpb.MsgHeartbeatResp, vote.GetTo()))
+	}
+	c.slowVoteDue = false
+	return out
+}
+
+// noteSlowVoter handles a MsgHeartbeatResp that may be the signal.
+func (c *Core) noteSlowVoter(m *raftpb.Message) {
+	if !c.isLeader && m.GetTerm() == c.term && c.raft.BasicStatus().RaftState == raft.StateCandidate {
+		c.awaitVoteUntil = c.ticks + voteTicks
+	}
+}
