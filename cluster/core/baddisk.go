@@ -3,8 +3,8 @@ package core
 // A slow disk delays no grant while a quorum of others is fast (durable.go). But its node keeps the unsynced writes
 // in memory, and the followers of a leader apply only what the leader has synced. So there are two limits.
 //
-// A leader *lags* if its disk has lacked an entry for maxLagTicks that another voter has synced, or has half of
-// maxBacklog to write. It then tries once to transfer leadership.
+// A leader *lags* if its disk has been behind the others for maxLagTicks, or is behind and has half of maxBacklog to
+// write. It then tries once to transfer leadership.
 //
 // A node is *suspended* if it still leads after that, if its backlog is full, or if its disk has completed no write
 // for hungTicks. It sends nothing, pauses its timeouts, and hears only heartbeats, from which it learns where to send
@@ -61,7 +61,10 @@ func (c *Core) longestSyncedLog() (index uint64) {
 	return index
 }
 
-func (c *Core) isOutrun() bool { return c.isLeader && c.disk.lacks > c.backlog.Durable().Index }
+// isOutrun reports whether this leader's disk lacks an entry that another voter has, or the commit of a change.
+func (c *Core) isOutrun() bool {
+	return c.isLeader && (c.disk.lacks > c.backlog.Durable().Index || c.applyWaits())
+}
 
 func (c *Core) lags() bool {
 	return c.isOutrun() && (c.disk.lagTicks >= maxLagTicks || c.backlog.Bytes() >= maxBacklog/2)
