@@ -6,8 +6,11 @@ import (
 )
 
 // A vote must be on disk before it counts. If that takes longer than the election timeout, each election would end
-// the previous one, and none would succeed. So the timeout pauses while a vote is being written: a node's own, or
-// that of a voter, which tells its candidate so at each tick with a MsgHeartbeatResp.
+// the previous one, and none would succeed. So a candidate's timeout pauses while a voter is writing its vote. The
+// voter says so at each tick, with a MsgHeartbeatResp.
+//
+// A node's timeout also pauses while its own disk is behind, because it could take no part in an election. So if all
+// disks hang, the followers keep their leader.
 
 // voteTicks is how long a candidate's election timeout pauses at each such signal.
 const voteTicks = 3
@@ -15,7 +18,7 @@ const voteTicks = 3
 // electionWaitsForDisk reports whether this node's election timeout is paused.
 func (c *Core) electionWaitsForDisk() bool {
 	status := c.raft.BasicStatus()
-	if status.Lead == 0 && !c.backlog.Empty() {
+	if status.RaftState != raft.StateLeader && !c.backlog.Empty() {
 		return true
 	}
 	return status.RaftState == raft.StateCandidate && c.ticks <= c.awaitVoteUntil
