@@ -53,7 +53,12 @@ func (c *Core) stamp() time.Duration {
 }
 
 // clockEntryDue reports whether the leader must propose an entry just to replicate the clock: keys are held,
-// and it has proposed nothing for clockEntryTicks.
+// and it has proposed nothing for a while. If its disk is behind, the next leader applies the last entry only when
+// it is elected, and its clock loses that entry's age. So the entries then follow each other more closely.
 func (c *Core) clockEntryDue() bool {
-	return c.mayPropose() && c.machine.Len() > 0 && c.ticks-c.clock.lastEntryTick >= clockEntryTicks
+	interval := uint64(clockEntryTicks)
+	if c.machine.Index() > c.backlog.Durable().Index {
+		interval /= 4
+	}
+	return c.mayPropose() && c.machine.Len() > 0 && c.ticks-c.clock.lastEntryTick >= interval
 }
