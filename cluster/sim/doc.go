@@ -1,8 +1,9 @@
 // Package sim is a deterministic simulation of a cluster, and consists only of tests. Each node runs the real
 // Raft core (cluster/core), replicated state and shards. Everything else is simulated from one seed: a
-// network that drops, delays, duplicates, reorders and partitions; slow disks; crashes that lose unsynced
-// writes; pauses; leadership transfers; membership changes; and clients that remember their replies.
+// network that drops, delays, duplicates, reorders and partitions; disks that are slow or hang; crashes that lose or tear
+// unsynced writes; pauses; leadership transfers; membership changes; and clients that remember their replies.
 //
 // It checks that no other client holds a key during a lease, that tokens increase, that a definite reply
 // stays true, that all nodes have the same state at the same index, and that no submitted turn is forgotten.
+// With a minority of disks still hung, grants must go on.
 package sim
