@@ -80,6 +80,10 @@ func (n *node) startWrite() {
 		return
 	}
 	n.writing = write
+	if write.Snapshot != nil && len(write.Entries) > 0 {
+		n.w.judge.wrong("a crash of node %d could leave entries behind a snapshot that a restart ignores", n.id)
+	}
+	n.maybeStrike(write)
 	took := 100*time.Microsecond + n.w.upTo(3*time.Millisecond)
 	if n.w.now < n.fault.slowUntil {
 		took += n.fault.slowBy
@@ -97,6 +101,18 @@ func (n *node) startWrite() {
 		}
 	}
 	n.w.after(took, end)
+}
+
+// maybeStrike lets a write hang and then cuts the power, if it is a snapshot or belongs to a change of the voters.
+// Such writes are too rare for random faults.
+func (n *node) maybeStrike(write *backlog.Write) {
+	w := n.w
+	if !w.wrong.operator || w.calm || write.Snapshot == nil && n.changesAfter(n.disk.hard.GetCommit()) == 0 || !w.chance(0.15) {
+		return
+	}
+	lasts := w.upTo(time.Second)
+	n.hang(lasts + time.Millisecond)
+	w.after(lasts, func() { w.cutPower(n) })
 }
 
 // troubleDisks makes a disk slow or hang, often the leader's, and often cuts the power meanwhile.

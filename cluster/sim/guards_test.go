@@ -26,10 +26,9 @@ func TestGuardsAreNeeded(t *testing.T) {
 		"a leader's own one waits too":        {removal{"core/durable.go", "if !c.backlog.Hold(m) {", "if m.GetTo() == c.id && !isGrantedVote(m) || !c.backlog.Hold(m) {"}, "disks"},
 		"a candidate waits for its own vote":  {removal{"core/core.go", "if c.holdsVote(m) {", "if false {"}, "not on its disk|won twice"},
 		"a request waits for its log":         {removal{"core/durable.go", "return caughtUp || !c.backlog.Hold(m)", "return true"}, "campaigns with entry"},
-		"a change waits for the disk":         {removal{"core/durable.go", "changesAnyMember(e) && !c.isCommittedOnDisk(e.GetIndex())", "false"}, "two changes|no grant|no node leads|cannot lead"},
-		"a snapshot waits for the disk":       {removal{"core/durable.go", "if !c.isCommittedOnDisk(c.pendingMachine.Index()) {", "if false {"}, ""},
+		"a change waits for the disk":         {removal{"core/durable.go", "changesAnyMember(e) && e.GetIndex() > c.backlog.Durable().Commit", "false"}, "would undo"},
 		"no commit beyond the disk":           {removal{"core/durable.go", "min(c.backlog.Durable().Index, c.machine.Index())", "c.machine.Index()"}, "old copy"},
-		"no commit of a waiting change":       {removal{"core/durable.go", "min(c.backlog.Durable().Index, c.machine.Index())", "c.backlog.Durable().Index"}, ""},
+		"no commit of a waiting change":       {removal{"core/durable.go", "min(c.backlog.Durable().Index, c.machine.Index())", "c.backlog.Durable().Index"}, "would undo"},
 		"a leader announces a change at once": {removal{"core/apply.go", "\tc.announceCommit(e.GetIndex())\n", ""}, "no grant"},
 		"a restart raises the commit index":   {removal{"core/durable.go", "if previous == 0 {", "if true {"}, "two changes"},
 		"an elected node leaves the clock":    {removal{"core/clock.go", "if c.role != Leading {", "if false {"}, "advances the clock"},
@@ -38,7 +37,7 @@ func TestGuardsAreNeeded(t *testing.T) {
 		"also if a change waits":              {removal{"core/baddisk.go", " || c.applyWaits())", ")"}, "no grant"},
 		"a suspended node pauses":             {removal{"core/core.go", "!c.isSuspended() && !c.electionWaitsForDisk()", "!c.electionWaitsForDisk()"}, "leader has changed"},
 		"a suspended node hears heartbeats":   {removal{"core/core.go", "m.GetType() != raftpb.MsgHeartbeat && c.isSuspended()", "c.isSuspended()"}, "sends clients|nor deposed"},
-		"a snapshot is a write of its own":    {removal{"internal/backlog/backlog.go", " && waiting[len(waiting)-1].Snapshot == nil", ""}, "panic"},
+		"a snapshot is a write of its own":    {removal{"internal/backlog/backlog.go", " && waiting[len(waiting)-1].Snapshot == nil", ""}, "behind a snapshot"},
 		"an own snapshot follows its commit":  {removal{"internal/backlog/backlog.go", "func (q *Queue) AfterSync(f func()) {\n\tq.SyncCommit()", "func (q *Queue) AfterSync(f func()) {"}, "beyond the commit index"},
 	} {
 		t.Run(name, func(t *testing.T) {

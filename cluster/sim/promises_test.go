@@ -31,11 +31,15 @@ func (j *judge) checkSent(n *node, m *raftpb.Message) {
 		if m.GetIndex() > n.disk.lastIndex() {
 			j.wrong("node %d acknowledges entry %d, which is not on its disk", n.id, m.GetIndex())
 		}
+	case raftpb.MsgHeartbeat: // a removed node stops on it, so the leader must never need that node's vote again
+		if j.w.wrong.operator && n.changesAfter(n.disk.hard.GetCommit()) > n.changesAfter(m.GetCommit()) {
+			j.wrong("node %d announces a change of the voters that a crash would undo", n.id)
+		}
 	case raftpb.MsgVote:
 		if m.GetTerm() > term && !n.disk.has(m.GetIndex(), m.GetLogTerm()) {
 			j.wrong("node %d campaigns with entry %d, which is not on its disk", n.id, m.GetIndex())
 		}
-		if m.GetTerm() > term && n.unappliedChanges() > 1 {
+		if m.GetTerm() > term && n.changesAfter(n.core.Machine().Index()) > 1 {
 			j.wrong("node %d campaigns two changes of the voters behind its log", n.id)
 		}
 	}
@@ -52,8 +56,9 @@ func (n *node) logAfter(index uint64) []*raftpb.Entry {
 	return entries
 }
 
-func (n *node) unappliedChanges() (count int) {
-	for _, e := range n.logAfter(n.core.Machine().Index()) {
+// changesAfter counts the changes of the voters and learners that follow an index.
+func (n *node) changesAfter(index uint64) (count int) {
+	for _, e := range n.logAfter(index) {
 		if e.GetType() != raftpb.EntryNormal {
 			count++
 		}
