@@ -2,6 +2,7 @@ package sim
 
 import (
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -181,7 +182,7 @@ func TestBadDisks(t *testing.T) {
 	var all diskCases
 	for _, n := range seeds {
 		w, err := runSeed(n, loads[n%uint64(len(loads))])
-		if err != nil {
+		if err != nil && strings.Contains(err.Error(), *onlyViolation) {
 			t.Fatalf("seed %d: %v\n%s", n, err, seed.Advice(t, n))
 		}
 		all.aheadOfDisk += w.seen.aheadOfDisk

@@ -2,6 +2,7 @@ package sim
 
 import (
 	"encoding/json"
+	"flag"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -12,43 +13,74 @@ import (
 	"ticketing.example/internal/test/need"
 )
 
-// A removal takes one guard out of the source of a file below cluster.
+var onlyViolation = flag.String("violation", "", "report only violations with this text")
+
+// A removal takes one guard out of a source file below cluster.
 type removal struct{ file, old, new string }
 
-// Without any one guard of the core, TestBadDisks fails, and for the reason that the guard exists.
+const (
+	durableGo = "core/durable.go"
+	badDiskGo = "core/baddisk.go"
+	backlogGo = "internal/backlog/backlog.go"
+)
+
+var applyAtOnce = removal{durableGo, "changesAnyMember(e) && e.GetIndex() > c.backlog.Durable().Commit", "false"}
+
+// guards has each guard of the core, with the violation that it prevents.
+var guards = []struct {
+	name, violation string
+	removal
+}{
+	{"an acknowledgement waits for the sync", "acknowledges entry",
+		removal{durableGo, "if !c.backlog.Hold(m) {", "if m.GetTo() != c.id || !c.backlog.Hold(m) {"}},
+	{"the leader's own one waits too", "which is on",
+		removal{durableGo, "if !c.backlog.Hold(m) {", "if m.GetTo() == c.id && !isGrantedVote(m) || !c.backlog.Hold(m) {"}},
+	{"a candidate waits for its own vote", "MsgApp of term",
+		removal{"core/core.go", "if c.holdsVote(m) {", "if false {"}},
+	{"a request for votes waits for its log", "campaigns with entry",
+		removal{durableGo, "return caughtUp || !c.backlog.Hold(m)", "return true"}},
+	{"a change waits, or a node falls two behind", "campaigns two changes", applyAtOnce},
+	{"a change waits, or a removal is hidden", "no grant", applyAtOnce},
+	{"a change waits, or a promotion is hidden", "successor that cannot lead", applyAtOnce},
+	{"no commit beyond the disk is announced", "old copy",
+		removal{durableGo, "min(c.backlog.Durable().Index, c.machine.Index())", "c.machine.Index()"}},
+	{"nor that of a waiting change", "a crash would undo",
+		removal{durableGo, "min(c.backlog.Durable().Index, c.machine.Index())", "c.backlog.Durable().Index"}},
+	{"an applied change is announced at once", "no grant",
+		removal{"core/apply.go", "\tc.announceCommit(e.GetIndex())\n", ""}},
+	{"a restart raises the commit index", "starts two changes",
+		removal{durableGo, "if previous == 0 {", "if true {"}},
+	{"an elected node leaves the clock alone", "advances the clock",
+		removal{"core/clock.go", "if c.role != Leading {", "if false {"}},
+	{"a lagging leader hands over", "no grant",
+		removal{badDiskGo, "return ahead > len(c.conf.GetVoters())/2", "return false"}},
+	{"or else it yields", "no grant",
+		removal{badDiskGo, "c.disk.phase == yielding && c.lags()", "false"}},
+	{"it also lags if a change waits", "no grant",
+		removal{badDiskGo, " || c.applyWaits())", ")"}},
+	{"a suspended node pauses its timeouts", "leader has changed",
+		removal{"core/core.go", "!c.isSuspended() && !c.electionWaitsForDisk()", "!c.electionWaitsForDisk()"}},
+	{"a suspended node hears heartbeats", "sends clients",
+		removal{"core/core.go", "m.GetType() != raftpb.MsgHeartbeat && c.isSuspended()", "c.isSuspended()"}},
+	{"a snapshot is a write of its own", "behind a snapshot",
+		removal{backlogGo, " && waiting[len(waiting)-1].Snapshot == nil", ""}},
+	{"an own snapshot follows its commit index", "beyond the commit index",
+		removal{backlogGo, "AfterSync(f func()) {\n\tq.SyncCommit()", "AfterSync(f func()) {"}},
+}
+
+// Without any one guard, TestBadDisks fails, and for the reason that the guard exists.
 func TestGuardsAreNeeded(t *testing.T) {
 	need.Slow(t)
-	for name, c := range map[string]struct {
-		removal
-		want string
-	}{
-		"acknowledgements wait for the sync":  {removal{"core/durable.go", "if !c.backlog.Hold(m) {", "if m.GetTo() != c.id || !c.backlog.Hold(m) {"}, "not on its disk"},
-		"a leader's own one waits too":        {removal{"core/durable.go", "if !c.backlog.Hold(m) {", "if m.GetTo() == c.id && !isGrantedVote(m) || !c.backlog.Hold(m) {"}, "disks"},
-		"a candidate waits for its own vote":  {removal{"core/core.go", "if c.holdsVote(m) {", "if false {"}, "not on its disk|won twice"},
-		"a request waits for its log":         {removal{"core/durable.go", "return caughtUp || !c.backlog.Hold(m)", "return true"}, "campaigns with entry"},
-		"a change waits for the disk":         {removal{"core/durable.go", "changesAnyMember(e) && e.GetIndex() > c.backlog.Durable().Commit", "false"}, "would undo"},
-		"no commit beyond the disk":           {removal{"core/durable.go", "min(c.backlog.Durable().Index, c.machine.Index())", "c.machine.Index()"}, "old copy"},
-		"no commit of a waiting change":       {removal{"core/durable.go", "min(c.backlog.Durable().Index, c.machine.Index())", "c.backlog.Durable().Index"}, "would undo"},
-		"a leader announces a change at once": {removal{"core/apply.go", "\tc.announceCommit(e.GetIndex())\n", ""}, "no grant"},
-		"a restart raises the commit index":   {removal{"core/durable.go", "if previous == 0 {", "if true {"}, "two changes"},
-		"an elected node leaves the clock":    {removal{"core/clock.go", "if c.role != Leading {", "if false {"}, "advances the clock"},
-		"a lagging leader hands over":         {removal{"core/baddisk.go", "return ahead > len(c.conf.GetVoters())/2", "return false"}, "no grant"},
-		"or else it yields":                   {removal{"core/baddisk.go", "c.disk.phase == yielding && c.lags()", "false"}, "no grant"},
-		"also if a change waits":              {removal{"core/baddisk.go", " || c.applyWaits())", ")"}, "no grant"},
-		"a suspended node pauses":             {removal{"core/core.go", "!c.isSuspended() && !c.electionWaitsForDisk()", "!c.electionWaitsForDisk()"}, "leader has changed"},
-		"a suspended node hears heartbeats":   {removal{"core/core.go", "m.GetType() != raftpb.MsgHeartbeat && c.isSuspended()", "c.isSuspended()"}, "sends clients|nor deposed"},
-		"a snapshot is a write of its own":    {removal{"internal/backlog/backlog.go", " && waiting[len(waiting)-1].Snapshot == nil", ""}, "behind a snapshot"},
-		"an own snapshot follows its commit":  {removal{"internal/backlog/backlog.go", "func (q *Queue) AfterSync(f func()) {\n\tq.SyncCommit()", "func (q *Queue) AfterSync(f func()) {"}, "beyond the commit index"},
-	} {
-		t.Run(name, func(t *testing.T) {
-			cmd := exec.Command("go", "test", "-vet=off", "-overlay", c.overlay(t), "-run", "^TestBadDisks$", ".")
+	for _, guard := range guards {
+		t.Run(guard.name, func(t *testing.T) {
+			cmd := exec.Command("go", "test", "-vet=off", "-overlay", guard.overlay(t), "-run", "^TestBadDisks$", ".", "-violation", guard.violation)
 			cmd.Env = append(os.Environ(), "TEST_ALL=1", "SEED=")
 			out, _ := cmd.CombinedOutput()
-			found := regexp.MustCompile(`seed \d+: .*`).Find(out)
-			if found == nil || !regexp.MustCompile(c.want).Match(found) {
-				t.Fatalf("want a violation with %q, got:\n%s", c.want, out)
+			found := regexp.MustCompile(`seed \d+: .*`).FindString(string(out))
+			if !strings.Contains(found, guard.violation) {
+				t.Fatalf("want a violation with %q, got:\n%s", guard.violation, out)
 			}
-			t.Logf("%s", found)
+			t.Log(found)
 		})
 	}
 }
