@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"cmp"
 	"slices"
 	"strings"
 	"testing"
@@ -8,6 +9,7 @@ import (
 
 	"go.etcd.io/raft/v3/raftpb"
 
+	"ticketing.example/cluster/core"
 	"ticketing.example/cluster/internal/backlog"
 	"ticketing.example/internal/test/seed"
 )
@@ -102,6 +104,19 @@ func (n *node) startWrite() {
 		}
 	}
 	n.w.after(took, end)
+}
+
+// handOver chooses a successor as package cluster does. Real IDs are random, and so is its choice among equals.
+func (n *node) handOver() {
+	others := slices.Collect(n.core.Others())
+	n.w.rng.Shuffle(len(others), func(i, j int) { others[i], others[j] = others[j], others[i] })
+	slices.SortStableFunc(others, func(a, b core.Progress) int { return cmp.Compare(b.Match, a.Match) })
+	for _, p := range others {
+		if n.core.Transfer(p.ID) == nil {
+			n.w.seen.handOvers++
+			return
+		}
+	}
 }
 
 // maybeStrike lets a write hang and then cuts the power, if it is a snapshot or belongs to a change of the voters.
