@@ -164,6 +164,9 @@ func (d *Disk) read() (k *Contents, err error) {
 	if d.wal, err = wal.Open(d.etcdLog, d.walDir(), at); err == nil {
 		k.Metadata, k.Hard, k.Entries, err = d.wal.ReadAll()
 		if err == nil {
+			err = d.dropReplacedTail(k)
+		}
+		if err == nil {
 			err = k.upgradeFormat1()
 		}
 		if err != nil {
