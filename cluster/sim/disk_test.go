@@ -98,6 +98,7 @@ func (n *node) startWrite() {
 		case n.w.now < n.fault.hungUntil:
 			n.w.after(min(time.Duration(n.fault.hungUntil-n.w.now), 100*time.Millisecond), end)
 		default:
+			n.w.judge.checkHardState(n, write.HardState)
 			n.disk.write(write)
 			n.writing = nil
 			n.deliver(func() { n.w.send(n.id, n.core.Synced()) })

@@ -45,6 +45,17 @@ func (j *judge) checkSent(n *node, m *raftpb.Message) {
 	}
 }
 
+// checkHardState requires that a write takes back no term and no vote.
+func (j *judge) checkHardState(n *node, next *raftpb.HardState) {
+	old := n.disk.hard
+	if next == nil || next.GetTerm() > old.GetTerm() {
+		return
+	}
+	if next.GetTerm() < old.GetTerm() || old.GetVote() != 0 && next.GetVote() != old.GetVote() {
+		j.wrong("node %d overwrites the hard state %v with %v", n.id, old, next)
+	}
+}
+
 // logAfter returns the entries that follow an index, as of the last pass.
 func (n *node) logAfter(index uint64) []*raftpb.Entry {
 	first, _ := n.storage.FirstIndex()

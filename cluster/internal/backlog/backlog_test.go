@@ -17,7 +17,7 @@ func entries(term, from, to uint64) (all []*raftpb.Entry) {
 }
 
 func hard(term, commit uint64) *raftpb.HardState {
-	return &raftpb.HardState{Term: &term, Commit: &commit}
+	return &raftpb.HardState{Term: &term, Vote: new(10 * term), Commit: &commit}
 }
 
 func newQueue() *Queue {
@@ -39,6 +39,9 @@ func drain(t *testing.T, q *Queue, want ...string) {
 			parts = append(parts, fmt.Sprintf("%d/%d", e.GetTerm(), e.GetIndex()))
 		}
 		if w.HardState != nil {
+			if w.HardState.GetVote() != 10*w.HardState.GetTerm() {
+				t.Errorf("the vote is lost: %v", w.HardState)
+			}
 			parts = append(parts, fmt.Sprintf("term %d commit %d", w.HardState.GetTerm(), w.HardState.GetCommit()))
 		}
 		if w.OnlyCommit {
