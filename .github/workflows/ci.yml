@@ -11,14 +11,14 @@ jobs:
     runs-on: ubuntu-24.04 # it has conda, Chromium, Java 17, Maven and rustup; make deps installs the rest
     timeout-minutes: 60
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v6
         with:
           fetch-depth: 0 # tests build earlier releases
-      - uses: actions/setup-go@v5
+      - uses: actions/setup-go@v6
         with:
           go-version: 1.26.x
           check-latest: true
-      - uses: actions/setup-node@v4
+      - uses: actions/setup-node@v6
         with:
           node-version: 20 # the oldest that the client supports
       - run: chmod o+x "$HOME" # tests run the program as other users too
@@ -33,8 +33,8 @@ jobs:
     runs-on: ${{ matrix.system }}
     timeout-minutes: 15
     steps:
-      - uses: actions/checkout@v4
-      - uses: actions/setup-go@v5
+      - uses: actions/checkout@v6
+      - uses: actions/setup-go@v6
         with:
           go-version: 1.26.x
       - run: go test -v ./internal/test/desktop
