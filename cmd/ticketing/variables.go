@@ -13,6 +13,15 @@ import (
 // begins with "ticketing". They are not settings.
 var kubernetesVariable = regexp.MustCompile(`^TICKETING(_\w+)?_(SERVICE_HOST|SERVICE_PORT(_\w+)?|PORT(_\d+_(TCP|UDP|SCTP)(_(PROTO|PORT|ADDR))?)?)$`)
 
+// installVariable matches the variables with which a Dockerfile or a CI job says what to install. None of them may read
+// as the address of a server, as TICKETING_URL would.
+var installVariable = regexp.MustCompile(`^TICKETING_(VERSION|RELEASE|TAG|REF|COMMIT|IMAGE(_TAG|_DIGEST)?|ARCH|DOWNLOAD_URL|CHECKSUM|SHA\d*(SUM)?)$`)
+
+// isNoSetting reports whether a variable with the prefix TICKETING_ is meant for other programs, or for tests.
+func isNoSetting(name string) bool {
+	return kubernetesVariable.MatchString(name) || installVariable.MatchString(name) || strings.HasPrefix(name, "TICKETING_TEST_")
+}
+
 // variablesOf returns the environment variables of a command and its subcommands.
 func variablesOf(node *kong.Node) (all []string) {
 	for _, flag := range node.Flags {
@@ -26,7 +35,7 @@ func variablesOf(node *kong.Node) (all []string) {
 
 // checkVariables refuses an unknown variable with the prefix TICKETING_. Only some client settings have that
 // prefix, so such a variable is probably a server setting that would be silently ignored. The error lists the
-// variables that do have the prefix. Names that begin with TICKETING_TEST_ are exempt, because tests set them.
+// variables that do have the prefix.
 func checkVariables(app *kong.Node, environ []string) error {
 	known := append(variablesOf(app), keyVariable, tokenVariable)
 	known = slices.DeleteFunc(known, func(name string) bool { return !strings.HasPrefix(name, "TICKETING_") })
@@ -34,7 +43,7 @@ func checkVariables(app *kong.Node, environ []string) error {
 	known = slices.Compact(known)
 	for _, entry := range environ {
 		name, _, _ := strings.Cut(entry, "=")
-		if strings.HasPrefix(name, "TICKETING_") && !slices.Contains(known, name) && !kubernetesVariable.MatchString(name) && !strings.HasPrefix(name, "TICKETING_TEST_") {
+		if strings.HasPrefix(name, "TICKETING_") && !slices.Contains(known, name) && !isNoSetting(name) {
 			return settingFailed(fmt.Errorf("unknown variable %s: settings have no prefix, as in MAX_KEYS; with one there are only %s", name, strings.Join(known, ", ")))
 		}
 	}

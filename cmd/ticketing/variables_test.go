@@ -54,6 +54,11 @@ func TestUnknownVariables(t *testing.T) {
 		"TICKETING_SERVICE_HOST": true, "TICKETING_SERVICE_PORT": true, "TICKETING_SERVICE_PORT_CLIENT": true,
 		"TICKETING_PORT": true, "TICKETING_PORT_5225_TCP": true, "TICKETING_PORT_5225_TCP_ADDR": true,
 		"TICKETING_ADMIN_SERVICE_HOST": true, "TICKETING_ADMIN_PORT_5280_TCP_PROTO": true,
+		// What a Dockerfile sets, and what only resembles that.
+		"TICKETING_VERSION": true, "TICKETING_RELEASE": true, "TICKETING_TAG": true, "TICKETING_REF": true, "TICKETING_COMMIT": true,
+		"TICKETING_IMAGE": true, "TICKETING_IMAGE_TAG": true, "TICKETING_IMAGE_DIGEST": true, "TICKETING_ARCH": true,
+		"TICKETING_DOWNLOAD_URL": true, "TICKETING_CHECKSUM": true, "TICKETING_SHA256": true, "TICKETING_SHA512SUM": true,
+		"TICKETING_HOST": false, "TICKETING_URL": false, "TICKETING_SHARED": false, "TICKETING_TLS_VERSION": false, "TICKETING_VERSIONS": false,
 		"OTHER_MAX_KEYS": true, "TICKETINGX": true,
 	} {
 		if err := checkVariables(app, []string{"PATH=/bin", name + "=x"}); err == nil != allowed {
