@@ -16,18 +16,22 @@ import (
 // strictly than at startup or in a reload.
 
 // Renewal reads certificate and key again, and returns them if they can replace the served chain. It returns
-// nil without an error if they expire no later than that.
+// nil without an error if they expire together with that, as they do before any renewal.
 func (s *ServerTLS) Renewal(served Chain, now time.Time) (*tls.Certificate, error) {
 	pair, err := loadRenewal(pemFile{serverCert, s.Cert.Value}, pemFile{serverKey, s.Key.Value})
 	if err != nil {
 		return nil, err
 	}
 	next := ChainOf(pair)
-	if !next.Expires().After(served.Expires()) {
+	if next.Expires().Equal(served.Expires()) {
 		return nil, nil
 	}
 	if err := next.checkValid(now); err != nil {
 		return nil, err
+	}
+	if next.Expires().Before(served.Expires()) {
+		return nil, fmt.Errorf("the new certificate expires earlier, at %s, so it waits for a reload, or for a successor that expires later",
+			next.Expires().UTC().Format(time.RFC3339))
 	}
 	// A certificate that some clients would refuse may have been put in place early. An expired CA does not show
 	// that there is nothing to lose, because clients may trust another copy of it.
@@ -90,18 +94,25 @@ func (c Chain) checkValid(now time.Time) error {
 	return nil
 }
 
-// hasIssuersOf compares key IDs too, because a new CA often has the name of its predecessor. A self-signed
-// certificate is its own issuer, so its successor always has another.
+// hasIssuersOf reports whether c leads to the root of old. The CAs below that may differ, also in number: Let's Encrypt
+// picks an intermediate at random. A self-signed certificate is its own root, so its successor always has another.
 func (c Chain) hasIssuersOf(old Chain) bool {
-	if len(c) < len(old) || isSelfSigned(c[0]) {
+	top := old[len(old)-1]
+	return !isSelfSigned(c[0]) && slices.ContainsFunc(c, func(cert *x509.Certificate) bool { return hasRootOf(cert, top) })
+}
+
+// hasRootOf reports whether one CA has signed both cert and top, the last certificate of a chain. A file seldom has
+// its root, so key IDs stand for it. Names are not enough, because a new CA often has that of its predecessor.
+func hasRootOf(cert, top *x509.Certificate) bool {
+	switch {
+	case cert.Equal(top):
+		return true
+	case !bytes.Equal(cert.RawIssuer, top.RawIssuer):
 		return false
+	case isSelfSigned(top):
+		return cert.CheckSignatureFrom(top) == nil
 	}
-	if top := len(old) - 1; len(old[top].AuthorityKeyId) == 0 && !c[top].Equal(old[top]) {
-		return false // nothing shows which key has signed it
-	}
-	return slices.EqualFunc(c[:len(old)], old, func(a, b *x509.Certificate) bool {
-		return bytes.Equal(a.RawIssuer, b.RawIssuer) && bytes.Equal(a.AuthorityKeyId, b.AuthorityKeyId)
-	})
+	return len(top.AuthorityKeyId) > 0 && bytes.Equal(cert.AuthorityKeyId, top.AuthorityKeyId)
 }
 
 func isSelfSigned(cert *x509.Certificate) bool {

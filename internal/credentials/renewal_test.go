@@ -115,6 +115,19 @@ func TestRenewal(t *testing.T) {
 	}
 }
 
+func TestASuccessorThatExpiresEarlierWaits(t *testing.T) {
+	ca := issue(t, &certs.CA{}, -900*day, 900*day)
+	served := Chain{issue(t, ca, -70*day, 20*day, "a").Leaf, ca.Leaf}
+	for left, problem := range map[time.Duration]string{
+		-time.Second: "valid only from", 20*day - time.Second: "expires earlier, at 2030-01-20T23:59:59Z", 20*day + time.Second: "",
+	} {
+		pair, err := encode(issue(t, ca, -day, left, "a"), ca).install(t).Renewal(served, today)
+		if taken := problem == ""; (pair != nil) != taken || (err == nil) != taken || !taken && !strings.Contains(err.Error(), problem) {
+			t.Errorf("%v left: taken %v, %v", left, pair != nil, err)
+		}
+	}
+}
+
 func TestASuccessorThatClientsMayRefuseWaits(t *testing.T) {
 	type template = x509.Certificate
 	ca := issue(t, &certs.CA{}, -900*day, 900*day)
@@ -223,5 +236,50 @@ func TestTheDirectIssuerAlwaysCounts(t *testing.T) {
 	pair.Certificate = append(pair.Certificate, ca.Leaf.Raw)
 	if got := ChainOf(&pair).Expires(); !got.Equal(ca.Leaf.NotAfter) {
 		t.Errorf("expires at %v, want %v", got, ca.Leaf.NotAfter)
+	}
+}
+
+func TestAnotherIntermediateUnderTheSameRoot(t *testing.T) {
+	newCA := func(by *certs.CA, name string) *certs.CA {
+		c, err := by.Sign(&x509.Certificate{
+			Subject: pkix.Name{CommonName: name}, NotBefore: today.Add(-900 * day), NotAfter: today.Add(900 * day), IsCA: true, BasicConstraintsValid: true,
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+		return &certs.CA{Certificate: c}
+	}
+	root, namesake := newCA(&certs.CA{}, "X1"), newCA(&certs.CA{}, "X1")
+	r10, r11, crossSigned, foreign := newCA(root, "R10"), newCA(root, "R11"), newCA(root, "YR"), newCA(namesake, "R10")
+	yr1, yr2 := newCA(crossSigned, "YR1"), newCA(crossSigned, "YR2")
+	type cas = []*certs.CA // the issuer, and the CAs in the file
+	for what, c := range map[string]struct {
+		old, next cas
+		taken     bool
+	}{
+		"a sibling":                 {cas{r10, r10}, cas{r11, r11}, true},
+		"below a cross-signed root": {cas{yr1, yr1, crossSigned}, cas{yr2, yr2, crossSigned}, true},
+		"a longer chain":            {cas{r10, r10}, cas{yr1, yr1, crossSigned}, true},
+		"a shorter chain":           {cas{yr1, yr1, crossSigned}, cas{r10, r10}, true},
+		"the root in both files":    {cas{r10, r10, root}, cas{r11, r11, root}, true},
+		"the root in the old file":  {cas{r10, r10, root}, cas{r11, r11}, true},
+		"another root":              {cas{r10, r10}, cas{foreign, foreign}, false},
+		"another root in the file":  {cas{r10, r10, root}, cas{foreign, foreign, namesake}, false},
+		"an unrelated old root":     {cas{r10, r10, root}, cas{foreign, foreign, root}, false},
+		"no cross-signature":        {cas{yr1, yr1, crossSigned}, cas{yr2, yr2}, false},
+		"no intermediate":           {cas{r10, r10}, cas{r11}, false},
+		"no root is known":          {cas{r10}, cas{r11, r11}, false},
+	} {
+		write := func(by cas, left time.Duration) *ServerTLS {
+			return encode(slices.Concat(cas{issue(t, by[0], -80*day, left, "a")}, by[1:])...).install(t)
+		}
+		served, err := write(c.old, day).Load()
+		if err != nil {
+			t.Fatal(err)
+		}
+		pair, err := write(c.next, 90*day).Renewal(ChainOf(&served.Certificates[0]), today)
+		if (pair != nil) != c.taken || (err == nil) != c.taken {
+			t.Errorf("%s: taken %v, %v", what, pair != nil, err)
+		}
 	}
 }

@@ -160,3 +160,38 @@ func TestTLSIsNoSecret(t *testing.T) {
 	}
 	start(t, command(t, nil, append(args, "--allow-insecure")...)).Logs(0, "and has a certificate of TLS_CLIENT_CA_FILE")
 }
+
+// Let's Encrypt picks one of its intermediates for each certificate.
+func TestRenewalByAnotherIntermediate(t *testing.T) {
+	t.Parallel()
+	const day = 24 * time.Hour
+	now, dir := time.Now(), t.TempDir()
+	from, until := now.Add(-900*day), now.Add(900*day)
+	root := servertest.NewRoot(t, "Root X1", from, until)
+	first, second := root.Intermediate("R10", from, until), root.Intermediate("R11", from, until)
+	own := first.Publish(dir, servertest.Host, now.Add(-70*day), now.Add(20*day))
+	s := servertest.Start(t, "TLS_CERT_FILE="+own.CertFile, "TLS_KEY_FILE="+own.KeyFile)
+	presents := func(want *servertest.Certificate) {
+		t.Helper()
+		c, err := tls.Dial("tcp", s.Client, &tls.Config{RootCAs: root.Pool()})
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer c.Close()
+		if got := c.ConnectionState().PeerCertificates[0]; !got.Equal(want.Leaf) {
+			t.Errorf("the certificate of %s is valid until %v, want %v", got.Issuer, got.NotAfter, want.Leaf.NotAfter)
+		}
+	}
+
+	servertest.NewRoot(t, "Root X1", from, until).Intermediate("R11", from, until).Publish(dir, servertest.Host, now, now.Add(90*day))
+	s.Logs(0, "the new certificate has another issuer")
+	presents(own)
+
+	second.Publish(dir, servertest.Host, now, now.Add(6*day))
+	s.Logs(0, "the new certificate expires earlier")
+	presents(own)
+
+	renewed := second.Publish(dir, servertest.Host, now, now.Add(90*day))
+	s.Logs(0, "renewed certificate loaded")
+	presents(renewed)
+}
