@@ -11,13 +11,40 @@ import (
 	"ticketing.example/internal/credentials"
 )
 
-// Members tell each other in their hellos which of their certificates are due for renewal. A member whose peer
-// certificate has expired can no longer do that, so the others take the date from the failed handshake.
+// Members tell each other in their hellos what is wrong with their certificates. A member whose peer certificate has
+// expired, or is from another CA, can no longer do that, so the others take the cause from the failed handshake.
 
-// certificateExpires returns when other nodes stop accepting this one's certificate, or zero without TLS. Like
-// each handshake, it rereads the certificate, but not the CAs.
+// loadCertificates reads CLUSTER_TLS_*, unless there is no TLS or the caller of Open has done so.
+func (n *Node) loadCertificates() (err error) {
+	c := &n.cfg
+	if c.CertFile == "" {
+		return nil
+	}
+	if c.PeerTLS == nil {
+		if c.PeerTLS, err = credentials.LoadPeerTLS(c.CertFile, c.KeyFile, c.CAFile); err != nil {
+			return err
+		}
+	}
+	n.peerCAs = c.PeerTLS.CAs()
+	return nil
+}
+
+// clientTLS returns the TLS settings for connections to other nodes; nil without certificates.
+func (c *Config) clientTLS() *tls.Config {
+	if c.PeerTLS == nil {
+		return nil
+	}
+	return c.PeerTLS.Config()
+}
+
+// certificateExpires returns when other nodes stop accepting the certificate that this one presents, or zero without
+// TLS. Like each handshake, it rereads the certificate, but not the CAs.
 func (n *Node) certificateExpires() time.Time {
-	return credentials.NewChain(credentials.ReadCertificates(n.cfg.CertFile), n.peerCAs).Expires()
+	presented := credentials.ReadCertificates(n.cfg.CertFile)
+	if n.cfg.PeerTLS != nil {
+		presented = n.cfg.PeerTLS.InUse(presented, time.Now())
+	}
+	return credentials.NewChain(presented, n.peerCAs).Expires()
 }
 
 func (c *Config) certificateWarnings() []string {
@@ -27,20 +54,36 @@ func (c *Config) certificateWarnings() []string {
 	return c.CertificateWarnings()
 }
 
-// noteCertificates records the warnings that follow from a hello to a member.
+// noteCertificates records what follows from a hello to a member.
 func (n *Node) noteCertificates(name string, result *helloResult) {
+	if n.cfg.PeerTLS != nil {
+		n.cfg.PeerTLS.NoteFailure(result.err)
+	}
 	warnings := result.answer.CertificateWarnings
-	if refused, ok := errors.AsType[*tls.CertificateVerificationError](result.err); ok {
-		chain := credentials.NewChain(refused.UnverifiedCertificates, n.peerCAs)
-		if warning := chain.Warning(credentials.PeerRole, time.Now()); warning != "" {
-			warnings = []string{warning}
-		}
+	refused, isRefused := errors.AsType[*tls.CertificateVerificationError](result.err)
+	if isRefused {
+		warnings = n.refusalWarnings(refused)
 	}
 	if len(warnings) == 0 {
 		n.dueCertificates.Delete(name)
-	} else {
-		n.dueCertificates.Store(name, warnings)
+		return
 	}
+	last, _ := n.dueCertificates.Swap(name, warnings)
+	if known, _ := last.([]string); isRefused && !slices.Equal(known, warnings) {
+		n.log.Warn("a member's certificate is refused", "node", name, "problem", strings.Join(warnings, "; "))
+	}
+}
+
+// refusalWarnings describes a member's certificate that this node has refused.
+func (n *Node) refusalWarnings(refused *tls.CertificateVerificationError) (warnings []string) {
+	if credentials.IsUnknownCA(refused) {
+		warnings = append(warnings, credentials.UnknownCAWarning(n.cfg.Node))
+	}
+	chain := credentials.NewChain(refused.UnverifiedCertificates, n.peerCAs)
+	if due := chain.Warning(credentials.PeerRole, time.Now()); due != "" {
+		warnings = append(warnings, due)
+	}
+	return warnings
 }
 
 // describeCertificates adds the warnings of all members to s. Certificates that were issued together share a line.

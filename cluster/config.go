@@ -9,6 +9,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"ticketing.example/internal/credentials"
 )
 
 // Config configures a node. The field comments name the server settings.
@@ -39,6 +41,7 @@ type Config struct {
 
 	// CertificateWarnings returns this node's warnings, for the status of all members. It must not block, and may be nil.
 	CertificateWarnings func() []string
+	PeerTLS             *credentials.PeerTLS // CLUSTER_TLS_* if the caller has loaded them; nil means that Open does
 
 	Loops         int          // number of event loops that call Submit
 	SnapshotEvery uint64       // log entries between two snapshots; 0 means 20,000

@@ -31,7 +31,7 @@ type Status struct {
 	ExtendedRecords bool `json:"extended_records"`
 	// CertificateExpires is when other nodes stop accepting this one's certificate; zero without TLS.
 	CertificateExpires time.Time `json:"certificate_expires,omitzero"`
-	// CertificateWarnings name the members' certificates that are due for renewal or have expired, with the cure.
+	// CertificateWarnings name the members' certificates that are due for renewal, expired or not accepted, with the cure.
 	CertificateWarnings []string `json:"certificate_warnings,omitempty"`
 
 	Members []Member `json:"members"`

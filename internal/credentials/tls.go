@@ -4,6 +4,7 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"errors"
+	"time"
 
 	"ticketing.example/internal/setting"
 )
@@ -104,44 +105,20 @@ func (n *NodeTLS) Check() error {
 	if err != nil {
 		return err
 	}
-	intermediates := x509.NewCertPool()
-	for _, der := range pair.Certificate[1:] {
-		if cert, err := x509.ParseCertificate(der); err == nil {
-			intermediates.AddCert(cert)
-		}
-	}
-	for _, usage := range []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth} {
-		_, err := pair.Leaf.Verify(x509.VerifyOptions{Roots: pool, Intermediates: intermediates, KeyUsages: []x509.ExtKeyUsage{usage}})
-		var invalid x509.CertificateInvalidError
-		if errors.As(err, &invalid) && invalid.Reason == x509.Expired {
-			continue // expiry is only logged as a warning, because the other nodes' clocks decide
-		}
-		if err != nil {
-			return cert.invalid(err, "a certificate that "+nodeCA+" has signed, valid for both client and server authentication")
-		}
+	err = verifyPeer(parseAll(pair.Certificate), pool, time.Now())
+	if err != nil && !isOutOfDate(err) { // expiry is only logged as a warning, because the other nodes' clocks decide
+		return cert.invalid(err, "a certificate that "+nodeCA+" has signed, valid for both client and server authentication")
 	}
 	return nil
 }
 
-// LoadNodeTLS returns the configuration for both ends of a connection between nodes. Each
-// handshake reads certificate and key anew, so renewing them needs no restart.
+// LoadNodeTLS returns the configuration for both ends of a connection between nodes; see [PeerTLS].
 func LoadNodeTLS(certFile, keyFile, caFile string) (*tls.Config, error) {
-	current := func() (*tls.Certificate, error) {
-		pair, err := loadPair(pemFile{nodeCert, certFile}, pemFile{nodeKey, keyFile})
-		return &pair, err
-	}
-	if _, err := current(); err != nil {
-		return nil, err
-	}
-	pool, err := loadCAPool(pemFile{nodeCA, caFile})
+	peer, err := LoadPeerTLS(certFile, keyFile, caFile)
 	if err != nil {
 		return nil, err
 	}
-	return &tls.Config{
-		MinVersion: tls.VersionTLS12, RootCAs: pool, ClientCAs: pool, ClientAuth: tls.RequireAndVerifyClientCert,
-		GetCertificate:       func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return current() },
-		GetClientCertificate: func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return current() },
-	}, nil
+	return peer.Config(), nil
 }
 
 func incompletePairError(one, other string) error {

@@ -3,13 +3,13 @@ package node
 import (
 	"context"
 	"crypto/tls"
-	"crypto/x509"
 	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
 
+	"ticketing.example/cluster"
 	"ticketing.example/internal/credentials"
 )
 
@@ -23,11 +23,11 @@ const (
 
 // certificates is what a node knows of the certificates that it presents. Tools such as cert-manager renew the
 // files without a signal. So once the server certificate is due, the node looks for its successor, and warns
-// while there is none. The peer certificate needs only the warning, because each handshake reads it.
+// while there is none. The peer certificate needs only warnings, because each handshake reads it.
 type certificates struct {
-	peerCAs  []*x509.Certificate // as read at startup
-	reloaded chan struct{}       // asks watchCertificates for a check
-	warnings atomic.Value        // []string: the result of the last check
+	peer     *credentials.PeerTLS // nil without TLS between members
+	reloaded chan struct{}        // asks watchCertificates for a check
+	warnings atomic.Value         // []string: the result of the last check
 
 	mu     sync.Mutex // orders changes of served; never held while files are read
 	served atomic.Pointer[tls.Config]
@@ -36,9 +36,15 @@ type certificates struct {
 func (c *certificates) init(cfg *Config) {
 	c.reloaded = make(chan struct{}, 1)
 	c.served.Store(cfg.Server.TLS)
-	if cfg.Cluster != nil {
-		c.peerCAs = credentials.ReadCertificates(cfg.Cluster.CAFile)
+}
+
+// shareWith loads the peer certificate, and gives it and the warnings to the cluster member.
+func (c *certificates) shareWith(member *cluster.Config) (err error) {
+	if member.CertFile != "" {
+		c.peer, err = credentials.LoadPeerTLS(member.CertFile, member.KeyFile, member.CAFile)
 	}
+	member.PeerTLS, member.CertificateWarnings = c.peer, c.lastWarnings
+	return err
 }
 
 func (c *certificates) lastWarnings() []string {
@@ -65,11 +71,15 @@ func (n *node) watchCertificates(ctx context.Context) {
 	var logged time.Time
 	for {
 		now := time.Now()
-		warnings := n.checkCertificates(now)
+		peerFiles, due := n.checkCertificates(now)
+		warnings := slices.Concat(peerFiles, due)
 		if !slices.Equal(warnings, n.certificates.lastWarnings()) || now.Sub(logged) >= certificateLogInterval {
 			logged = now
 			n.certificates.warnings.Store(warnings)
-			for _, warning := range warnings {
+			for _, warning := range peerFiles {
+				n.log.Warn("the peer certificate on disk is not accepted", "problem", warning)
+			}
+			for _, warning := range due {
 				n.log.Warn("a certificate is due for renewal", "problem", warning)
 			}
 		}
@@ -86,20 +96,23 @@ func (n *node) watchCertificates(ctx context.Context) {
 	}
 }
 
-func (n *node) checkCertificates(now time.Time) (warnings []string) {
-	if n.Cluster != nil && n.Cluster.CertFile != "" {
-		peer := credentials.NewChain(credentials.ReadCertificates(n.Cluster.CertFile), n.certificates.peerCAs)
-		if warning := peer.Warning(credentials.PeerRole, now); warning != "" {
-			warnings = append(warnings, warning)
-		}
+// checkCertificates returns the warnings of the peer certificate's files, and those of certificates that are due.
+func (n *node) checkCertificates(now time.Time) (peerFiles, due []string) {
+	if n.certificates.peer != nil {
+		files, expiry := n.certificates.peer.Check(now)
+		peerFiles, due = appendWarning(nil, files), appendWarning(nil, expiry)
 	}
 	err := n.maybeRenew(now)
 	warning := chainOf(n.certificates.served.Load()).Warning(credentials.ServerRole, now)
+	if warning != "" && err != nil {
+		warning += "; its files were not loaded: " + err.Error()
+	}
+	return peerFiles, appendWarning(due, warning)
+}
+
+func appendWarning(warnings []string, warning string) []string {
 	if warning == "" {
 		return warnings
-	}
-	if err != nil {
-		warning += "; its files were not loaded: " + err.Error()
 	}
 	return append(warnings, strings.ToValidUTF8(warning[:min(len(warning), maxCertificateWarning)], ""))
 }

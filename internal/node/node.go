@@ -120,7 +120,9 @@ func Run(ctx context.Context, cfg Config) error {
 	server := n.Server
 	if cfg.Cluster != nil {
 		member := n.memberConfig()
-		member.CertificateWarnings = n.certificates.lastWarnings
+		if err := n.certificates.shareWith(&member); err != nil {
+			return err
+		}
 		if n.member, err = cluster.Open(member); err != nil {
 			return err
 		}

@@ -30,7 +30,7 @@ type Status struct {
 	PausedUntil   time.Time `json:"paused_until,omitzero"`  // no key is granted before this time, because the last server crashed
 	StateError    string    `json:"state_error,omitempty"`  // why STATE_DIR cannot be written
 	ReloadError   string    `json:"reload_error,omitempty"` // why the last reload failed
-	// CertificateWarnings name this node's certificates that are due for renewal or have expired, with the cure.
+	// CertificateWarnings name this node's certificates that are due for renewal, expired or not accepted, with the cure.
 	CertificateWarnings []string `json:"certificate_warnings,omitempty"`
 	// Gauges has the usage of each server-wide limit (§7), and waiters_per_key, whose usage is the length of
 	// the longest queue.

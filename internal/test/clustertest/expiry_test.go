@@ -2,7 +2,6 @@ package clustertest
 
 import (
 	"os"
-	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -19,26 +18,18 @@ func TestPeerCertificatesExpire(t *testing.T) {
 		own := ca.IssueFor(n.Name, now.Add(-4*time.Hour), now.Add(left), n.Host)
 		return []string{"CLUSTER_TLS_CERT_FILE=" + own.CertFile, "CLUSTER_TLS_KEY_FILE=" + own.KeyFile}
 	}
-	shows := func(pattern string) {
-		t.Helper()
-		for _, command := range [][]string{{"status"}, {"cluster", "status"}} {
-			c.Until(pattern, func() bool {
-				return regexp.MustCompile(pattern).MatchString(servertest.Run(t, 0, append(command, "--admin-addr="+observer.AdminAddr())...))
-			})
-		}
-	}
 	observer.Start(issue(observer, 24*time.Hour)...)
 	for _, n := range others {
 		n.Start(issue(n, 30*time.Minute)...).Logs(0, "the peer certificate expires at")
 	}
 	c.AwaitLeader()
-	shows(`\nn2, n3: the peer certificate expires at .*prepare --renew`)
+	awaitWarning(t, c, observer, `\nn2, n3: the peer certificate expires at .*prepare --renew`)
 
 	for _, n := range others {
 		n.Kill()
 		n.Start(issue(n, -time.Minute)...)
 	}
-	shows(`\nn2, n3: the peer certificate expired at .*\n+quorum lost`)
+	awaitWarning(t, c, observer, `\nn2, n3: the peer certificate expired at .*\n+quorum lost`)
 
 	for _, n := range others {
 		issue(n, 24*time.Hour)

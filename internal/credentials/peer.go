@@ -1,0 +1,182 @@
+package credentials
+
+import (
+	"bytes"
+	"crypto/tls"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"net"
+	"slices"
+	"sync/atomic"
+	"time"
+)
+
+// changeCACure is the advice for members that disagree on the CA.
+const changeCACure = "put the old files back, or give all nodes the new CA and certificates from it, and restart them together; " +
+	"see docs/operating/change-ca.md"
+
+// PeerTLS is a node's certificate for other members, and the CAs that it has read at startup.
+//
+// Each handshake reads certificate and key anew, so renewing them needs no restart. But an issuer may also replace its
+// CA, which no running member knows: the next broken connection would then cost the quorum. So the node keeps the last
+// pair that its own CAs have accepted, and presents that while the files have nothing that they accept.
+//
+// It gives that pair up once it or its CA has expired, or a member has refused it. The files are then the only hope:
+// the other members may trust CAs that this node does not.
+type PeerTLS struct {
+	cert, key pemFile
+	pool      *x509.CertPool
+	cas       []*x509.Certificate // those of pool
+
+	accepted atomic.Pointer[tls.Certificate] // the last pair that pool has accepted, or nil
+	kept     atomic.Bool                     // the last read has chosen accepted over the files
+}
+
+// LoadPeerTLS reads the files.
+func LoadPeerTLS(certFile, keyFile, caFile string) (*PeerTLS, error) {
+	p := &PeerTLS{cert: pemFile{nodeCert, certFile}, key: pemFile{nodeKey, keyFile}}
+	pair, err := loadPair(p.cert, p.key)
+	if err != nil {
+		return nil, err
+	}
+	if p.pool, err = loadCAPool(pemFile{nodeCA, caFile}); err != nil {
+		return nil, err
+	}
+	p.cas = ReadCertificates(caFile)
+	if p.verify(&pair, time.Now()) == nil {
+		p.accepted.Store(&pair)
+	}
+	return p, nil
+}
+
+// CAs returns the CAs as read at startup.
+func (p *PeerTLS) CAs() []*x509.Certificate { return p.cas }
+
+// Config returns a new configuration for both ends of a connection between nodes.
+func (p *PeerTLS) Config() *tls.Config {
+	current := func() (*tls.Certificate, error) {
+		choice := p.choose(time.Now())
+		if choice.pair == nil {
+			return nil, choice.problem
+		}
+		return choice.pair, nil
+	}
+	return &tls.Config{
+		MinVersion: tls.VersionTLS12, RootCAs: p.pool, ClientCAs: p.pool, ClientAuth: tls.RequireAndVerifyClientCert,
+		GetCertificate:       func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return current() },
+		GetClientCertificate: func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return current() },
+	}
+}
+
+// peerChoice is the result of reading the files.
+type peerChoice struct {
+	pair    *tls.Certificate // what to present; nil if there is nothing
+	problem error            // why the files are unusable or not accepted, or nil
+	kept    bool             // pair is not that of the files
+}
+
+func (p *PeerTLS) choose(now time.Time) (choice peerChoice) {
+	defer func() { p.kept.Store(choice.kept) }()
+	last := p.accepted.Load()
+	pair, err := loadPair(p.cert, p.key)
+	if err == nil {
+		choice.pair = &pair
+		if last != nil && slices.EqualFunc(pair.Certificate, last.Certificate, bytes.Equal) {
+			return choice
+		}
+		if err = p.verify(&pair, now); err == nil {
+			p.accepted.Store(&pair)
+			return choice
+		}
+	}
+	choice.problem = err
+	if last != nil && p.verify(last, now) == nil {
+		choice.pair, choice.kept = last, true
+	}
+	return choice
+}
+
+// NoteFailure gives up a kept pair if err, from a request to a member, says that the member does not know its CA.
+func (p *PeerTLS) NoteFailure(err error) {
+	const unknownCA = tls.AlertError(48) // RFC 8446 §6.2. A received alert has a private type, but the same text.
+	op, ok := errors.AsType[*net.OpError](err)
+	if ok && op.Op == "remote error" && op.Err.Error() == unknownCA.Error() && p.kept.Load() {
+		p.accepted.Store(nil)
+	}
+}
+
+// InUse returns the certificates that a handshake presents if the file has those of onDisk. It reads no file.
+func (p *PeerTLS) InUse(onDisk []*x509.Certificate, now time.Time) []*x509.Certificate {
+	last := p.accepted.Load()
+	if last == nil || len(onDisk) > 0 && onDisk[0].Equal(last.Leaf) && !p.kept.Load() {
+		return onDisk
+	}
+	filesFail := p.kept.Load() || verifyPeer(onDisk, p.pool, now) != nil
+	if filesFail && p.verify(last, now) == nil {
+		return parseAll(last.Certificate)
+	}
+	return onDisk
+}
+
+// Check reads the files. It returns what is wrong with them, and the warning if the certificate in use is due.
+// Each names its cure, or is "".
+func (p *PeerTLS) Check(now time.Time) (files, due string) {
+	choice := p.choose(now)
+	if choice.pair != nil {
+		due = NewChain(parseAll(choice.pair.Certificate), p.cas).Warning(PeerRole, now)
+	}
+	if choice.problem == nil || isOutOfDate(choice.problem) && !choice.kept { // due covers an expiry
+		return "", due
+	}
+	effect := "members may be unable to connect"
+	if choice.kept {
+		effect = "the node keeps its previous one until that expires"
+	}
+	switch {
+	case IsUnknownCA(choice.problem):
+		return fmt.Sprintf("the peer certificate on disk is not from a CA that the node read at startup, so %s, and a restarted member may not join: %s",
+			effect, changeCACure), due
+	case isOutOfDate(choice.problem): // its text has the current time, so each check would find a new warning
+		return fmt.Sprintf("the peer certificate on disk, or its CA, has expired or is not valid yet, so %s: check the clock, or renew it", effect), due
+	}
+	return fmt.Sprintf("the peer certificate on disk is unusable, so %s: correct the files: %v", effect, choice.problem), due
+}
+
+// UnknownCAWarning is the warning for another member whose certificate the CAs of the node observer do not accept.
+func UnknownCAWarning(observer string) string {
+	return fmt.Sprintf("the peer certificate is not from a CA that %s read at startup, so they cannot connect: %s", observer, changeCACure)
+}
+
+// IsUnknownCA reports whether err says that no trusted CA has signed a certificate.
+func IsUnknownCA(err error) bool {
+	_, ok := errors.AsType[x509.UnknownAuthorityError](err)
+	return ok
+}
+
+func isOutOfDate(err error) bool {
+	invalid, ok := errors.AsType[x509.CertificateInvalidError](err)
+	return ok && invalid.Reason == x509.Expired
+}
+
+func (p *PeerTLS) verify(pair *tls.Certificate, now time.Time) error {
+	return verifyPeer(parseAll(pair.Certificate), p.pool, now)
+}
+
+// verifyPeer verifies a chain as other members do: as a server's, and as a client's.
+func verifyPeer(presented []*x509.Certificate, roots *x509.CertPool, now time.Time) error {
+	if len(presented) == 0 {
+		return errors.New("no certificate")
+	}
+	options := x509.VerifyOptions{Roots: roots, Intermediates: x509.NewCertPool(), CurrentTime: now}
+	for _, cert := range presented[1:] {
+		options.Intermediates.AddCert(cert)
+	}
+	for _, usage := range []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth} {
+		options.KeyUsages = []x509.ExtKeyUsage{usage}
+		if _, err := presented[0].Verify(options); err != nil {
+			return err
+		}
+	}
+	return nil
+}

@@ -1,0 +1,163 @@
+package clustertest
+
+import (
+	"io"
+	"net"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"sync"
+	"syscall"
+	"testing"
+	"time"
+
+	"ticketing.example/client"
+	"ticketing.example/internal/test/servertest"
+)
+
+const day = 24 * time.Hour
+
+// breakableLink forwards the connections to a node's peer address, until the test finishes.
+type breakableLink struct {
+	mu    sync.Mutex
+	conns []net.Conn
+}
+
+// newBreakableLink returns the link, and the setting that makes the node listen behind it.
+func newBreakableLink(t *testing.T, n *servertest.Node) (link *breakableLink, setting string) {
+	ln, err := net.Listen("tcp", n.PeerAddr())
+	if err != nil {
+		t.Fatal(err)
+	}
+	link, behind := new(breakableLink), net.JoinHostPort(n.Host, "5291")
+	t.Cleanup(func() { ln.Close(); link.breakAll() })
+	pipe := func(to, from net.Conn) { io.Copy(to, from); to.Close() }
+	go func() {
+		for front, err := ln.Accept(); err == nil; front, err = ln.Accept() {
+			back, err := net.Dial("tcp", behind)
+			if err != nil {
+				front.Close()
+				continue
+			}
+			link.mu.Lock()
+			link.conns = append(link.conns, front, back)
+			link.mu.Unlock()
+			go pipe(front, back)
+			go pipe(back, front)
+		}
+	}()
+	return link, "CLUSTER_LISTEN=" + behind
+}
+
+func (l *breakableLink) breakAll() {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for _, conn := range l.conns {
+		conn.Close()
+	}
+	l.conns = nil
+}
+
+func secretVolume(dir string) []string {
+	return []string{"CLUSTER_TLS_CERT_FILE=" + dir + "/tls.crt", "CLUSTER_TLS_KEY_FILE=" + dir + "/tls.key", "CLUSTER_TLS_CA_FILE=" + dir + "/ca.crt"}
+}
+
+// awaitWarning waits until both status commands print a match of pattern on n.
+func awaitWarning(t *testing.T, c *servertest.Cluster, n *servertest.Node, pattern string) {
+	t.Helper()
+	for _, command := range [][]string{{"status"}, {"cluster", "status"}} {
+		c.Until(pattern, func() bool {
+			return regexp.MustCompile(pattern).MatchString(servertest.Run(t, 0, append(command, "--admin-addr="+n.AdminAddr())...))
+		})
+	}
+}
+
+// On day 60, cert-manager gives its self-signed CA a new key under the same name, and renews the certificates.
+func TestACAThatRenewsItself(t *testing.T) {
+	t.Parallel()
+	const expiry = "ticketing_cluster_certificate_not_after_timestamp_seconds"
+	now, c := time.Now(), servertest.NewCluster(t, 3)
+	oldEnd, newEnd := now.Add(30*day), now.Add(90*day)
+	dirs, settings := map[string]string{}, map[string][]string{}
+	publish := func(from, until time.Time) {
+		ca := servertest.NewRoot(t, "ticketing-ca", from, until)
+		for _, n := range c.Nodes {
+			ca.Publish(dirs[n.Name], n.Host, from, until)
+		}
+	}
+	var links []*breakableLink
+	for _, n := range c.Nodes {
+		link, listen := newBreakableLink(t, n)
+		links, dirs[n.Name] = append(links, link), t.TempDir()
+		settings[n.Name] = append(secretVolume(dirs[n.Name]), listen)
+	}
+	publish(now.Add(-60*day), oldEnd)
+	for _, n := range c.Nodes {
+		n.Start(settings[n.Name]...)
+	}
+	c.AwaitLeader()
+	cl := dial(t, c)
+	held := lock(t, cl, "held", client.Lease(250*time.Second))
+
+	publish(now, newEnd)
+	for _, link := range links {
+		link.breakAll()
+	}
+	lock(t, cl, "reconnected")
+	for _, n := range c.Nodes {
+		n.Logs(0, "not from a CA that the node read at startup")
+		n.AwaitMetric(expiry, float64(oldEnd.Unix()))
+	}
+	awaitWarning(t, c, c.Nodes[0], `\nn1, n2, n3: .* not from a CA that the node read at startup.* keeps .*restart them together`)
+
+	restarted := c.Nodes[2]
+	restarted.Kill()
+	restarted.Start(settings[restarted.Name]...).Logs(0, "restart them together")
+	awaitWarning(t, c, restarted, `\nn1, n2: the peer certificate is not from a CA that n3 read at startup.*restart them together`)
+	awaitWarning(t, c, c.Nodes[0], `\nn3: the peer certificate is not from a CA that n1 read at startup`)
+	lock(t, cl, "two-of-three")
+
+	for _, n := range c.Nodes {
+		servertest.Run(t, 0, "reload", "--admin-addr="+n.AdminAddr())
+	}
+	for _, n := range c.Nodes {
+		n.Signal(syscall.SIGTERM)
+	}
+	for _, n := range c.Nodes {
+		n.Exits(0)
+		n.Start(settings[n.Name]...)
+	}
+	c.AwaitLeader()
+	release(t, held)
+	for _, n := range c.Nodes {
+		n.AwaitMetric(expiry, float64(newEnd.Unix()))
+		c.Until("the warnings are gone", func() bool { return n.Status().CertificateWarnings == nil })
+	}
+}
+
+// Each node has a CA of its own. That of n1 is replaced in the file of n2 alone, so n1 needs no restart.
+func TestAMemberThatTrustsOnlyTheNewCA(t *testing.T) {
+	t.Parallel()
+	from, until := time.Now().Add(-day), time.Now().Add(90*day)
+	c := servertest.NewCluster(t, 2)
+	one, two, dirOne, dirTwo := c.Nodes[0], c.Nodes[1], t.TempDir(), t.TempDir()
+	trustBoth := func() string {
+		path := filepath.Join(t.TempDir(), "both.crt")
+		if err := os.WriteFile(path, slices.Concat(read(t, dirOne, "ca.crt"), read(t, dirTwo, "ca.crt")), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		return "CLUSTER_TLS_CA_FILE=" + path
+	}
+	servertest.NewRoot(t, "one", from, until).Publish(dirOne, one.Host, from, until)
+	servertest.NewRoot(t, "two", from, until).Publish(dirTwo, two.Host, from, until)
+	one.Start(append(secretVolume(dirOne), trustBoth())...)
+	two.Start(append(secretVolume(dirTwo), trustBoth())...)
+	c.AwaitLeader()
+
+	servertest.NewRoot(t, "one", from, until).Publish(dirOne, one.Host, from, until)
+	two.Kill()
+	two.Start(append(secretVolume(dirTwo), trustBoth())...)
+	c.AwaitLeader()
+	lock(t, dial(t, c), "k")
+}
