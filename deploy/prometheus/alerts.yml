@@ -256,7 +256,7 @@ groups:
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.instance }} is the leader and cannot reach {{ $labels.member }}: start it, or remove it from the cluster"
+          summary: "{{ $labels.instance }} is the leader and cannot reach {{ $labels.member }}: start it, or remove it from the cluster. First see whether `ticketing cluster status` warns of a certificate"
 
       # A member behind its own firewall dials out, so it votes and is ready. One that is down is TicketingMemberSilent.
       # A node that knows no leader is no witness: it may be cut off itself.
@@ -265,7 +265,7 @@ groups:
         for: 2m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.instance }} cannot reach the peer port of {{ $labels.member }}, and clients may get no lock while that member leads: if it runs, open its firewall for peers and clients"
+          summary: "{{ $labels.instance }} cannot reach the peer port of {{ $labels.member }}, and clients may get no lock while that member leads: if it runs, open its firewall for peers and clients. First see whether `ticketing cluster status` warns of a certificate"
 
       # A client that reaches a follower is redirected, and connects to the leader next. Health checks reach the leader
       # too. The last two terms ignore rare checks, and clients that return to a restarted follower.

@@ -152,7 +152,7 @@ tests:
         alertname: TicketingMemberSilent
         exp_alerts:
           - exp_labels: {severity: critical, instance: a, member: c}
-            exp_annotations: {summary: "a is the leader and cannot reach c: start it, or remove it from the cluster"}
+            exp_annotations: {summary: "a is the leader and cannot reach c: start it, or remove it from the cluster. First see whether `ticketing cluster status` warns of a certificate"}
       - eval_time: 6m
         alertname: TicketingMemberBehind
         exp_alerts:
@@ -314,7 +314,7 @@ tests:
         alertname: TicketingMemberUnreachable
         exp_alerts: &firewall
           - exp_labels: {severity: critical, job: ticketing, instance: a, member: b}
-            exp_annotations: {summary: "a cannot reach the peer port of b, and clients may get no lock while that member leads: if it runs, open its firewall for peers and clients"}
+            exp_annotations: {summary: "a cannot reach the peer port of b, and clients may get no lock while that member leads: if it runs, open its firewall for peers and clients. First see whether `ticketing cluster status` warns of a certificate"}
       - eval_time: 8m
         alertname: TicketingMemberUnreachable
         exp_alerts: *firewall
@@ -322,7 +322,7 @@ tests:
         alertname: TicketingMemberUnreachable
         exp_alerts:
           - exp_labels: {severity: critical, job: ticketing, instance: a, member: c}
-            exp_annotations: {summary: "a cannot reach the peer port of c, and clients may get no lock while that member leads: if it runs, open its firewall for peers and clients"}
+            exp_annotations: {summary: "a cannot reach the peer port of c, and clients may get no lock while that member leads: if it runs, open its firewall for peers and clients. First see whether `ticketing cluster status` warns of a certificate"}
   # a is down once, for four minutes. b is down as long, in two outages.
   - interval: 1m
     input_series:
