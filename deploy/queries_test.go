@@ -179,7 +179,10 @@ type dashboard struct {
 		ID          int
 		Type, Title string
 		GridPos     struct{ X, Y, W, H int }
-		Targets     []struct{ Expr, RefID string }
+		Targets     []struct {
+			Expr, RefID string
+			Instant     bool
+		}
 	}
 	Templating struct {
 		List []struct {
@@ -189,9 +192,8 @@ type dashboard struct {
 	}
 }
 
-// Every panel of the dashboard shows something that a server has, nothing of
-// what matters is left out, and no panel covers another.
-func TestDashboard(t *testing.T) {
+func readDashboard(t *testing.T) dashboard {
+	t.Helper()
 	text, err := os.ReadFile(dashboardPath)
 	if err != nil {
 		t.Fatal(err)
@@ -200,6 +202,13 @@ func TestDashboard(t *testing.T) {
 	if err := json.Unmarshal(text, &d); err != nil {
 		t.Fatal(err)
 	}
+	return d
+}
+
+// Every panel of the dashboard shows something that a server has, nothing of
+// what matters is left out, and no panel covers another.
+func TestDashboard(t *testing.T) {
+	d := readDashboard(t)
 	s := scrape(t)
 	var all bytes.Buffer
 	ids := map[int]bool{}
