@@ -44,7 +44,7 @@ var (
 	inUseDesc = desc("in_use", "Use of a limited resource now.", "resource")
 	openDesc  = desc("admission_open", "1 while the resource's admission is open, 0 while it refuses.", "resource")
 
-	acquiresDesc   = desc("acquires_total", "Acquires decided, by result.", "result")
+	acquiresDesc   = desc("acquires_total", "Acquires decided, by result. A cancelled wait counts as a timeout.", "result")
 	extensionsDesc = desc("extensions_total", "Extensions of leases answered, by result.", "result")
 	releasesDesc   = desc("releases_total", "Releases answered, by result.", "result")
 	parkedDesc     = desc("acquires_parked_total", "Acquires that joined a queue.")
@@ -299,7 +299,7 @@ var (
 	lastTokenDesc     = desc("cluster_last_token", "The last token that was granted.")
 
 	mismatchesDesc = desc("cluster_settings_mismatches", "Settings that differ between members: AUTH_SECRET (set or not, and the accepted secrets), ACCESS_FILE, MAX_HOLD, ADMIN_REQUIRE_TOKEN and TLS for clients. Also nodes of another cluster at a member's address.")
-	peerCertDesc   = desc("cluster_certificate_not_after_timestamp_seconds", "When this node's peer certificate, or its CA, expires.")
+	peerCertDesc   = desc("cluster_certificate_not_after_timestamp_seconds", "When the peer certificate that this node presents, or its CA, expires.")
 
 	membersDesc      = desc("cluster_members", "Members by their vote: voter, or learner while they catch up.", "vote")
 	memberActiveDesc = desc("cluster_member_active", "1 if the member was recently reachable. Leader only.", "member")
