@@ -22,8 +22,9 @@ const changeCACure = "put the old files back, or give all nodes the new CA and c
 // CA, which no running member knows: the next broken connection would then cost the quorum. So the node keeps the last
 // pair that its own CAs have accepted, and presents that while the files have nothing that they accept.
 //
-// It gives that pair up once it or its CA has expired, or a member has refused it. The files are then the only hope:
-// the other members may trust CAs that this node does not.
+// It gives that pair up once it or its CA has expired. The other members may also trust CAs that this node does not.
+// So if a member refuses the CA of one pair, the node tries the other. No refusal is final, because that member may be
+// set up wrongly, and a TLS alert does not prove who has sent it.
 type PeerTLS struct {
 	cert, key pemFile
 	pool      *x509.CertPool
@@ -31,6 +32,7 @@ type PeerTLS struct {
 
 	accepted atomic.Pointer[tls.Certificate] // the last pair that pool has accepted, or nil
 	kept     atomic.Bool                     // the last read has chosen accepted over the files
+	refused  atomic.Bool                     // a member has refused accepted, so usable files come first
 }
 
 // LoadPeerTLS reads the files.
@@ -82,27 +84,30 @@ func (p *PeerTLS) choose(now time.Time) (choice peerChoice) {
 	pair, err := loadPair(p.cert, p.key)
 	if err == nil {
 		choice.pair = &pair
-		if last != nil && slices.EqualFunc(pair.Certificate, last.Certificate, bytes.Equal) {
-			return choice
-		}
-		if err = p.verify(&pair, now); err == nil {
-			p.accepted.Store(&pair)
-			return choice
+		if last == nil || !slices.EqualFunc(pair.Certificate, last.Certificate, bytes.Equal) {
+			err = p.verify(&pair, now)
 		}
 	}
+	if err == nil {
+		p.accepted.Store(&pair)
+		p.refused.Store(false)
+		return choice
+	}
 	choice.problem = err
-	if last != nil && p.verify(last, now) == nil {
+	filesFirst := choice.pair != nil && p.refused.Load()
+	if !filesFirst && last != nil && p.verify(last, now) == nil {
 		choice.pair, choice.kept = last, true
 	}
 	return choice
 }
 
-// NoteFailure gives up a kept pair if err, from a request to a member, says that the member does not know its CA.
+// NoteFailure switches between the kept pair and the files if err, from a request to a member, says that the member
+// does not know the CA of the one in use.
 func (p *PeerTLS) NoteFailure(err error) {
 	const unknownCA = tls.AlertError(48) // RFC 8446 §6.2. A received alert has a private type, but the same text.
 	op, ok := errors.AsType[*net.OpError](err)
-	if ok && op.Op == "remote error" && op.Err.Error() == unknownCA.Error() && p.kept.Load() {
-		p.accepted.Store(nil)
+	if ok && op.Op == "remote error" && op.Err.Error() == unknownCA.Error() {
+		p.refused.Store(p.kept.Load())
 	}
 }
 
@@ -112,7 +117,7 @@ func (p *PeerTLS) InUse(onDisk []*x509.Certificate, now time.Time) []*x509.Certi
 	if last == nil || len(onDisk) > 0 && onDisk[0].Equal(last.Leaf) && !p.kept.Load() {
 		return onDisk
 	}
-	filesFail := p.kept.Load() || verifyPeer(onDisk, p.pool, now) != nil
+	filesFail := p.kept.Load() || !p.refused.Load() && verifyPeer(onDisk, p.pool, now) != nil
 	if filesFail && p.verify(last, now) == nil {
 		return parseAll(last.Certificate)
 	}

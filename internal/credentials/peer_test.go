@@ -102,7 +102,7 @@ func TestAKeptPeerCertificateLastsUntilItOrItsCAExpires(t *testing.T) {
 	}
 }
 
-func TestOnlyARefusalOfItsCAEndsAKeptPeerCertificate(t *testing.T) {
+func TestARefusalOfItsCASwitchesThePeerCertificate(t *testing.T) {
 	alert := func(code tls.AlertError) error { return &net.OpError{Op: "remote error", Err: code} }
 	const unknownCA, internalError = 48, 80
 	ca := issue(t, &certs.CA{}, -day, 900*day)
@@ -116,4 +116,15 @@ func TestOnlyARefusalOfItsCAEndsAKeptPeerCertificate(t *testing.T) {
 	}
 	p.NoteFailure(alert(unknownCA))
 	p.presents("refused", 0, foreign, "unable to connect")
+	p.NoteFailure(alert(unknownCA))
+	p.presents("the files are refused too", 0, own, "keeps")
+
+	p.NoteFailure(alert(unknownCA))
+	p.write(files{encode(foreign).cert, encode(own).key})
+	p.presents("refused, but the files are unusable", 0, own, "does not match")
+
+	p.write(encode(own))
+	p.presents("put back", 0, own, "")
+	p.write(encode(foreign))
+	p.presents("replaced again", 0, own, "keeps")
 }

@@ -152,7 +152,8 @@ func TestAMemberThatTrustsOnlyTheNewCA(t *testing.T) {
 	servertest.NewRoot(t, "one", from, until).Publish(dirOne, one.Host, from, until)
 	servertest.NewRoot(t, "two", from, until).Publish(dirTwo, two.Host, from, until)
 	one.Start(append(secretVolume(dirOne), trustBoth())...)
-	two.Start(append(secretVolume(dirTwo), trustBoth())...)
+	trustOld := trustBoth()
+	two.Start(append(secretVolume(dirTwo), trustOld)...)
 	c.AwaitLeader()
 
 	servertest.NewRoot(t, "one", from, until).Publish(dirOne, one.Host, from, until)
@@ -160,4 +161,10 @@ func TestAMemberThatTrustsOnlyTheNewCA(t *testing.T) {
 	two.Start(append(secretVolume(dirTwo), trustBoth())...)
 	c.AwaitLeader()
 	lock(t, dial(t, c), "k")
+
+	// That refusal is not final: n1 returns to its kept certificate for a member that trusts only the old CA.
+	two.Kill()
+	two.Start(append(secretVolume(dirTwo), trustOld)...)
+	c.AwaitLeader()
+	lock(t, dial(t, c), "again")
 }
