@@ -50,7 +50,7 @@ func (c Chain) riskyChange(old Chain, now time.Time) string {
 		return "fewer names"
 	case !hasAlgorithmsOf(c[0], old[0]):
 		return "another type of key or signature"
-	case !c.suitsAServer(now):
+	case !c.withRootOf(old).suitsAServer(now):
 		return "a usage or constraint that clients may refuse"
 	}
 	return ""
@@ -113,6 +113,15 @@ func hasRootOf(cert, top *x509.Certificate) bool {
 		return cert.CheckSignatureFrom(top) == nil
 	}
 	return len(top.AuthorityKeyId) > 0 && bytes.Equal(cert.AuthorityKeyId, top.AuthorityKeyId)
+}
+
+// withRootOf appends the root of old if c lacks it, because clients also apply the root's constraints.
+func (c Chain) withRootOf(old Chain) Chain {
+	last, root := c[len(c)-1], old[len(old)-1]
+	if isSelfSigned(last) || !isSelfSigned(root) {
+		return c
+	}
+	return slices.Concat(c, Chain{root})
 }
 
 func isSelfSigned(cert *x509.Certificate) bool {

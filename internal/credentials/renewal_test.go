@@ -283,3 +283,23 @@ func TestAnotherIntermediateUnderTheSameRoot(t *testing.T) {
 		}
 	}
 }
+
+// Clients apply the constraints of the root, also if only the old file has it.
+func TestTheRootOfTheOldFileConstrainsTheSuccessor(t *testing.T) {
+	for name, taken := range map[string]bool{"b.example": true, "b.test": false} {
+		signed, err := new(certs.CA).Sign(&x509.Certificate{
+			Subject: pkix.Name{CommonName: "root"}, NotBefore: today.Add(-900 * day), NotAfter: today.Add(900 * day),
+			IsCA: true, BasicConstraintsValid: true, PermittedDNSDomains: []string{"example"},
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+		root := &certs.CA{Certificate: signed}
+		first, second := issue(t, root, -900*day, 900*day), issue(t, root, -900*day, 900*day)
+		served := Chain{issue(t, first, -80*day, day, "a.example").Leaf, first.Leaf, root.Leaf}
+		pair, err := encode(issue(t, second, -day, 90*day, "a.example", name), second).install(t).Renewal(served, today)
+		if (pair != nil) != taken || (err == nil) != taken {
+			t.Errorf("with the name %s: taken %v, %v", name, pair != nil, err)
+		}
+	}
+}
