@@ -2,6 +2,7 @@ package credentials
 
 import (
 	"crypto/tls"
+	"crypto/x509"
 	"errors"
 	"net"
 	"os"
@@ -29,9 +30,7 @@ func startPeer(t *testing.T, own *certs.CA, cas ...*certs.CA) peerFiles {
 	if err != nil {
 		t.Fatal(err)
 	}
-	p := peerFiles{peer, t}
-	p.presents("at startup", 0, own, "")
-	return p
+	return peerFiles{peer, t}
 }
 
 func (p peerFiles) write(f files) {
@@ -62,20 +61,32 @@ func (p peerFiles) presents(what string, after time.Duration, want *certs.CA, wa
 func TestWhichPeerCertificateIsPresented(t *testing.T) {
 	ca, next, foreign := issue(t, &certs.CA{}, -day, 900*day), issue(t, &certs.CA{}, -day, 900*day), issue(t, &certs.CA{}, -day, 900*day)
 	own, renewed, ofNext := issue(t, ca, -day, 30*day, "a"), issue(t, ca, -day, 6*day, "a"), issue(t, next, -day, 90*day, "a")
+	intermediate := issue(t, ca, -day, 900*day)
+	below := issue(t, intermediate, -day, 90*day, "a")
+	forServers, err := ca.Sign(&x509.Certificate{
+		NotBefore: today.Add(-day), NotAfter: today.Add(day), DNSNames: []string{"a"}, ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth},
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
 	for what, c := range map[string]struct {
 		files
 		want    *certs.CA
 		warning string
 	}{
-		"renewed":           {encode(renewed), renewed, ""},
-		"another known CA":  {encode(ofNext), ofNext, ""},
-		"an unknown CA":     {encode(issue(t, foreign, -day, 90*day, "a")), own, "not from a CA that the node read at startup, so the node keeps"},
-		"not valid yet":     {encode(issue(t, ca, day, 90*day, "a")), own, "not valid yet"},
-		"expired":           {encode(issue(t, ca, -day, -time.Hour, "a")), own, "has expired"},
-		"still the old key": {files{encode(renewed).cert, encode(own).key}, own, "does not match"},
-		"empty":             {files{}, own, "CLUSTER_TLS_CERT_FILE"},
+		"renewed":            {encode(renewed), renewed, ""},
+		"another known CA":   {encode(ofNext), ofNext, ""},
+		"an unknown CA":      {encode(issue(t, foreign, -day, 90*day, "a")), own, "not from a CA that the node read at startup, so the node keeps"},
+		"an intermediate CA": {encode(below, intermediate), below, ""},
+		"half a chain":       {encode(below), own, "not from a CA"},
+		"for servers only":   {encode(&certs.CA{Certificate: forServers}), own, "incompatible key usage"},
+		"not valid yet":      {encode(issue(t, ca, day, 90*day, "a")), own, "not valid yet"},
+		"expired":            {encode(issue(t, ca, -day, -time.Hour, "a")), own, "has expired"},
+		"still the old key":  {files{encode(renewed).cert, encode(own).key}, own, "does not match"},
+		"empty":              {files{}, own, "CLUSTER_TLS_CERT_FILE"},
 	} {
 		p := startPeer(t, own, ca, next)
+		p.presents("at startup", 0, own, "")
 		p.write(c.files)
 		p.presents(what, 0, c.want, c.warning)
 		p.write(encode(own))
@@ -102,12 +113,30 @@ func TestAKeptPeerCertificateLastsUntilItOrItsCAExpires(t *testing.T) {
 	}
 }
 
+func TestThePeerCertificateOfTheStartupIsKept(t *testing.T) {
+	now := time.Since(today) // LoadPeerTLS reads the clock
+	ca := issue(t, &certs.CA{}, now-day, now+day)
+	own := issue(t, ca, now-day, now+day, "a")
+	p := startPeer(t, own, ca)
+	p.write(files{})
+	p.presents("before the first handshake", now, own, "keeps")
+}
+
+func TestAnExpiredPeerCertificateHasOneWarning(t *testing.T) {
+	ca := issue(t, &certs.CA{}, -900*day, 900*day)
+	files, due := startPeer(t, issue(t, ca, -2*day, -day, "a"), ca).Check(today)
+	if files != "" || !strings.Contains(due, "expired at") {
+		t.Errorf("the warnings are %q and %q", files, due)
+	}
+}
+
 func TestARefusalOfItsCASwitchesThePeerCertificate(t *testing.T) {
 	alert := func(code tls.AlertError) error { return &net.OpError{Op: "remote error", Err: code} }
 	const unknownCA, internalError = 48, 80
 	ca := issue(t, &certs.CA{}, -day, 900*day)
 	own, foreign := issue(t, ca, -day, 90*day, "a"), issue(t, issue(t, &certs.CA{}, -day, 900*day), -day, 90*day, "a")
 	p := startPeer(t, own, ca)
+	p.presents("at startup", 0, own, "")
 	p.NoteFailure(alert(unknownCA)) // nothing is kept yet
 	p.write(encode(foreign))
 	for _, err := range []error{nil, os.ErrDeadlineExceeded, alert(internalError)} {
