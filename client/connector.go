@@ -107,7 +107,7 @@ func (c *Client) dialFailed(addr string, epoch int, err error) {
 	c.log.Warn("ticketing: no session", "addr", addr, "reason", err)
 	c.mu.Lock()
 	c.dialFailedLocked(addr, epoch, err)
-	completed := c.failIfMismatchedLocked()
+	completed := c.failIfMismatchedLocked(err)
 	c.mu.Unlock()
 	c.deliverAll(completed)
 }
@@ -126,9 +126,10 @@ func (c *Client) dialFailedLocked(addr string, epoch int, err error) {
 }
 
 // failIfMismatchedLocked fails all queued calls if every server keeps rejecting the client's secret or TLS
-// settings, because waiting would not help (§4). It returns the calls to deliver.
-func (c *Client) failIfMismatchedLocked() (completed []*call) {
-	if len(c.live) > 0 || !c.route.isMismatched() {
+// settings, because waiting would not help (§4). latest is why the last connection ended: after a redirect, the
+// settings may have been corrected. It returns the calls to deliver.
+func (c *Client) failIfMismatchedLocked(latest error) (completed []*call) {
+	if len(c.live) > 0 || !c.route.isMismatched() || mismatchWeight(latest) == 0 {
 		return nil
 	}
 	reason := c.route.reason
@@ -189,7 +190,7 @@ func (c *Client) sessionEnded(s *session, requeue []*call) {
 	c.updateRouteLocked(s.addr, s.epoch, end, responsive)
 	retired := c.retireOffTargetLocked()
 	completed := c.requeueLocked(requeue)
-	completed = append(completed, c.failIfMismatchedLocked()...)
+	completed = append(completed, c.failIfMismatchedLocked(end.err)...)
 	picked, dial, next := c.pickWriterLocked(), c.claimDialLocked(), c.queue.nextDeadline
 	c.mu.Unlock()
 

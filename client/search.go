@@ -280,7 +280,7 @@ func (c *Client) pollEnded(p *poll, epoch int) {
 		c.logClosed(p.addr, p.end)
 		c.mu.Lock()
 		c.updateRouteLocked(p.addr, epoch, p.end, false)
-		completed := c.failIfMismatchedLocked()
+		completed := c.failIfMismatchedLocked(p.end.err)
 		c.mu.Unlock()
 		c.deliverAll(completed)
 	}

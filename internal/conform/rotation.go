@@ -4,6 +4,8 @@ import (
 	"os"
 	"syscall"
 	"time"
+
+	"ticketing.example/client/scripted"
 )
 
 // rotationCases test a secret file that changes while the client runs.
@@ -86,6 +88,25 @@ var rotationCases = []Case{
 				r.dispatch(request{Do: "open", Addresses: []string{s.addr}, SecretFile: bad}, "open with "+bad).want(notExecuted)
 			}
 			r.openJobs(request{Addresses: []string{s.addr}, SecretFile: path})
+		},
+	},
+}
+
+// correctionCases test a client whose secret was wrong for a while.
+var correctionCases = []Case{
+	{
+		Name: "after a wrong secret is corrected, the next call follows a redirect",
+		Rule: "client-rules.md §4",
+		Why:  "A redirect is no rejection. The call would fail although the settings agree.",
+		run: func(r *run) {
+			leader := r.server()
+			follower, path := r.serveWithSecretFile("wrong")
+			r.setServerSecret(leader, "right")
+			r.setServerSecret(follower, "right")
+			follower.Otherwise(scripted.Moved(leader.addr))
+			r.acquire("k").want(notExecuted)
+			r.write(path, "right\n")
+			r.lock("k", defaultParams)
 		},
 	},
 }
