@@ -7,9 +7,9 @@ import itertools
 import threading
 import time
 import unittest
-from collections.abc import Iterator
+from collections.abc import AsyncGenerator, Iterator
 from concurrent.futures import Future, ThreadPoolExecutor
-from contextlib import suppress
+from contextlib import aclosing, suppress
 from functools import partial
 from typing import Any, cast
 from unittest import mock
@@ -21,6 +21,7 @@ from ticketing import (
     ClientClosedError,
     InsufficientLeaseError,
     InvalidInputError,
+    LeaseExpiredError,
     NestedHoldError,
     NoExtensionsError,
     NotHeldError,
@@ -303,3 +304,22 @@ class AsyncioTest(unittest.IsolatedAsyncioTestCase):
             task = asyncio.create_task(job())
             await asyncio.sleep(0)
         await task
+
+    async def test_a_loss_inside_a_generator_is_logged_and_raised(self) -> None:
+        async def rows() -> AsyncGenerator[AsyncTicket, None]:
+            async with self.client.hold("generator", lease=3) as ticket:
+                yield ticket
+
+        with self.assertLogs("ticketing", "WARNING") as logs, self.assertRaisesRegex(LeaseExpiredError, "freed"):
+            async with aclosing(rows()) as reader:
+                async for ticket in reader:
+                    await self.other.release("generator", ticket.token)
+                    await asyncio.sleep(60)
+        self.assertEqual(sum("'generator' is lost" in line for line in logs.output), 1)
+
+    async def test_a_loss_behind_a_blocked_loop_is_logged(self) -> None:
+        with self.assertLogs("ticketing", "WARNING") as logs, self.assertRaises(LeaseExpiredError):
+            async with self.client.hold("blocked", lease=1) as ticket:
+                while ticket.held:
+                    time.sleep(0.05)  # noqa: ASYNC251 the test is about this mistake
+        self.assertEqual(sum("'blocked' is lost" in line for line in logs.output), 1)
