@@ -1,5 +1,6 @@
 /** Hold, inspect, and how a job ends (client-rules.md §8, §9). The conformance kit has the faults of the network. */
 import assert from "node:assert/strict";
+import { AsyncResource } from "node:async_hooks";
 import { readFileSync } from "node:fs";
 import { after, before, describe, test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
@@ -72,6 +73,17 @@ describe("jobs", { concurrency: true, timeout: 120_000 }, () => {
       await client.hold("read", { shared: true }, () => {});
       await assert.rejects(client.hold("read", never), errors.NestedHoldError);
     });
+  });
+
+  test("a queue's task for another caller is not nested if it is bound, as the error advises", async () => {
+    const task = () => client.hold("queued", () => "has run");
+    const [unbound, bound] = [task, AsyncResource.bind(task)];
+    // Like p-queue and fastq, this starts a task in the context of the task before it.
+    const { next } = await client.hold("queued", async () => {
+      await assert.rejects(unbound(), /NestedHoldError.*not reentrant; .*AsyncResource\.bind/);
+      return { next: bound() };
+    });
+    assert.equal(await next, "has run");
   });
 
   test("who holds a key", async () => {
