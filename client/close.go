@@ -8,6 +8,8 @@ import "time"
 // Close returns, no goroutine of the client is left. Tickets stay valid until their leases expire, but can only
 // be released through another client.
 //
+// Close also stops every Candidate, whose work has that second to return. Longer work outlives Close.
+//
 // Close always returns nil; calling it again waits for the first call.
 func (c *Client) Close() error {
 	if !c.closing.Swap(true) { // not sync.Once: waiting for it would stop time in a synctest bubble

@@ -40,7 +40,8 @@ type Config struct {
 	// must return when its context is done. The connection's Close must unblock Read and Write. Its Write must
 	// report an exact byte count, because that count decides whether a request was sent.
 	DialContext func(ctx context.Context, network, addr string) (net.Conn, error)
-	// Logger receives opened and closed connections, redirects, and server faults. Nil logs nothing.
+	// Logger receives opened and closed connections, redirects, and server faults. Nil logs nothing, except that
+	// the errors of a Candidate go to slog.Default.
 	Logger *slog.Logger
 	// Name shows operators who holds a lock: up to 96 bytes without control characters.
 	// Empty: host, program and pid. With a name, acquires need protocol extensions.

@@ -13,7 +13,8 @@
 //
 // The package owns its connections, the deadlines of calls, and the release of grants that no caller can use.
 // It extends a lease only on request, never resends an acquire that may have executed, never takes silence for
-// success, and logs nothing without a logger. Package scripted is a fake server for tests.
+// success, and logs nothing without a logger, except the errors of a [Candidate]. Package scripted is a fake server
+// for tests.
 //
 // Citations refer to docs/reference: "§2.7" to client-rules.md, "protocol §8" to protocol.md, and "E8" to
 // protocol-extensions.md.
@@ -50,7 +51,8 @@
 //  3. Connecting: connector.go, route.go, dialer.go (DNS), handshake.go, secret.go, hello.go, serverfull.go (a
 //     full server), search.go (the successor of a silent leader), storm.go (reconnect storms).
 //  4. A grant: ticket.go, release.go, extend.go, maxhold.go, keep.go, token.go.
-//  5. Jobs (functions run under a lock): job.go, leasecontext.go, loss.go, hold.go, do.go, lead.go, close.go.
+//  5. Jobs (functions run under a lock): job.go, leasecontext.go, loss.go, hold.go, do.go, lead.go, candidate.go,
+//     close.go.
 //  6. The rest of the API: config.go, several.go, set.go, inspect.go, key.go, stats.go.
 //
 // limits.go has the constants. instant.go is the clock; clock_linux.go and clock_other.go measure suspends.

@@ -15,10 +15,14 @@ const (
 	formDo jobForm = iota
 	formHold
 	formLead
+	formCandidate
 )
 
-// job is one run of the caller's function (the work) under its locks, by Do, Hold or Lead. When the work returns,
-// the client releases the keys, or keeps them: it leaves them locked for a set time (§9).
+func (f jobForm) leads() bool { return f == formLead || f == formCandidate }
+
+// job is one run of the caller's function (the work) under its locks, by Do, Hold or Lead, or one term of a
+// Candidate. When the work returns, the client releases the keys, or keeps them: it leaves them locked for a set time
+// (§9).
 type job struct {
 	ctx     context.Context // the caller's context
 	form    jobForm
@@ -110,12 +114,12 @@ func (c *Client) startYoungJobs(now instant) instant {
 	return never
 }
 
-// awaitCancelledJobs makes Close wait for the jobs whose context is done.
+// awaitCancelledJobs makes Close wait for the jobs whose context is done, and for candidates, which it stops.
 func (c *Client) awaitCancelledJobs() {
 	c.jobs.mu.Lock()
 	defer c.jobs.mu.Unlock()
 	for j := c.jobs.newest; j != nil; j = j.older {
-		if j.ctx.Err() != nil {
+		if j.ctx.Err() != nil || j.form == formCandidate {
 			j.awaited.Store(true)
 			c.pending.Add(1)
 		}
@@ -136,7 +140,7 @@ func (j *job) run(keep time.Duration, work func(context.Context) error) (err err
 		if failed != nil && j.form != formDo {
 			first.maybeResendRelease()
 		}
-		if failed == nil || j.form == formLead { // Lead ignores a failed release: the lease expires
+		if failed == nil || j.form.leads() { // a leader ignores a failed release: the lease expires
 			return
 		}
 		failed = &ReleaseError{Err: failed}
@@ -167,6 +171,8 @@ func (j *job) finish(keep time.Duration) (finishErr error) {
 	ctx := context.Background() // these requests have their own timeouts, even if the caller's context is done
 	switch first := j.tickets[0]; {
 	case j.form == formHold && first.is(ticketKept): // Do and Lead release even a key that the work has kept (§9.8)
+		return nil
+	case j.form == formCandidate && (first.is(ticketKept) || first.is(ticketDoubtfulKeep)):
 		return nil
 	case keep == 0:
 		return j.tickets.Release(ctx)

@@ -58,6 +58,10 @@ const (
 	maxExpiryMargin = 500 * time.Millisecond
 	// maxLeaderNotice replaces that cap for a leader's last lease before MAX_HOLD.
 	maxLeaderNotice = 10 * time.Second
+	// defaultInterval separates two calls of a candidate's work.
+	defaultInterval = time.Second
+	// minRest is the least time between failed work and the next campaign, so that a fault causes no busy loop.
+	minRest = time.Second
 	// contextPollInterval is how often a ticket's context checks its expiry, in case the machine was suspended.
 	contextPollInterval = time.Second
 	// suspensionMin is the shortest suspension of the machine that the clock counts; less is measurement noise.

@@ -32,7 +32,8 @@ const (
 	optionMixLimits
 	optionNameHolder
 	optionShortLease
-	optionRetryIndeterminate // sets acquireFlags.retriesIndeterminate; only Lead uses it
+	optionInterval
+	optionRetryIndeterminate // sets acquireFlags.retriesIndeterminate; only leadOptions uses it
 )
 
 // Wait is how long the acquire may wait for the key: 0 to 255 s, rounded up to whole seconds; 30 s by default.
@@ -89,6 +90,9 @@ func NameHolder() Option { return Option{field: optionNameHolder} }
 // grant, if the server's MAX_HOLD allows that. Then a waiter whose host has died blocks the key
 // only that long. Hold and Lead always do it.
 func ShortFirstLease() Option { return Option{field: optionShortLease} }
+
+// Interval is how long a Candidate waits between two calls of its work: 1 s unless given. Other calls ignore it.
+func Interval(d time.Duration) Option { return Option{field: optionInterval, value: d} }
 
 // acquireFlags select how a caller waits. The last three are set by MixLimits, NameHolder and ShortFirstLease.
 type acquireFlags struct {
