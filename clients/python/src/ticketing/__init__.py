@@ -18,6 +18,8 @@ docs/reference/client-rules.md, and one such as E8 means docs/reference/protocol
 """
 
 from ._aio import AsyncClient, AsyncTicket
+from ._aio_candidate import AsyncCandidate
+from ._candidate import Candidate
 from ._errors import (
     BusyError,
     ClientClosedError,
@@ -46,9 +48,11 @@ from ._threads import Client, Ticket
 from ._ticket import Tickets
 
 __all__ = [
+    "AsyncCandidate",
     "AsyncClient",
     "AsyncTicket",
     "BusyError",
+    "Candidate",
     "Client",
     "ClientClosedError",
     "DeniedError",

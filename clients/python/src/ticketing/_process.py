@@ -8,6 +8,7 @@ from __future__ import annotations
 import os
 import socket
 import weakref
+from collections.abc import Callable
 from typing import Generic, TypeVar
 
 from ._core import Core
@@ -23,8 +24,13 @@ class BaseRunner:
         self.core = core
         self.resolver = resolver
         self.pid = os.getpid()
+        self.candidate_stops: set[Callable[[], None]] = set()  # the stop method of each running candidate
         self._inodes: dict[socket.socket, int] = {}
         _runners.add(self)
+
+    def stop_candidates(self) -> None:
+        for stop in self.candidate_stops.copy():
+            stop()
 
     def track_socket(self, sock: socket.socket) -> socket.socket:
         """Note a socket that a forked child must not keep."""

@@ -60,7 +60,7 @@ _HELPER_INTERVAL = 0.05  # seconds between checks; may delay a renewal, which ha
 class Runner(BaseRunner):
     def __init__(self, core: Core, resolver: Resolver) -> None:
         super().__init__(core, resolver)
-        self._runtime = runtime = Runtime()
+        self.runtime = runtime = Runtime()
         self.ident = runtime.ident
         self._main = runtime.main
         self._dependents = Dependents()
@@ -142,6 +142,11 @@ class Runner(BaseRunner):
             if not inside:
                 self._clean_up_after_interrupt()
             raise
+
+    def complete_early(self, group: Call) -> None:
+        """Complete a group whose calls go on, and wake its caller. The mutex is held."""
+        self.core.complete(group)
+        self._wake()  # the caller may be the reader
 
     def _update_main_exclusion(self, own: Lease | None = None) -> bool:
         if sys.is_finalizing():
@@ -341,7 +346,7 @@ class Runner(BaseRunner):
 
     def _delegate(self, begin: Callable[[], _Begun]) -> _Begun:
         """Like `run`, for the excluded main thread: another thread starts the call and reads its reply."""
-        waker = Waker(self._runtime)
+        waker = Waker(self.runtime)
         calls: list[_Begun] = []
         errors: list[Exception] = []
 
@@ -381,7 +386,7 @@ class Runner(BaseRunner):
         if not self._reader and self._may_read(me):
             self._reader = me
             return None
-        waker = Waker(self._runtime)
+        waker = Waker(self.runtime)
         self._waiting[waker] = call
         _add_waker(call, waker)
         self._ensure_reader()
@@ -432,7 +437,7 @@ class Runner(BaseRunner):
                 reads.append(connection.socket.fileno())
                 if connection.blocked:
                     writes.append(reads[-1])
-        return [] if self.pid != os.getpid() else poll(self._runtime.select, reads, writes, seconds)
+        return [] if self.pid != os.getpid() else poll(self.runtime.select, reads, writes, seconds)
 
     def _ensure_reader(self) -> None:
         """If work remains and there is no reader, wake a waiting caller for that role, or else the helper."""
@@ -451,7 +456,7 @@ class Runner(BaseRunner):
         if woken:
             return
         if self._helper is None:
-            self._helper = Waker(self._runtime)
+            self._helper = Waker(self.runtime)
             threading.Thread(target=self._run_helper, args=(self._helper,), name="ticketing", daemon=True).start()
         self._helper_exit_at = clock() + SECOND
         if busy or self._waiting:  # renewals can wait for the helper's next check
@@ -469,7 +474,7 @@ class Runner(BaseRunner):
                     self._helper = None
                     return
                 if waker.signalled:
-                    waker = self._helper = Waker(self._runtime)
+                    waker = self._helper = Waker(self.runtime)
             if needed:
                 self._read_in_background()
 

@@ -146,3 +146,4 @@ class Lease:
         self.granted_after = granted_after  # the grant was made no earlier than this
         self.received_at = granted_after  # the grant was made no later than this
         self.expiry = granted_after + seconds * SECOND  # never later than the server's expiry; 0 once the lock is lost
+        self.renewed_until = self.expiry  # the expiry without the margin, which a loss does not change

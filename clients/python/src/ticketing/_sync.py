@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import importlib
+import math
 import select
 import signal
 import socket
@@ -12,7 +13,9 @@ import weakref
 from collections.abc import Callable
 from types import ModuleType
 
+from ._clock import clock
 from ._errors import TicketingError
+from ._inputs import SECOND
 
 _get_handler = importlib.import_module("_signal").getsignal  # signal.getsignal takes 20 times as long
 _SIGNALS = range(1, signal.NSIG)
@@ -106,6 +109,32 @@ class Waker:
 
     def wait_for(self, seconds: float) -> None:
         self._lock.acquire(timeout=seconds)
+
+
+class Alarm:
+    """Lets any number of threads wait for a condition. Unlike threading.Event, a signal handler may ring it."""
+
+    def __init__(self, runtime: Runtime) -> None:
+        self._runtime = runtime
+        self._wakers: set[Waker] = set()
+
+    def ring(self) -> None:
+        """Have the waiting threads check their conditions."""
+        for waker in self._wakers.copy():
+            waker.signal()
+
+    def wait(self, condition: Callable[[], bool], seconds: float = math.inf, poll: float = 1) -> None:
+        """Wait until the condition is true, or for `seconds`. It is also checked every `poll` seconds."""
+        started_at = clock()
+        while (left := seconds - (clock() - started_at) / SECOND) > 0:
+            waker = Waker(self._runtime)
+            try:
+                self._wakers.add(waker)  # before the check, so that no ring is missed
+                if condition():
+                    return
+                waker.wait_for(min(left, poll))
+            finally:
+                self._wakers.discard(waker)
 
 
 class Mutex:

@@ -10,9 +10,21 @@ from collections.abc import Callable, Iterable
 from functools import partial
 from typing import TypeVar
 
+from ._cancellation import Cancellation
+from ._candidate import Candidate
 from ._clock import clock
 from ._errors import InvalidInputError, ReleaseError, TicketingError, UnsupportedError
-from ._inputs import DEFAULT_WAIT, MAX_LEASE, SECOND, Duration, check_keep, check_key, check_token
+from ._inputs import (
+    DEFAULT_WAIT,
+    MAX_KEEP,
+    MAX_LEASE,
+    SECOND,
+    Duration,
+    check_duration,
+    check_keep,
+    check_key,
+    check_token,
+)
 from ._inspect import KeyInfo, parse_info
 from ._interrupts import GuardedExit
 from ._outage import warn_lead_failed
@@ -20,6 +32,7 @@ from ._process import BaseClient
 from ._runner import Runner
 from ._state import RELEASE_TIMEOUT, Lease
 from ._steps import Terms, acquire, back_off, release_all
+from ._sync import Alarm
 from ._terms import check_keys, check_set, hold_terms, lead_terms, make_terms
 from ._ticket import (
     BaseTicket,
@@ -38,6 +51,7 @@ from ._ticket import (
 _Result = TypeVar("_Result")
 
 _ASYNC_WORK = "work is async, so it would run after the release: use AsyncClient.lead"
+_LOSS_POLL = 0.25  # seconds; a sleep notices within this time that its key was freed, or released by another thread
 
 
 class Client(BaseClient[Runner]):
@@ -192,6 +206,31 @@ class Client(BaseClient[Runner]):
         terms = make_terms(budget, wait, lease, extend, slots=slots, limit=limit, shared=shared, long_wait=long_wait)
         return (self._acquire(check_keys([key], slots), terms))[0]
 
+    def candidate(
+        self,
+        key: str,
+        work: Callable[[Ticket], object],
+        *,
+        interval: Duration = 1,
+        lease: Duration = 30,
+        on_lost: Callable[[], object] | None = None,
+        name: str | None = None,
+    ) -> Candidate:
+        """Leader election for a service: of all candidates for a key, one at a time calls `work`.
+
+        The candidate campaigns in the background from now on, until it or the client is closed::
+
+            with client.candidate("scheduler", send_reminders, interval=60) as candidate:
+                serve()
+
+        `work` is one step. Each term starts with a call, and the next follows `interval` after each return. If it
+        fails, that is logged, the key is released, and the candidate campaigns again after `interval`, at least 1 s.
+
+        If leadership is lost or the candidate is stopped, ``ticket.held`` becomes false, ``ticket.sleep`` returns, and
+        `on_lost` is called on another thread. See `lead` for the other arguments, and for the time to stop.
+        """
+        return Candidate(self, key, work, interval, lease, _check_on_lost(on_lost), name)
+
     def lead(
         self,
         key: str,
@@ -257,17 +296,24 @@ class Client(BaseClient[Runner]):
         finally:
             outage.unwatch(key)
 
-    def _acquire(self, keys: list[bytes], terms: Terms, on_lost: Callable[[Lease], None] | None = None) -> list[Ticket]:
+    def _acquire(
+        self,
+        keys: list[bytes],
+        terms: Terms,
+        on_lost: Callable[[Lease], None] | None = None,
+        cancellation: Cancellation | None = None,
+    ) -> list[Ticket]:
         runner = self._runner
         deadline, max_hold, caller = terms.deadline(clock()), 0, runner.ident()
         if terms.holds:
             check_nesting(self, keys[0], terms, caller)
         if terms.extend or terms.keep > MAX_LEASE:
-            max_hold = self._query_max_hold(deadline)
+            max_hold = self._query_max_hold(deadline, cancellation)
             check_max_hold(max_hold, terms)
         leases: list[Lease] = []
         try:
-            runner.drive(acquire(runner.core, keys, terms, deadline, max_hold, caller, leases, on_lost))
+            steps = acquire(runner.core, keys, terms, deadline, max_hold, caller, leases, on_lost)
+            (cancellation or runner).drive(steps)
             return [Ticket(self, lease, runner) for lease in leases]
         except TicketingError:
             raise
@@ -286,11 +332,11 @@ class Client(BaseClient[Runner]):
         """Return the server's MAX_HOLD: for how many seconds a key can be held by extensions. 0 disables them."""
         return self._query_max_hold(clock() + 5 * SECOND)
 
-    def _query_max_hold(self, deadline: int) -> int:
+    def _query_max_hold(self, deadline: int, cancellation: Cancellation | None = None) -> int:
         runner = self._runner
         known = runner.core.max_hold > 0 and not runner.core.max_hold_outdated
         while not known:
-            call = runner.run(lambda: runner.core.query_max_hold(deadline, clock()))
+            call = (cancellation or runner).run(lambda: runner.core.query_max_hold(deadline, clock()))
             if isinstance(call.error, UnsupportedError):
                 # An older server may close the connection at this query, so use a separate one.
                 addresses = runner.core.connector.addresses
@@ -300,8 +346,9 @@ class Client(BaseClient[Runner]):
         return runner.core.max_hold
 
     def close(self) -> None:
-        """Close the client. Waiting calls fail at once. Running blocks have one second to exit and release."""
+        """Close the client, and stop its candidates. Waiting calls fail at once. Running work has 1 s to release."""
         for runner in self._own_runners():
+            runner.stop_candidates()
             runner.close()
 
     def __enter__(self) -> Client:
@@ -318,6 +365,21 @@ class Ticket(BaseTicket):
         super().__init__(lease)
         self._client: Client = client
         self._runner = runner or client._runner
+        self._alarm = Alarm(self._runner.runtime)  # interrupts sleep
+
+    def sleep(self, seconds: Duration) -> bool:
+        """Sleep, but only for as long as the ticket is `held`, and return whether it still is.
+
+        So a lost lock interrupts it, and so does the stop of a candidate.
+        """
+        until = clock() + check_duration("seconds", seconds, 0, MAX_KEEP) * SECOND
+        while self.held and (left := (until - clock()) / SECOND) > 0:
+            self._alarm.wait(lambda: not self.held, min(left, self.remaining), poll=_LOSS_POLL)
+        return self.held
+
+    def _resign(self) -> None:
+        super()._resign()
+        self._alarm.ring()
 
     def release(self) -> None:
         """Release the key. Retries for up to 5 s. Calling it again is safe.

@@ -44,6 +44,7 @@ class BaseTicket:
     """A grant. Its holder may be in the critical section until it is released, or until its lease expires."""
 
     _client: object
+    _resigned = False  # the term of a candidate is over, although the lease may still be renewed
 
     def __init__(self, lease: Lease) -> None:
         self.key = lease.key.decode()
@@ -96,10 +97,17 @@ class BaseTicket:
     def held(self) -> bool:
         """Whether the key is certainly yours: it was not released, and its lease has not expired.
 
-        It reads the clock, so it is correct even right after the process was stopped or the machine suspended.
+        It reads the clock, so it is correct even right after the process was stopped or the machine suspended. The
+        ticket of a candidate is also not held once that was stopped.
         """
         lease = self._lease
+        if self._resigned:
+            return False
         return lease.state is State.HELD and not is_lost(lease, clock()) and self._pid == os.getpid()
+
+    def _resign(self) -> None:
+        """Tell a candidate's work to stop. The lease is still renewed."""
+        self._resigned = True
 
     @property
     def _lost(self) -> bool:

@@ -1,0 +1,130 @@
+"""The candidate of the client for asyncio. _candidacy.py explains its parts."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from collections.abc import Awaitable, Callable
+from typing import TYPE_CHECKING, Any
+
+from ._candidacy import OVERRUN_POLL, BaseCandidate, LeaderTerm
+from ._errors import TicketingError
+from ._inputs import Duration
+from ._ticket import begin_block, end_block
+
+if TYPE_CHECKING:
+    from ._aio import AsyncClient, AsyncTicket
+
+
+class AsyncCandidate(BaseCandidate):
+    """Campaigns for a key in the background, and calls its work while it leads. See `AsyncClient.candidate`."""
+
+    def __init__(
+        self,
+        client: AsyncClient,
+        key: str,
+        work: Callable[[AsyncTicket], Awaitable[object]],
+        interval: Duration,
+        lease: Duration,
+        name: str | None,
+    ) -> None:
+        self._runner = runner = client._runner
+        super().__init__(runner, key, work, interval, lease, name)
+        self._client = client
+        self._work = work
+        self._loop = runner.bind_loop()
+        self._stopping: asyncio.Future[None] = self._loop.create_future()
+        self._register()
+        self._task = self._loop.create_task(self._campaign(), name="ticketing-candidate")
+        self._task.add_done_callback(lambda _: self._unregister())
+
+    async def wait(self) -> None:
+        """Wait until the candidate has ended: it was stopped, its work has returned, and its key is released.
+
+        The work must not call it. Cancelling the caller does not affect the candidate.
+        """
+        if not self._inherited:
+            await asyncio.wait([self._task])
+
+    async def close(self) -> None:
+        """`stop`, and then `wait`. The lease is renewed meanwhile, and the client stays open."""
+        self.stop()
+        await self.wait()
+
+    async def __aenter__(self) -> AsyncCandidate:
+        return self
+
+    async def __aexit__(self, *_: object) -> None:
+        await self.close()
+
+    def _wake_campaign(self) -> None:
+        with contextlib.suppress(RuntimeError):  # the loop is closed
+            self._loop.call_soon_threadsafe(_resolve, self._stopping)
+
+    async def _campaign(self) -> None:
+        while not self._stopped:
+            try:
+                ticket = await self._elect()
+                rest = await self._lead(ticket) if ticket else 0
+            except Exception as error:
+                rest = self._handle_election_error(error)
+            await self._wait_for_any(self._stopping, seconds=rest)
+
+    async def _elect(self) -> AsyncTicket | None:
+        """Wait for the key. Return None if the candidate is stopped first."""
+        election = self._loop.create_task(self._client._acquire(self._keys, self._terms))
+        await self._wait_for_any(election, self._stopping)
+        election.cancel()
+        while not election.done():
+            await self._wait_for_any(election)
+        return None if election.cancelled() else election.result()[0]
+
+    async def _lead(self, ticket: AsyncTicket) -> float:
+        """Run one term, and release the key. Return the seconds to rest."""
+        begin_block([ticket], self._terms)
+        term = self._begin_term(ticket)
+        await self._supervise(ticket, term)
+        rest = term.end()
+        end_block([ticket])
+        if ticket._last_request(keeps=False):
+            with contextlib.suppress(TicketingError):  # the lease will expire
+                await ticket.release()
+        return rest
+
+    async def _supervise(self, ticket: AsyncTicket, term: LeaderTerm) -> None:
+        """Run the steps in a task of their own, tell them of a loss or a stop, and wait for them."""
+        lost: asyncio.Future[None] = self._loop.create_future()
+        self._runner.core.on_lost(ticket._lease, lambda: _resolve(lost))
+        self._runner.schedule_turn(self._loop)
+        steps = self._loop.create_task(self._run_steps(ticket, term), name="ticketing-leader")
+        await self._wait_for_any(steps, self._stopping, lost)
+        steps.cancel()
+        while not steps.done():
+            term.check_lease()
+            await self._wait_for_any(steps, seconds=OVERRUN_POLL)
+
+    async def _run_steps(self, ticket: AsyncTicket, term: LeaderTerm) -> None:
+        try:
+            while ticket.held:  # the work may have swallowed its cancellation
+                with term.step():
+                    await self._work(ticket)
+                if ticket.held:
+                    await asyncio.sleep(self._interval)
+        except asyncio.CancelledError as error:
+            await asyncio.sleep(0)  # if all tasks were cancelled, the campaign now stops the candidate
+            if ticket.held:  # nobody has told the work to stop
+                term.fail(error)
+        except Exception as error:
+            term.fail(error)
+
+    async def _wait_for_any(self, *futures: asyncio.Future[Any], seconds: float | None = None) -> None:
+        """Wait for the first of the futures. A cancellation, as at the end of asyncio.run, counts as a stop."""
+        try:
+            await asyncio.wait(futures, timeout=seconds, return_when=asyncio.FIRST_COMPLETED)
+        except asyncio.CancelledError:
+            self.stop()
+
+
+def _resolve(future: asyncio.Future[None]) -> None:
+    if not future.done():
+        future.set_result(None)

@@ -1,0 +1,59 @@
+"""Ends one thread's wait for a key, without closing the client. asyncio has task cancellation for that."""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import Callable
+
+from ._errors import TicketingError
+from ._runner import Runner
+from ._state import Call
+from ._steps import Steps
+
+
+class WaitCancelledError(TicketingError):
+    """The wait was cancelled. A late grant is released."""
+
+
+class Cancellation:
+    """Has `run` and `drive` like a `Runner`, but they raise `WaitCancelledError` once `request` was called.
+
+    The thread does not wait for a call itself, but for a group that contains it. So `request` can complete the group,
+    and the steps then abandon their call as after any other exception.
+    """
+
+    def __init__(self, runner: Runner) -> None:
+        self._runner = runner
+        self._requested = False
+        self._group: Call | None = None  # guarded by the runner's mutex
+
+    def request(self) -> None:
+        """Cancel the current wait and all later ones. Any thread or signal handler may call it."""
+        self._requested = True
+        self._runner.defer(self._complete_group)
+
+    def drive(self, steps: Steps[object]) -> None:
+        self._runner.drive(self._guard(steps))
+
+    def run(self, begin: Callable[[], Call]) -> Call:
+        calls: list[Call] = []
+
+        def steps() -> Steps[None]:
+            calls.append(begin())
+            yield calls[0]
+
+        self.drive(steps())
+        return calls[0]
+
+    def _guard(self, steps: Steps[object]) -> Steps[None]:
+        with contextlib.closing(steps):
+            for call in steps:
+                while not call.completed and not self._requested:
+                    self._group = self._runner.core.first_of([call])
+                    yield self._group
+                if self._requested:
+                    raise WaitCancelledError("the wait was cancelled")
+
+    def _complete_group(self) -> None:
+        if self._group is not None and not self._group.completed:
+            self._runner.complete_early(self._group)

@@ -1,0 +1,156 @@
+"""The parts of a candidate that the asyncio and threaded clients share (client-rules.md §11).
+
+A candidate *campaigns*: it waits for its key, leads for one *term*, and starts again. In a term it calls the work,
+and each call is a *step*. The steps have a thread or task of their own, so that the campaign can tell them to stop, and
+notice if they *overrun* the lease.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import inspect
+import os
+import random
+from abc import ABC, abstractmethod
+from collections.abc import Callable, Iterator
+
+from ._clock import clock
+from ._core import Core
+from ._errors import InvalidInputError, WaitTimeoutError
+from ._inputs import MAX_KEEP, Duration, check_duration
+from ._process import BaseRunner
+from ._state import NEVER
+from ._terms import check_keys, lead_terms
+from ._ticket import BaseTicket, check_work, log
+
+OVERRUN_POLL = 0.1  # seconds between checks of work that was told to stop
+_MIN_REST = 1  # seconds between failed work and the next campaign, so that a fault causes no busy loop
+
+
+class BaseCandidate(ABC):
+    """Validates a candidate's arguments, and knows whether it leads or was stopped."""
+
+    def __init__(
+        self,
+        runner: BaseRunner,
+        key: str,
+        work: Callable[..., object],
+        interval: Duration,
+        lease: Duration,
+        name: str | None,
+    ) -> None:
+        self._keys, self._terms = check_keys([key]), lead_terms(lease, name)
+        self._interval = check_duration("interval", interval, 0, MAX_KEEP)
+        _check_step(work)
+        runner.core.check_open()
+        self._key = key
+        self._base_runner = runner
+        self._stop_requested = False
+        self._ticket: BaseTicket | None = None  # that of the latest term
+
+    @property
+    def is_leader(self) -> bool:
+        """Whether the candidate certainly holds its key now, and was not stopped. It reads the clock."""
+        return self._ticket is not None and self._ticket.held and not self._stop_requested
+
+    def stop(self) -> None:
+        """Ask the candidate to end, and return at once. The work, a signal handler or any thread may call it."""
+        if self._inherited:
+            return
+        self._stop_requested = True
+        if self._ticket is not None:
+            self._ticket._resign()
+        self._wake_campaign()
+
+    @abstractmethod
+    def _wake_campaign(self) -> None:
+        """End the campaign's current wait, without blocking."""
+
+    @property
+    def _inherited(self) -> bool:
+        """Whether this is a forked child, in which the parent's candidate does nothing."""
+        return self._base_runner.pid != os.getpid()
+
+    @property
+    def _stopped(self) -> bool:
+        return self._stop_requested or self._inherited or self._base_runner.core.closing
+
+    def _register(self) -> None:
+        self._base_runner.candidate_stops.add(self.stop)
+        self._base_runner.core.connector.outage.watch(self._key)
+
+    def _unregister(self) -> None:
+        self._base_runner.candidate_stops.discard(self.stop)
+        self._base_runner.core.connector.outage.unwatch(self._key)
+
+    def _begin_term(self, ticket: BaseTicket) -> LeaderTerm:
+        self._ticket = ticket
+        if self._stopped:  # stop may have missed this ticket
+            ticket._resign()
+        return LeaderTerm(self._base_runner.core, ticket, self._interval)
+
+    def _handle_election_error(self, error: BaseException) -> float:
+        """Log why the key was not won. Return the seconds until the next campaign."""
+        if not self._stopped and not isinstance(error, WaitTimeoutError):  # a standby's timeout is no error
+            log.warning("the candidate for %r cannot get its key; campaigning again: %r", self._key, error)
+        return random.uniform(0.5, 1)
+
+
+class LeaderTerm:
+    """One term of a candidate: how its steps have ended, and whether one overruns."""
+
+    def __init__(self, core: Core, ticket: BaseTicket, interval: float) -> None:
+        self._core = core
+        self._ticket = ticket
+        self._interval = interval
+        self._working = False
+        self._failed = False
+        self._overrun_at = NEVER  # when lost work must have returned; set when the loss is logged
+        self._overrun_logged = False
+
+    @contextlib.contextmanager
+    def step(self) -> Iterator[None]:
+        """Enclose one call of the work."""
+        self._working = True
+        try:
+            yield
+        finally:
+            self.check_lease()  # the work may have blocked the campaign
+            self._working = False
+
+    def fail(self, error: BaseException) -> None:
+        self._failed = True
+        log.error("the leader's work for %r has failed; campaigning again", self._ticket.key, exc_info=error)
+
+    def check_lease(self) -> None:
+        """Log a loss, and then work that overruns, each once. A freed key leaves the work the usual margin."""
+        ticket, lease = self._ticket, self._ticket._lease
+        if not (ticket._lost and ticket._relied_on):
+            return
+        if self._overrun_at == NEVER:
+            self._overrun_at = min(lease.renewed_until, clock() + lease.expiry_margin)
+            ticket._warn_of_loss(self._core)
+        if self._working and clock() >= self._overrun_at and not self._overrun_logged:
+            self._overrun_logged = True
+            log.error(
+                "the former leader's work for %r still runs after its lease has expired, so there may be two leaders",
+                ticket.key,
+            )
+
+    def end(self) -> float:
+        """End the leadership, ahead of the release. Return the seconds to rest: none after a mere loss."""
+        ticket = self._ticket
+        ticket._resign()
+        self.check_lease()
+        merely_lost = ticket._lost and not self._failed and not ticket._lease.may_have_kept
+        return 0 if merely_lost else max(self._interval, _MIN_REST)
+
+
+def _check_step(work: Callable[..., object]) -> None:
+    """Validate the work now, and not when the candidate first leads, which may be days later."""
+    check_work(work)
+    try:
+        with contextlib.suppress(ValueError):  # some built-in functions have no signature
+            inspect.signature(work, follow_wrapped=False).bind(None)
+    except TypeError:
+        raise InvalidInputError(f"work is {work!r}, must be a function that takes the ticket") from None

@@ -1,0 +1,153 @@
+"""The candidate of the blocking client. _candidacy.py explains its parts."""
+
+from __future__ import annotations
+
+import contextlib
+import inspect
+import threading
+import time
+from collections.abc import Callable
+from typing import TYPE_CHECKING
+
+from ._cancellation import Cancellation
+from ._candidacy import OVERRUN_POLL, BaseCandidate, LeaderTerm
+from ._errors import InvalidInputError, TicketingError
+from ._inputs import Duration
+from ._sync import Alarm
+from ._ticket import begin_block, end_block
+
+if TYPE_CHECKING:
+    from ._threads import Client, Ticket
+
+_ASYNC_WORK = "work is async, so it would never run: use AsyncClient.candidate"
+_SIGNAL_POLL = 0.1  # seconds; an endless wait would miss a signal that the kernel has given to another thread
+
+
+class Candidate(BaseCandidate):
+    """Campaigns for a key in the background, and calls its work while it leads. See `Client.candidate`."""
+
+    def __init__(
+        self,
+        client: Client,
+        key: str,
+        work: Callable[[Ticket], object],
+        interval: Duration,
+        lease: Duration,
+        on_lost: Callable[[], object] | None,
+        name: str | None,
+    ) -> None:
+        if inspect.iscoroutinefunction(work):
+            raise InvalidInputError(_ASYNC_WORK)
+        self._runner = runner = client._runner
+        super().__init__(runner, key, work, interval, lease, name)
+        self._client = client
+        self._work = work
+        self._on_lost = on_lost
+        self._cancellation = Cancellation(runner)
+        self._alarm = Alarm(runner.runtime)  # wakes the campaign: at a stop, a loss, and the end of the steps
+        self._ended = Alarm(runner.runtime)
+        self._has_ended = False
+        self._worker: threading.Thread | None = None  # runs the steps of the latest term
+        self._register()
+        try:
+            _start_thread("candidate", self._campaign)
+        except RuntimeError:
+            self._unregister()
+            raise
+
+    def wait(self) -> None:
+        """Block until the candidate has ended: it was stopped, its work has returned, and its key is released.
+
+        Signal handlers run meanwhile. In the work itself, it returns at once.
+        """
+        if threading.current_thread() is not self._worker:
+            self._ended.wait(lambda: self._has_ended or self._inherited, poll=_SIGNAL_POLL)
+
+    def close(self) -> None:
+        """`stop`, and then `wait`. The lease is renewed meanwhile, and the client stays open."""
+        self.stop()
+        self.wait()
+
+    def __enter__(self) -> Candidate:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.close()
+
+    def _wake_campaign(self) -> None:
+        self._alarm.ring()
+        self._cancellation.request()
+
+    def _campaign(self) -> None:
+        try:
+            while not self._stopped:
+                try:
+                    rest = self._lead(self._elect())
+                except Exception as error:
+                    rest = self._handle_election_error(error)
+                self._alarm.wait(lambda: self._stopped, rest)
+        finally:
+            self._unregister()
+            self._has_ended = True
+            self._ended.ring()
+
+    def _elect(self) -> Ticket:
+        [ticket] = self._client._acquire(self._keys, self._terms, lambda _: self._alarm.ring(), self._cancellation)
+        return ticket
+
+    def _lead(self, ticket: Ticket) -> float:
+        """Run one term, and release the key. Return the seconds to rest."""
+        begin_block([ticket], self._terms)
+        term = self._begin_term(ticket)
+        try:
+            self._supervise(ticket, term)
+        finally:
+            rest = term.end()
+            end_block([ticket])
+            if ticket._last_request(keeps=False):
+                with contextlib.suppress(TicketingError):  # the lease will expire
+                    ticket.release()
+        return rest
+
+    def _supervise(self, ticket: Ticket, term: LeaderTerm) -> None:
+        """Run the steps on a thread of their own, tell them of a loss or a stop, and wait for them."""
+        done = threading.Event()
+        _start_thread("leader", lambda: self._run_steps(ticket, term, done))
+        self._alarm.wait(lambda: done.is_set() or self._stopped or ticket._lost)
+        if (self._stopped or ticket._lost) and not self._inherited:
+            self._tell(ticket)
+        while not done.is_set() and not self._inherited:
+            term.check_lease()
+            self._alarm.wait(done.is_set, OVERRUN_POLL)
+
+    def _tell(self, ticket: Ticket) -> None:
+        ticket._resign()
+        if self._on_lost is not None:
+            with contextlib.suppress(RuntimeError):  # no thread can start, but the key must stay locked for the work
+                _start_thread("lost", self._on_lost)
+
+    def _run_steps(self, ticket: Ticket, term: LeaderTerm, done: threading.Event) -> None:
+        self._worker = threading.current_thread()
+        try:
+            while ticket.held:
+                with term.step():
+                    _check_result(self._work(ticket))
+                time.sleep(0)  # lets other greenlets run, even with an interval of 0
+                ticket.sleep(self._interval)
+        except KeyboardInterrupt:  # gevent raises it in any greenlet
+            raise
+        except BaseException as error:  # a thread would hide SystemExit
+            term.fail(error)
+        finally:
+            done.set()
+            self._alarm.ring()
+
+
+def _check_result(result: object) -> None:
+    if inspect.iscoroutine(result):
+        result.close()
+        raise InvalidInputError(_ASYNC_WORK)
+
+
+def _start_thread(role: str, target: Callable[[], object]) -> None:
+    threading.Thread(target=target, name=f"ticketing-{role}", daemon=True).start()
