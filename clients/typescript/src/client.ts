@@ -1,6 +1,7 @@
 // The public API. The state machine is in core.ts, and runner.ts does its I/O. § cites docs/reference/client-rules.md.
 import { setMaxListeners } from "node:events";
 
+import { Candidate, type CandidateHost } from "./candidate.js";
 import { now } from "./clock.js";
 import { decodeToken, encodeToken } from "./codec.js";
 import { Core } from "./core.js";
@@ -19,9 +20,10 @@ import {
 import {
   type AcquireParams,
   checkHold,
+  checkInterval,
   checkKey,
   checkKeys,
-  checkName,
+  checkLead,
   checkOptionNames,
   checkParams,
   checkSet,
@@ -29,7 +31,7 @@ import {
 } from "./inputs.js";
 import { type KeyInfo, parseInfo } from "./inspect.js";
 import { checkNesting, checkWork, runAndRelease, runHold, runLead, type Work } from "./job.js";
-import type { ClientOptions, HoldOptions, LeadOptions, LockOptions, WorkOptions } from "./options.js";
+import type { CandidateOptions, ClientOptions, HoldOptions, LeadOptions, LockOptions, WorkOptions } from "./options.js";
 import { Runner } from "./runner.js";
 import { Secrets } from "./secrets.js";
 import { newHello, readAddresses } from "./settings.js";
@@ -62,6 +64,8 @@ export class Client implements AsyncDisposable {
   readonly #runner: Runner;
   /** The runners of queryOlderServer, which close must abort. */
   readonly #queryRunners = new Set<Runner>();
+  /** The running candidates, which close must stop. */
+  readonly #candidates = new Set<Candidate>();
   private closing: Promise<void> | undefined;
 
   constructor(addresses: string | readonly string[], options: ClientOptions = {}) {
@@ -164,6 +168,42 @@ export class Client implements AsyncDisposable {
   }
 
   /**
+   * Leader election for a service: of all candidates for a key, one at a time calls `work`.
+   *
+   * The candidate campaigns in the background from now on, and keeps the process alive until it or the client is closed.
+   *
+   *     await using candidate = client.candidate("scheduler", { intervalMs: 60_000 }, sendReminders);
+   *
+   * `work` is one step. Each term starts with a call, and the next follows `intervalMs` after each return. If it fails,
+   * a warning is emitted, the key is released, and the candidate campaigns again after `intervalMs`, at least 1 s.
+   *
+   * If leadership is lost or the candidate is stopped, `ticket.held` becomes false, and `ticket.signal` is aborted. See
+   * `lead` for the time to stop.
+   */
+  candidate(key: string, work: Work<unknown>): Candidate;
+  candidate(key: string, options: CandidateOptions, work: Work<unknown>): Candidate;
+  candidate(key: string, second: CandidateOptions | Work<unknown>, third?: Work<unknown>): Candidate {
+    const [options, work] = typeof second === "function" && !third ? [{}, second] : [second as CandidateOptions, third];
+    if (typeof work !== "function") throw new InvalidInputError("the last argument of candidate must be a function");
+    checkWork(work);
+    checkOptionNames(options, ["intervalMs", "leaseMs", "signal", "name"]);
+    const [keys, params, intervalMs] = [checkKeys([key]), checkLead(options), checkInterval(options.intervalMs)];
+    if (this.closing) throw new ClientClosedError("the client is closed");
+    const host: CandidateHost = {
+      elect: async (signal) => (await this.acquireAll(keys, params, signal))[0]!,
+      runTerm: (signal, ticket, steps) => this.runTerm(signal, ticket, steps),
+    };
+    const unwatch = this.#core.connector.outage.watch(key);
+    const candidate = new Candidate(host, key, work, intervalMs, options.signal);
+    this.#candidates.add(candidate);
+    void candidate.wait().then(() => {
+      this.#candidates.delete(candidate);
+      unwatch();
+    });
+    return candidate;
+  }
+
+  /**
    * Leader election: run `work` in only one of the programs that call this with the same key.
    *
    * When leadership is lost, `ticket.signal` is aborted, up to half a second before another program can lead. `work`
@@ -175,17 +215,11 @@ export class Client implements AsyncDisposable {
   async lead<T>(key: string, options: LeadOptions, work: (ticket: Ticket) => T | PromiseLike<T>): Promise<T> {
     checkOptionNames(options, ["leaseMs", "signal", "name"]);
     checkWork(work);
-    const { leaseMs, signal } = options;
-    const params = {
-      ...checkParams({ budgetMs: 0, waitMs: 255_000, leaseMs, extend: true, signal }),
-      isLead: true,
-      retriesIndeterminate: true,
-      name: checkName(options.name),
-    };
+    const params = checkLead(options);
     const keys = checkKeys([key]);
     const unwatch = this.#core.connector.outage.watch(key);
     try {
-      return await this.campaign(keys, params, signal, work);
+      return await this.campaign(keys, params, options.signal, work);
     } finally {
       unwatch();
     }
@@ -211,13 +245,21 @@ export class Client implements AsyncDisposable {
           await this.#runner.waitCompleted(this.#core.sleep(now() + 500 + Math.random() * 500), signal);
         continue;
       }
-      this.#runner.beginJob();
-      try {
-        const term = await runLead(signal, ticket, work);
-        if (term) return term.result;
-      } finally {
-        this.#runner.endJob();
-      }
+      const term = await this.runTerm(signal, ticket, work);
+      if (term) return term.result;
+    }
+  }
+
+  private async runTerm<T>(
+    signal: AbortSignal | undefined,
+    ticket: Ticket,
+    work: Work<T>,
+  ): Promise<{ result: T } | undefined> {
+    this.#runner.beginJob();
+    try {
+      return await runLead(signal, ticket, work);
+    } finally {
+      this.#runner.endJob();
     }
   }
 
@@ -234,8 +276,9 @@ export class Client implements AsyncDisposable {
     await this.sendRelease(checkSet([key].flat()), encodeToken(token), 0, false);
   }
 
-  /** Close the client. Waiting calls fail at once. Running work has one second to return and release. */
+  /** Close the client, and stop its candidates. Waiting calls fail at once. Running work has 1 s to release. */
   close(): Promise<void> {
+    for (const candidate of this.#candidates) candidate.stop();
     this.closing ??= this.#runner.close();
     for (const runner of this.#queryRunners) runner.abort();
     return this.closing;

@@ -3,7 +3,7 @@ import { inspect } from "node:util";
 
 import { encodeText, MAX_KEY, SHARED } from "./codec.js";
 import { InvalidInputError } from "./errors.js";
-import type { HoldOptions, WorkOptions } from "./options.js";
+import type { HoldOptions, LeadOptions, WorkOptions } from "./options.js";
 
 // The limits on durations are in milliseconds.
 export const MAX_WAIT = 255_000;
@@ -46,6 +46,11 @@ function checkDuration(name: string, value: number, high: number, advice = ""): 
 
 export function checkKeep(ms: number): void {
   checkDuration("keepMs", ms, MAX_KEEP);
+}
+
+export function checkInterval(ms = 1000): number {
+  checkDuration("intervalMs", ms, MAX_KEEP);
+  return ms;
 }
 
 const warned = new Set<string>();
@@ -164,6 +169,12 @@ export function checkHold(options: HoldOptions = {}): AcquireParams {
   const params = checkParams({ waitMs, leaseMs, keepMs, limit, shared, signal, budgetMs: 0, extend: true }, true);
   params.name = checkName(options.name);
   return params;
+}
+
+/** Check the options that `lead` and `candidate` share. */
+export function checkLead({ leaseMs, signal, name }: LeadOptions): AcquireParams {
+  const params = checkParams({ budgetMs: 0, waitMs: MAX_WAIT, leaseMs, extend: true, signal });
+  return { ...params, isLead: true, retriesIndeterminate: true, name: checkName(name) };
 }
 
 export function checkName(name = ""): string {

@@ -89,3 +89,10 @@ export interface LeadOptions {
    */
   signal?: AbortSignal | undefined;
 }
+
+export interface CandidateOptions extends LeadOptions {
+  /** The time between a return of the work and its next call. Default: 1000. */
+  intervalMs?: number | undefined;
+  /** Stops the candidate, as `candidate.stop()` does. */
+  signal?: AbortSignal | undefined;
+}

@@ -141,6 +141,8 @@ export class Lease {
   name = "";
   /** Never later than the server's expiry. 0 once the lock is lost. */
   expiry: number;
+  /** The expiry without the margin, which a loss does not change. */
+  renewedUntil: number;
   /** MAX_HOLD forbids renewing beyond this time. */
   maxExpiry = 0;
   /** The time of the next renewal or delayed release. */
@@ -170,5 +172,6 @@ export class Lease {
   ) {
     this.receivedAt = grantedAfter;
     this.expiry = grantedAfter + seconds * SECOND;
+    this.renewedUntil = this.expiry;
   }
 }

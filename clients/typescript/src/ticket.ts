@@ -141,6 +141,11 @@ export class Ticket implements AsyncDisposable {
     if (notify) this.controller?.abort(this.lossError());
   }
 
+  /** @internal When work must have returned that learns of the loss now. */
+  get stopDeadline(): number {
+    return Math.min(this.#lease.renewedUntil, now() + this.#lease.expiryMargin);
+  }
+
   /** @internal */
   lossError(options?: ErrorOptions): LeaseExpiredError {
     return new LeaseExpiredError(
