@@ -67,7 +67,7 @@ final class Candidacy {
     try {
       worker.start();
     } catch (OutOfMemoryError noThread) {
-      resign();
+      ticket.endTerm();
       throw noThread;
     } finally {
       elected.set();
@@ -91,20 +91,9 @@ final class Candidacy {
     }
     try {
       lostEarly = ticket.wasLostEarly();
-      resign();
+      ticket.endTerm();
     } finally {
       termOver.set();
-    }
-  }
-
-  private void resign() {
-    boolean lost = ticket.lease.loss() != null;
-    try {
-      ticket.endWork(false); // releases the key, ignoring the keep option
-    } catch (TicketingException e) {
-      if (!lost) {
-        Lease.warn(e.getMessage()); // the key is freed when the lease expires
-      }
     }
   }
 

@@ -118,6 +118,11 @@ final class Lease {
     return left <= margin ? Math.max(0, left) : 0;
   }
 
+  /** When work must have returned that learns of the loss now. A closed client reports it ahead of the expiry. */
+  long stopDeadline() {
+    return engine.isClosed() ? expires : Math.min(expires, Clock.now() + margin);
+  }
+
   String loss() {
     return loss;
   }

@@ -9,7 +9,8 @@ import java.util.Objects;
 public final class Options {
   private static final long UNSET = -1;
   private static final long DEFAULT_WAIT = 30 * SECOND;
-  private static final Options DEFAULTS = new Options(UNSET, false, 30, 1, 0, false, null, "");
+  private static final long MAX_INTERVAL_SECONDS = 87_600 * 3600; // 10 years, the largest MAX_HOLD
+  private static final Options DEFAULTS = new Options(UNSET, false, 30, 1, 0, false, null, "", SECOND);
 
   final boolean longWait; // the wait goes on through failovers
   final int leaseSeconds;
@@ -19,10 +20,11 @@ public final class Options {
   final Runnable onLost;
   /** The holder's name. Empty means the client's. */
   final String name;
+  final long intervalNanos;
   private final long wait; // nanoseconds, or UNSET for the default
 
   private Options(long wait, boolean longWait, int leaseSeconds, int limit, long keepNanos, boolean autoExtend,
-      Runnable onLost, String name) {
+      Runnable onLost, String name, long intervalNanos) {
     this.wait = wait;
     this.longWait = longWait;
     this.leaseSeconds = leaseSeconds;
@@ -31,6 +33,7 @@ public final class Options {
     this.autoExtend = autoExtend;
     this.onLost = onLost;
     this.name = name;
+    this.intervalNanos = intervalNanos;
   }
 
   /** An exclusive lock, with a wait and a lease of 30 s. */
@@ -54,7 +57,7 @@ public final class Options {
       throw new IllegalArgumentException("lease is " + time + ", must be 1..250 s; hold extends it for longer work");
     }
     int seconds = (int) Clock.ceilDiv(time.toNanos(), SECOND);
-    return new Options(wait, longWait, seconds, limit, keepNanos, autoExtend, onLost, name);
+    return new Options(wait, longWait, seconds, limit, keepNanos, autoExtend, onLost, name, intervalNanos);
   }
 
   /** A semaphore with 1..65534 holders. */
@@ -75,23 +78,31 @@ public final class Options {
    * job. The default wait is then at most a third of this time.
    */
   public Options keep(Duration time) {
-    return new Options(wait, longWait, leaseSeconds, limit, holdNanos("keep", time), autoExtend, onLost, name);
+    long nanos = holdNanos("keep", time);
+    return new Options(wait, longWait, leaseSeconds, limit, nanos, autoExtend, onLost, name, intervalNanos);
   }
 
   /** For acquire: extends the lease until the release, as hold does. */
   public Options autoExtend() {
-    return new Options(wait, longWait, leaseSeconds, limit, keepNanos, true, onLost, name);
+    return new Options(wait, longWait, leaseSeconds, limit, keepNanos, true, onLost, name, intervalNanos);
   }
 
   /** Runs on a new thread if the lock is lost, and should stop the work. It replaces the logged warning. */
   public Options onLost(Runnable callback) {
     Objects.requireNonNull(callback);
-    return new Options(wait, longWait, leaseSeconds, limit, keepNanos, autoExtend, callback, name);
+    return new Options(wait, longWait, leaseSeconds, limit, keepNanos, autoExtend, callback, name, intervalNanos);
   }
 
   /** The holder name that operators and inspect see for this lock, instead of the client's. */
   public Options name(String holder) {
-    return new Options(wait, longWait, leaseSeconds, limit, keepNanos, autoExtend, onLost, Settings.checkName(holder));
+    String checked = Settings.checkName(holder);
+    return new Options(wait, longWait, leaseSeconds, limit, keepNanos, autoExtend, onLost, checked, intervalNanos);
+  }
+
+  /** For a candidate: the time between a return of the work and its next call, 1 s by default. */
+  public Options interval(Duration time) {
+    long nanos = nanos("interval", time, MAX_INTERVAL_SECONDS, "");
+    return new Options(wait, longWait, leaseSeconds, limit, keepNanos, autoExtend, onLost, name, nanos);
   }
 
   long waitNanos() {
@@ -115,13 +126,13 @@ public final class Options {
 
   private Options withWait(Duration time, boolean isLongWait) {
     long nanos = nanos("wait", time, Wire.MAX_WAIT_SECONDS, "; lead and FencedLock.lock wait without a limit");
-    return new Options(nanos, isLongWait, leaseSeconds, limit, keepNanos, autoExtend, onLost, name);
+    return new Options(nanos, isLongWait, leaseSeconds, limit, keepNanos, autoExtend, onLost, name, intervalNanos);
   }
 
   private Options withLimit(int holders) {
     if (limit > 1 && (limit == Wire.SHARED) != (holders == Wire.SHARED)) {
       throw new IllegalArgumentException("limit and shared exclude each other");
     }
-    return new Options(wait, longWait, leaseSeconds, holders, keepNanos, autoExtend, onLost, name);
+    return new Options(wait, longWait, leaseSeconds, holders, keepNanos, autoExtend, onLost, name, intervalNanos);
   }
 }

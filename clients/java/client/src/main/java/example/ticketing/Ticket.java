@@ -24,6 +24,8 @@ public final class Ticket implements AutoCloseable {
   private volatile boolean mayHaveKept;
   /** Whether release or keepFor has already thrown because the lock was lost. */
   private volatile boolean lossReported;
+  /** Whether a candidate's work was told to stop, although the lease may still be renewed. */
+  private volatile boolean resigned;
   private Future<?> timedRelease; // see releaseAt
   private long releaseDue = Long.MAX_VALUE;
   private volatile boolean releaseConfirmed;
@@ -46,9 +48,12 @@ public final class Ticket implements AutoCloseable {
     return List.of(lease.keys.split(" "));
   }
 
-  /** Whether the lease is certainly valid now. Once false, it stays false, unless a keepFor is then refused. */
+  /**
+   * Whether the lease is certainly valid now. Once false, it stays false, unless a keepFor is then refused. The ticket
+   * of a {@link Candidate} is also not held once that was stopped.
+   */
   public boolean isHeld() {
-    return lease.remaining() > 0;
+    return lease.remaining() > 0 && !resigned;
   }
 
   /** How long the lease is certainly valid without another extension. */
@@ -146,7 +151,28 @@ public final class Ticket implements AutoCloseable {
 
   /** Whether the lock was lost before the work was done, so that lead runs it again. */
   boolean wasLostEarly() {
-    return engine.get(lease::refresh) == State.LOST && !mayHaveKept;
+    return isLost() && !mayHaveKept;
+  }
+
+  boolean isLost() {
+    return engine.get(lease::refresh) == State.LOST;
+  }
+
+  /** Tells a candidate's work to stop. The lease is still renewed. */
+  void resign() {
+    resigned = true;
+  }
+
+  /** Releases a leader's key, ignoring the keep option. */
+  void endTerm() {
+    boolean lost = lease.loss() != null;
+    try {
+      endWork(false);
+    } catch (TicketingException e) {
+      if (!lost) {
+        Lease.warn(e.getMessage()); // the key is freed when the lease expires
+      }
+    }
   }
 
   /** Keeps or releases the lock after the work (§9.3). Renewals stop whatever the server answers. */
@@ -320,8 +346,7 @@ public final class Ticket implements AutoCloseable {
   }
 
   NotHeldException notHeld() {
-    boolean lost = engine.get(lease::refresh) == State.LOST;
-    return new NotHeldException(lost ? lease.loss() : "the ticket for \"" + lease.keys + "\" is closed");
+    return new NotHeldException(isLost() ? lease.loss() : "the ticket for \"" + lease.keys + "\" is closed");
   }
 
   static NotHeldException notHeld(Call release, boolean resent) {

@@ -8,6 +8,8 @@ import java.util.Arrays;
 import java.util.Collection;
 import java.util.List;
 import java.util.Objects;
+import java.util.Set;
+import java.util.concurrent.ConcurrentHashMap;
 import java.util.function.Supplier;
 import javax.net.ssl.SSLContext;
 
@@ -18,6 +20,7 @@ import javax.net.ssl.SSLContext;
  */
 public final class TicketingClient implements AutoCloseable {
   private final Engine engine;
+  private final Set<Candidate> candidates = ConcurrentHashMap.newKeySet(); // the running ones, which close stops
 
   private TicketingClient(Settings settings) {
     engine = new Engine(settings);
@@ -82,6 +85,33 @@ public final class TicketingClient implements AutoCloseable {
   /** Acquires an atomic set of 1..16 keys under one token. */
   public Ticket acquire(Collection<String> keys, Duration budget, Options options) throws InterruptedException {
     return await(Wait.toAcquire(engine, Keys.join(keys), options, budget));
+  }
+
+  /** Starts a candidate with the default options. */
+  public Candidate candidate(String key, Work<?> work) {
+    return candidate(key, Options.defaults(), work);
+  }
+
+  /**
+   * Leader election for a service: of all candidates for a key, one at a time calls its work. The candidate campaigns
+   * on a daemon thread from now on, until it or the client is closed.
+   *
+   * <p>The work is one step. Each term starts with a call, and the next follows {@link Options#interval} after each
+   * return. If it fails, that is logged, the key is released, and the candidate campaigns again after the interval, at
+   * least 1 s.
+   *
+   * <p>If leadership is lost or the candidate is stopped, the ticket is no longer held, the work is interrupted, and
+   * onLost runs. See {@link #lead(String, Options, Work)} for the time to stop.
+   */
+  public Candidate candidate(String key, Options options, Work<?> work) {
+    Objects.requireNonNull(work, "work");
+    Candidate candidate = new Candidate(engine, Keys.check(key), options, work, candidates::remove);
+    if (!engine.get(engine::isOpen)) {
+      throw new NotExecutedException(Engine.CLOSED);
+    }
+    candidates.add(candidate);
+    candidate.start();
+    return candidate;
   }
 
   /** Runs a leader election with the default options. */
@@ -151,11 +181,12 @@ public final class TicketingClient implements AutoCloseable {
   }
 
   /**
-   * Fails all waits, and gives running work 1 s to release. Other leases are no longer extended, and expire. It then
-   * waits up to 1 s for the client's threads, but not for those that run the work of lead or an onLost callback.
+   * Stops all candidates, fails all waits, and gives running work 1 s to release. Other leases are no longer extended,
+   * and expire. It then waits up to 1 s for the client's threads, but not for those that run work or onLost.
    */
   @Override
   public void close() {
+    candidates.forEach(Candidate::stop);
     engine.close();
   }
 

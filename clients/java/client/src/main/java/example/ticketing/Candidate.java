@@ -1,0 +1,233 @@
+package example.ticketing;
+
+import static example.ticketing.Clock.MILLISECOND;
+import static example.ticketing.Clock.SECOND;
+
+import java.lang.System.Logger.Level;
+import java.time.Duration;
+import java.util.concurrent.TimeUnit;
+import java.util.function.Consumer;
+
+/**
+ * Campaigns for a key in the background, and calls its work while it leads (client-rules.md §11). See {@link
+ * TicketingClient#candidate(String, Options, Work)}. Any thread may use it.
+ */
+public final class Candidate implements AutoCloseable {
+  /** The least time between failed work and the next campaign, so that a fault causes no busy loop. */
+  private static final long MIN_REST = SECOND;
+  /** The time between checks of work that was told to stop. */
+  private static final long OVERRUN_POLL = 100 * MILLISECOND;
+
+  private final Engine engine;
+  private final String key;
+  private final Options options;
+  private final Work<?> work;
+  private final Consumer<Candidate> onEnd;
+  private final Thread campaigner = Threads.create("candidate", this::campaign); // only stop interrupts it
+  private final Event ended = new Event();
+  private volatile boolean stopped;
+  private volatile Term term; // the latest one, or null
+
+  Candidate(Engine engine, String key, Options options, Work<?> work, Consumer<Candidate> onEnd) {
+    this.engine = engine;
+    this.key = key;
+    this.options = options.waitUpTo(Duration.ofSeconds(Wire.MAX_WAIT_SECONDS));
+    this.work = work;
+    this.onEnd = onEnd;
+  }
+
+  /** Whether the candidate certainly holds its key now, and was not stopped. It reads the clock. */
+  public boolean isLeader() {
+    Term current = term;
+    return current != null && current.ticket.isHeld() && !stopped;
+  }
+
+  /** Asks the candidate to end, and returns at once. The work may call it. */
+  public void stop() {
+    stopped = true;
+    Term current = term;
+    if (current != null) {
+      current.ticket.resign();
+    }
+    campaigner.interrupt();
+  }
+
+  /**
+   * Waits until the candidate has ended: it was stopped, its work has returned, and its key is released. In the work
+   * itself, it returns at once.
+   */
+  public void await() throws InterruptedException {
+    if (!isCalledByWork()) {
+      ended.await();
+    }
+  }
+
+  /** Stops the candidate, and awaits its end uninterruptibly. The lease is renewed meanwhile; the client stays open. */
+  @Override
+  public void close() {
+    stop();
+    if (!isCalledByWork()) {
+      ended.awaitUninterruptibly();
+    }
+  }
+
+  void start() {
+    campaigner.start();
+  }
+
+  private boolean isCalledByWork() {
+    Term current = term;
+    return current != null && current.worker == Thread.currentThread();
+  }
+
+  private boolean isStopped() {
+    return stopped || !engine.get(engine::isOpen);
+  }
+
+  private void campaign() {
+    engine.run(() -> engine.outage.watch(key));
+    try {
+      while (!isStopped()) {
+        long rest;
+        try {
+          rest = lead();
+        } catch (RuntimeException | OutOfMemoryError e) { // the latter if no thread can start
+          rest = handleElectionError(e);
+        }
+        if (!stopped) { // a term may have consumed the interrupt
+          TimeUnit.NANOSECONDS.sleep(rest);
+        }
+      }
+    } catch (InterruptedException ignored) {
+      // The candidate was stopped while it waited for the key, or rested.
+    } finally {
+      engine.run(() -> engine.outage.unwatch(key));
+      onEnd.accept(this);
+      ended.set();
+    }
+  }
+
+  /** Wins the key, runs one term, and releases the key. Returns the time to rest: none after a mere loss. */
+  private long lead() throws InterruptedException {
+    Event over = new Event();
+    Term current = new Term(Wait.toLead(engine, key, options.onLost(over::set)).run(), over);
+    term = current;
+    boolean merelyLost;
+    try {
+      current.supervise();
+    } finally {
+      merelyLost = current.ticket.wasLostEarly() && !current.failed;
+      current.ticket.endTerm();
+    }
+    return merelyLost ? 0 : Math.max(options.intervalNanos, MIN_REST);
+  }
+
+  /** Logs why the key was not won. Returns the time until the next campaign. */
+  private long handleElectionError(Throwable e) {
+    if (!isStopped() && !(e instanceof WaitTimeoutException)) { // a standby's timeout is no error
+      Lease.warn("the candidate for \"" + key + "\" cannot get its key; campaigning again: " + e);
+    }
+    return Threads.jitter(SECOND);
+  }
+
+  private static void logError(String message, Throwable cause) {
+    System.getLogger(Candidate.class.getPackageName()).log(Level.ERROR, message, cause);
+  }
+
+  /**
+   * One term. Its steps, the calls of the work, have a thread of their own. So the campaigner can tell them to stop,
+   * and notice if they overrun the lease.
+   */
+  private final class Term {
+    final Ticket ticket;
+    final Thread worker = Threads.create("leader", this::runSteps);
+    volatile boolean failed;
+
+    private final Event over; // set when the lock is lost, or the steps have ended
+    private volatile boolean working;
+    private long overrunAt = Long.MAX_VALUE; // when lost work must have returned
+    private boolean overrunLogged;
+
+    Term(Ticket ticket, Event over) {
+      this.ticket = ticket;
+      this.over = over;
+    }
+
+    /** Runs the steps, tells them of a loss or a stop, and waits for them. */
+    void supervise() {
+      worker.start();
+      try {
+        over.await();
+      } catch (InterruptedException ignored) {
+        // The candidate was stopped.
+      }
+      if (stopped || ticket.isLost()) {
+        tell();
+      }
+      while (worker.isAlive()) {
+        checkOverrun();
+        try {
+          TimeUnit.NANOSECONDS.timedJoin(worker, OVERRUN_POLL);
+        } catch (InterruptedException ignored) {
+          // The work has been told already, or is about to end.
+        }
+      }
+    }
+
+    private void tell() {
+      ticket.resign();
+      worker.interrupt();
+      if (options.onLost != null) {
+        try {
+          Threads.create("lost", options.onLost).start();
+        } catch (OutOfMemoryError noThread) { // the key must stay locked for the work
+          logError("onLost of \"" + key + "\" cannot run", noThread);
+        }
+      } else if (ticket.isLost()) {
+        Lease.warn(ticket.lease.loss());
+      }
+    }
+
+    private void runSteps() {
+      try {
+        ticket.beginJob();
+        while (isLeader()) {
+          step();
+          if (isLeader()) {
+            TimeUnit.NANOSECONDS.sleep(options.intervalNanos);
+          }
+        }
+      } catch (Throwable e) {
+        boolean obeyedStop = e instanceof InterruptedException && !isLeader();
+        if (!obeyedStop) {
+          failed = true;
+          logError("the leader's work for \"" + key + "\" has failed; campaigning again", e);
+        }
+      } finally {
+        over.set();
+      }
+    }
+
+    private void step() throws Exception {
+      working = true;
+      try {
+        work.run(ticket);
+      } finally {
+        working = false;
+      }
+    }
+
+    /** Logs once if the work still runs after its lease has expired. A freed key leaves it the usual margin. */
+    private void checkOverrun() {
+      if (overrunLogged || !working || !ticket.isLost()) {
+        return;
+      }
+      overrunAt = Math.min(overrunAt, engine.get(ticket.lease::stopDeadline));
+      if (Clock.now() >= overrunAt) {
+        overrunLogged = true;
+        logError("the former leader's work for \"" + key + "\" still runs after its lease has expired, so there may be"
+            + " two leaders", null);
+      }
+    }
+  }
+}
