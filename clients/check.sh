@@ -21,7 +21,7 @@ run() {
 	shift
 	"$@" >"$log" 2>&1 || { grep -v '^ok ' "$log" || :; echo "failed: clients/$client: $*"; exit 1; }
 	# The kit lets other drivers skip these cases.
-	! grep 'the driver does not support jobs' "$log" || exit 1
+	! grep -E 'the driver does not support (jobs|candidates)' "$log" || exit 1
 	grep -o 'missing prerequisite: .*' "$log" || :
 }
 
@@ -59,7 +59,7 @@ python)
 	threads=$!
 	failover "$tools/bin/python" "$PWD/tests/driver.py" asyncio &
 	failover=$!
-	drive dns TestDNSOutage "$tools/bin/python" "$PWD/tests/driver.py" threads &
+	drive dns 'TestDNSOutage|TestYearsOfCandidates' "$tools/bin/python" "$PWD/tests/driver.py" threads &
 	dns=$!
 	run hold python -W error -m unittest tests.test_hold tests.test_jobs & # they wait most of the time
 	hold=$!

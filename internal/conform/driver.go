@@ -43,12 +43,14 @@ type request struct {
 	Keys []string `json:"keys,omitempty"`
 	Keep seconds  `json:"keep,omitempty"` // how long the keys stay locked after the work
 
-	Form string `json:"form,omitempty"` // job (work under a lock): the client API that runs it, hold, lock or lead
+	Form string `json:"form,omitempty"` // job (work under a lock): the client API that runs it, hold, lock, lead or candidate
 	Step string `json:"step,omitempty"` // step: the work's next action; Call is the job's ID
+
+	Interval *seconds `json:"interval,omitempty"` // job: the time between two calls of a candidate's work
 
 	Ticket int    `json:"ticket,omitempty"` // release, held: the id of the acquire
 	Token  string `json:"token,omitempty"`  // release by key and token
-	Call   int    `json:"call,omitempty"`   // cancel: the id of the call
+	Call   int    `json:"call,omitempty"`   // cancel, status, close_candidate: the id of the call
 }
 
 type seconds float64
@@ -70,6 +72,7 @@ type report struct {
 	Jobs        bool     `json:"jobs"`        // the driver has the requests job and step
 	Differences []string `json:"differences"` // permitted deviations from the rules for jobs (client-rules.md §9.8)
 	HoldNames   bool     `json:"hold_names"`  // hold and lead take a name
+	Candidates  bool     `json:"candidates"`  // a job may have the form candidate
 
 	Certificates        bool `json:"certificates"`         // open takes a client certificate, and the client follows its renewals
 	CertificateFallback bool `json:"certificate_fallback"` // the client also survives one that is not valid now, or refused
@@ -78,6 +81,9 @@ type report struct {
 	Run  int  `json:"run"` // counts the runs of the work, from 1
 	Held bool `json:"held"`
 	Told int  `json:"told"` // how often this run was told to stop
+
+	// status, whose Held says whether the candidate leads
+	Log []string `json:"log"` // the client's messages since the candidate began
 
 	// inspect
 	Names   []string `json:"names"`

@@ -36,11 +36,17 @@ func kindOf(f scripted.Frame) string {
 
 // openJobs opens a client, and skips the case unless the driver (the program that wraps the client) supports
 // jobs. It returns the driver's declared deviations from the model.
-func (r *run) openJobs(q request) differences {
+func (r *run) openJobs(q request) differences { return r.openFor(formHold, q) }
+
+// openFor is openJobs, and also skips the case if f is a form that the driver lacks.
+func (r *run) openFor(f form, q request) differences {
 	q.Do = "open"
 	rep := r.dispatch(q, "open").wantWithin(6*defaultTimeout, done)
 	if !rep.Jobs {
 		panic(failure{unsupportedError("jobs")})
+	}
+	if f == formCandidate && !rep.Candidates {
+		panic(failure{unsupportedError("candidates")})
 	}
 	for _, name := range rep.Differences {
 		if !slices.Contains(knownDifferences, name) {
@@ -68,7 +74,7 @@ type job struct {
 func (r *run) newJob(f form) *job {
 	j := &job{server: r.serverAt(2), model: model{form: f, state: stateHeld}, answers: map[string][]scripted.Order{}}
 	j.server.Otherwise(scripted.Choose(j.nextAnswer))
-	j.differences = r.openJobs(request{Addresses: []string{j.server.addr}})
+	j.differences = r.openFor(f, request{Addresses: []string{j.server.addr}})
 	j.call = &call{r: r}
 	return j
 }

@@ -51,6 +51,10 @@ func noticeCaseWithGain(name string, f form, lease, maxHold, gain, notice second
 			if locked := time.Since(j.startedAt); locked < (maxHold-gain-1).duration()-noticeTolerance { // leases are whole seconds
 				r.failSlow("the key was free after %v, and MAX_HOLD is %v", locked, maxHold.duration())
 			}
+			if f == formCandidate {
+				(&candidate{j}).finish()
+				return
+			}
 			r.tolerateStall(func() { j.end(stepStop, j.outcome(stepStop, false)) })
 		},
 	}

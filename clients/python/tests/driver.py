@@ -11,6 +11,7 @@ import itertools
 import json
 import logging
 import runpy
+import signal
 import sys
 import threading
 import time
@@ -21,12 +22,14 @@ from dataclasses import asdict
 from functools import partial
 from pathlib import Path
 from queue import SimpleQueue
-from typing import Any
+from typing import Any, TypeVar
 
 from ticketing import (
+    AsyncCandidate,
     AsyncClient,
     AsyncTicket,
     BusyError,
+    Candidate,
     Client,
     IndeterminateError,
     LeaseExpiredError,
@@ -41,10 +44,12 @@ from ticketing import (
 
 Request = dict[str, Any]
 Report = dict[str, Any]
+_Candidate = TypeVar("_Candidate", Candidate, AsyncCandidate)
 
 REASONS: dict[type, str] = {WaitTimeoutError: "timeout", BusyError: "busy", NotHeldError: "not_held"}
 CLASSES = {NotGrantedError: "not_granted", NotExecutedError: "not_executed", IndeterminateError: "indeterminate"}
 OPENED = {"result": "ok", "extensions": True, "level": 2, "jobs": True, "hold_names": True, "certificates": True}
+OPENED["candidates"] = True
 
 RenewingContext = runpy.run_path(str(Path(__file__).parent / "../examples/renewing_context.py"))["RenewingContext"]
 
@@ -59,6 +64,32 @@ OUTCOMES: dict[type[BaseException], str] = {
     asyncio.CancelledError: "cancelled",
     ReleaseError: "release_failed",
 }
+
+
+class Candidates(dict[int, _Candidate]):
+    """The candidates by the id of their job, and the log since the last one began. SIGTERM stops them."""
+
+    def __init__(self) -> None:
+        self.log: list[str] = []
+        logging.getLogger("ticketing").addFilter(self.record)
+        signal.signal(signal.SIGTERM, self.stop_all)
+
+    def record(self, record: logging.LogRecord) -> bool:
+        self.log.append(record.getMessage())
+        return True
+
+    def stop_all(self, *_: object) -> None:
+        for candidate in list(self.values()):
+            candidate.stop()
+
+    def start(self, request: Request, begin: Callable[..., _Candidate]) -> _Candidate:
+        self.log = []
+        options = {name: request[name] for name in ("interval", "lease", "name") if name in request}
+        self[request["id"]] = begin(**options)
+        return self[request["id"]]
+
+    def status(self, request: Request) -> Report:
+        return {"result": "ok", "held": self[request["call"]].is_leader, "log": self.log.copy()}
 
 
 def ticket_report(ticket: Ticket | AsyncTicket) -> Report:
@@ -98,6 +129,7 @@ class AsyncDriver:
         self.jobs: dict[int, AsyncExitStack] = {}
         self.calls: dict[int, asyncio.Task[None]] = {}
         self.steps: dict[int, asyncio.Queue[Request]] = defaultdict(asyncio.Queue)
+        self.candidates = Candidates[AsyncCandidate]()
 
     async def run(self) -> None:
         loop = asyncio.get_running_loop()
@@ -113,7 +145,9 @@ class AsyncDriver:
                 self.calls[request["id"]] = loop.create_task(self.call(request))
 
     async def control(self, request: Request) -> None:
-        if request["do"] == "cancel":
+        if request.get("call") in self.candidates:
+            self.candidates[request["call"]].stop()
+        elif request["do"] == "cancel":
             self.calls[request["call"]].cancel()
         else:
             await self.client.close()
@@ -138,6 +172,8 @@ class AsyncDriver:
                 await ticket.keep(step["keep"])
             elif step["step"] == "release":
                 await ticket.release()
+            elif step["step"] == "cancel":
+                self.candidates[step["call"]].stop()
             elif step["step"] == "sleep":
                 await asyncio.sleep(step["wait"])
             elif step["step"] == "hold":
@@ -162,10 +198,17 @@ class AsyncDriver:
                     return
                 if step["step"] in ("fail", "stop"):
                     raise WorkError if step["step"] == "fail" else asyncio.CancelledError
-                write(step, {**await self.take_output(step, ticket), "run": run, "told": told})
+                try:
+                    write(step, {**await self.take_output(step, ticket), "run": run, "told": told})
+                except asyncio.CancelledError:
+                    if request["form"] != "candidate":
+                        raise
+                    told += 1
 
         try:
-            if request["form"] == "lead":
+            if request["form"] == "candidate":
+                await self.candidates.start(request, partial(self.client.candidate, request["keys"][0], work)).wait()
+            elif request["form"] == "lead":
                 await self.client.lead(request["keys"][0], work, lease=request["lease"], name=request.get("name"))
             elif request["form"] == "lock":
                 async with self.client.lock(request["keys"][0], budget=0, extend=True, **terms(request)) as ticket:
@@ -181,6 +224,11 @@ class AsyncDriver:
         ticket = self.tickets.get(request.get("ticket", 0))
         if request["do"] == "job":
             return await self.job(request)
+        if request["do"] == "status":
+            return self.candidates.status(request)
+        if request["do"] == "close_candidate":
+            await self.candidates[request["call"]].close()
+            return {"result": "ok"}
         if request["do"] == "hold":
             job = self.jobs[request["id"]] = AsyncExitStack()
             hold = self.client.hold(request["keys"], **terms(request))
@@ -218,6 +266,7 @@ class ThreadDriver:
         self.notices: list[None] = []  # one item for each loss reported to the running work
         logging.getLogger("ticketing").addFilter(self.note_warning)
         self.running = 0  # the id of the last job
+        self.candidates = Candidates[Candidate]()
 
     def note_warning(self, record: logging.LogRecord) -> bool:
         """A block of lock has no callback."""
@@ -245,6 +294,9 @@ class ThreadDriver:
             write(request, report)
 
     def control(self, request: Request) -> Report:
+        if request.get("call") in self.candidates:
+            self.candidates[request["call"]].stop()
+            return {"result": "ok"}
         if request["do"] == "cancel":
             return {"result": "unsupported"}  # a thread cannot be interrupted
         self.client.close()
@@ -260,6 +312,8 @@ class ThreadDriver:
             ticket.keep(step["keep"])
         elif step["step"] == "release":
             ticket.release()
+        elif step["step"] == "cancel":
+            self.candidates[step["call"]].stop()
         elif step["step"] == "sleep":
             time.sleep(step["wait"])
         elif step["step"] == "hold":
@@ -282,7 +336,10 @@ class ThreadDriver:
                 self.report(step, partial(self.take_output, ticket, run))
 
         try:
-            if request["form"] == "lead":
+            if request["form"] == "candidate":
+                begin = partial(self.client.candidate, request["keys"][0], work, on_lost=on_lost)
+                self.candidates.start(request, begin).wait()
+            elif request["form"] == "lead":
                 self.client.lead(
                     request["keys"][0], work, lease=request["lease"], on_lost=on_lost, name=request.get("name")
                 )
@@ -300,6 +357,11 @@ class ThreadDriver:
         ticket = self.tickets.get(request.get("ticket", 0))
         if request["do"] == "job":
             return self.job(request)
+        if request["do"] == "status":
+            return self.candidates.status(request)
+        if request["do"] == "close_candidate":
+            self.candidates[request["call"]].close()
+            return {"result": "ok"}
         if request["do"] == "hold":
             job = self.jobs[request["id"]] = ExitStack()
             hold = self.client.hold(request["keys"], **terms(request))

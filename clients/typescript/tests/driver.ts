@@ -11,6 +11,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 
 import {
   BusyError,
+  type Candidate,
   Client,
   type ClientOptions,
   IndeterminateError,
@@ -47,7 +48,8 @@ interface Request {
   ticket?: number;
   token: string;
   call: number;
-  form: "hold" | "lead" | "lock";
+  form: "hold" | "lead" | "lock" | "candidate";
+  interval?: number;
   step: string;
 }
 
@@ -61,12 +63,14 @@ interface Report {
   message?: string;
   jobs?: boolean;
   hold_names?: boolean;
+  candidates?: boolean;
   certificates?: boolean;
   certificate_fallback?: boolean;
   differences?: string[];
   run?: number;
   held?: boolean;
   told?: number;
+  log?: string[];
 }
 
 let client = new Client("127.0.0.1:1");
@@ -74,6 +78,14 @@ const tickets = new Map<number, Ticket>();
 const cancels = new Map<number, AbortController>();
 /** Each ends the work of a hold, and returns its outcome. */
 const jobs = new Map<number, () => Promise<Report>>();
+
+const candidates = new Map<number, Candidate>();
+/** The warnings since the last candidate began. */
+let log: string[] = [];
+process.on("warning", (warning) => log.push(warning.message));
+process.on("SIGTERM", () => {
+  for (const candidate of candidates.values()) candidate.stop();
+});
 
 function failed(error: unknown): Report {
   const reason =
@@ -122,6 +134,7 @@ async function control(request: Request): Promise<Report> {
     level: 2,
     jobs: true,
     hold_names: true,
+    candidates: true,
     certificates: true,
     certificate_fallback: true,
     differences: ["repeats_released_lead", "cancel_ends_held"],
@@ -169,6 +182,7 @@ const steps = new Map<number, PassThrough>();
 async function take(step: Request, ticket: Ticket): Promise<Report> {
   if (step.step === "keep") await ticket.keep(step.keep! * 1000);
   if (step.step === "release") await ticket.release();
+  if (step.step === "cancel") candidates.get(step.call)!.stop();
   if (step.step === "sleep") await sleep(step.wait! * 1000);
   if (step.step === "hold") await client.hold(step.keys!, { waitMs: step.wait! * 1000 }, () => {});
   return { result: "ok", token: String(ticket.token), held: ticket.held };
@@ -197,6 +211,12 @@ async function job(request: Request): Promise<Report> {
   try {
     if (request.form === "hold")
       await client.hold(request.keys!, { ...options, waitMs, keepMs, limit, shared, name }, work);
+    if (request.form === "candidate") {
+      log = [];
+      const intervalMs = request.interval && request.interval * 1000;
+      candidates.set(request.id, client.candidate(key, { ...options, name, intervalMs }, work));
+      await candidates.get(request.id)!.wait();
+    }
     if (request.form === "lead") await client.lead(key, { ...options, name }, work);
     if (request.form === "lock") await client.lock(key, { ...options, budgetMs: 0, extend: true }, work);
     return { result: "ok" };
@@ -229,6 +249,11 @@ async function call(request: Request): Promise<Report> {
       return client.lockAll(request.keys!, terms(request), () => ({ result: "ok" }));
     case "job":
       return job(request);
+    case "status":
+      return { result: "ok", held: candidates.get(request.call)!.isLeader, log };
+    case "close_candidate":
+      await candidates.get(request.call)!.close();
+      return { result: "ok" };
     case "hold":
       return hold(request);
     case "inspect":

@@ -14,14 +14,26 @@ var differences = []string{"held_after_keep", "releases_kept_key", "releases_aft
 
 var errWork = errors.New("the work has failed")
 
-// job runs work under a lock, through the client API that q.Form names. The work executes the steps that the
-// conformance suite sends, and reports each, until a step ends it.
+// job runs work under a lock, through the client API that q.Form names.
 func (d *driver) job(ctx context.Context, c *client.Client, q *request) report {
+	work := d.work(c, q)
+	switch q.Form {
+	case "lead":
+		return outcome(c.Lead(ctx, q.Keys[0], work, q.options()...))
+	case "lock":
+		return outcome(c.Do(ctx, q.Keys[0], 0, work, append(q.options(), client.AutoExtend())...))
+	}
+	return outcome(c.HoldSet(ctx, q.Keys, work, q.options()...))
+}
+
+// work returns the work of the job q. It executes the steps that the conformance suite sends, and reports each,
+// until a step ends it.
+func (d *driver) work(c *client.Client, q *request) func(context.Context, *client.Ticket) error {
 	d.mu.Lock()
 	steps := d.steps[q.ID]
 	d.mu.Unlock()
 	run := 0 // how often the client has started the work
-	work := func(ctx context.Context, t *client.Ticket) error {
+	return func(ctx context.Context, t *client.Ticket) error {
 		for run++; ; {
 			switch step := <-steps; step.Step {
 			case "return":
@@ -30,6 +42,9 @@ func (d *driver) job(ctx context.Context, c *client.Client, q *request) report {
 				return errWork
 			case "stop":
 				return ctx.Err()
+			case "cancel":
+				d.candidate(q.ID).Stop()
+				d.report(step.ID, report{Result: "ok"})
 			default:
 				r := step.runStep(ctx, c, t)
 				r.Run = run
@@ -37,13 +52,6 @@ func (d *driver) job(ctx context.Context, c *client.Client, q *request) report {
 			}
 		}
 	}
-	switch q.Form {
-	case "lead":
-		return outcome(c.Lead(ctx, q.Keys[0], work, q.options()...))
-	case "lock":
-		return outcome(c.Do(ctx, q.Keys[0], 0, work, append(q.options(), client.AutoExtend())...))
-	}
-	return outcome(c.HoldSet(ctx, q.Keys, work, q.options()...))
 }
 
 func (q *request) runStep(ctx context.Context, c *client.Client, t *client.Ticket) report {

@@ -12,6 +12,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"log"
 	"os"
 	"strconv"
 	"sync"
@@ -47,6 +48,7 @@ type request struct {
 	LongWait   float64  `json:"long_wait"`
 	Form       string   `json:"form"`
 	Step       string   `json:"step"`
+	Interval   *float64 `json:"interval"`
 }
 
 type report struct {
@@ -64,6 +66,8 @@ type report struct {
 	Jobs        bool     `json:"jobs,omitempty"`
 	Differences []string `json:"differences,omitempty"`
 	HoldNames   bool     `json:"hold_names,omitempty"`
+	Candidates  bool     `json:"candidates,omitempty"`
+	Log         []string `json:"log,omitempty"`
 	Run         int      `json:"run,omitempty"`
 	Held        bool     `json:"held,omitempty"`
 	Told        int      `json:"told,omitempty"`
@@ -81,10 +85,16 @@ type driver struct {
 	tickets    map[int]*client.Ticket
 	holdEnders map[int]func() error  // each lets the work of a "hold" return, and returns the outcome
 	steps      map[int]chan *request // queued steps for the work of a "job" (job.go)
+	candidates map[int]*client.Candidate
+	log        []string // what candidates have logged since the last one began
 }
 
 func main() {
-	d := &driver{cancels: make(map[int]context.CancelFunc), tickets: make(map[int]*client.Ticket), holdEnders: make(map[int]func() error), steps: make(map[int]chan *request)}
+	d := &driver{
+		cancels: make(map[int]context.CancelFunc), tickets: make(map[int]*client.Ticket), holdEnders: make(map[int]func() error),
+		steps: make(map[int]chan *request), candidates: make(map[int]*client.Candidate),
+	}
+	log.SetOutput(d) // slog.Default writes there
 	lines := bufio.NewScanner(os.Stdin)
 	for lines.Scan() {
 		var q request
@@ -108,6 +118,10 @@ func main() {
 				d.steps[q.ID] = make(chan *request, 16)
 			}
 			d.mu.Unlock()
+			if q.Form == "candidate" {
+				d.startCandidate(ctx, &q)
+				continue
+			}
 			go func(c *client.Client) { d.report(q.ID, d.call(ctx, c, &q)) }(d.client)
 		}
 	}
@@ -149,7 +163,7 @@ func (d *driver) control(q *request) report {
 			return report{Result: "not_executed", Message: err.Error()}
 		}
 		d.client = c
-		return report{Result: "ok", Extensions: true, Level: 2, Jobs: true, HoldNames: true, Certificates: true, CertificateFallback: true, Differences: differences}
+		return report{Result: "ok", Extensions: true, Level: 2, Jobs: true, HoldNames: true, Candidates: true, Certificates: true, CertificateFallback: true, Differences: differences}
 	case "close":
 		d.client.Close()
 	case "cancel":
@@ -167,6 +181,10 @@ func (d *driver) call(ctx context.Context, c *client.Client, q *request) report 
 	switch {
 	case q.Do == "job":
 		return d.job(ctx, c, q)
+	case q.Do == "status":
+		return d.status(q)
+	case q.Do == "close_candidate":
+		return outcome(d.candidate(q.Call).Close())
 	case q.Do == "hold":
 		return d.hold(ctx, c, q)
 	case q.Do == "release" && endHold != nil:
@@ -257,6 +275,9 @@ func (q *request) options() []client.Option {
 	}
 	if q.Name != "" {
 		options = append(options, client.Name(q.Name))
+	}
+	if q.Interval != nil {
+		options = append(options, client.Interval(duration(*q.Interval)))
 	}
 	if q.Shared {
 		options = append(options, client.Shared())

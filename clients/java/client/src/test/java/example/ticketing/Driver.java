@@ -46,10 +46,10 @@ public final class Driver {
   private void start(JsonObject request) {
     int id = request.get("id").getAsInt();
     if (text(request, "do").equals("job")) {
-      jobsById.put(id, new DriverJob(this, client));
+      jobsById.put(id, new DriverJob(this, client, text(request, "form").equals("candidate")));
     }
     if (text(request, "do").equals("step")) {
-      jobsById.get(request.get("call").getAsInt()).steps.add(request);
+      job(request).steps.add(request);
     } else if (Set.of("open", "close", "cancel").contains(text(request, "do"))) {
       report(id, () -> execute(id, request));
     } else {
@@ -82,7 +82,7 @@ public final class Driver {
       case "open" -> {
         open(q);
         return Map.of("extensions", true, "level", 2, "min_level", 1, "jobs", true, "hold_names", true,
-            "certificates", true, "certificate_fallback", true, "differences", DIFFERENCES);
+            "candidates", true, "certificates", true, "certificate_fallback", true, "differences", DIFFERENCES);
       }
       case "acquire" -> {
         return granted(id, client.acquire(keys, time(q, "budget"), options(q)));
@@ -94,6 +94,10 @@ public final class Driver {
       case "job" -> {
         return jobsById.get(id).run(q);
       }
+      case "status" -> {
+        return job(q).status();
+      }
+      case "close_candidate" -> job(q).candidate.join().close();
       case "release" -> {
         if (ticket == null) {
           client.release(keys.get(0), Long.parseUnsignedLong(text(q, "token")));
@@ -117,13 +121,25 @@ public final class Driver {
         }
         client.acquire(keys, time(q, "budget"), options(q)).close();
       }
-      case "cancel" -> Optional.ofNullable(calls.get(q.get("call").getAsInt())).ifPresent(Thread::interrupt);
+      case "cancel" -> cancel(q);
       case "close" -> Optional.ofNullable(client).ifPresent(TicketingClient::close);
       default -> {
         return Map.of("result", "unsupported");
       }
     }
     return Map.of();
+  }
+
+  private DriverJob job(JsonObject q) {
+    return jobsById.get(q.get("call").getAsInt());
+  }
+
+  private void cancel(JsonObject q) {
+    if (job(q) != null && job(q).isCandidate) {
+      job(q).candidate.join().stop();
+    } else {
+      Optional.ofNullable(calls.get(q.get("call").getAsInt())).ifPresent(Thread::interrupt);
+    }
   }
 
   private Map<String, Object> granted(int id, Ticket ticket) {
@@ -152,6 +168,7 @@ public final class Driver {
         case "long_wait" -> options.longWait(time(q, field));
         case "lease" -> options.lease(time(q, field));
         case "keep" -> options.keep(time(q, field));
+        case "interval" -> options.interval(time(q, field));
         case "limit" -> options.limit(q.get(field).getAsInt());
         case "name" -> options.name(text(q, field));
         case "shared" -> options.shared();

@@ -4,6 +4,7 @@ import com.google.gson.JsonObject;
 import java.util.List;
 import java.util.Map;
 import java.util.concurrent.BlockingQueue;
+import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.LinkedBlockingQueue;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.atomic.AtomicInteger;
@@ -11,18 +12,22 @@ import java.util.concurrent.atomic.AtomicInteger;
 /** A job whose work takes the kit's steps. It is told to stop by an interrupt, or in hold also by onLost. */
 final class DriverJob {
   final BlockingQueue<JsonObject> steps = new LinkedBlockingQueue<>();
+  final boolean isCandidate;
+  final CompletableFuture<Candidate> candidate = new CompletableFuture<>();
 
   private final Driver driver;
   private final TicketingClient client;
   private final AtomicInteger losses = new AtomicInteger();
   private int interrupts;
   private int run;
+  private volatile Log log; // since the candidate began
 
   private static final class Failure extends Exception {
     private static final long serialVersionUID = 1;
   }
 
-  DriverJob(Driver driver, TicketingClient client) {
+  DriverJob(Driver driver, TicketingClient client, boolean isCandidate) {
+    this.isCandidate = isCandidate;
     this.driver = driver;
     this.client = client;
   }
@@ -33,6 +38,7 @@ final class DriverJob {
       switch (Driver.text(q, "form")) {
         case "hold" -> client.hold(keys, Driver.options(q).onLost(losses::incrementAndGet), this::work);
         case "lead" -> client.lead(keys.get(0), Driver.options(q), this::work);
+        case "candidate" -> campaign(keys.get(0), Driver.options(q));
         default -> {
           return Map.of("result", "unsupported");
         }
@@ -41,6 +47,21 @@ final class DriverJob {
     } catch (Failure | InterruptedException | ReleaseException e) {
       String result = e instanceof Failure ? "failed" : e instanceof ReleaseException ? "release_failed" : "cancelled";
       return Map.of("result", result, "message", e.toString());
+    }
+  }
+
+  Map<String, Object> status() {
+    return Map.of("held", candidate.join().isLeader(), "log", log.messages());
+  }
+
+  /** Runs a candidate until it has ended. SIGTERM closes it. */
+  private void campaign(String key, Options options) throws InterruptedException {
+    try (Log opened = new Log()) {
+      log = opened;
+      Candidate started = client.candidate(key, options, this::work);
+      Runtime.getRuntime().addShutdownHook(new Thread(started::close));
+      candidate.complete(started);
+      started.await();
     }
   }
 
@@ -78,6 +99,7 @@ final class DriverJob {
             "told", interrupts + losses.get());
       }
       case "keep" -> ticket.keepFor(Driver.time(step, "keep"));
+      case "cancel" -> candidate.join().stop();
       case "release" -> ticket.release();
       case "hold" -> client.hold(Driver.texts(step, "keys"), Driver.options(step), inner -> { });
       default -> sleep(System.nanoTime() + Driver.time(step, "wait").toNanos());

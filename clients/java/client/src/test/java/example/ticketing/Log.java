@@ -1,5 +1,6 @@
 package example.ticketing;
 
+import java.util.List;
 import java.util.Queue;
 import java.util.concurrent.ConcurrentLinkedQueue;
 import java.util.logging.LogRecord;
@@ -23,6 +24,10 @@ public final class Log extends StreamHandler implements AutoCloseable {
   /** Waits for a message that matches. */
   public void await(String regex) {
     Server.until(() -> count(regex) > 0);
+  }
+
+  List<String> messages() {
+    return List.copyOf(messages);
   }
 
   long count(String regex) {
