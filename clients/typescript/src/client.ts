@@ -183,7 +183,8 @@ export class Client implements AsyncDisposable {
   candidate(key: string, work: Work<unknown>): Candidate;
   candidate(key: string, options: CandidateOptions, work: Work<unknown>): Candidate;
   candidate(key: string, second: CandidateOptions | Work<unknown>, third?: Work<unknown>): Candidate {
-    const [options, work] = typeof second === "function" && !third ? [{}, second] : [second as CandidateOptions, third];
+    const [options = {}, work] =
+      typeof second === "function" && !third ? [{}, second] : [second as CandidateOptions, third];
     if (typeof work !== "function") throw new InvalidInputError("the last argument of candidate must be a function");
     checkWork(work);
     checkOptionNames(options, ["intervalMs", "leaseMs", "signal", "name"]);

@@ -6,7 +6,7 @@
  * their replies. `runner.ts` does the I/O, and `client.ts` has the public API. A citation such as §2.7 means
  * docs/reference/client-rules.md, and one such as E8 means docs/reference/protocol-extensions.md.
  */
-export type { Candidate } from "./candidate.js";
+export { Candidate } from "./candidate.js";
 export { Client } from "./client.js";
 export * from "./errors.js";
 export type { KeyInfo } from "./inspect.js";

@@ -1,0 +1,80 @@
+package client_test
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"ticketing.example/client"
+)
+
+// The conformance kit has the rules that are quick in real time. Here, days pass, and no goroutine may be left.
+func TestClient_11_CandidatesLeadForDays(t *testing.T) {
+	var log strings.Builder
+	logged := func(cfg *client.Config) {
+		cfg.Logger = slog.New(slog.NewTextHandler(&log, &slog.HandlerOptions{Level: slog.LevelError}))
+	}
+	bubble(t, logged, func(r *rig) {
+		r.srv.MaxHold(24 * time.Hour)
+		r.srv.Level2()
+		steps := make(chan uint64, 100)
+		work := func(_ context.Context, ticket *client.Ticket) error {
+			steps <- ticket.Token()
+			return nil
+		}
+		var candidates [2]*client.Candidate
+		for i := range candidates {
+			candidates[i] = r.candidate(r.ctx, work, client.Interval(10*time.Hour), client.Lease(250*sec))
+		}
+		time.Sleep(49 * time.Hour)
+		synctest.Wait()
+		if len(steps) != 7 || r.srv.Granted("k") != 3 || candidates[0].IsLeader() == candidates[1].IsLeader() {
+			t.Errorf("%d steps in %d terms, want 7 in 3, and one leader", len(steps), r.srv.Granted("k"))
+		}
+		r.c.Close()
+		for _, candidate := range candidates {
+			candidate.Wait()
+		}
+		if r.srv.Held("k") != 0 || log.Len() > 0 {
+			t.Errorf("token %d holds the key, and the log has:\n%s", r.srv.Held("k"), &log)
+		}
+	})
+}
+
+func TestClient_11_ContextStopsTheCandidate(t *testing.T) {
+	bubble(t, nil, func(r *rig) {
+		r.srv.MaxHold(time.Hour)
+		ctx, cancel := context.WithTimeout(r.ctx, time.Minute)
+		defer cancel()
+		r.candidate(ctx, func(_ context.Context, ticket *client.Ticket) error {
+			for ticket.Held() {
+				time.Sleep(7 * sec)
+			}
+			return nil
+		}).Wait()
+		if r.since() != 63*sec || r.srv.Held("k") != 0 {
+			t.Errorf("the candidate has ended after %v, and token %d holds the key", r.since(), r.srv.Held("k"))
+		}
+	})
+}
+
+func TestClient_11_CandidateNeedsWork(t *testing.T) {
+	bubble(t, nil, func(r *rig) {
+		if _, err := r.c.Candidate(r.ctx, "k", nil); !errors.Is(err, client.ErrNotExecuted) {
+			t.Errorf("the error is %v", err)
+		}
+	})
+}
+
+func (r *rig) candidate(ctx context.Context, work func(context.Context, *client.Ticket) error, opts ...client.Option) *client.Candidate {
+	r.Helper()
+	candidate, err := r.c.Candidate(ctx, "k", work, opts...)
+	if err != nil {
+		r.Fatal(err)
+	}
+	return candidate
+}

@@ -1,0 +1,227 @@
+"""What only Python's candidates meet: signals, forks, greenlets and the event loop. The kit has the rest (§11)."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import importlib.util
+import subprocess
+import sys
+import threading
+import time
+import unittest
+from queue import SimpleQueue
+from typing import Any
+
+from ticketing import AsyncClient, AsyncTicket, Client, InvalidInputError, Ticket
+
+from .server import Server
+
+server: Server
+
+
+def setUpModule() -> None:
+    global server
+    server = Server(MAX_HOLD="1h")
+
+
+def tearDownModule() -> None:
+    server.stop()
+
+
+PRELUDE = """
+import asyncio, os, signal, sys, threading, time
+from ticketing import *
+address, key = sys.argv[1], str(os.getpid())
+def until(condition):
+    while not condition():
+        time.sleep(0.01)
+"""
+
+
+class ProcessTest(unittest.TestCase):
+    def succeeds(self, program: str) -> None:
+        command = [sys.executable, "-W", "ignore::DeprecationWarning", "-c", PRELUDE + program, server.address]
+        result = subprocess.run(command, capture_output=True, text=True, timeout=60)
+        self.assertEqual((result.returncode, result.stderr), (0, ""), program)
+
+    def test_a_signal_that_another_thread_receives_stops_the_leader(self) -> None:
+        self.succeeds("""
+def work(ticket):
+    time.sleep(0.3)  # the main thread waits by now
+    signal.pthread_kill(threading.get_ident(), signal.SIGTERM)
+    assert not ticket.sleep(600)
+signal.signal(signal.SIGTERM, lambda *_: candidate.stop())
+with Client(address) as client:
+    candidate = client.candidate(key, work)
+    candidate.wait()
+    assert not client.inspect(key).holders
+""")
+
+    def test_a_signal_handler_closes_a_standby_while_the_main_thread_uses_the_client(self) -> None:
+        self.succeeds("""
+closed = []
+signal.signal(signal.SIGALRM, lambda *_: closed.append(candidate.close()))
+with Client(address) as client, client.hold(key):
+    for count in range(20):
+        candidate = client.candidate(key, print)
+        signal.setitimer(signal.ITIMER_REAL, 0.001 + count / 2000)
+        while len(closed) == count:
+            client.inspect(key)
+    until(lambda: not client.inspect(key).waiters)
+""")
+
+    def test_a_child_inherits_no_candidate_but_starts_its_own(self) -> None:
+        self.succeeds("""
+with Client(address) as client, client.candidate(key, lambda ticket: None) as inherited:
+    until(lambda: inherited.is_leader)
+    if os.fork() == 0:
+        assert not inherited.is_leader
+        with client.candidate(key + "-child", lambda ticket: None) as own:
+            until(lambda: own.is_leader)
+        sys.exit()  # closes the inherited candidate and client
+    assert os.wait()[1] == 0
+    assert inherited.is_leader and client.inspect(key).holders == 1
+""")
+
+    def test_the_end_of_asyncio_run_stops_a_candidate_that_swallows_its_cancellation(self) -> None:
+        self.succeeds("""
+async def work(ticket):
+    try:
+        await asyncio.sleep(600)
+    except asyncio.CancelledError:
+        pass
+async def main():
+    candidate = AsyncClient(address).candidate(key, work, interval=0, lease=250)
+    while not candidate.is_leader:
+        await asyncio.sleep(0.01)
+asyncio.run(main())
+with Client(address) as client:
+    assert not client.inspect(key).holders
+""")
+
+    @unittest.skipUnless(importlib.util.find_spec("gevent"), "gevent is not installed")
+    def test_other_greenlets_run_with_an_interval_of_0(self) -> None:
+        self.succeeds("""
+import gevent.monkey
+gevent.monkey.patch_all()
+steps = []
+with Client(address) as client:
+    with client.candidate(key, steps.append, interval=0), client.candidate(key, steps.append, interval=0):
+        until(lambda: len(steps) > 100 and client.inspect(key).waiters)
+    until(lambda: not client.inspect(key).holders)
+""")
+
+
+class ThreadsTest(unittest.TestCase):
+    def setUp(self) -> None:
+        self.client = Client(server.address)
+        self.addCleanup(self.client.close)
+
+    def test_work_that_cannot_run_is_refused_at_once(self) -> None:
+        async def coroutine(ticket: Ticket) -> None: ...
+
+        wrong: list[Any] = [None, lambda: None, coroutine, lambda ticket: (yield)]
+        for work in wrong:
+            with self.assertRaisesRegex(InvalidInputError, "work is"):
+                self.client.candidate("wrong", work)
+
+    def test_a_loss_interrupts_a_sleep(self) -> None:
+        results: SimpleQueue[bool] = SimpleQueue()
+
+        def work(ticket: Ticket) -> None:
+            results.put(ticket.sleep(0.01))
+            self.client.release(ticket.key, ticket.token)  # as an operator would
+            results.put(ticket.sleep(600))
+
+        with self.assertLogs("ticketing", "WARNING"), self.client.candidate("sleeps", work, lease=6):
+            self.assertEqual([results.get(timeout=60), results.get(timeout=60)], [True, False])
+
+    def test_sys_exit_in_the_work_is_a_failure(self) -> None:
+        calls = threading.Semaphore(0)
+
+        def work(ticket: Ticket) -> None:
+            calls.release()
+            sys.exit()
+
+        with self.assertLogs("ticketing", "ERROR") as logs, self.client.candidate("exits", work):
+            self.assertTrue(calls.acquire(timeout=60) and calls.acquire(timeout=60))
+        self.assertIn("SystemExit", logs.output[0])
+
+    def test_a_candidate_may_be_closed_after_its_client(self) -> None:
+        with self.client.candidate("late", lambda _: None) as candidate:
+            self.client.close()
+        self.assertFalse(candidate.is_leader)
+
+    def test_the_work_may_close_its_candidate(self) -> None:
+        with self.client.hold("closes"):  # the work begins only when the variable is set
+            candidate = self.client.candidate("closes", lambda _: candidate.close())
+        candidate.wait()
+        self.assertEqual(self.client.inspect("closes").holders, 0)
+
+
+class AsyncioTest(unittest.IsolatedAsyncioTestCase):
+    async def asyncSetUp(self) -> None:
+        self.client = AsyncClient(server.address)
+        self.addAsyncCleanup(self.client.close)
+
+    async def test_timers_and_io_run_with_an_interval_of_0(self) -> None:
+        steps = 0
+
+        async def work(ticket: AsyncTicket) -> None:
+            nonlocal steps
+            steps += 1
+
+        async with self.client.candidate("spins", work, interval=0):
+            while steps < 100 or not (await self.client.inspect("spins")).holders:
+                await self.client.inspect("spins")
+            await asyncio.sleep(0.01)
+        self.assertEqual((await self.client.inspect("spins")).holders, 0)
+
+    async def test_another_thread_stops_the_candidate(self) -> None:
+        async def work(ticket: AsyncTicket) -> None:
+            threading.Timer(0.05, candidate.stop).start()
+            await asyncio.Event().wait()
+
+        candidate = self.client.candidate("stopped", work, lease=250)
+        await asyncio.wait_for(candidate.wait(), 60)
+        self.assertEqual((await self.client.inspect("stopped")).holders, 0)
+
+    async def test_a_cancellation_that_nobody_asked_for_is_a_failure(self) -> None:
+        calls: asyncio.Queue[int] = asyncio.Queue()
+
+        async def work(ticket: AsyncTicket) -> None:
+            calls.put_nowait(ticket.token)
+            raise asyncio.CancelledError
+
+        with self.assertLogs("ticketing", "ERROR"):
+            async with self.client.candidate("cancels", work):
+                self.assertLess(await calls.get(), await calls.get())
+
+    async def test_work_that_blocks_the_loop_beyond_its_lease_is_logged(self) -> None:
+        async def work(ticket: AsyncTicket) -> None:
+            time.sleep(1.1)  # noqa: ASYNC251 the test is about this mistake
+            candidate.stop()
+
+        with self.assertLogs("ticketing", "ERROR") as logs:
+            candidate = self.client.candidate("blocks", work, lease=1)
+            await candidate.wait()
+        self.assertRegex(logs.output[0], "'blocks' still runs")
+
+    async def test_a_cancelled_close_leaves_the_key_with_the_work(self) -> None:
+        begun, finish = asyncio.Event(), asyncio.Event()
+
+        async def work(ticket: AsyncTicket) -> None:
+            begun.set()
+            with contextlib.suppress(asyncio.CancelledError):
+                await asyncio.Event().wait()
+            await finish.wait()
+
+        candidate = self.client.candidate("lingers", work)
+        await begun.wait()
+        with self.assertRaises(asyncio.TimeoutError):
+            await asyncio.wait_for(candidate.close(), 0.1)
+        self.assertEqual((await self.client.inspect("lingers")).holders, 1)
+        finish.set()
+        await candidate.wait()
+        self.assertEqual((await self.client.inspect("lingers")).holders, 0)

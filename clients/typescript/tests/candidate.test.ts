@@ -1,0 +1,73 @@
+/** What only TypeScript's candidates meet. The conformance kit has the rest (client-rules.md §11). */
+import assert from "node:assert/strict";
+import { execFile } from "node:child_process";
+import { getEventListeners, once } from "node:events";
+import { after, test } from "node:test";
+import { setTimeout as sleep } from "node:timers/promises";
+import { promisify } from "node:util";
+
+import { Client, InvalidInputError } from "../src/index.js";
+import { startServer } from "./server.js";
+
+const server = await startServer({ MAX_HOLD: "1h" });
+const client = new Client(server.address);
+
+after(async () => {
+  await client.close();
+  await server.stop();
+});
+
+test("timers and I/O run with an interval of 0, and leaving the block releases the key", async () => {
+  let steps = 0;
+  {
+    await using candidate = client.candidate("spins", { intervalMs: 0 }, () => steps++);
+    while (steps < 20) await sleep(5);
+    assert.deepEqual([candidate.isLeader, (await client.inspect("spins")).holders], [true, 1]);
+  }
+  assert.equal((await client.inspect("spins")).holders, 0);
+});
+
+test("an interval beyond the range of a timer is not cut short", async () => {
+  let steps = 0;
+  await using candidate = client.candidate("monthly", { intervalMs: 2 ** 32 }, () => steps++);
+  while (!candidate.isLeader) await sleep(5);
+  await sleep(100);
+  assert.equal(steps, 1);
+});
+
+test("a signal stops the candidate, even if it was aborted before", async () => {
+  const controller = new AbortController();
+  const { signal } = controller;
+  await client.candidate("signalled", { signal }, () => controller.abort()).wait();
+  await client.candidate("signalled", { signal }, () => assert.fail("the work has begun")).wait();
+  assert.deepEqual([getEventListeners(signal, "abort"), (await client.inspect("signalled")).holders], [[], 0]);
+});
+
+test("a wrong argument is thrown in the caller", () => {
+  assert.throws(() => client.candidate("k", { interval: 5 } as object, () => {}), /did you mean intervalMs/);
+  assert.throws(() => client.candidate("k", {} as () => void), InvalidInputError);
+  assert.throws(() => client.candidate("k", function* () {}), /generator/);
+});
+
+test("work that blocks the event loop beyond its lease is logged", async () => {
+  const warned = once(process, "warning");
+  const candidate = client.candidate("blocks", { leaseMs: 1000 }, () => {
+    Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 1100);
+    candidate.stop();
+  });
+  assert.match(String((await warned)[0]), /"blocks" still runs/);
+  await candidate.wait();
+});
+
+test("a candidate keeps the process alive until it is stopped", async () => {
+  const program = `
+    import { once } from "node:events";
+    import { Client } from "${new URL("../src/index.js", import.meta.url)}";
+    const candidate = new Client("${server.address}").candidate("alive", async (ticket) => {
+      setTimeout(() => candidate.stop(), 300).unref();
+      await once(ticket.signal, "abort");
+      console.log("told");
+    });`;
+  const { stdout } = await promisify(execFile)(process.execPath, ["--input-type=module", "--eval", program]);
+  assert.equal(stdout, "told\n");
+});
