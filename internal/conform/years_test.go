@@ -30,9 +30,14 @@ const (
 func TestYears(t *testing.T) {
 	need.Slow(t)
 	t.Parallel()
+	liveConclusively(t, liveThroughYears)
+}
+
+// liveConclusively runs live with two drivers, and again with new ones if a slow machine may have failed it.
+func liveConclusively(t *testing.T, live func(*testing.T, ...*run) error) {
 	argv := driverArgs(t)
 	servertest.Conclusive(t, func() bool {
-		err := liveThroughYears(t, startRun(t, argv), startRun(t, argv))
+		err := live(t, startRun(t, argv), startRun(t, argv))
 		if errors.Is(err, errDeadline) {
 			t.Log(err)
 			return false
