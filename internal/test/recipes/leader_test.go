@@ -27,22 +27,23 @@ echo end >>log
 // Each of these defines the step of a recipe, which runs stepScript.
 const (
 	goStep = `package main
-import ("context"; "os/exec")
-func step(context.Context) error { return exec.Command("./scheduler").Run() }
+import ("context"; "os/exec"; "ticketing.example/client")
+func step(context.Context, *client.Ticket) error { return exec.Command("./scheduler").Run() }
 `
 	typescriptStep = `import { execFile } from "node:child_process";
 import { promisify } from "node:util";
 const step = () => promisify(execFile)("./scheduler");
 `
 	javaStep = `class Scheduler {
-  static void step() throws java.io.IOException {
+  static void step(example.ticketing.Ticket ticket) throws java.io.IOException {
     if (new ProcessBuilder("./scheduler").start().onExit().join().exitValue() != 0) {
       throw new java.io.IOException("the database is down");
     }
   }
 }
 `
-	asyncioStep = `async def step():
+	asyncioStep = `import asyncio
+async def step(ticket):
     process = await asyncio.create_subprocess_exec("./scheduler")
     try:
         assert await process.wait() == 0
@@ -50,7 +51,7 @@ const step = () => promisify(execFile)("./scheduler");
         await process.wait()
 `
 	threadsStep = `import subprocess
-def step():
+def step(ticket):
     subprocess.run("./scheduler", check=True)
 `
 )
@@ -84,18 +85,18 @@ func candidates(t *testing.T) map[string]candidate {
 			run:     "node candidate.mjs",
 		},
 		"Java": {
-			tool: "javac", files: map[string]string{"Candidate.java": recipe("Java", "java") + javaStep},
-			build: `javac -J-XX:TieredStopAtLevel=1 -encoding UTF-8 -d . -sourcepath "$CLONE/clients/java/client/src/main/java" Candidate.java`,
-			run:   "java -XX:TieredStopAtLevel=1 -cp . Candidate",
+			tool: "javac", files: map[string]string{"Main.java": recipe("Java", "java") + javaStep},
+			build: `javac -J-XX:TieredStopAtLevel=1 -encoding UTF-8 -d . -sourcepath "$CLONE/clients/java/client/src/main/java" Main.java`,
+			run:   "java -XX:TieredStopAtLevel=1 -cp . Main",
 		},
 		"asyncio": {tool: "python3", files: map[string]string{"candidate.py": asyncio}, run: "python3 candidate.py"},
 		"threads": {tool: "python3", files: map[string]string{"candidate.py": threads}, run: "python3 candidate.py"},
 		"FastAPI": {
-			tool: "python3", files: map[string]string{"candidate.py": asyncio, "web.py": recipe("FastAPI", "python")},
+			tool: "python3", files: map[string]string{"web.py": asyncioStep + recipe("FastAPI", "python")},
 			run: "env/bin/uvicorn --host=127.0.0.1 --port=0 --workers=2 --timeout-worker-healthcheck=600 web:app", moreWorkers: 1,
 		},
 		"gunicorn": {
-			tool: "python3", files: map[string]string{"candidate.py": threads, "gunicorn.conf.py": recipe("gunicorn", "python")},
+			tool: "python3", files: map[string]string{"myapp.py": threadsStep, "gunicorn.conf.py": recipe("gunicorn", "python")},
 			run: "env/bin/gunicorn --bind=127.0.0.1:0 --workers=2 --graceful-timeout=600 --no-control-socket wsgiref.simple_server:demo_app", moreWorkers: 1,
 		},
 	}

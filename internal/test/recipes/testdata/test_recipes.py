@@ -2,8 +2,6 @@
 
 import asyncio
 import os
-import signal
-import threading
 import time
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
@@ -61,39 +59,41 @@ def test_permit_is_lost_during_the_wait(locks: ticketing.Client) -> None:
 
 
 schedulers: list[background.BackgroundScheduler] = []
+first_runs: list[datetime] = []
 
 
 class BackgroundScheduler(background.BackgroundScheduler):
-    """Runs its job at once, instead of after a minute."""
+    """Notes when its job is due, and runs it at once instead."""
 
     def start(self) -> None:
+        job, now = self.get_jobs()[0], datetime.now(self.timezone)
         schedulers.append(self)
-        self.get_jobs()[0].modify(next_run_time=datetime.now(self.timezone))
+        first_runs.append(job.trigger.get_next_fire_time(None, now))
+        job.modify(next_run_time=now)
         super().start()
 
 
-def test_leader_loses_its_lock_and_is_interrupted(locks: ticketing.Client) -> None:
+def test_leader_loses_its_lock_and_is_stopped(locks: ticketing.Client) -> None:
     global send_reminders
     tickets, seen = [], []
 
     def term(ticket: ticketing.Ticket) -> None:
         tickets.append(ticket)
-        work(ticket, threading.Event())
+        step(ticket)
 
     def send_reminders() -> None:
         if len(schedulers) == 1:
             locks.release("scheduler", tickets[0].token)  # as an operator would
             return
-        time.sleep(0.3)
-        signal.pthread_kill(threading.main_thread().ident, signal.SIGINT)
+        candidate.stop()
         time.sleep(0.5)
         seen.append((schedulers[0].running, locks.inspect("scheduler").holders))
 
-    signal.signal(signal.SIGINT, signal.default_int_handler)
-    with pytest.raises(KeyboardInterrupt):
-        locks.lead("scheduler", term, lease=10)
+    with locks.candidate("scheduler", term, lease=10) as candidate:
+        candidate.wait()
     assert seen == [(False, 1)]
-    until(lambda: not locks.inspect("scheduler").holders)
+    assert not locks.inspect("scheduler").holders
+    assert (first_runs[1] - first_runs[0]).total_seconds() % 86400 == 0, "a new term has moved the daily job"
 
 
 SECOND_KEY = 'client.acquire("second", budget=0, wait=0)'
