@@ -112,6 +112,24 @@ with Client(address) as client:
     until(lambda: not client.inspect(key).holders)
 """)
 
+    @unittest.skipUnless(importlib.util.find_spec("gevent"), "gevent is not installed")
+    def test_a_killed_campaign_does_not_release_the_key_of_running_work(self) -> None:
+        self.succeeds("""
+import gc, gevent.monkey
+gevent.monkey.patch_all()
+tickets, threading.excepthook = [], lambda _: None
+def work(ticket):
+    tickets.append(ticket)
+    time.sleep(600)
+client = Client(address)
+candidate = client.candidate(key, work, lease=250)
+until(lambda: tickets)
+[campaign] = [thread.ident for thread in threading.enumerate() if thread.name == "ticketing-candidate"]
+gevent.kill(next(one for one in gc.get_objects() if id(one) == campaign))
+candidate.wait()
+assert not tickets[0].held and client.inspect(key).holders == 1
+""")
+
 
 class ThreadsTest(unittest.TestCase):
     def setUp(self) -> None:

@@ -103,7 +103,7 @@ class LeaderTerm:
         self._core = core
         self._ticket = ticket
         self._interval = interval
-        self._working = False
+        self.is_working = False
         self._failed = False
         self._overrun_at = NEVER  # when lost work must have returned; set when the loss is logged
         self._overrun_logged = False
@@ -111,12 +111,12 @@ class LeaderTerm:
     @contextlib.contextmanager
     def step(self) -> Iterator[None]:
         """Enclose one call of the work."""
-        self._working = True
+        self.is_working = True
         try:
             yield
         finally:
             self.check_lease()  # the work may have blocked the campaign
-            self._working = False
+            self.is_working = False
 
     def fail(self, error: BaseException) -> None:
         self._failed = True
@@ -130,7 +130,7 @@ class LeaderTerm:
         if self._overrun_at == NEVER:
             self._overrun_at = min(lease.renewed_until, clock() + lease.expiry_margin)
             ticket._warn_of_loss(self._core)
-        if self._working and clock() >= self._overrun_at and not self._overrun_logged:
+        if self.is_working and clock() >= self._overrun_at and not self._overrun_logged:
             self._overrun_logged = True
             log.error(
                 "the former leader's work for %r still runs after its lease has expired, so there may be two leaders",

@@ -7,6 +7,7 @@ import inspect
 import threading
 import time
 from collections.abc import Callable
+from functools import partial
 from typing import TYPE_CHECKING
 
 from ._cancellation import Cancellation
@@ -104,7 +105,9 @@ class Candidate(BaseCandidate):
         finally:
             rest = term.end()
             end_block([ticket])
-            if ticket._last_request(keeps=False):
+            if term.is_working:  # gevent has killed the campaign; the key stays locked until its lease expires
+                self._runner.defer(partial(self._runner.core.forget, ticket._lease))
+            elif ticket._last_request(keeps=False):
                 with contextlib.suppress(TicketingError):  # the lease will expire
                     ticket.release()
         return rest
