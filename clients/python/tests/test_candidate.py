@@ -205,6 +205,18 @@ class AsyncioTest(unittest.IsolatedAsyncioTestCase):
         await asyncio.wait_for(candidate.wait(), 60)
         self.assertEqual((await self.client.inspect("stopped")).holders, 0)
 
+    async def test_work_that_was_cancelled_may_close_its_candidate(self) -> None:
+        async def work(ticket: AsyncTicket) -> None:
+            candidate.stop()
+            try:
+                await asyncio.Event().wait()
+            finally:
+                await candidate.close()
+
+        candidate = self.client.candidate("closes", work)
+        await asyncio.wait_for(candidate.wait(), 10)
+        self.assertEqual((await self.client.inspect("closes")).holders, 0)
+
     async def test_a_cancellation_that_nobody_asked_for_is_a_failure(self) -> None:
         calls: asyncio.Queue[int] = asyncio.Queue()
 

@@ -34,6 +34,7 @@ class AsyncCandidate(BaseCandidate):
         self._work = work
         self._loop = runner.bind_loop()
         self._stopping: asyncio.Future[None] = self._loop.create_future()
+        self._worker: asyncio.Task[object] | None = None  # runs the steps of the latest term
         self._register()
         self._task = self._loop.create_task(self._campaign(), name="ticketing-candidate")
         self._task.add_done_callback(lambda _: self._unregister())
@@ -41,9 +42,9 @@ class AsyncCandidate(BaseCandidate):
     async def wait(self) -> None:
         """Wait until the candidate has ended: it was stopped, its work has returned, and its key is released.
 
-        The work must not call it. Cancelling the caller does not affect the candidate.
+        In the work itself, it returns at once. Cancelling the caller does not affect the candidate.
         """
-        if not self._inherited:
+        if not self._inherited and asyncio.current_task() is not self._worker:
             await asyncio.wait([self._task])
 
     async def close(self) -> None:
@@ -104,6 +105,7 @@ class AsyncCandidate(BaseCandidate):
             await self._wait_for_any(steps, seconds=OVERRUN_POLL)
 
     async def _run_steps(self, ticket: AsyncTicket, term: LeaderTerm) -> None:
+        self._worker = asyncio.current_task()
         try:
             while ticket.held:  # the work may have swallowed its cancellation
                 with term.step():
