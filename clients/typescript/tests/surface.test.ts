@@ -15,6 +15,7 @@ type LockOptions = LeadOptions & { budgetMs: number } & Optional<Terms>;
 type WorkOptions = LockOptions & Optional<{ keepMs: number }>;
 type HoldTerms = Optional<{ waitMs: number; limit: number; shared: boolean; keepMs: number }>;
 type HoldOptions = NamedOptions & HoldTerms;
+type CandidateOptions = NamedOptions & Optional<{ intervalMs: number }>;
 type Work<A, T> = (held: A) => T | PromiseLike<T>;
 
 interface Ticket extends AsyncDisposable {
@@ -40,6 +41,13 @@ interface KeyInfo
   names: string[];
 }
 
+interface Candidate extends AsyncDisposable {
+  readonly isLeader: boolean;
+  stop: () => void;
+  wait: () => Promise<void>;
+  close: () => Promise<void>;
+}
+
 interface Client extends AsyncDisposable {
   hold: {
     <T>(key: string | readonly string[], work: Work<Ticket, T>): Promise<T>;
@@ -51,6 +59,10 @@ interface Client extends AsyncDisposable {
   lockAll: <T>(keys: readonly string[], options: WorkOptions, work: Work<Tickets, T>) => Promise<T>;
   acquireSet: (keys: readonly string[], options: LockOptions) => Promise<Ticket>;
   lockSet: <T>(keys: readonly string[], options: WorkOptions, work: Work<Ticket, T>) => Promise<T>;
+  candidate: {
+    (key: string, work: Work<Ticket, unknown>): Candidate;
+    (key: string, options: CandidateOptions, work: Work<Ticket, unknown>): Candidate;
+  };
   lead: <T>(key: string, options: NamedOptions, work: Work<Ticket, T>) => Promise<T>;
   maxHoldMs: () => Promise<number>;
   release: (key: string | readonly string[], token: bigint) => Promise<void>;
@@ -62,10 +74,12 @@ api.Client satisfies new (
   options?: ClientOptions,
 ) => Client;
 api.Ticket.prototype satisfies Ticket;
+api.Candidate.prototype satisfies Candidate;
 api.key satisfies (text: string) => string;
 
 // A value with extra properties is still assignable, so the names of options are checked separately.
 export type OptionNames = [
+  Pick<api.CandidateOptions, keyof CandidateOptions>,
   Pick<api.ClientOptions, keyof ClientOptions>,
   Pick<api.HoldOptions, keyof HoldOptions>,
   Pick<api.KeyInfo, keyof KeyInfo>,
