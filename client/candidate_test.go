@@ -62,6 +62,23 @@ func TestClient_11_ContextStopsTheCandidate(t *testing.T) {
 	})
 }
 
+func TestClient_11_ClosedStandbyDoesNotBlameTheLeader(t *testing.T) {
+	var log strings.Builder
+	logged := func(cfg *client.Config) { cfg.Logger = slog.New(slog.NewTextHandler(&log, nil)) }
+	bubble(t, logged, func(r *rig) {
+		r.srv.MaxHold(time.Hour)
+		r.srv.Level2()
+		r.srv.Hold("k", time.Hour)
+		standby := r.candidate(r.ctx, func(context.Context, *client.Ticket) error { return nil })
+		time.Sleep(sec)
+		r.c.Close()
+		standby.Wait()
+	})
+	if text := log.String(); !strings.Contains(text, "session closed") || strings.Contains(text, "leader moved") {
+		t.Errorf("the log of a single node's client has:\n%s", text)
+	}
+}
+
 func TestClient_11_CandidateNeedsWork(t *testing.T) {
 	bubble(t, nil, func(r *rig) {
 		if _, err := r.c.Candidate(r.ctx, "k", nil); !errors.Is(err, client.ErrNotExecuted) {
