@@ -220,6 +220,19 @@ var candidateCases = []Case{
 			}
 		},
 	},
+	{
+		Name: "work that fails after a loss is logged, and its candidate rests",
+		Rule: "client-rules.md §11.3",
+		Why:  "Only the cancellation is expected then. A loss must not hide another error.",
+		run: func(r *run) {
+			c := r.startCandidate(shortLease, new(seconds(2)))
+			c.setAnswers(renewal, scripted.Freed(), scripted.Honest())
+			c.awaitTold()
+			c.wantNewTerm(c.nextStepAfter(stepFail, 2*time.Second))
+			c.awaitLog(logFailure)
+			c.finish()
+		},
+	},
 	noticeCase("before MAX_HOLD, a candidate's work has the notice of lead", formCandidate, 9, 10, 1),
 }
 
