@@ -217,6 +217,26 @@ class AsyncioTest(unittest.IsolatedAsyncioTestCase):
         await asyncio.wait_for(candidate.wait(), 10)
         self.assertEqual((await self.client.inspect("closes")).holders, 0)
 
+    async def test_no_step_begins_after_a_stop_that_crosses_the_grant(self) -> None:
+        steps = 0
+
+        async def work(ticket: AsyncTicket) -> None:
+            nonlocal steps
+            steps += 1
+
+        for turns in range(10):  # of the event loop, between the release and the stop
+            held = await self.client.acquire("crossed", budget=1)
+            async with self.client.candidate("crossed", work, lease=5) as candidate:
+                while not (await self.client.inspect("crossed")).waiters:
+                    await self.client.inspect("crossed")
+                await held.release()
+                time.sleep(0.02)  # noqa: ASYNC251 the grant arrives meanwhile
+                for _ in range(turns):
+                    await asyncio.sleep(0)
+                candidate.stop()
+                steps_at_stop = steps
+            self.assertEqual(steps, steps_at_stop, f"after {turns} turns")
+
     async def test_a_cancellation_that_nobody_asked_for_is_a_failure(self) -> None:
         calls: asyncio.Queue[int] = asyncio.Queue()
 
