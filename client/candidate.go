@@ -62,6 +62,7 @@ func (k *Candidate) Stop() { k.stop() }
 func (k *Candidate) Wait() { <-k.ended }
 
 // Close is Stop and then Wait. The lease is renewed meanwhile, and the client stays open. It always returns nil.
+// The work must not call it, because it would wait for itself: the work calls Stop.
 func (k *Candidate) Close() error {
 	k.Stop()
 	k.Wait()

@@ -68,7 +68,10 @@ export class Candidate implements AsyncDisposable {
     return this.#ended;
   }
 
-  /** `stop`, and then `wait`. The lease is renewed meanwhile, and the client stays open. */
+  /**
+   * `stop`, and then `wait`. The lease is renewed meanwhile, and the client stays open. The work must not await it,
+   * because it would wait for itself: the work calls `stop`.
+   */
   close(): Promise<void> {
     this.stop();
     return this.wait();
