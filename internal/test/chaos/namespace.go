@@ -81,8 +81,8 @@ func inside(text string) error {
 	if err := servertest.SetUpNamespaces(); err != nil {
 		return err
 	}
-	if err := syscall.Mount("proc", "/proc", "proc", 0, ""); err != nil { // strace finds threads there
-		return fmt.Errorf("mounting /proc: %w", err)
+	if err := servertest.MountProc(); err != nil {
+		return err
 	}
 	ctx, stop := signalContext()
 	defer stop()

@@ -61,6 +61,14 @@ func SetUpNamespaces() error {
 	return nil
 }
 
+// MountProc makes /proc show the processes of an [Isolated] process's namespace. strace finds threads and files there.
+func MountProc() error {
+	if err := unix.Mount("proc", "/proc", "proc", 0, ""); err != nil {
+		return fmt.Errorf("mounting /proc: %w", err)
+	}
+	return nil
+}
+
 // insideVariable says that a test runs in namespaces of its own.
 const insideVariable = "TEST_ISOLATED"
 

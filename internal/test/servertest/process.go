@@ -47,6 +47,8 @@ type Process struct {
 
 	ended chan struct{} // closed when the process has exited
 	err   error         // the result of Cmd.Wait; set before ended is closed
+
+	tracer atomic.Pointer[Process] // the strace of the last disk fault, or nil
 }
 
 // Launch starts a server and returns when it serves. The server is killed when this
@@ -194,6 +196,10 @@ func Pause(t testing.TB, pids ...int) {
 // Kill sends SIGKILL and waits for the process to exit.
 func (p *Process) Kill() {
 	_ = p.Cmd.Process.Kill() // the process may have exited
+	// A tracer would hold up the exit. It goes second, so that the call that it delays is never made.
+	if tracer := p.tracer.Load(); tracer != nil {
+		tracer.Kill()
+	}
 	<-p.ended
 }
 

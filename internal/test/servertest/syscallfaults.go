@@ -4,22 +4,76 @@ import (
 	"context"
 	"fmt"
 	"os/exec"
+	"path/filepath"
 	"strings"
+	"sync"
 	"syscall"
 	"time"
 )
 
+// Hang is a delay that outlasts any test.
+const Hang = time.Hour
+
 // SlowDisk delays each sync of the process until end is called. It needs strace, and the right to
-// attach to the process.
+// attach to the process. A process can have one disk fault at a time.
 func (p *Process) SlowDisk(by time.Duration) (end func(), err error) {
-	cmd := exec.Command("strace", "-f", "-o", "/dev/null", "-e", "trace=fsync,fdatasync",
-		"-e", fmt.Sprint("inject=fsync,fdatasync:delay_enter=", by.Microseconds()), "-p", fmt.Sprint(p.Pid()))
+	return p.delayCalls("fsync,fdatasync", by)
+}
+
+// SlowWrites is like SlowDisk, but delays each write to the files that are now in dir. Unlike the data
+// of a delayed sync, that of a delayed write is lost if the process is killed.
+func (p *Process) SlowWrites(dir string, by time.Duration) (end func(), err error) {
+	var paths []string
+	for _, pattern := range []string{"*", "*/*"} {
+		files, _ := filepath.Glob(filepath.Join(dir, pattern)) // a bad pattern matches nothing
+		for _, file := range files {
+			paths = append(paths, "-P", file)
+		}
+	}
+	if len(paths) == 0 { // strace would delay the writes to sockets too
+		return nil, fmt.Errorf("%s has no files", dir)
+	}
+	return p.delayCalls("write,pwrite64", by, paths...)
+}
+
+// StallingDisk makes the syncs of the process hang for the first part of each period, until end is called.
+func (p *Process) StallingDisk(stall, period time.Duration) (end func(), err error) {
+	resume, err := p.SlowDisk(Hang)
+	if err != nil {
+		return nil, err
+	}
+	ctx, cancel := context.WithCancel(context.Background())
+	sleep := func(d time.Duration) {
+		select {
+		case <-ctx.Done():
+		case <-time.After(d):
+		}
+	}
+	var stalling sync.WaitGroup
+	stalling.Go(func() {
+		for err := error(nil); err == nil; resume, err = p.SlowDisk(Hang) { // fails if the process has exited
+			sleep(stall)
+			resume()
+			sleep(period - stall)
+			if ctx.Err() != nil {
+				return
+			}
+		}
+	})
+	return func() { cancel(); stalling.Wait() }, nil
+}
+
+func (p *Process) delayCalls(calls string, by time.Duration, filters ...string) (end func(), err error) {
+	cmd := exec.Command("strace", "-f", "-o", "/dev/null", "-e", "trace="+calls,
+		"-e", fmt.Sprintf("inject=%s:delay_enter=%d", calls, by.Microseconds()), "-p", fmt.Sprint(p.Pid()))
+	cmd.Args = append(cmd.Args, filters...)
 	said := &Log{}
 	cmd.Stderr = said
 	tracer, err := launch(cmd, func() bool { return strings.Contains(said.String(), "attached") })
 	if err != nil {
 		return nil, fmt.Errorf("%w: %s", err, said)
 	}
+	p.tracer.Store(tracer)
 	return tracer.Kill, nil
 }
 
