@@ -39,7 +39,7 @@ func undisturbed(t *testing.T, scenario func(c *servertest.Cluster) (moves uint6
 }
 
 // dial returns the official client, with the addresses of all nodes.
-func dial(t *testing.T, c *servertest.Cluster) *client.Client {
+func dial(t testing.TB, c *servertest.Cluster) *client.Client {
 	t.Helper()
 	cl, err := client.New(client.Config{Addrs: c.ClientAddrs()})
 	if err != nil {

@@ -65,24 +65,27 @@ func BenchmarkStallingDisks(b *testing.B) {
 	})
 }
 
-// BenchmarkSlowLeader measures how long a leader stays whose disk alone is slow. Each iteration
-// slows the next leader, so the earlier stalls are remembered. The target is 6 s. Use -benchtime 3x.
+// BenchmarkSlowLeader measures the longest acquire while the leader's disk alone is slow. The target is 0.3 s.
+// Use -benchtime 3x: an iteration is 6 s.
 func BenchmarkSlowLeader(b *testing.B) {
 	for _, sync := range []time.Duration{400 * time.Millisecond, 700 * time.Millisecond, 2 * time.Second} {
 		b.Run(fmt.Sprint("sync=", sync), func(b *testing.B) {
 			eachLoad(b, func(b *testing.B, c *servertest.Cluster) {
+				cl := dial(b, c)
 				var longest time.Duration
 				for b.Loop() {
-					leader := c.AwaitLeader()
-					follower, began := c.Follower(leader), time.Now()
-					end, err := leader.SlowDisk(sync)
-					need.Require(b, err)
-					c.Until("another node leads", func() bool { s := follower.Status(); return s.Leader != "" && s.Leader != leader.Name })
-					longest = max(longest, time.Since(began))
+					end := slowDisk(b, c.AwaitLeader(), sync)
+					for until := time.Now().Add(6 * time.Second); time.Now().Before(until); time.Sleep(20 * time.Millisecond) {
+						began := time.Now()
+						if err := cl.Do(b.Context(), "timed", 0, func(context.Context, *client.Ticket) error { return nil }); err != nil {
+							b.Error(err)
+						}
+						longest = max(longest, time.Since(began))
+					}
 					end()
 				}
-				if b.ReportMetric(longest.Seconds(), "s-longest"); longest > 6*time.Second {
-					b.Errorf("it led for %v", longest)
+				if b.ReportMetric(longest.Seconds(), "s-longest"); longest > 300*time.Millisecond {
+					b.Errorf("an acquire and its release took %v", longest)
 				}
 			})
 		})
