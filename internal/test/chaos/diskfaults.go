@@ -70,16 +70,20 @@ func powerCut(_ context.Context, n *nemesis) (string, func() error, error) {
 		one := n.victim()
 		nodes, what = []*node{one}, one.Name
 	}
+	heal, err := powerOff(nodes)
+	return what, heal, err
+}
+
+// powerOff fails the disks before it kills the nodes, so that a delayed write or sync cannot complete.
+func powerOff(nodes []*node) (repair func() error, err error) {
 	for _, m := range nodes {
 		m.signal(syscall.SIGSTOP)
 	}
 	for _, m := range nodes {
 		if err := m.cutPower(); err != nil {
-			return "", nil, err
+			return nil, err
 		}
 		m.kill()
 	}
-	return what, func() error {
-		return each(nodes, (*node).repair)
-	}, nil
+	return func() error { return each(nodes, (*node).repair) }, nil
 }

@@ -134,6 +134,10 @@ func (n *nemesis) restartStopped(ctx context.Context) error {
 			}
 		case m.corrupted: // the node noticed the damage late
 			n.lost = append(n.lost, m)
+		case m.lastLogged("it is an old copy"):
+			n.found = append(n.found, history.Violation{Check: "restart", What: fmt.Sprintf(
+				"%s has all that it has synced, but is taken for an old copy; its log: %s", m.Name, m.logFile())})
+			n.lost = append(n.lost, m)
 		default:
 			n.problem("%s exited unexpectedly: %v; its log: %s", m.Name, err, m.logFile())
 		}
@@ -142,8 +146,16 @@ func (n *nemesis) restartStopped(ctx context.Context) error {
 	lost := n.lost
 	n.lost = nil
 	if err := each(slices.DeleteFunc(n.cluster.current(), func(m *node) bool { return slices.Contains(lost, m) }),
-		func(m *node) error { return m.start(ctx) }); err != nil {
+		func(m *node) error { return m.startUnlessRemoved(ctx) }); err != nil {
 		return err
+	}
+	for _, m := range n.cluster.current() {
+		if !m.running() && !slices.Contains(lost, m) && m.removed() {
+			m.kill()
+			if err := n.noteRemoved(m); err != nil {
+				return err
+			}
+		}
 	}
 	for _, m := range lost {
 		if err := n.replace(ctx, m); err != nil {

@@ -59,6 +59,14 @@ func (n *node) start(ctx context.Context) error {
 	return nil
 }
 
+// startUnlessRemoved is like start, but accepts that a node refuses to start because it has been removed.
+func (n *node) startUnlessRemoved(ctx context.Context) error {
+	if err := n.start(ctx); err != nil && !n.removed() {
+		return err
+	}
+	return nil
+}
+
 // signal sends a signal to the node when it runs.
 func (n *node) signal(s syscall.Signal) {
 	n.mu.Lock()
@@ -139,7 +147,12 @@ func (n *node) reap() (error, bool) {
 
 // removed reports whether the node's last log line says that it was removed from the cluster.
 func (n *node) removed() bool {
+	return n.lastLogged("was removed from the cluster")
+}
+
+// lastLogged reports whether the last line of the node's log contains text.
+func (n *node) lastLogged(text string) bool {
 	log, _ := os.ReadFile(n.logFile())
 	log = bytes.TrimSpace(log)
-	return bytes.Contains(log[bytes.LastIndexByte(log, '\n')+1:], []byte("was removed from the cluster"))
+	return bytes.Contains(log[bytes.LastIndexByte(log, '\n')+1:], []byte(text))
 }
