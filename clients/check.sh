@@ -26,7 +26,7 @@ run() {
 }
 
 # drive NAME TESTS DRIVER ARG...: runs some tests of internal/conform with a driver, and then TestMildFaults.
-# That one has 24 nodes and little time to spare, so the clients take turns.
+# That one has 30 nodes and little time to spare, so the clients take turns.
 drive() {
 	local -x CONFORM_DRIVER
 	CONFORM_DRIVER=$(printf '%s\n' "${@:3}")

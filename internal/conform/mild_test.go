@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"os"
 	"os/exec"
 	"slices"
 	"strings"
@@ -31,6 +32,7 @@ type mildFault struct {
 	balanced  bool    // clients reach the cluster only through a load balancer
 	named     bool    // clients have one DNS name for all nodes
 	alsoWaits bool    // the holder waits for another key
+	disk      bool    // a fault of the leader's disk, which `ticketing lock` and an HTTP caller must survive too
 	cause     func(*site)
 }
 
@@ -47,16 +49,22 @@ var mildFaults = [][]mildFault{{
 	{name: "cut-off client", lease: 30, cause: (*site).cutOffClients},
 }, {
 	{name: "balancer", lease: 30, balanced: true, cause: (*site).stopBalancer},
+}, {
+	{name: "hung disk", lease: 10, disk: true, cause: func(s *site) { s.mendLater(s.nodes[0].SlowWrites(s.nodes[0].Data, servertest.Hang)) }},
+	{name: "slow disk", lease: 10, disk: true, cause: func(s *site) { s.mendLater(s.nodes[0].SlowDisk(2 * time.Second)) }},
+	{name: "stalling disk", lease: 10, disk: true, cause: func(s *site) { s.mendLater(s.nodes[0].StallingDisk(2*time.Second, 3*time.Second)) }},
 }}
 
 // TestMildFaults checks the promise of docs/guide/guarantees.md on real nodes, with a driver for the holder and one
 // for the waiter. Each fault begins just before a renewal, when the least of the lease is left.
 func TestMildFaults(t *testing.T) {
 	need.Tool(t, "nft")
+	need.Tool(t, "strace")
 	t.Parallel()
 	if !servertest.Isolate(t) {
 		return
 	}
+	need.Require(t, servertest.MountProc())
 	dns, argv := startDNS(t), driverArgs(t)
 	var all sync.WaitGroup
 	defer all.Wait()
@@ -97,6 +105,7 @@ type site struct {
 	holder, waiter *run
 	tries          int
 	renewal        time.Time // the first one that meets the fault
+	mendDisk       func()    // nil without a disk fault
 
 	detours chan string // where the balancer sends its next connections
 }
@@ -120,7 +129,10 @@ func newSite(t *testing.T, name string, dns *servertest.DNS, withTLS, balanced b
 	if balanced {
 		s.startBalancer()
 	}
-	s.cluster.StartAll()
+	for _, n := range s.cluster.Nodes {
+		n.Start("HTTP_ADDR=" + httpAddr(n))
+	}
+	s.cluster.AwaitLeader()
 	return s
 }
 
@@ -131,6 +143,10 @@ func (s *site) try(f mildFault) (conclusive bool) {
 	s.waiter.clearTranscript()
 	err := s.holder.catch(func(*run) { s.survive(f, fmt.Sprint("key-", s.tries)) })
 	s.filter()
+	if s.mendDisk != nil {
+		s.mendDisk()
+		s.mendDisk = nil
+	}
 	for _, n := range s.nodes {
 		n.Signal(syscall.SIGCONT)
 	}
@@ -150,6 +166,11 @@ func (s *site) survive(f mildFault, key string) {
 		lease = max(lease, f.tlsLease)
 	}
 	s.openClients(f)
+	var others *otherHolders
+	if f.disk && s.ca == "" && os.Getenv(driverVariable) == "" { // they do not depend on the driver
+		others = s.startOtherHolders(key)
+		defer others.stop()
+	}
 	job := s.holder.hold(request{Keys: []string{key}}, 60, lease)
 	job.wantWithin(6*defaultTimeout, granted)
 	grantedAt := time.Now()
@@ -169,6 +190,11 @@ func (s *site) survive(f mildFault, key string) {
 	s.renewal = time.Now().Add(lead)
 	expiry := time.Now().Add(lease.duration()) // at the latest, unless a renewal gets through
 	f.cause(s)
+	if others != nil {
+		if err := others.outlastLeases(); err != nil {
+			s.holder.failSlow("%v", err)
+		}
+	}
 	time.Sleep(time.Until(expiry))
 
 	overtaken := len(next.ch) > 0
@@ -276,6 +302,12 @@ func (s *site) cutOffClients() {
 func (s *site) freezeNextAddress() {
 	s.nodes[1].Signal(syscall.SIGSTOP)
 	s.breakConnections("drop")
+}
+
+// mendLater takes the result of a disk fault, which then lasts until the end of the try.
+func (s *site) mendLater(end func(), err error) {
+	need.Require(s.t, err)
+	s.mendDisk = end
 }
 
 func (s *site) balancerHost() string { return s.network + ".9" }
