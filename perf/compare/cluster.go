@@ -1,6 +1,13 @@
 package main
 
-import "fmt"
+import (
+	"fmt"
+	"os/exec"
+	"syscall"
+	"time"
+
+	"ticketing.example/client"
+)
 
 // measureCluster measures a three-node cluster that shares this machine's disk and CPUs, with and without
 // pipelining. A pair is one acquire and its release, and a shape is connections × requests in flight on each.
@@ -19,4 +26,73 @@ func measureCluster(o *options, out *figures) error {
 		out.cell(sh.String(), "follower CPU, µs", all[0].of(followerCPU))
 	}
 	return nil
+}
+
+// measureClusterAgainstBefore compares three nodes with those of an earlier binary: the rate of Hold on an idle machine and
+// beside two busy processes, and the CPU time without load.
+func measureClusterAgainstBefore(o *options, out *figures) error {
+	if o.before == "" {
+		return nil
+	}
+	for _, machine := range []struct {
+		title  string
+		busy   int
+		target float64
+	}{{"idle", 0, .95}, {"beside two busy processes", 2, .9}} {
+		err := o.withRig(func(r *rig) error {
+			for range machine.busy {
+				if err := r.startBusyProcess(); err != nil {
+					return err
+				}
+			}
+			for _, use := range uses {
+				all, err := compete(o.longer(2), holdIn(o.binary).calledBy(use.count, use.keys), holdIn(o.before).calledBy(use.count, use.keys))
+				if err != nil {
+					return fmt.Errorf("%s: %w", use.title, err)
+				}
+				out.note(fmt.Sprintf("relative pairs/s, %s, %s", machine.title, use.title), all[0].relativeTo(all[1], rate)).atLeast(machine.target)
+			}
+			return nil
+		})
+		if err != nil {
+			return err
+		}
+	}
+	all, err := compete(o.longer(2), idleCluster(o.binary), idleCluster(o.before))
+	if err == nil {
+		out.note("relative CPU without load", all[0].relativeTo(all[1], func(t *trial) float64 { return t.cpu.Seconds() / t.wall.Seconds() })).atMost(1.1)
+	}
+	return err
+}
+
+// holdIn is Hold of the Go client, with three nodes of a binary.
+func holdIn(binary string) library {
+	return func(r *rig) (func() (pairFunc, error), error) {
+		c, err := r.startCluster(binary, "MAX_HOLD=24h")
+		if err != nil {
+			return nil, err
+		}
+		locks, err := r.connect(client.Config{}, c.nodes...)
+		return func() (pairFunc, error) { return hold(locks), nil }, err
+	}
+}
+
+// idleCluster returns a contestant whose trials have only the CPU time of all three nodes.
+func idleCluster(binary string) contestant {
+	return func(r *rig) (load, error) {
+		c, err := r.startCluster(binary)
+		return func(_, d time.Duration) (*trial, error) {
+			began, before := time.Now(), cpuOf(c.nodes)
+			time.Sleep(d)
+			return &trial{wall: time.Since(began), cpu: cpuOf(c.nodes) - before}, nil
+		}, err
+	}
+}
+
+func (r *rig) startBusyProcess() error {
+	return r.create(func() (func(), error) {
+		cmd := exec.Command("sh", "-c", "while :; do :; done")
+		cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
+		return func() { _, _ = cmd.Process.Kill(), cmd.Wait() }, cmd.Start()
+	})
 }

@@ -182,16 +182,13 @@ func startTicketingCluster(r *rig) (failoverCluster, error) {
 
 func etcdClusterStarter(flags ...string) func(*rig) (failoverCluster, error) {
 	return func(r *rig) (failoverCluster, error) {
-		members, c, err := r.startEtcd(flags...)
+		members, c, err := r.startEtcd(3, flags...)
 		if err != nil {
 			return failoverCluster{}, err
 		}
-		leader := -1
-		if !servertest.Until(func() bool {
-			leader = slices.IndexFunc(members, func(p *process) bool { return isEtcdLeader(c, p) })
-			return leader >= 0
-		}) {
-			return failoverCluster{}, errors.New("no member leads")
+		leader, err := etcdLeader(c, members)
+		if err != nil {
+			return failoverCluster{}, err
 		}
 		c.SetEndpoints(slices.Delete(c.Endpoints(), leader, leader+1)...)
 		var session *concurrency.Session
@@ -211,6 +208,17 @@ func putMutexKeys(ctx context.Context, session *concurrency.Session, keys []stri
 	}
 	_, err := session.Client().Txn(ctx).Then(puts...).Commit()
 	return err
+}
+
+// etcdLeader waits for a leader, and returns its index.
+func etcdLeader(c *clientv3.Client, members []*process) (leader int, err error) {
+	if !servertest.Until(func() bool {
+		leader = slices.IndexFunc(members, func(p *process) bool { return isEtcdLeader(c, p) })
+		return leader >= 0
+	}) {
+		return 0, errors.New("no member leads")
+	}
+	return leader, nil
 }
 
 func isEtcdLeader(c *clientv3.Client, member *process) bool {

@@ -48,14 +48,17 @@ func (o *options) libraries() (titles []string, libraries []library) {
 	return titles, libraries
 }
 
+// uses are the loads of a library: how many goroutines call it, on how many keys.
+var uses = []struct {
+	title       string
+	count, keys int
+}{{"1 caller", 1, 1}, {"64 on 64 keys", 64, 64}, {"64 on one key", 64, 1}}
+
 // measureLibraries calls each server through its usual Go library.
 func measureLibraries(o *options, out *figures) error {
 	long := o.longer(5) // redsync retries after up to 250 ms
 	long.starts = 1     // start the servers only once
-	for _, use := range []struct {
-		title       string
-		count, keys int
-	}{{"1 caller", 1, 1}, {"64 on 64 keys", 64, 64}, {"64 on one key", 64, 1}} {
+	for _, use := range uses {
 		titles, libraries := o.libraries()
 		if use.count == use.keys && o.isInstalled("redis-server") { // SET NX cannot wait, so it runs only without contention
 			titles, libraries = append(titles, "Redis, `SET NX PX` and `DEL` by rueidis"), append(libraries, rueidisSetNX)

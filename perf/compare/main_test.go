@@ -52,7 +52,7 @@ func shortOptions(t *testing.T) *options {
 // Every part gets answers from every server, and the page has markers for each table.
 func TestCompare(t *testing.T) {
 	t.Run("competitors", func(t *testing.T) {
-		for _, program := range []string{"redis-server", "memcached", "etcd", postgresProgram("initdb")} {
+		for _, program := range []string{"redis-server", "memcached", "etcd", "strace", postgresProgram("initdb")} {
 			need.Tool(t, program)
 		}
 	})
@@ -67,11 +67,14 @@ func TestCompare(t *testing.T) {
 		}
 		t.Run(part.name, func(t *testing.T) {
 			var all figures
-			if err := part.measure(shortOptions(t), &all); err != nil {
+			o := shortOptions(t)
+			o.before = o.binary
+			if err := part.measure(o, &all); err != nil {
 				t.Fatal(err)
 			}
 			for _, f := range all {
-				if math.IsNaN(f.Median) || math.IsInf(f.Median, 0) || f.Median <= 0 && part.name != "memory" { // RSS is coarse
+				mayBeZero := part.name == "memory" || strings.Contains(f.Row+f.Column, leasesLost) // RSS is coarse
+				if math.IsNaN(f.Median) || math.IsInf(f.Median, 0) || f.Median <= 0 && !mayBeZero {
 					t.Error(f)
 				}
 			}

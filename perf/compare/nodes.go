@@ -13,20 +13,24 @@ import (
 
 // This file starts a Ticketing cluster and generates load on its leader. trials.go defines rig, load and contestant.
 
-// cluster is three nodes, each with a loopback address of its own and a log on the disk.
+// cluster is some nodes, each with a loopback address of its own and a log on the disk.
 type cluster struct {
 	nodes  []*process
 	leader *process
 }
 
 func (r *rig) startCluster(binary string, settings ...string) (*cluster, error) {
+	return r.startNodes(3, binary, settings...)
+}
+
+func (r *rig) startNodes(count int, binary string, settings ...string) (*cluster, error) {
 	dir, err := r.dataDir()
 	if err != nil {
 		return nil, err
 	}
 	network := servertest.FreeNetwork()
 	var members []*servertest.Member
-	for i := range 3 {
+	for i := range count {
 		members = append(members, new(servertest.NewMember(network, dir, i+1)))
 	}
 	c := &cluster{}

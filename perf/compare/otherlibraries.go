@@ -43,15 +43,15 @@ func pairOf(lock, unlock func(ctx context.Context, key string) error) pairFunc {
 	}
 }
 
-// startEtcd starts three members with their logs on the disk, and a client of all.
-func (r *rig) startEtcd(flags ...string) ([]*process, *clientv3.Client, error) {
+// startEtcd starts members with their logs on the disk, and a client of all.
+func (r *rig) startEtcd(count int, flags ...string) ([]*process, *clientv3.Client, error) {
 	dir, err := r.dataDir()
 	if err != nil {
 		return nil, nil, err
 	}
 	var endpoints, members []string
 	var started []*process
-	for i := range 3 {
+	for i := range count {
 		members = append(members, fmt.Sprintf("n%d=http://%s", i, servertest.FreeAddr()))
 	}
 	for _, member := range members {
@@ -76,7 +76,7 @@ func (r *rig) startEtcd(flags ...string) ([]*process, *clientv3.Client, error) {
 
 // etcdMutex gives each caller its own session, because mutexes of the same session do not exclude each other.
 func etcdMutex(r *rig) (func() (pairFunc, error), error) {
-	_, c, err := r.startEtcd()
+	_, c, err := r.startEtcd(3)
 	if err != nil {
 		return nil, err
 	}

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net"
 	"net/http"
+	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -111,6 +112,7 @@ func TestRestartOfAProxyCausesNoEarlyElection(t *testing.T) {
 
 // BenchmarkFailover measures from a fault of the leader to the next grant, in turns with release 0.5.0. The targets
 // are ratios of at most 0.6 for five nodes, and 1 for the others. A frozen leader is also how a lost host looks.
+// TEST_PREVIOUS names another program to compare with.
 //
 // The cases "by size" compare full clusters with an empty one. Their targets are ratios of at most 2 for a kill, and
 // 4 for a transfer.
@@ -125,14 +127,18 @@ func BenchmarkFailover(b *testing.B) {
 		{"frozen leader", 3, false, freeze}, {"transfer", 3, false, transfer},
 	} {
 		b.Run(f.name, func(b *testing.B) {
-			before, now := f.prepare(b, servertest.ReleasedProgram(b, "0.5.0"), heldKeys{}), f.prepare(b, servertest.Program(b), heldKeys{})
+			previous := os.Getenv(previousVariable)
+			if previous == "" {
+				previous = servertest.ReleasedProgram(b, "0.5.0")
+			}
+			before, now := f.prepare(b, previous, heldKeys{}), f.prepare(b, servertest.Program(b), heldKeys{})
 			var released, took, ratios []float64
 			for b.Loop() {
 				one, other := before().Seconds(), now().Seconds()
 				released, took, ratios = append(released, one), append(took, other), append(ratios, other/one)
 			}
-			b.ReportMetric(1000*medianOf(released), "0.5.0-ms")
-			b.ReportMetric(1000*slices.Max(released), "0.5.0-worst-ms")
+			b.ReportMetric(1000*medianOf(released), "previous-ms")
+			b.ReportMetric(1000*slices.Max(released), "previous-worst-ms")
 			b.ReportMetric(1000*medianOf(took), "ms")
 			b.ReportMetric(1000*slices.Max(took), "worst-ms")
 			b.ReportMetric(medianOf(ratios), "ratio")
