@@ -35,12 +35,19 @@ func (c *cluster) useDNS() (err error) {
 
 // mustGrant reports a problem unless the cluster grants a key within recoveryTimeout.
 func (n *nemesis) mustGrant(ctx context.Context, during string) {
-	for end := time.Now().Add(n.timeout(recoveryTimeout)); ctx.Err() == nil && !n.grants(ctx); n.sleep(ctx, 5*time.Millisecond) {
+	if !n.awaitGrant(ctx, n.timeout(recoveryTimeout)) {
+		n.problem("no grant for %v with %s", n.timeout(recoveryTimeout), during)
+	}
+}
+
+// awaitGrant returns false if the cluster grants no key in time.
+func (n *nemesis) awaitGrant(ctx context.Context, within time.Duration) bool {
+	for end := time.Now().Add(within); ctx.Err() == nil && !n.grants(ctx); n.sleep(ctx, 5*time.Millisecond) {
 		if time.Now().After(end) {
-			n.problem("no grant for %v with %s", n.timeout(recoveryTimeout), during)
-			return
+			return false
 		}
 	}
+	return true
 }
 
 // restartWith restarts a node with extra settings, which apply to that process only. stop shuts it down.

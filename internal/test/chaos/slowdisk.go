@@ -1,6 +1,7 @@
 package chaos
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -60,34 +61,60 @@ func oneSlowDisk(ctx context.Context, n *nemesis) (string, func() error, error) 
 	return what, heal, nil
 }
 
-// powerCutOfSlowDisks slows the disk of the leader, of another node, or both, and then cuts the power.
-func powerCutOfSlowDisks(ctx context.Context, n *nemesis) (string, func() error, error) {
-	leader := n.leader()
-	if leader == nil {
-		return "no leader is known", nil, nil
-	}
-	slow := []*node{leader, n.anyExcept(leader)}
-	slow = [...][]*node{slow, slow, slow[:1], slow[:1], slow[1:]}[n.random.IntN(5)]
+// powerCutOfSlowLeader cuts the power of the leader, or of all nodes, while the leader's disk is behind.
+func powerCutOfSlowLeader(ctx context.Context, n *nemesis) (string, func() error, error) {
+	slow := []*node{cmp.Or(n.leader(), n.any())}
 	what, mend, err := n.slowDown(slow...)
 	if err != nil {
 		return "", nil, err
 	}
 	n.sleep(ctx, n.between(200*time.Millisecond, 4*time.Second))
-	cut, heal, err := n.cutPowerBehind(ctx, slow)
+	cut, heal, err := n.cutPowerBehind(ctx, slow, n.random.IntN(3) == 0)
+	return what + "; " + cut, heal, errors.Join(err, mend())
+}
+
+// powerCutOfSlowQuorum cuts the power of all nodes while the disks of the leader and of a follower are behind.
+func powerCutOfSlowQuorum(ctx context.Context, n *nemesis) (string, func() error, error) {
+	leader := cmp.Or(n.leader(), n.any())
+	slow := []*node{leader, n.anyExcept(leader)}
+	what, mend, err := n.slowDown(slow...)
+	if err != nil {
+		return "", nil, err
+	}
+	n.sleep(ctx, n.between(200*time.Millisecond, 2*time.Second))
+	cut, heal, err := n.cutPowerBehind(ctx, slow, true)
+	return what + "; " + cut, heal, errors.Join(err, mend())
+}
+
+// powerCutOfSlowVoter has a follower with a slow disk campaign, and then vote for another, before it loses power.
+func powerCutOfSlowVoter(ctx context.Context, n *nemesis) (string, func() error, error) {
+	slow := n.anyExcept(n.leader())
+	what, mend, err := n.slowDown(slow)
+	if err != nil {
+		return "", nil, err
+	}
+	for _, candidate := range []*node{slow, n.anyExcept(slow)} {
+		brief, cancel := context.WithTimeout(ctx, 2*time.Second)
+		if n.cluster.control(brief, cmp.Or(n.leader(), candidate), "transfer", candidate.Name) == nil { // a refusal is no violation
+			what += "; transfer to " + candidate.Name
+		}
+		cancel()
+	}
+	cut, heal, err := n.cutPowerBehind(ctx, []*node{slow}, false)
 	return what + "; " + cut, heal, errors.Join(err, mend())
 }
 
 // cutPowerBehind cuts the power of the nodes whose disks are behind, or of all. Those that were behind start first: if
 // they are a quorum, they must know every confirmed grant without the others.
-func (n *nemesis) cutPowerBehind(ctx context.Context, behind []*node) (what string, heal func() error, err error) {
+func (n *nemesis) cutPowerBehind(ctx context.Context, behind []*node, all bool) (what string, heal func() error, err error) {
 	members := n.cluster.current()
 	behind = slices.DeleteFunc(slices.Clone(behind), func(m *node) bool { return !slices.Contains(members, m) })
-	if n.random.IntN(2*len(behind)+1) <= 1 && len(behind) > 0 {
+	if !all {
 		heal, err = powerOff(behind)
-		return "they lose power", heal, err
+		return "power cut there", heal, err
 	}
 	repair, err := powerOff(members)
-	return "every node loses power", func() error {
+	return "power cut everywhere", func() error {
 		if err := repair(); err != nil {
 			return err
 		}
@@ -95,8 +122,8 @@ func (n *nemesis) cutPowerBehind(ctx context.Context, behind []*node) (what stri
 		if err := each(behind, func(m *node) error { return m.startUnlessRemoved(ctx) }); err != nil {
 			return err
 		}
-		for end := time.Now().Add(5 * time.Second); 2*len(behind) > len(members) && time.Now().Before(end) && !n.grants(ctx); {
-			time.Sleep(5 * time.Millisecond)
+		if 2*len(behind) > len(members) {
+			n.awaitGrant(ctx, recoveryTimeout) // a network fault may prevent it
 		}
 		return nil
 	}, err
@@ -125,6 +152,6 @@ func membersWithSlowDisk(ctx context.Context, n *nemesis) (string, func() error,
 	if n.cluster.disk != image || n.random.IntN(2) == 0 {
 		return what, mend, nil
 	}
-	cut, heal, err := n.cutPowerBehind(ctx, []*node{slow})
+	cut, heal, err := n.cutPowerBehind(ctx, []*node{slow}, n.random.IntN(2) == 0)
 	return what + "; " + cut, heal, errors.Join(err, mend())
 }
