@@ -90,6 +90,9 @@ func (n *nemesis) nextNetworkFault() (fault, bool) {
 // round injects one fault, or two that overlap, and heals them. It returns an
 // error when the test's tools fail; the cluster's failures go to n.problems.
 func (n *nemesis) round(ctx context.Context) error {
+	if err := n.restartStopped(ctx); err != nil { // a fault that kills a node would hide that it has exited
+		return err
+	}
 	heals, err := n.inject(ctx, n.next(), nil)
 	if err == nil && len(heals) > 0 && n.random.IntN(4) == 0 {
 		if f, ok := n.nextNetworkFault(); ok {
