@@ -18,14 +18,15 @@ import (
 // grantBeyondDisk hangs the leader's writes, and has it grant keys for a second. It returns nil if the
 // leader has changed too early.
 func grantBeyondDisk(t *testing.T, leader *servertest.Node) tokens {
+	conn, granted := dialRaw(t, leader), tokens{}
 	hangWrites(t, leader)
-	granted := tokens{}
-	for i := range 20 {
+	for i := range 5 {
 		key := fmt.Sprintf("unwritten-%02d", i)
-		if granted[key] = grantedBy(t, leader, key); granted[key] == 0 {
+		conn.Acquire(0, 1, key)
+		if granted[key] = readGrant(conn, key); granted[key] == 0 {
 			return nil
 		}
-		time.Sleep(50 * time.Millisecond) // heartbeats announce the commit index
+		time.Sleep(200 * time.Millisecond) // heartbeats announce the commit index
 	}
 	return granted
 }
@@ -90,6 +91,30 @@ func TestUpgradeWithALeaderAheadOfItsDisk(t *testing.T) {
 			return true
 		})
 	}
+}
+
+// The only surviving disk hung before the other nodes got a higher MAX_HOLD, so the operator must name that value.
+func TestRecoverFromADiskThatLacksANewerMaxHold(t *testing.T) {
+	t.Parallel()
+	c, copied := started(t, 3, "MAX_HOLD=1h"), t.TempDir()
+	survivor := c.AwaitLeader()
+	hangWrites(t, survivor)
+	if err := os.CopyFS(copied, os.DirFS(survivor.Data)); err != nil { // hangWrites would let the node create files
+		t.Fatal(err)
+	}
+	survivor.Kill()
+	for _, n := range c.Nodes {
+		if n != survivor {
+			n.Kill()
+			n.Start("MAX_HOLD=24h")
+		}
+	}
+	c.AwaitLeader()
+	if err := lock(t, dial(t, c), "kept").Keep(t.Context(), 23*time.Hour); err != nil {
+		t.Fatal(err)
+	}
+	loseAll(t, c)
+	contains(t, servertest.Run(t, 0, "cluster", "recover", "--cluster-data-dir="+copied, "--max-hold=24h"), "No key is granted for 24h0m0s")
 }
 
 // The only surviving disk is the leader's, which lacks its last grants. One of them is kept for as long as MAX_HOLD allows.
