@@ -136,6 +136,7 @@ func membersWithSlowDisk(ctx context.Context, n *nemesis) (string, func() error,
 	if err != nil {
 		return "", nil, err
 	}
+	defer time.AfterFunc(12*time.Second, func() { mend() }).Stop() // a removed node cannot exit while its disk hangs
 	for range 2 {
 		brief, cancel := context.WithTimeout(ctx, n.between(time.Second, 5*time.Second)) // a change may wait for that disk
 		change, _, err := n.cluster.changeMembers(brief, n)
