@@ -52,7 +52,7 @@ var diskFaults = []diskFault{
 	{title: "the leader is killed, and a follower's disk is slow", nodes: 3, faulty: []int{1}, delay: isSlow, kill: true},
 }
 
-// diskCluster is a cluster with a client that knows all nodes, and what a fault does to that client.
+// diskCluster is a cluster with its clients, which know all nodes, and what a fault does to them.
 type diskCluster struct {
 	nodes []*process // the leader first
 	pair  func(ctx context.Context, key string, granted func()) error
@@ -220,10 +220,14 @@ func ticketingForDisks(binary string) func(*rig, int) (*diskCluster, error) {
 			return locks.Hold(ctx, key, func(context.Context, *client.Ticket) error { granted(); return nil })
 		}
 		c.hold = func(ctx context.Context, key string) (func() bool, error) {
+			own, err := r.connect(client.Config{}, started.nodes...) // the load would help it to notice a dead leader
+			if err != nil {
+				return nil, err
+			}
 			var lost atomic.Bool
 			held := make(chan error, 2)
 			go func() {
-				held <- locks.Hold(ctx, key, func(ctx context.Context, _ *client.Ticket) error {
+				held <- own.Hold(ctx, key, func(ctx context.Context, _ *client.Ticket) error {
 					held <- nil
 					<-ctx.Done()
 					lost.Store(true)
@@ -266,9 +270,14 @@ func etcdForDisks(r *rig, nodes int) (*diskCluster, error) {
 			case <-own.Done():
 				return true
 			default:
-				answer, err := etcd.Txn(ctx).If(m.IsOwner()).Commit()
-				return err != nil || !answer.Succeeded
 			}
+			owns := false
+			servertest.Until(func() bool { // an election can fail a request
+				answer, err := etcd.Txn(ctx).If(m.IsOwner()).Commit()
+				owns = err == nil && answer.Succeeded
+				return err == nil
+			})
+			return !owns
 		}, m.Lock(ctx)
 	}
 	return c, err
