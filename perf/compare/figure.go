@@ -81,6 +81,8 @@ func (all figures) table() string {
 // threeDigits formats v with about three significant digits.
 func threeDigits(v float64) string {
 	switch {
+	case v == 0:
+		return "0"
 	case v < 10:
 		return fmt.Sprintf("%.2f", v)
 	case v < 100:
