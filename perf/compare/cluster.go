@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"ticketing.example/client"
+	"ticketing.example/internal/test/servertest"
 )
 
 // measureCluster measures a three-node cluster that shares this machine's disk and CPUs, with and without
@@ -84,6 +85,7 @@ func idleCluster(binary string) contestant {
 		return func(_, d time.Duration) (*trial, error) {
 			began, before := time.Now(), cpuOf(c.nodes)
 			time.Sleep(d)
+			servertest.Until(func() bool { return cpuOf(c.nodes) > before }) // a short trial can end between two heartbeats
 			return &trial{wall: time.Since(began), cpu: cpuOf(c.nodes) - before}, nil
 		}, err
 	}
