@@ -219,7 +219,7 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "At p99, a log write on {{ $labels.instance }} takes {{ $value | humanizeDuration }} or more, which grants wait for"
+          summary: "At p99, a log write on {{ $labels.instance }} takes {{ $value | humanizeDuration }} or more, which grants wait for if the quorum needs this node"
 
       # Raise the threshold if your nodes are far apart on purpose.
       - alert: TicketingSlowCommits

@@ -140,7 +140,7 @@ tests:
         alertname: TicketingSlowDisk
         exp_alerts:
           - exp_labels: {severity: warning, instance: b}
-            exp_annotations: {summary: "At p99, a log write on b takes 238.4ms or more, which grants wait for"}
+            exp_annotations: {summary: "At p99, a log write on b takes 238.4ms or more, which grants wait for if the quorum needs this node"}
       - {eval_time: 10m, alertname: TicketingMisfit}
       - eval_time: 12m
         alertname: TicketingMisfit
