@@ -43,7 +43,8 @@ type Disk struct {
 	wal   *wal.WAL
 	snaps *snap.Snapshotter
 
-	syncing sync.Mutex // keeps SaveLocalSnapshot from racing with WAL.Sync, the only WAL method that takes no lock
+	walMu  sync.Mutex // keeps SaveLocalSnapshot from racing with other calls of the WAL
+	walErr error      // the first error of such a call
 }
 
 // Contents is the data read from a data directory.
@@ -201,9 +202,26 @@ func (d *Disk) newestSnapshot(known []*walpb.Snapshot) (*raftpb.Snapshot, error)
 
 func snapName(term, index uint64) string { return fmt.Sprintf("%016x-%016x.snap", term, index) }
 
+func isSnapshotUpTo(name string, limit uint64) bool {
+	var term, index uint64
+	_, err := fmt.Sscanf(name, "%016x-%016x.snap", &term, &index)
+	return err == nil && name == snapName(term, index) && index <= limit
+}
+
+// useWAL calls f unless an earlier call has failed. The WAL drops the bytes of a failed write, but its checksums go
+// on, so a restart could not read a later one.
+func (d *Disk) useWAL(f func() error) error {
+	d.walMu.Lock()
+	defer d.walMu.Unlock()
+	if d.walErr == nil {
+		d.walErr = f()
+	}
+	return d.walErr
+}
+
 // Save appends to the WAL. It syncs unless only the commit index has changed.
 func (d *Disk) Save(hard *raftpb.HardState, entries []*raftpb.Entry) error {
-	if err := d.wal.Save(hard, entries); err != nil {
+	if err := d.useWAL(func() error { return d.wal.Save(hard, entries) }); err != nil {
 		return d.Fault("write the log", err)
 	}
 	return nil
@@ -211,9 +229,7 @@ func (d *Disk) Save(hard *raftpb.HardState, entries []*raftpb.Entry) error {
 
 // Sync makes everything saved so far durable.
 func (d *Disk) Sync() error {
-	d.syncing.Lock()
-	defer d.syncing.Unlock()
-	if err := d.wal.Sync(); err != nil {
+	if err := d.useWAL(d.wal.Sync); err != nil {
 		return d.Fault("write the log", err)
 	}
 	return nil
@@ -244,20 +260,14 @@ func (d *Disk) SaveLocalSnapshot(s *raftpb.Snapshot) error {
 }
 
 func (d *Disk) recordSnapshotInWAL(s *raftpb.Snapshot) error {
-	d.syncing.Lock()
-	defer d.syncing.Unlock()
 	m := s.GetMetadata()
-	return d.wal.SaveSnapshot(&walpb.Snapshot{
-		Index: new(m.GetIndex()), Term: new(m.GetTerm()), ConfState: m.GetConfState(),
-	})
+	record := &walpb.Snapshot{Index: new(m.GetIndex()), Term: new(m.GetTerm()), ConfState: m.GetConfState()}
+	return d.useWAL(func() error { return d.wal.SaveSnapshot(record) })
 }
 
 // purge removes the files that no restart needs: WAL segments that end before index, and old snapshots.
 func (d *Disk) purge(index uint64) error {
-	d.syncing.Lock()
-	err := d.wal.ReleaseLockTo(index)
-	d.syncing.Unlock()
-	if err != nil {
+	if err := d.useWAL(func() error { return d.wal.ReleaseLockTo(index) }); err != nil {
 		return d.Fault("release the log", err)
 	}
 	names, err := fileutil.ReadDir(d.walDir())
@@ -270,7 +280,8 @@ func (d *Disk) purge(index uint64) error {
 	if err != nil {
 		return d.Fault("list old files", err)
 	}
-	names = slices.DeleteFunc(names, func(n string) bool { return !strings.HasSuffix(n, ".snap") })
+	// A newer file does not count among those to keep, because a crash may have left it without its commit index.
+	names = slices.DeleteFunc(names, func(name string) bool { return !isSnapshotUpTo(name, index) })
 	slices.Sort(names)
 	for _, name := range names[:max(0, len(names)-keptSnaps)] {
 		if err := os.Remove(filepath.Join(d.snapDir(), name)); err != nil {

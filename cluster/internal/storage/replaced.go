@@ -46,7 +46,8 @@ func (d *Disk) dropReplacedTail(k *Contents) error {
 // tailScan follows the WAL's records in the order in which they were written.
 type tailScan struct {
 	snapshot *raftpb.SnapshotMetadata
-	conflict bool // the log has an entry of another term at the snapshot's index
+	conflict bool // the last entry at the snapshot's index has another term
+	recorded bool // a record of the snapshot has been read
 	replaced bool // the entries after that index do not continue the snapshot
 }
 
@@ -55,7 +56,8 @@ func (s *tailScan) add(r *walpb.Record) {
 	index, term := s.snapshot.GetIndex(), s.snapshot.GetTerm()
 	var snapshot walpb.Snapshot
 	if r.GetType() == wal.SnapshotType && proto.Unmarshal(r.GetData(), &snapshot) == nil && snapshot.GetIndex() == index {
-		s.conflict = false
+		// A crash may have voided an earlier record, so each one replaces what has followed the conflicting entry.
+		s.recorded, s.replaced = true, s.replaced || s.conflict
 	}
 	var e raftpb.Entry
 	if r.GetType() != wal.EntryType || proto.Unmarshal(r.GetData(), &e) != nil {
@@ -65,6 +67,6 @@ func (s *tailScan) add(r *walpb.Record) {
 	case e.GetIndex() <= index:
 		s.replaced, s.conflict = true, e.GetIndex() == index && e.GetTerm() != term
 	case e.GetIndex() == index+1:
-		s.replaced = s.conflict
+		s.replaced = s.conflict && !s.recorded
 	}
 }

@@ -1,13 +1,9 @@
 package storage
 
 import (
-	"errors"
-	"log/slog"
 	"testing"
 
 	"go.etcd.io/raft/v3/raftpb"
-
-	"ticketing.example/internal/test/servertest"
 )
 
 // Each case ends with a snapshot at entry 4 of term 3.
@@ -25,32 +21,32 @@ func TestReplacedEntriesStayReplaced(t *testing.T) {
 		"the log goes on in the next term":      {before: writes{entriesOf(1, 8, 2), entriesOf(3, 4, 3), entriesOf(5, 6, 5)}, want: 2},
 		"the log goes on after the snapshot":    {before: writes{entriesOf(1, 8, 2)}, after: writes{entriesOf(5, 7, 5)}, want: 3},
 		"the snapshot is the start of the log":  {after: writes{entriesOf(5, 7, 5)}, want: 3},
+		"its snapshot is in the next file":      {before: writes{entriesOf(1, 12_000, 2)}},
 		"the tail is replaced in the next file": {before: writes{entriesOf(1, 12_000, 2), entriesOf(3, 4, 3)}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			dir, log := servertest.DataDir(t), slog.New(slog.DiscardHandler)
-			d, err := Create(dir, []byte("me"), log)
-			if err != nil {
-				t.Fatal(err)
-			}
+			d := newRestartable(t)
 			for _, entries := range c.before {
-				err = errors.Join(err, d.Save(nil, entries))
+				d.must(d.Save(nil, entries))
 			}
-			err = errors.Join(err, d.SaveSnapshot(snapshotAt(4, 3)), d.Save(&raftpb.HardState{Term: new(uint64(5)), Commit: new(uint64(4))}, nil))
+			d.must(d.SaveSnapshot(snapshotAt(4, 3)), d.Save(committed(5, 4), nil))
 			for _, entries := range c.after {
-				err = errors.Join(err, d.Save(nil, entries))
+				d.must(d.Save(nil, entries))
 			}
-			if err := errors.Join(err, d.Close()); err != nil {
-				t.Fatal(err)
-			}
-			d, k, err := Open(dir, log)
-			if err != nil {
-				t.Fatal(err)
-			}
-			defer d.Close()
-			if len(k.Entries) != c.want {
+			if k := d.restart(); len(k.Entries) != c.want {
 				t.Errorf("%d entries follow the snapshot, want %d", len(k.Entries), c.want)
 			}
 		})
+	}
+}
+
+func TestInterruptedSnapshotHidesNoReplacedEntries(t *testing.T) {
+	d := newRestartable(t)
+	d.must(d.Save(committed(2, 2), entriesOf(1, 4, 2)), d.SaveSnapshot(snapshotAt(4, 3)))
+	d.restart()
+	d.must(d.Save(nil, entriesOf(5, 8, 2))) // from the deposed leader
+	d.must(d.SaveSnapshot(snapshotAt(4, 3)), d.Save(committed(3, 4), nil))
+	if k := d.restart(); len(k.Entries) != 0 {
+		t.Errorf("%d entries of term 2 follow a snapshot of term 3", len(k.Entries))
 	}
 }
