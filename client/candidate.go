@@ -33,14 +33,15 @@ type Candidate struct {
 // the time that it has to return. If work fails, the key is released, and the candidate campaigns again after
 // Interval, at least a second. A panic releases the key, and is not recovered.
 //
-// The other options are those of Lead. The error is for a wrong argument or a closed client. Later errors go to
-// Config.Logger, or else to slog.Default.
+// The usual options are Interval, Lease and Name. A candidate holds its key alone and waits without a limit, so it
+// refuses Limit above 1, Shared, Slots, Keep, Wait and LongWait. The error is for a wrong argument or a closed client.
+// Later errors go to Config.Logger, or else to slog.Default.
 func (c *Client) Candidate(ctx context.Context, key string, work func(context.Context, *Ticket) error, opts ...Option) (*Candidate, error) {
 	k := &Candidate{
 		c: c, key: key, work: work, opts: leadOptions(opts), interval: intervalOf(opts),
 		log: cmp.Or(c.cfg.Logger, slog.Default()), ended: make(chan struct{}),
 	}
-	if err := k.validate(); err != nil {
+	if err := k.validate(opts); err != nil {
 		return nil, acquireError(key, ClassNotExecuted, err, nil)
 	}
 	ctx, k.stop = context.WithCancel(ctx)
@@ -69,7 +70,7 @@ func (k *Candidate) Close() error {
 	return nil
 }
 
-func (k *Candidate) validate() error {
+func (k *Candidate) validate(given []Option) error {
 	switch {
 	case k.work == nil:
 		return errors.New("work is nil, must be a function")
@@ -78,8 +79,26 @@ func (k *Candidate) validate() error {
 	case k.c.closing.Load():
 		return ErrClosed
 	}
+	for _, o := range given {
+		if err := checkCandidateOption(o); err != nil {
+			return err
+		}
+	}
 	_, err := validateParams(k.key, 0, k.opts, acquireFlags{})
 	return err
+}
+
+// checkCandidateOption refuses an option that a candidate cannot honour.
+func checkCandidateOption(o Option) error {
+	switch {
+	case o.field == optionShared, o.field == optionSlots, o.field == optionLimit && o.value > 1:
+		return errors.New("a candidate cannot have Limit, Shared or Slots: there would be several leaders")
+	case o.field == optionWait, o.field == optionLongWait:
+		return errors.New("a candidate cannot have Wait or LongWait: it waits until it is stopped")
+	case o.field == optionKeep && o.value != 0:
+		return errors.New("a candidate cannot have Keep: use Interval, or call Ticket.Keep in the work")
+	}
+	return nil
 }
 
 // campaign wins the key and leads, again and again, until ctx is done.

@@ -87,6 +87,17 @@ func TestClient_11_CandidateNeedsWork(t *testing.T) {
 	})
 }
 
+// The conformance kit has the other options that a candidate refuses.
+func TestClient_11_CandidateRefusesSlots(t *testing.T) {
+	bubble(t, nil, func(r *rig) {
+		work := func(context.Context, *client.Ticket) error { return nil }
+		if _, err := r.c.Candidate(r.ctx, "k", work, client.Slots(2)); !errors.Is(err, client.ErrNotExecuted) {
+			t.Errorf("the error is %v", err)
+		}
+		r.candidate(r.ctx, work, client.Limit(1)).Close()
+	})
+}
+
 func (r *rig) candidate(ctx context.Context, work func(context.Context, *client.Ticket) error, opts ...client.Option) *client.Candidate {
 	r.Helper()
 	candidate, err := r.c.Candidate(ctx, "k", work, opts...)

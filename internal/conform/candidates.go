@@ -201,6 +201,19 @@ var candidateCases = []Case{
 		},
 	},
 	{
+		Name: "a candidate refuses the options that it cannot honour",
+		Rule: "client-rules.md §11.1",
+		Why:  "With a limit or a shared lock, there would be two leaders.",
+		run: func(r *run) {
+			c := r.newCandidate()
+			for _, q := range []request{{Limit: new(2)}, {Shared: true}, {Keep: 5}, {Wait: new(seconds(0))}, {Wait: new(seconds(30))}, {LongWait: 300}} {
+				c.begin(q, 30)
+				c.want(notExecuted)
+			}
+			r.wantNothingSent(c.server)
+		},
+	},
+	{
 		Name: "work that outlasts a candidate's lease is logged, even after a stop",
 		Rule: "client-rules.md §11.4",
 		Why:  "There may be two leaders, and nothing else shows it.",

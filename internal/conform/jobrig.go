@@ -93,7 +93,7 @@ func (j *job) begin(q request, lease seconds) {
 	if q.Keys == nil {
 		q.Keys = []string{"k"}
 	}
-	if q.Wait == nil {
+	if q.Wait == nil && j.form != formCandidate {
 		q.Wait = new(seconds(30))
 	}
 	if j.keeps {

@@ -84,8 +84,11 @@ class Candidates(dict[int, _Candidate]):
 
     def start(self, request: Request, begin: Callable[..., _Candidate]) -> _Candidate:
         self.log = []
-        options = {name: request[name] for name in ("interval", "lease", "name") if name in request}
-        self[request["id"]] = begin(**options)
+        names = "interval", "lease", "name", "limit", "shared", "keep", "wait", "long_wait"
+        try:
+            self[request["id"]] = begin(**{name: request[name] for name in names if name in request})
+        except TypeError as error:  # a candidate has no such argument
+            raise NotExecutedError(str(error)) from error
         return self[request["id"]]
 
     def status(self, request: Request) -> Report:

@@ -19,6 +19,7 @@ import {
 } from "./errors.js";
 import {
   type AcquireParams,
+  checkCandidateOptionNames,
   checkHold,
   checkInterval,
   checkKey,
@@ -187,7 +188,7 @@ export class Client implements AsyncDisposable {
       typeof second === "function" && !third ? [{}, second] : [second as CandidateOptions, third];
     if (typeof work !== "function") throw new InvalidInputError("the last argument of candidate must be a function");
     checkWork(work);
-    checkOptionNames(options, ["intervalMs", "leaseMs", "signal", "name"]);
+    checkCandidateOptionNames(options);
     const [keys, params, intervalMs] = [checkKeys([key]), checkLead(options), checkInterval(options.intervalMs)];
     if (this.closing) throw new ClientClosedError("the client is closed");
     const host: CandidateHost = {

@@ -177,6 +177,14 @@ export function checkLead({ leaseMs, signal, name }: LeadOptions): AcquireParams
   return { ...params, isLead: true, retriesIndeterminate: true, name: checkName(name) };
 }
 
+/** Also reject the options of other calls: whoever gives one expects what a candidate does not do. */
+export function checkCandidateOptionNames(options: object): void {
+  const known = ["intervalMs", "leaseMs", "signal", "name"];
+  const refused = OPTIONS.find((name) => !known.includes(name) && name in Object(options));
+  if (refused) throw new InvalidInputError(`a candidate cannot have ${refused}; the options are ${known.join(", ")}`);
+  checkOptionNames(options, known);
+}
+
 export function checkName(name = ""): string {
   if (typeof name === "string" && !/[\p{Cc}\p{Cs}]/u.test(name) && Buffer.byteLength(name) <= MAX_NAME) return name;
   throw new InvalidInputError(

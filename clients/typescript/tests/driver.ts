@@ -214,7 +214,9 @@ async function job(request: Request): Promise<Report> {
     if (request.form === "candidate") {
       log = [];
       const intervalMs = request.interval && request.interval * 1000;
-      candidates.set(request.id, client.candidate(key, { ...options, name, intervalMs }, work));
+      const given = Object.entries(terms(request)).filter(([, value]) => value !== undefined && !Number.isNaN(value));
+      const all = { ...Object.fromEntries(given), ...options, name, intervalMs };
+      candidates.set(request.id, client.candidate(key, all, work));
       await candidates.get(request.id)!.wait();
     }
     if (request.form === "lead") await client.lead(key, { ...options, name }, work);

@@ -105,6 +105,19 @@ public final class Options {
     return new Options(wait, longWait, leaseSeconds, limit, keepNanos, autoExtend, onLost, name, nanos);
   }
 
+  /** Throws if a candidate cannot honour these options. */
+  void checkForCandidate() {
+    if (limit > 1) {
+      throw new IllegalArgumentException("a candidate cannot have limit or shared: there would be several leaders");
+    }
+    if (wait != UNSET) {
+      throw new IllegalArgumentException("a candidate cannot have waitUpTo or longWait: it waits until it is stopped");
+    }
+    if (keepNanos > 0) {
+      throw new IllegalArgumentException("a candidate cannot have keep: use interval, or Ticket.keepFor in the work");
+    }
+  }
+
   long waitNanos() {
     if (wait != UNSET) {
       return wait;

@@ -102,9 +102,12 @@ public final class TicketingClient implements AutoCloseable {
    *
    * <p>If leadership is lost or the candidate is stopped, the ticket is no longer held, the work is interrupted, and
    * onLost runs. See {@link #lead(String, Options, Work)} for the time to stop.
+   *
+   * @throws IllegalArgumentException if the options have a limit above 1, shared, keep or a wait
    */
   public Candidate candidate(String key, Options options, Work<?> work) {
     Objects.requireNonNull(work, "work");
+    options.checkForCandidate();
     Candidate candidate = new Candidate(engine, Keys.check(key), options, work, candidates::remove);
     if (!engine.get(engine::isOpen)) {
       throw new NotExecutedException(Engine.CLOSED);

@@ -9,6 +9,7 @@ import java.io.UncheckedIOException;
 import java.net.InetAddress;
 import java.net.ServerSocket;
 import java.net.SocketException;
+import java.time.Duration;
 import java.util.concurrent.BlockingQueue;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.LinkedBlockingQueue;
@@ -16,13 +17,15 @@ import org.junit.jupiter.api.Test;
 
 /** What only Java's candidates meet. The conformance kit has the rest (§11). */
 class CandidateTest extends Rig {
+  private static final Options LONG_LEASE = Options.defaults().lease(Duration.ofSeconds(250));
+
   private final BlockingQueue<Ticket> steps = new LinkedBlockingQueue<>();
 
   @Test
   void onLostEndsWorkThatIgnoresTheInterruptOfAStop() throws Exception {
     var failure = new CompletableFuture<IOException>();
     try (var listener = new ServerSocket(0, 1, InetAddress.getLoopbackAddress())) {
-      Candidate candidate = client.candidate("k", LONG.onLost(() -> close(listener)), ticket -> {
+      Candidate candidate = client.candidate("k", LONG_LEASE.onLost(() -> close(listener)), ticket -> {
         steps.add(ticket);
         try {
           listener.accept();
@@ -40,14 +43,14 @@ class CandidateTest extends Rig {
   @Test
   void workMayCloseItsCandidate() throws Exception {
     var self = new CompletableFuture<Candidate>();
-    self.complete(client.candidate("k", LONG, ticket -> self.join().close()));
+    self.complete(client.candidate("k", LONG_LEASE, ticket -> self.join().close()));
     self.join().await();
     assertEquals(0, holders());
   }
 
   @Test
   void interruptedCallerOfCloseStillWaitsForTheRelease() throws Exception {
-    Candidate candidate = client.candidate("k", LONG, steps::add);
+    Candidate candidate = client.candidate("k", LONG_LEASE, steps::add);
     steps.take();
     Thread.currentThread().interrupt();
     candidate.close();
@@ -58,7 +61,7 @@ class CandidateTest extends Rig {
   @Test
   void errorOfTheWorkDoesNotEndTheCandidate() throws Exception {
     try (Log log = new Log()) {
-      Candidate candidate = client.candidate("asserts", LONG, ticket -> {
+      Candidate candidate = client.candidate("asserts", LONG_LEASE, ticket -> {
         steps.add(ticket);
         throw new AssertionError();
       });
