@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"sync"
 	"sync/atomic"
 	"time"
 )
@@ -35,7 +36,7 @@ type Candidate struct {
 //
 // The usual options are Interval, Lease and Name. A candidate holds its key alone and waits without a limit, so it
 // refuses Limit above 1, Shared, Slots, Keep, Wait and LongWait. The error is for a wrong argument or a closed client.
-// Later errors go to Config.Logger, or else to slog.Default.
+// Later errors and each loss are logged to Config.Logger, or else to slog.Default.
 func (c *Client) Candidate(ctx context.Context, key string, work func(context.Context, *Ticket) error, opts ...Option) (*Candidate, error) {
 	k := &Candidate{
 		c: c, key: key, work: work, opts: leadOptions(opts), interval: intervalOf(opts),
@@ -129,14 +130,10 @@ func (k *Candidate) lead(ctx context.Context, t *Ticket) (rests bool) {
 	err := j.run(0, func(held context.Context) error {
 		k.ticket.Store(t)
 		defer k.ticket.Store(nil)
-		defer k.watchOverrun(t)()
+		defer k.watchLease(t)()
 		return k.runSteps(held, t)
 	})
-	if j.loss == nil || j.mayHaveKept.Load() {
-		return true
-	}
-	k.c.log.Warn("ticketing: no longer the leader", "key", k.key, "reason", j.loss)
-	return err != nil
+	return j.loss == nil || j.mayHaveKept.Load() || err != nil
 }
 
 // runSteps calls the work for as long as the candidate leads. It logs and returns a failure.
@@ -156,11 +153,20 @@ func (k *Candidate) runSteps(held context.Context, t *Ticket) error {
 	return nil
 }
 
-// watchOverrun logs an error if the work still runs when the time that it had to stop is over, even after the
-// candidate was stopped. The returned function ends the watch.
-func (k *Candidate) watchOverrun(t *Ticket) (unwatch func()) {
+// watchLease logs a loss at once, and an error if the work still runs when the time that it had to stop is over, even
+// after the candidate was stopped. The returned function ends the watch.
+func (k *Candidate) watchLease(t *Ticket) (unwatch func()) {
+	var once sync.Once
+	maybeLogLoss := func() {
+		if loss := t.lost(); loss != nil && !t.is(ticketKept) {
+			once.Do(func() {
+				k.log.Warn("ticketing: the lock is lost, and its work must stop", "key", k.key, "reason", loss)
+			})
+		}
+	}
 	lease, cancel := t.Context(context.Background())
 	stop := context.AfterFunc(lease, func() {
+		maybeLogLoss()
 		time.AfterFunc(t.expiry().add(t.margin()).sub(k.c.now()), func() {
 			if k.working.Load() == t && !t.is(ticketKept) && t.lost() != nil {
 				k.log.Error("ticketing: the former leader's work still runs after its lease has expired, so there may be two leaders", "key", k.key)
@@ -170,6 +176,7 @@ func (k *Candidate) watchOverrun(t *Ticket) (unwatch func()) {
 	return func() {
 		stop()
 		cancel()
+		maybeLogLoss() // the work may have noticed it first
 	}
 }
 

@@ -13,7 +13,7 @@
 //
 // The package owns its connections, the deadlines of calls, and the release of grants that no caller can use.
 // It extends a lease only on request, never resends an acquire that may have executed, never takes silence for
-// success, and logs nothing without a logger, except the errors of a [Candidate]. Package scripted is a fake server
+// success, and logs nothing without a logger, except what a [Candidate] reports. Package scripted is a fake server
 // for tests.
 //
 // Citations refer to docs/reference: "§2.7" to client-rules.md, "protocol §8" to protocol.md, and "E8" to

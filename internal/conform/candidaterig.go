@@ -13,6 +13,7 @@ const stepCancel = "cancel"
 const (
 	logElectionError = "cannot get its key"
 	logFailure       = "has failed"
+	logLoss          = "lost"
 	logOverrun       = "still runs"
 )
 

@@ -73,6 +73,7 @@ var candidateCases = []Case{
 				c := r.startCandidate(shortLease, longInterval)
 				c.setAnswers(renewal, scripted.Freed(), scripted.Honest())
 				c.awaitTold()
+				c.awaitLog(logLoss) // while the work still runs
 				c.wantNewTerm(c.nextStepAfter(lastStep, 0))
 				c.wantNoLog(logFailure)
 				c.finish()
@@ -88,6 +89,7 @@ var candidateCases = []Case{
 			c.setAnswers(renewal, scripted.Freed(), scripted.Honest())
 			c.queue(request{Step: stepReturn})
 			c.wantNewTerm(c.step(request{Step: stepLook}))
+			c.awaitLog(logLoss)
 			c.wantNoLog(logOverrun)
 			c.finish()
 		},
@@ -126,6 +128,7 @@ var candidateCases = []Case{
 			c.want(done)
 			c.awaitFree()
 			c.wantNoLog(logFailure)
+			c.wantNoLog(logLoss)
 		},
 	},
 	{

@@ -118,6 +118,7 @@ class Term {
   merelyLost = false;
   /** When lost work must have returned. */
   private overrunAt = Infinity;
+  private lossLogged = false;
   private overrunLogged = false;
   private overrunTimer: NodeJS.Timeout | undefined;
 
@@ -137,6 +138,8 @@ class Term {
         warn(`the leader's work for ${JSON.stringify(ticket.key)} has failed; campaigning again`, inspect(error));
         return;
       }
+    } finally {
+      this.maybeLogLoss(); // it may have come between two steps
     }
     this.merelyLost = ticket.lost && !ticket.job?.mayHaveKept;
   }
@@ -144,6 +147,7 @@ class Term {
   private async step(work: Work<unknown>): Promise<void> {
     const { signal } = this.ticket;
     const watch = () => {
+      this.maybeLogLoss();
       this.checkOverrun();
       this.overrunTimer = setTimeout(watch, OVERRUN_POLL).unref();
     };
@@ -155,6 +159,12 @@ class Term {
       clearTimeout(this.overrunTimer);
       this.checkOverrun(); // the work may have blocked the event loop
     }
+  }
+
+  private maybeLogLoss(): void {
+    if (!this.ticket.lost || this.lossLogged) return;
+    this.lossLogged = true;
+    warn(`the lock is lost, and its work must stop: ${this.ticket.lossError().message}`);
   }
 
   /** Log once if the work still runs after its lease has expired. A freed key leaves it the usual margin. */

@@ -1,7 +1,7 @@
 /** What only TypeScript's candidates meet. The conformance kit has the rest (client-rules.md §11). */
 import assert from "node:assert/strict";
 import { execFile } from "node:child_process";
-import { getEventListeners, once } from "node:events";
+import { getEventListeners } from "node:events";
 import { after, test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { promisify } from "node:util";
@@ -50,13 +50,19 @@ test("a wrong argument is thrown in the caller", () => {
 });
 
 test("work that blocks the event loop beyond its lease is logged", async () => {
-  const warned = once(process, "warning");
+  const warnings: string[] = [];
+  const record = (warning: Error) => warnings.push(warning.message);
+  process.on("warning", record);
   const candidate = client.candidate("blocks", { leaseMs: 1000 }, () => {
     Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 1100);
     candidate.stop();
   });
-  assert.match(String((await warned)[0]), /"blocks" still runs/);
   await candidate.wait();
+  await sleep(0); // warnings are emitted later
+  process.off("warning", record);
+  assert.equal(warnings.length, 2);
+  assert.match(warnings[0]!, /is lost.*"blocks"/);
+  assert.match(warnings[1]!, /"blocks" still runs/);
 });
 
 test("a candidate keeps the process alive until it is stopped", async () => {

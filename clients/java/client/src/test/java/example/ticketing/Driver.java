@@ -176,7 +176,7 @@ public final class Driver {
         default -> options;
       };
     }
-    return options.onLost(() -> { });
+    return "candidate".equals(text(q, "form")) ? options : options.onLost(() -> { }); // onLost replaces the warning
   }
 
   static String text(JsonObject q, String field) {
