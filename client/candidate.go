@@ -143,7 +143,7 @@ func (k *Candidate) runSteps(held context.Context, t *Ticket) error {
 		err := k.work(held, t)
 		k.working.Store(nil)
 		if err != nil && !isObeyedStop(held, err) {
-			k.log.Error("ticketing: the leader's work has failed; campaigning again", "key", k.key, "reason", err)
+			k.log.Error("ticketing: the leader's work has failed", "key", k.key, "reason", err)
 			return err
 		}
 		if k.leadsWith(t) {

@@ -249,6 +249,20 @@ var candidateCases = []Case{
 			c.finish()
 		},
 	},
+	{
+		Name: "work that fails after a stop is logged, and its candidate ends",
+		Rule: "client-rules.md §11.3",
+		Why:  "A stop must not hide an error, and the log must not announce a campaign that never comes.",
+		run: func(r *run) {
+			c := r.startCandidate(30, longInterval)
+			r.cancel(c.call)
+			c.awaitTold()
+			c.queue(request{Step: stepFail})
+			c.want(done)
+			c.awaitLog(logFailure)
+			c.wantNoLog("campaigning again")
+		},
+	},
 	noticeCase("before MAX_HOLD, a candidate's work has the notice of lead", formCandidate, 9, 10, 1),
 }
 

@@ -135,7 +135,7 @@ class Term {
       }
     } catch (error) {
       if (!isObeyedStop(signal, error)) {
-        warn(`the leader's work for ${JSON.stringify(ticket.key)} has failed; campaigning again`, inspect(error));
+        warn(`the leader's work for ${JSON.stringify(ticket.key)} has failed`, inspect(error));
         return;
       }
     } finally {

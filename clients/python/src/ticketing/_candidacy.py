@@ -120,7 +120,7 @@ class LeaderTerm:
 
     def fail(self, error: BaseException) -> None:
         self._failed = True
-        log.error("the leader's work for %r has failed; campaigning again", self._ticket.key, exc_info=error)
+        log.error("the leader's work for %r has failed", self._ticket.key, exc_info=error)
 
     def check_lease(self) -> None:
         """Log a loss, and then work that overruns, each once. A freed key leaves the work the usual margin."""

@@ -201,7 +201,7 @@ public final class Candidate implements AutoCloseable {
         boolean obeyedStop = e instanceof InterruptedException && !isLeader();
         if (!obeyedStop) {
           failed = true;
-          logError("the leader's work for \"" + key + "\" has failed; campaigning again", e);
+          logError("the leader's work for \"" + key + "\" has failed", e);
         }
       } finally {
         over.set();
