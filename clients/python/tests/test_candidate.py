@@ -196,6 +196,21 @@ class AsyncioTest(unittest.IsolatedAsyncioTestCase):
             await asyncio.sleep(0.01)
         self.assertEqual((await self.client.inspect("spins")).holders, 0)
 
+    async def test_work_that_is_not_async_is_explained(self) -> None:
+        def work(ticket: AsyncTicket) -> Any:
+            candidate.stop()
+
+        with self.assertLogs("ticketing", "ERROR") as logs:
+            candidate = self.client.candidate("plain", work)
+            await candidate.wait()
+        self.assertIn("returned NoneType, must return an awaitable: define it with async def", logs.output[0])
+
+    async def test_a_lambda_may_return_the_coroutine(self) -> None:
+        steps: asyncio.Queue[AsyncTicket] = asyncio.Queue()
+        with self.assertNoLogs("ticketing"):
+            async with self.client.candidate("lambda", lambda ticket: steps.put(ticket), interval=0):
+                self.assertIs(await steps.get(), await steps.get())
+
     async def test_another_thread_stops_the_candidate(self) -> None:
         async def work(ticket: AsyncTicket) -> None:
             threading.Timer(0.05, candidate.stop).start()
