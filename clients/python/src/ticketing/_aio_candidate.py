@@ -43,7 +43,8 @@ class AsyncCandidate(BaseCandidate):
     async def wait(self) -> None:
         """Wait until the candidate has ended: it was stopped, its work has returned, and its key is released.
 
-        In the work itself, it returns at once. Cancelling the caller does not affect the candidate.
+        In the work's own task, it returns at once. The work must not await it in another task, as `asyncio.gather` and
+        `wait_for` may: it would wait for itself. Cancelling the caller does not affect the candidate.
         """
         if not self._inherited and asyncio.current_task() is not self._worker:
             await asyncio.wait([self._task])
