@@ -1,6 +1,7 @@
 package storage
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"io"
@@ -237,7 +238,7 @@ func (d *Disk) Sync() error {
 
 // SaveSnapshot writes a snapshot file, and then records it in the WAL.
 func (d *Disk) SaveSnapshot(s *raftpb.Snapshot) error {
-	err := d.snaps.SaveSnap(s)
+	err := d.writeSnapshotFile(s)
 	if err == nil {
 		err = syncDir(d.snapDir())
 	}
@@ -248,6 +249,16 @@ func (d *Disk) SaveSnapshot(s *raftpb.Snapshot) error {
 		return d.Fault("write a snapshot", err)
 	}
 	return nil
+}
+
+// writeSnapshotFile leaves an equal file of an interrupted attempt alone. The WAL may record that file, and etcd would
+// overwrite it in place, or remove it after an error.
+func (d *Disk) writeSnapshotFile(s *raftpb.Snapshot) error {
+	file := filepath.Join(d.snapDir(), snapName(s.GetMetadata().GetTerm(), s.GetMetadata().GetIndex()))
+	if earlier, err := snap.Read(zap.NewNop(), file); err == nil && bytes.Equal(earlier.GetData(), s.GetData()) {
+		return syncDir(file) // which syncs a file too
+	}
+	return d.snaps.SaveSnap(s)
 }
 
 // SaveLocalSnapshot writes a snapshot of this node's own state, and removes the files that it makes obsolete.

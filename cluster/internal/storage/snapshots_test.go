@@ -7,6 +7,7 @@ import (
 	"os"
 	"syscall"
 	"testing"
+	"time"
 
 	"go.etcd.io/raft/v3/raftpb"
 
@@ -88,5 +89,24 @@ func TestNoWriteFollowsAFailedSnapshotRecord(t *testing.T) {
 	}
 	if k := d.restart(); len(k.Entries) != 80 {
 		t.Errorf("a restart reads %d entries", len(k.Entries))
+	}
+}
+
+// The record of an interrupted snapshot counts again once entries take the commit index past it. So a second attempt,
+// which may fail too, must leave the file alone. Only a second bootstrap has other data under the same name.
+func TestRecordedSnapshotIsNotWrittenAgain(t *testing.T) {
+	d := newRestartable(t)
+	d.must(d.SaveSnapshot(snapshotAt(100, 2)))
+	d.restart()
+	file, written := only(t, d.snapDir()+"/*.snap"), time.Unix(1, 0)
+	d.must(os.Chtimes(file, written, written), d.SaveSnapshot(snapshotAt(100, 2)))
+	if info, err := os.Stat(file); err != nil || !info.ModTime().Equal(written) {
+		t.Errorf("the file was written again: %v", err)
+	}
+	other := snapshotAt(100, 2)
+	other.Data = []byte("other")
+	d.must(d.SaveSnapshot(other), d.Save(committed(2, 100), nil))
+	if data := d.restart().Snapshot.GetData(); string(data) != "other" {
+		t.Errorf("a restart reads %q", data)
 	}
 }
