@@ -158,7 +158,7 @@ func (k *Candidate) runSteps(held context.Context, t *Ticket) error {
 func (k *Candidate) watchLease(t *Ticket) (unwatch func()) {
 	var once sync.Once
 	maybeLogLoss := func() {
-		if loss := t.lost(); loss != nil && !t.is(ticketKept) {
+		if loss := t.lost(); loss != nil && !t.wasEverKept() {
 			once.Do(func() {
 				k.log.Warn("ticketing: the lock is lost, and its work must stop", "key", k.key, "reason", loss)
 			})
@@ -178,6 +178,13 @@ func (k *Candidate) watchLease(t *Ticket) (unwatch func()) {
 		cancel()
 		maybeLogLoss() // the work may have noticed it first
 	}
+}
+
+// wasEverKept reports whether the work has kept the key, and so has ended the lease itself. It may have released it since.
+func (t *Ticket) wasEverKept() bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.state == ticketKept || t.wasKept
 }
 
 // leadsWith is stricter than Held, which stays true after a keep (§9.8), and for a moment after Close has begun.

@@ -106,3 +106,25 @@ func (r *rig) candidate(ctx context.Context, work func(context.Context, *client.
 	}
 	return candidate
 }
+
+func TestClient_11_ReleaseOfAKeptKeyIsNoLoss(t *testing.T) {
+	var log strings.Builder
+	logged := func(cfg *client.Config) { cfg.Logger = slog.New(slog.NewTextHandler(&log, nil)) }
+	bubble(t, logged, func(r *rig) {
+		r.srv.MaxHold(time.Hour)
+		r.srv.Level2()
+		ctx, stop := context.WithCancel(r.ctx)
+		r.candidate(ctx, func(_ context.Context, ticket *client.Ticket) error {
+			defer stop()
+			err := ticket.Keep(r.ctx, time.Minute)
+			time.Sleep(5 * sec)
+			if err := errors.Join(err, ticket.Release(r.ctx)); err != nil {
+				t.Error(err)
+			}
+			return nil
+		}, client.Lease(2*sec)).Wait()
+	})
+	if strings.Contains(log.String(), "lost") {
+		t.Errorf("the log has:\n%s", &log)
+	}
+}
