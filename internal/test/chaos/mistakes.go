@@ -55,8 +55,8 @@ var mistakes = []mistake{
 	{
 		Name: "the log is not synced",
 		Edits: []edit{{"cluster/internal/storage/disk.go",
-			"if err := d.wal.Save(hard, entries); err != nil {",
-			"d.wal.SetUnsafeNoFsync()\n\tif err := d.wal.Save(hard, entries); err != nil {"}},
+			"return d.wal.Save(hard, entries)",
+			"d.wal.SetUnsafeNoFsync(); return d.wal.Save(hard, entries)"}},
 		Only: []string{"power cut"},
 	},
 	{
