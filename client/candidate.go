@@ -158,7 +158,7 @@ func (k *Candidate) runSteps(held context.Context, t *Ticket) error {
 func (k *Candidate) watchLease(t *Ticket) (unwatch func()) {
 	var once sync.Once
 	maybeLogLoss := func() {
-		if loss := t.lost(); loss != nil && !t.wasEverKept() {
+		if loss := t.lost(); loss != nil && !t.everKept.Load() {
 			once.Do(func() {
 				k.log.Warn("ticketing: the lock is lost, and its work must stop", "key", k.key, "reason", loss)
 			})
@@ -168,7 +168,7 @@ func (k *Candidate) watchLease(t *Ticket) (unwatch func()) {
 	stop := context.AfterFunc(lease, func() {
 		maybeLogLoss()
 		time.AfterFunc(t.expiry().add(t.margin()).sub(k.c.now()), func() {
-			if k.working.Load() == t && !t.is(ticketKept) && t.lost() != nil {
+			if k.working.Load() == t && !t.everKept.Load() && t.lost() != nil {
 				k.log.Error("ticketing: the former leader's work still runs after its lease has expired, so there may be two leaders", "key", k.key)
 			}
 		})
@@ -178,13 +178,6 @@ func (k *Candidate) watchLease(t *Ticket) (unwatch func()) {
 		cancel()
 		maybeLogLoss() // the work may have noticed it first
 	}
-}
-
-// wasEverKept reports whether the work has kept the key, and so has ended the lease itself. It may have released it since.
-func (t *Ticket) wasEverKept() bool {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	return t.state == ticketKept || t.wasKept
 }
 
 // leadsWith is stricter than Held, which stays true after a keep (§9.8), and for a moment after Close has begun.

@@ -5,11 +5,13 @@ import (
 	"errors"
 	"log/slog"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"ticketing.example/client"
+	"ticketing.example/client/scripted"
 )
 
 // The conformance kit has the rules that are quick in real time. Here, days pass, and no goroutine may be left.
@@ -107,24 +109,42 @@ func (r *rig) candidate(ctx context.Context, work func(context.Context, *client.
 	return candidate
 }
 
-func TestClient_11_ReleaseOfAKeptKeyIsNoLoss(t *testing.T) {
-	var log strings.Builder
-	logged := func(cfg *client.Config) { cfg.Logger = slog.New(slog.NewTextHandler(&log, nil)) }
-	bubble(t, logged, func(r *rig) {
-		r.srv.MaxHold(time.Hour)
-		r.srv.Level2()
-		ctx, stop := context.WithCancel(r.ctx)
-		r.candidate(ctx, func(_ context.Context, ticket *client.Ticket) error {
-			defer stop()
-			err := ticket.Keep(r.ctx, time.Minute)
-			time.Sleep(5 * sec)
-			if err := errors.Join(err, ticket.Release(r.ctx)); err != nil {
-				t.Error(err)
+// The work keeps the key, outlasts its lease, releases, and goes on. That is a loss only if the keep got no answer.
+func TestClient_11_KeptKeyIsNoLoss(t *testing.T) {
+	for _, answered := range []bool{true, false} {
+		var log strings.Builder
+		logged := func(cfg *client.Config) { cfg.Logger = slog.New(slog.NewTextHandler(&log, nil)) }
+		bubble(t, logged, func(r *rig) {
+			r.srv.MaxHold(time.Hour)
+			r.srv.Level2()
+			var mute atomic.Bool
+			r.srv.Otherwise(scripted.Choose(func(scripted.Frame) scripted.Order {
+				if mute.Load() {
+					return scripted.Func(func(*scripted.Conn, scripted.Frame) {})
+				}
+				return scripted.Honest()
+			}))
+			ctx, stop := context.WithCancel(r.ctx)
+			r.candidate(ctx, func(held context.Context, ticket *client.Ticket) error {
+				defer stop()
+				time.Sleep(10 * time.Millisecond)
+				short, cancel := context.WithTimeout(r.ctx, 100*time.Millisecond)
+				defer cancel()
+				mute.Store(!answered)
+				if err := ticket.Keep(short, time.Minute); (err == nil) != answered {
+					t.Errorf("the keep: %v", err)
+				}
+				mute.Store(false)
+				<-held.Done()
+				_ = ticket.Release(r.ctx)
+				time.Sleep(5 * sec)
+				return nil
+			}, client.Lease(2*sec)).Wait()
+		})
+		for _, line := range []string{"the lock is lost", "two leaders"} {
+			if strings.Contains(log.String(), line) == answered {
+				t.Errorf("answered: %v; looking for %q in:\n%s", answered, line, &log)
 			}
-			return nil
-		}, client.Lease(2*sec)).Wait()
-	})
-	if strings.Contains(log.String(), "lost") {
-		t.Errorf("the log has:\n%s", &log)
+		}
 	}
 }

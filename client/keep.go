@@ -91,6 +91,7 @@ func (t *Ticket) endKeep(before ticketState, err error) {
 	case t.state != ticketKeeping: // a release has begun meanwhile
 	case err == nil || before == ticketKept:
 		t.state = ticketKept
+		t.everKept.Store(true)
 	case class == ClassIndeterminate:
 		t.state = ticketDoubtfulKeep
 	default:

@@ -31,6 +31,7 @@ type Ticket struct {
 	releaseDone chan struct{} // created by a Release that waits for another; closed when that one completes
 	releaseErr  error         // result of the last completed release
 	wasKept     bool          // a keep may have been executed before the first release
+	everKept    atomic.Bool   // a keep has succeeded; unlike the state, this outlasts a release
 
 	renews     bool     // the lease is extended automatically whenever the state is ticketHeld
 	renewer    *renewer // the latest renewer, or nil
