@@ -255,8 +255,12 @@ func (d *Disk) SaveSnapshot(s *raftpb.Snapshot) error {
 // overwrite it in place, or remove it after an error.
 func (d *Disk) writeSnapshotFile(s *raftpb.Snapshot) error {
 	file := filepath.Join(d.snapDir(), snapName(s.GetMetadata().GetTerm(), s.GetMetadata().GetIndex()))
-	if earlier, err := snap.Read(zap.NewNop(), file); err == nil && bytes.Equal(earlier.GetData(), s.GetData()) {
+	earlier, err := snap.Read(zap.NewNop(), file)
+	if err == nil && bytes.Equal(earlier.GetData(), s.GetData()) {
 		return syncDir(file) // which syncs a file too
+	}
+	if _, unread := errors.AsType[*fs.PathError](err); unread && !errors.Is(err, fs.ErrNotExist) {
+		return err // the file may be intact
 	}
 	return d.snaps.SaveSnap(s)
 }

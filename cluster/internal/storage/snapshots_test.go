@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"log/slog"
 	"os"
+	"path/filepath"
 	"syscall"
 	"testing"
 	"time"
@@ -109,4 +110,16 @@ func TestRecordedSnapshotIsNotWrittenAgain(t *testing.T) {
 	if data := d.restart().Snapshot.GetData(); string(data) != "other" {
 		t.Errorf("a restart reads %q", data)
 	}
+}
+
+// etcd removes what it could not write to. A directory stands in for a file that cannot be read for the moment.
+func TestUnreadableSnapshotIsNotRemoved(t *testing.T) {
+	d := newRestartable(t)
+	file := filepath.Join(d.snapDir(), snapName(2, 100))
+	d.must(os.Mkdir(file, privateDirs))
+	if d.SaveSnapshot(snapshotAt(100, 2)) == nil {
+		t.Error("it counts as written")
+	}
+	_, err := os.Stat(file)
+	d.must(err)
 }
