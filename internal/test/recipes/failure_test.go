@@ -4,7 +4,9 @@ import (
 	"net/http"
 	"os/exec"
 	"strings"
+	"syscall"
 
+	"ticketing.example/internal/test/manual"
 	"ticketing.example/internal/test/servertest"
 )
 
@@ -34,6 +36,26 @@ func (k *kitchen) reportsFailedWork() {
 	if code := job.Cmd.ProcessState.ExitCode(); code == 0 || k.count("end ") != 1 {
 		k.Errorf("failed work: exit code %d\n%s", code, k.log())
 	}
+}
+
+// limitsFailingCalls starts eight callers whose work fails. The failed call of reportsFailedWork has used one of the
+// five permits, so four callers work and four must wait.
+func (k *kitchen) limitsFailingCalls() {
+	k.program("call-partner", "#!/bin/sh\necho begin >> log\nexit 1\n")
+	for range 8 {
+		cmd := k.command(0)
+		servertest.StartJob(k, cmd)
+		defer syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL)
+	}
+	const full = "...\nholders 5\nwaiters 4\n...\n"
+	var permits []byte
+	servertest.Until(func() bool {
+		permits, _ = exec.Command("ticketing", "inspect", "partner-rate").CombinedOutput()
+		calls := k.count("begin")
+		return calls > 4 || calls == 4 && manual.Matches(full, string(permits))
+	})
+	manual.Compare(k, full, string(permits))
+	k.wants("begin", 4)
 }
 
 // postEdit returns the status of a request to the Go recipe's site, or 0 if that does not answer.

@@ -123,6 +123,7 @@ func testRecipes(t *testing.T, way string) {
 			k.wants("begin ", 12)
 			k.atMost(5, "")
 		},
+		"Rate limit": func(t *testing.T, k *kitchen) { k.limitsFailingCalls() },
 		"Read-write lock": func(t *testing.T, k *kitchen) {
 			k.program("report", "#!/bin/sh\necho begin >> log\nuntil [ $(grep -c begin log) = 3 ]; do sleep 0.1; done\n"+
 				"ticketing lock catalog --wait=0s -- true\necho \"writer: $?\" >> log\n")
