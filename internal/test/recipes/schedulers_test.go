@@ -41,7 +41,7 @@ var schedulers = map[string]scheduler{
 		run: "node cron.mjs",
 	},
 	"Celery": {
-		language: "python", harness: "tasks.py", faster: [2]string{"wait=15, lease=10, keep=45", "**terms(wait=15, lease=10, keep=45)"},
+		language: "python", harness: "tasks.py", faster: [2]string{"wait=45, keep=120", "**terms(wait=45, keep=120)"},
 		tools: []string{"python3", "redis-server"}, client: "python/src",
 		run: "PYTHONPATH=src env/bin/python tasks.py",
 	},

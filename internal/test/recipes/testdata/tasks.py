@@ -8,7 +8,8 @@ from pathlib import Path
 from celery import Celery
 
 KEEP = 2
-STALL = 45  # the printed keep time; without a stall, the last tick takes 25 s
+SPEED = 3  # the last tick divides the printed times, and the default lease, by this
+STALL = 120 / SPEED  # the keep time; without a stall, the last tick takes 25 s
 BROKER = os.environ["BROKER"]
 app = Celery("tasks", broker=f"redis://{BROKER}", backend=f"redis://{BROKER}")
 app.conf.worker_lost_wait = 0.5  # so a killed worker's task comes back while its lease runs
@@ -16,7 +17,9 @@ failing, slow, last_tick, killed, done = map(Path, ["failing", "slow", "last tic
 
 
 def terms(**printed):
-    return printed if last_tick.exists() or failing.exists() else {"wait": 1, "keep": KEEP}
+    if last_tick.exists() or failing.exists():
+        return {name: seconds / SPEED for name, seconds in {"lease": 30, **printed}.items()}
+    return {"wait": 1, "keep": KEEP}
 
 
 def report():
