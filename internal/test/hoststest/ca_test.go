@@ -28,7 +28,7 @@ func TestChangeTheCAs(t *testing.T) {
 	s.eventually(`[ "$(systemctl show -P SubState job)" != running ]`)
 	s.run("systemctl show -P ExecMainStatus job", "^0$")
 	s.fails("ticketing acquire k --secret-file=prod/secrets --addr=10.0.0.1:5225 --tls-ca=first-ca.crt", "certificate is not accepted")
-	s.run(blocks(t, "secure.md", "Renew certificates")[0], allServe, noRestart)
+	s.run(blocks(t, "certificates.md", "Renew certificates")[0], allServe, noRestart)
 
 	// The shorter way, for a CA that has expired.
 	s.eventually("ticketing acquire kept --lease=250s --secret-file=prod/secrets" + client)

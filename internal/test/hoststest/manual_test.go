@@ -40,7 +40,7 @@ func TestManual(t *testing.T) {
 		stage(s)
 		s.run("systemctl show -P SubState job", "^running$")
 	}
-	s.run(blocks(t, "secure.md", "Renew certificates")[0], allServe, "install n1-server.crt", noRestart)
+	s.run(blocks(t, "certificates.md", "Renew certificates")[0], allServe, "install n1-server.crt", noRestart)
 
 	s.hosts[1].run("systemctl stop ticketing") // now the new member is needed for a quorum
 	s.eventually(`ssh root@10.0.0.5 '` + asAdmin + `ticketing keys job' | grep -w "$(cat token)"`)
