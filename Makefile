@@ -81,7 +81,7 @@ simulate: ## the real server and Go client in virtual time, with new mixes of fe
 bench: ## all benchmarks, BENCHTIME (1s) each
 	go test -run '^$$' -bench . -benchmem -benchtime $(BENCHTIME) ./...
 
-compare: bin/compare ## compare with etcd, Redis and PostgreSQL; rewrites performance.md and the README's table. QUICK=1: prints only
+compare: bin/compare ## compare with etcd, Redis and PostgreSQL; rewrites the manual's and the README's tables. QUICK=1: prints only
 	go build -C perf/compare -o ../../bin/etcd go.etcd.io/etcd/server/v3
 	PATH="$(CURDIR)/bin:$$PATH" bin/compare $(if $(QUICK),-quick) $(if $(BEFORE),-before $(BEFORE)) $(if $(ONLY),-only $(ONLY))
 

@@ -1,6 +1,6 @@
 // Command compare benchmarks Ticketing against other lock servers on the local machine. It prints every figure
-// with its target, and writes the tables of docs/reference/performance.md. It is a separate module, so that
-// the other servers' libraries do not become our dependencies.
+// with its target, and writes the tables of docs/reference/performance.md and docs/internals/benchmarks.md.
+// It is a separate module, so that the other servers' libraries do not become our dependencies.
 //
 //	make compare           # everything
 //	make compare QUICK=1   # shorter trials; prints only

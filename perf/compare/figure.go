@@ -7,7 +7,7 @@ import (
 )
 
 // figure is one measured result, optionally with a target. A figure with a Column is a cell in a table of
-// performance.md. One without is only printed.
+// the manual. One without is only printed.
 type figure struct {
 	Row    string
 	Column string // includes the unit

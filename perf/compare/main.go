@@ -17,7 +17,7 @@ import (
 	"ticketing.example/perf/compare/floor"
 )
 
-// parts are the sections of the benchmark. A part's name also marks its table in performance.md.
+// parts are the sections of the benchmark. A part's name also marks its table in the manual; see pageOf.
 var parts = []struct {
 	name    string
 	measure func(*options, *figures) error
@@ -145,7 +145,7 @@ func run() error {
 	return measure(o, chosen, *docs)
 }
 
-// measure runs the chosen parts. Unless docs is empty, it writes their tables to performance.md in that directory.
+// measure runs the chosen parts. Unless docs is empty, it writes their tables into the manual.
 func measure(o *options, chosen []string, docs string) error {
 	var files unix.Rlimit
 	if err := unix.Getrlimit(unix.RLIMIT_NOFILE, &files); err == nil {

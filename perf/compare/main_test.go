@@ -56,11 +56,11 @@ func TestCompare(t *testing.T) {
 			need.Tool(t, program)
 		}
 	})
-	page, err := os.ReadFile("../../docs/reference/performance.md")
-	docs := t.TempDir()
-	if err := errors.Join(err, os.WriteFile(filepath.Join(docs, "performance.md"), page, 0o644)); err != nil {
+	manual := t.TempDir()
+	if err := os.CopyFS(manual, os.DirFS("../../docs")); err != nil {
 		t.Fatal(err)
 	}
+	docs := filepath.Join(manual, "reference")
 	for _, part := range parts {
 		if part.name == "before" { // this part needs another binary
 			continue
@@ -86,7 +86,7 @@ func TestCompare(t *testing.T) {
 				wantHeadlines(t, all)
 			}
 			err := publish(docs, part.name, table)
-			if written, _ := os.ReadFile(filepath.Join(docs, "performance.md")); err != nil || !strings.Contains(string(written), table) {
+			if written, _ := os.ReadFile(filepath.Join(docs, pageOf(part.name))); err != nil || !strings.Contains(string(written), table) {
 				t.Errorf("the page lacks its table: %v", err)
 			}
 		})

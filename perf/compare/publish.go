@@ -13,9 +13,24 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// publish replaces the generated section with the given name in performance.md.
+// The pages with generated sections, relative to the directory of the flag -docs.
+const (
+	usersPage      = "performance.md"
+	developersPage = "../internals/benchmarks.md"
+)
+
+// pageOf returns the page that has the generated section with the given name.
+func pageOf(name string) string {
+	switch name {
+	case "crowd", "hand-overs", "threads", "lateness":
+		return developersPage
+	}
+	return usersPage
+}
+
+// publish replaces the generated section with the given name.
 func publish(docs, name, text string) error {
-	return publishIn(filepath.Join(docs, "performance.md"), name, text)
+	return publishIn(filepath.Join(docs, pageOf(name)), name, text)
 }
 
 // headlines returns the README's table: the rates of the libraries.
