@@ -75,6 +75,23 @@ func TestLinks(t *testing.T) {
 	}
 }
 
+// The manual's index links to each of its pages.
+func TestIndex(t *testing.T) {
+	index, err := os.ReadFile(filepath.Join(root, "docs/README.md"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	out, err := exec.Command("git", "-C", filepath.Join(root, "docs"), "ls-files", "*.md").Output()
+	if err != nil {
+		need.Missing(t, "which files belong to the project only git can tell: %v", err)
+	}
+	for _, name := range strings.Fields(string(out)) {
+		if name != "README.md" && !strings.Contains(string(index), "]("+name+")") {
+			t.Errorf("docs/README.md has no link to %s", name)
+		}
+	}
+}
+
 // What names a Go file: a page between backticks, and a comment.
 var (
 	fileOnPage    = regexp.MustCompile("`([a-z0-9_/]+\\.go)`")
