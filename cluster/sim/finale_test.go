@@ -45,6 +45,13 @@ func (w *world) playFinale(leader *node, followers []*node) {
 		within := []time.Duration{time.Microsecond, 10 * time.Millisecond, 400 * time.Millisecond}[w.rng.IntN(3)]
 		w.after(w.upTo(within), func() { n.fault.hungUntil = w.endsAt.add(time.Hour) })
 	}
+	changeMembers := func() {
+		if len(followers) >= 3 {
+			_ = leader.core.Remove(memberOf(followers[0].id))
+		} else {
+			leader.addMember()
+		}
+	}
 	switch kind := w.rng.IntN(8); {
 	case kind == 0: // all disks hang, and come back together
 		w.finale.maxGap = outage + time.Second
@@ -65,14 +72,12 @@ func (w *world) playFinale(leader *node, followers []*node) {
 		hangSoon(followers[0])
 		w.after(w.upTo(11*time.Second), leader.crash)
 	case kind <= 4 && w.wrong.operator:
-		leader.deliver(func() {
-			if len(followers) >= 3 {
-				_ = leader.core.Remove(memberOf(followers[0].id))
-			} else {
-				leader.addMember()
-			}
-		})
+		leader.deliver(changeMembers)
 		hangSoon(leader)
+	case kind == 5 && w.wrong.operator: // the disk has the change and a grant behind it, but hangs before their commit index
+		leader.deliver(changeMembers)
+		w.askForFreeKey()
+		leader.backlog.AfterSync(func() { leader.fault.hungUntil = w.endsAt.add(time.Hour) })
 	default:
 		w.finale.maxGap = promptGap
 		voters := slices.Insert(followers, w.rng.IntN(3), leader)
@@ -95,6 +100,10 @@ func (w *world) probe() {
 		return
 	}
 	w.after(100*time.Millisecond, w.probe)
+	w.askForFreeKey()
+}
+
+func (w *world) askForFreeKey() {
 	if n := w.leader(); n != nil {
 		c := &client{w: w, index: clients, last: true}
 		r := &request{id: w.events, client: c, key: fmt.Sprint("probe-", w.events), limit: 1, lease: 1, sent: w.now, boundary: w.judge.greatest}
