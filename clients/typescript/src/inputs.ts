@@ -177,7 +177,7 @@ export function checkLead({ leaseMs, signal, name }: LeadOptions): AcquireParams
   return { ...params, isLead: true, retriesIndeterminate: true, name: checkName(name) };
 }
 
-/** Also reject the options of other calls: whoever gives one expects what a candidate does not do. */
+/** Also reject the options of other calls, which a candidate would silently ignore. */
 export function checkCandidateOptionNames(options: object): void {
   const known = ["intervalMs", "leaseMs", "signal", "name"];
   const refused = OPTIONS.find((name) => !known.includes(name) && name in Object(options));

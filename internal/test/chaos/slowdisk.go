@@ -48,7 +48,7 @@ func (n *nemesis) slowDown(nodes ...*node) (what string, heal func() error, err 
 	return strings.Join(said, ", "), heal, nil
 }
 
-// oneSlowDisk sometimes lasts until a leader has transferred leadership, or a hung node stands still.
+// oneSlowDisk sometimes lasts until a leader has transferred leadership, or a hung node is suspended.
 func oneSlowDisk(ctx context.Context, n *nemesis) (string, func() error, error) {
 	what, heal, err := n.slowDown(n.victim())
 	if err != nil {
