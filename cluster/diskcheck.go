@@ -17,7 +17,7 @@ const diskCheckTimeout = 2 * time.Second
 //
 // Each peer answers this node's periodic hello (hello.go) with the term and index that this disk must have
 // reached. The node stops if its disk is behind, or if it finds a rival: another cluster of the same name
-// (successor.go). Otherwise it takes part once every peer has answered or timed out.
+// (superseded.go). Otherwise it takes part once every peer has answered or timed out.
 func (l *links) maybeFinishDiskCheck() {
 	n := l.node
 	if !n.checkingDisk.Load() {
