@@ -13,7 +13,7 @@
 //  4. bootstrap.go, admit.go, members.go, diskcheck.go: bootstrap and membership.
 //  5. settings.go, gate.go, slots.go, notes.go: what members must agree on.
 //  6. refusal.go: how a follower notices that the leader's process has died.
-//  7. writer.go, slowdisk.go, unreached.go: slow disks, and a leader that nobody reaches.
+//  7. writer.go, transfer.go: slow disks, and leadership transfers.
 //  8. seed.go, recover.go, superseded.go: a new cluster from old data.
 //  9. status.go, ready.go, health.go, meter.go, operators.go, tunnel.go: what the admin and HTTP ports use.
 //  10. raftlog.go: the log messages of package raft.

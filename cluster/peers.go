@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"ticketing.example/cluster/core"
 	"ticketing.example/cluster/state"
 )
 
@@ -113,6 +114,7 @@ func (n *Node) noteAnswer(name string, a *helloAnswer) {
 // forget drops a member that was removed.
 func (n *Node) forget(m state.Member) {
 	n.dueCertificates.Delete(m.Name)
+	n.inbox.callSoon(func(*core.Core) { n.tracker.Forget(m.ID) })
 	n.updatePeers(func(t *peerTable) {
 		delete(t.idByName, m.Name)
 		delete(t.byID, m.ID)

@@ -1,7 +1,6 @@
 package sim
 
 import (
-	"cmp"
 	"slices"
 	"strings"
 	"testing"
@@ -9,7 +8,6 @@ import (
 
 	"go.etcd.io/raft/v3/raftpb"
 
-	"ticketing.example/cluster/core"
 	"ticketing.example/cluster/internal/backlog"
 	"ticketing.example/internal/test/seed"
 )
@@ -82,7 +80,7 @@ func (n *node) startWrite() {
 	if write == nil {
 		return
 	}
-	n.writing = write
+	n.writing, n.writingSince = write, n.w.now
 	if write.Snapshot != nil && len(write.Entries) > 0 {
 		n.w.judge.wrong("a crash of node %d could leave entries behind a snapshot that a restart ignores", n.id)
 	}
@@ -105,19 +103,6 @@ func (n *node) startWrite() {
 		}
 	}
 	n.w.after(took, end)
-}
-
-// handOver chooses a successor as package cluster does. Real IDs are random, and so is its choice among equals.
-func (n *node) handOver() {
-	others := slices.Collect(n.core.Others())
-	n.w.rng.Shuffle(len(others), func(i, j int) { others[i], others[j] = others[j], others[i] })
-	slices.SortStableFunc(others, func(a, b core.Progress) int { return cmp.Compare(b.Match, a.Match) })
-	for _, p := range others {
-		if n.core.Transfer(p.ID) == nil {
-			n.w.seen.handOvers++
-			return
-		}
-	}
 }
 
 // maybeStrike lets a write hang and then cuts the power, if it is a snapshot or belongs to a change of the voters.

@@ -41,7 +41,12 @@ func (n *node) addMember() {
 
 // observe lets the operator and the finale react to a notice. The next request often follows a change at once.
 func (w *world) observe(n *node, notice core.Notice) {
-	if notice.Kind == core.NoticeTransfer {
+	switch notice.Kind {
+	case core.NoticeLead:
+		w.note("n%d leads", n.id)
+	case core.NoticeDepose:
+		w.note("n%d stops serving", n.id)
+	case core.NoticeTransfer:
 		w.finale.transferFailed(n)
 	}
 	if notice.Kind != core.NoticeMembers || !w.wrong.operator {
@@ -61,9 +66,8 @@ func (w *world) observe(n *node, notice core.Notice) {
 // exchangeHellos stops each node that a peer with a newer state does not list, as links.checkRefusal does.
 func (w *world) exchangeHellos() {
 	w.after(w.upTo(500*time.Millisecond), w.exchangeHellos)
-	runs := func(n *node) bool { return n.up && w.now >= n.pausedUntil }
 	for _, n := range w.nodes {
-		if !runs(n) {
+		if !n.runs() {
 			continue
 		}
 		own := n.core.Machine()
@@ -71,7 +75,7 @@ func (w *world) exchangeHellos() {
 			continue
 		}
 		dropsIt := func(peer *node) bool {
-			if _, known := own.Member(peer.id); !known || !runs(peer) || w.cut[[2]uint64{n.id, peer.id}] || w.cut[[2]uint64{peer.id, n.id}] {
+			if _, known := own.Member(peer.id); !known || !n.reaches(peer) {
 				return false
 			}
 			_, listed := peer.core.Machine().Member(n.id)

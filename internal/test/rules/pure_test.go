@@ -11,18 +11,19 @@ import (
 // pure are the packages in which time is an argument and nothing happens by
 // itself, each with what it alone may import.
 var pure = map[string][]string{
-	"internal/slab":            {},
-	"lease":                    {},
-	"codec":                    {},
-	"auth":                     {},
-	"shard":                    {"sync/atomic"}, // the budgets that all shards share
-	"cluster/state":            {},
-	"cluster/replica":          {},
-	"internal/apply/plan":      {},
-	"internal/histogram":       {},
-	"internal/invariants":      {},
-	"internal/queue":           {},
-	"cluster/internal/backlog": {"go.etcd.io/raft/v3", "go.etcd.io/raft/v3/raftpb"},
+	"internal/slab":               {},
+	"lease":                       {},
+	"codec":                       {},
+	"auth":                        {},
+	"shard":                       {"sync/atomic"}, // the budgets that all shards share
+	"cluster/state":               {},
+	"cluster/replica":             {},
+	"internal/apply/plan":         {},
+	"internal/histogram":          {},
+	"internal/invariants":         {},
+	"internal/queue":              {},
+	"cluster/internal/leadership": {},
+	"cluster/internal/backlog":    {"go.etcd.io/raft/v3", "go.etcd.io/raft/v3/raftpb"},
 	"cluster/core": {
 		"go.etcd.io/raft/v3", "go.etcd.io/raft/v3/raftpb", "go.etcd.io/raft/v3/tracker", // pure themselves
 		"google.golang.org/protobuf/proto",

@@ -1,0 +1,140 @@
+// Package leadership decides when a leader gives up leadership, and to which member. Decide and Successor are pure
+// functions of a State and the time. A Tracker remembers what the hellos have shown, to fill the next State.
+//
+// The package transfers nothing. cluster/core asks it once per tick, and refuses a target that cannot lead.
+//
+// Every transfer costs all clients a reconnect. So unless it is asked to, a leader transfers leadership only to a
+// member that is known to be better off. A fault that hits all nodes at once moves nothing.
+package leadership
+
+import "time"
+
+// The thresholds of the policy.
+const (
+	// MaxDiskLag is how long a leader's disk may lack an entry that another voter has synced.
+	MaxDiskLag = 3 * time.Second
+
+	// MaxBacklog is how many bytes such a disk may have to write. It is twice what the event loops can submit, so
+	// only a leader that commits without its disk gets there.
+	MaxBacklog = 32 << 20
+
+	// maxUnreached is how long a leader may get no hello from a member that answers its own.
+	maxUnreached = 5 * time.Second
+
+	// redialAfter is how long a fault lasts before the leader's hellos use new connections, so that it knows in time
+	// which members admit one. Members send two hellos per second.
+	redialAfter = 2 * time.Second
+
+	// dialValidFor is how long an answer on a new connection shows that the member admits one.
+	dialValidFor = 2 * time.Second
+
+	// slowWrite is the duration of a write from which a disk does not keep up. A disk with shorter writes never lags by
+	// MaxDiskLag, because an entry waits for two writes at most.
+	slowWrite = time.Second
+
+	// slowWriteCountsFor is how long a slow write counts against its disk, which may stall only now and then.
+	slowWriteCountsFor = 10 * time.Second
+
+	// maxEntriesBehind is how many entries a successor may lack. Grants stop while it catches up.
+	maxEntriesBehind = 1000
+
+	// transferBackoff is how long a member is avoided after a failed transfer to it. Each attempt delays grants.
+	transferBackoff = 10 * time.Second
+)
+
+// State describes a Raft leader and the other voters.
+type State struct {
+	Unfit        bool // its settings are weaker than the majority's
+	Transferring bool // a transfer is in progress
+
+	// Settled means that it serves, and that no change of the members waits for its disk. Otherwise a transfer
+	// could not confirm its last grants.
+	Settled bool
+
+	Lag       *Lag    // nil if its disk has all that another voter has synced
+	ReachedAt Instant // when a member's hello last arrived
+	Voters    []Voter
+}
+
+// Lag is how far a leader's disk is behind.
+type Lag struct {
+	Lacks   uint64 // the log index that another voter had synced when the lag began
+	For     time.Duration
+	Backlog int // bytes that the disk has yet to write
+}
+
+// Reason is why a leader gives up leadership.
+type Reason uint8
+
+// The reasons, of which the first that holds counts.
+const (
+	NoReason       Reason = iota // the leader stays, unless it is asked to transfer leadership
+	LaggingDisk                  // without a successor, it falls silent, so that the others can elect one
+	WeakerSettings               // without a successor, it stops serving
+	Unreached                    // without a successor, it stays, and Decide does not return this reason
+)
+
+// Decision is what a leader does now. The zero value means to stay.
+type Decision struct {
+	Reason Reason
+	To     uint64 // the successor's ID; 0 if there is none
+}
+
+// Decide is the policy.
+func Decide(s *State, now Instant) Decision {
+	switch {
+	case s.Transferring:
+		return Decision{}
+	case s.Lag != nil && (s.Lag.For >= MaxDiskLag || s.Lag.Backlog >= MaxBacklog):
+		return Decision{LaggingDisk, s.withBetterDisk(now)}
+	case s.Unfit:
+		return Decision{WeakerSettings, Successor(s, now)}
+	}
+	if to := s.withOpenPort(now); to != 0 {
+		return Decision{Unreached, to}
+	}
+	return Decision{}
+}
+
+// NeedsNewConnections reports whether a transfer is near, so that each hello must dial. An open connection proves
+// nothing: it outlives an expired certificate and a new firewall rule.
+func NeedsNewConnections(s *State, now Instant) bool {
+	return now.Sub(s.ReachedAt) > redialAfter || s.Lag != nil && s.Lag.For > redialAfter
+}
+
+// withBetterDisk returns the best member that has synced what this leader's disk lacks, which a member of any release
+// proves by its acknowledgement. It returns 0 unless such members are a quorum, as they must elect the successor.
+func (s *State) withBetterDisk(now Instant) uint64 {
+	var ahead []*Voter
+	for v := range s.active() {
+		if v.Match >= s.Lag.Lacks && !v.failedRecently(now) {
+			ahead = append(ahead, v)
+		}
+	}
+	if !s.Settled || !s.isQuorum(len(ahead)) {
+		return 0
+	}
+	return s.best(ahead, now)
+}
+
+// withOpenPort returns the best member that is reached while this leader is not, or 0.
+//
+// A node whose firewall admits nobody can win an election over the connections that it has dialed, and then no client
+// gets a lock. It notices this because members of every release send it hellos. The successor must be flawless, or it
+// would soon give leadership back.
+func (s *State) withOpenPort(now Instant) uint64 {
+	if !s.Settled {
+		return 0
+	}
+	var reached []*Voter
+	for v := range s.active() {
+		// No hello is expected from a member while it is down or cut off.
+		unreachedFor := now.Sub(max(s.ReachedAt, v.AnswersSince))
+		if unreachedFor > maxUnreached && s.flaws(v, now) == 0 {
+			reached = append(reached, v)
+		}
+	}
+	return s.best(reached, now)
+}
+
+func (s *State) isQuorum(votes int) bool { return votes > (1+len(s.Voters))/2 }

@@ -1,0 +1,109 @@
+package leadership
+
+import (
+	"cmp"
+	"time"
+)
+
+// Instant is a time on a Tracker's clock. That clock adds up Raft's ticks, so a pause of the process does not count.
+type Instant time.Duration
+
+// Never is before every other Instant.
+const Never Instant = 0
+
+// Sub returns the time from earlier to i.
+func (i Instant) Sub(earlier Instant) time.Duration { return time.Duration(i - earlier) }
+
+func (i Instant) isWithin(d time.Duration, now Instant) bool { return i != Never && now.Sub(i) <= d }
+
+// History is what a node has learned about a member outside Raft. The zero value means nothing.
+type History struct {
+	AnswersSince Instant // the member has answered every hello since then; Never if it has not answered the last
+	DialedAt     Instant // its last answer on a new connection
+	SlowWriteAt  Instant // its last report of a slow write
+	FailedAt     Instant // the last failed transfer to it
+	Connections  int     // the other voters that it is connected to
+}
+
+// Answer is a member's answer to a hello.
+type Answer struct {
+	Dialed      bool          // it came on a new connection
+	WriteTime   time.Duration // of the write in flight or a typical one, whichever is longer
+	Connections int
+}
+
+// Tracker holds a node's memory for the policy, in every role. The zero value is ready for use. It belongs to the
+// goroutine that drives the core.
+type Tracker struct {
+	// OnTransfer is called when a transfer begins unasked, and OnFailure when it has failed. Both may be nil.
+	OnTransfer, OnFailure func(Decision)
+
+	// Redial is the last result of NeedsNewConnections, and false unless this node leads.
+	Redial bool
+
+	elapsed   time.Duration
+	reachedAt Instant
+	members   map[uint64]History
+}
+
+// Advance moves the clock.
+func (t *Tracker) Advance(d time.Duration) { t.elapsed += d }
+
+// Now returns the time, which is after Never from the start.
+func (t *Tracker) Now() Instant { return Never + 1 + Instant(t.elapsed) }
+
+// ReachedAt returns the time of the last call of Reached.
+func (t *Tracker) ReachedAt() Instant { return t.reachedAt }
+
+// Of returns a member's history.
+func (t *Tracker) Of(id uint64) History { return t.members[id] }
+
+// Reached records that a member's hello has arrived.
+func (t *Tracker) Reached() { t.reachedAt = t.Now() }
+
+// Answered records a member's answer to a hello.
+func (t *Tracker) Answered(id uint64, a Answer) {
+	h := t.members[id]
+	h.AnswersSince, h.Connections = cmp.Or(h.AnswersSince, t.Now()), a.Connections
+	if a.Dialed {
+		h.DialedAt = t.Now()
+	}
+	if a.WriteTime >= slowWrite {
+		h.SlowWriteAt = t.Now()
+	}
+	t.set(id, h)
+}
+
+// Unanswered records that a hello to a member has failed.
+func (t *Tracker) Unanswered(id uint64) {
+	h := t.members[id]
+	h.AnswersSince, h.DialedAt = Never, Never
+	t.set(id, h)
+}
+
+// Began records that a transfer has begun.
+func (t *Tracker) Began(d Decision) {
+	if d.Reason != NoReason && t.OnTransfer != nil {
+		t.OnTransfer(d)
+	}
+}
+
+// Failed records that a transfer has failed.
+func (t *Tracker) Failed(d Decision) {
+	h := t.members[d.To]
+	h.FailedAt = t.Now()
+	t.set(d.To, h)
+	if d.Reason != NoReason && t.OnFailure != nil {
+		t.OnFailure(d)
+	}
+}
+
+// Forget drops a member that was removed.
+func (t *Tracker) Forget(id uint64) { delete(t.members, id) }
+
+func (t *Tracker) set(id uint64, h History) {
+	if t.members == nil {
+		t.members = map[uint64]History{}
+	}
+	t.members[id] = h
+}

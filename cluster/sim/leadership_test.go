@@ -1,0 +1,209 @@
+package sim
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/cockroachdb/datadriven"
+
+	"ticketing.example/cluster/core"
+	"ticketing.example/internal/test/seed"
+)
+
+// A story is a world without random faults. Node 1 leads at first, and clients keep asking for locks.
+type story struct {
+	*world
+	began  moment
+	events []string
+	unfit  []uint64
+}
+
+func newStory(seed uint64, voters int) *story {
+	s := &story{world: newWorld(seed, mistakes{voters: uint64(voters)})}
+	s.calm = true
+	s.after(0, s.trackHellos)
+	s.node(1).deliver(s.node(1).core.Campaign)
+	s.runFor(2 * time.Second)
+	s.began = s.now
+	s.narrator = func(event string) {
+		s.events = append(s.events, fmt.Sprintf("%2ds %s", time.Duration(s.now-s.began)/time.Second, event))
+	}
+	return s
+}
+
+func (s *story) runFor(d time.Duration) { s.runUntil(s.now.add(d)) }
+
+// faults are the commands that change one node. Only "slow" has a duration.
+var faults = map[string]func(*story, *node, time.Duration){
+	"crash": func(_ *story, n *node, _ time.Duration) { n.crash() },
+	"stall": func(s *story, n *node, _ time.Duration) { n.pausedUntil = s.now.add(time.Hour) },
+	"hang":  func(s *story, n *node, _ time.Duration) { n.fault.hungUntil = s.now.add(time.Hour) },
+	"slow": func(s *story, n *node, by time.Duration) {
+		n.fault.slowUntil, n.fault.slowBy = s.now.add(time.Hour), by
+	},
+	"firewall": func(_ *story, n *node, _ time.Duration) { n.refusesConnections = true },
+	"open":     func(_ *story, n *node, _ time.Duration) { n.refusesConnections = false },
+	"redial":   func(_ *story, n *node, _ time.Duration) { clear(n.dialed) },
+	"partition": func(s *story, n *node, _ time.Duration) {
+		for _, other := range s.nodes {
+			s.cutLink(n, other)
+		}
+	},
+	"weaken": func(s *story, n *node, _ time.Duration) {
+		s.unfit = append(s.unfit, n.id)
+		for _, other := range s.nodes {
+			other.deliver(func() { other.core.SetUnfit(s.unfit) })
+		}
+	},
+}
+
+func (s *story) cutLink(a, b *node) {
+	s.cut[[2]uint64{a.id, b.id}], s.cut[[2]uint64{b.id, a.id}] = true, true
+}
+
+// transfer asks the leader as a drain or an operator does.
+func (s *story) transfer(to uint64) {
+	n := s.leader()
+	n.deliver(func() {
+		if to == 0 {
+			n.sendHellos(true)
+		}
+		if err := n.core.Transfer(to); err != nil {
+			s.note("refused: %v", err)
+		}
+	})
+}
+
+// do runs one line of a scenario.
+func (s *story) do(t *testing.T, line string) {
+	words := strings.Fields(line)
+	var nodes []*node
+	var duration time.Duration
+	for _, word := range words[1:] {
+		var id uint64
+		var err error
+		if _, err = fmt.Sscanf(word, "n%d", &id); err == nil {
+			nodes = append(nodes, s.node(id))
+		} else if duration, err = time.ParseDuration(word); err != nil {
+			t.Fatalf("%q in %q is neither a node nor a duration", word, line)
+		}
+	}
+	switch command := words[0]; {
+	case command == "wait":
+		s.runFor(duration)
+	case command == "heal":
+		s.heal()
+	case command == "cut":
+		s.cutLink(nodes[0], nodes[1])
+	case command == "add":
+		s.leader().deliver(s.leader().addMember)
+	case command == "drain":
+		s.transfer(0)
+	case command == "transfer":
+		s.transfer(nodes[0].id)
+	case faults[command] != nil:
+		for _, n := range nodes {
+			faults[command](s, n, duration)
+		}
+	default:
+		t.Fatalf("unknown command in %q", line)
+	}
+}
+
+// Each block of testdata/leadership starts a cluster, and lists commands and what follows. Times are whole seconds since the first
+// command. -rewrite updates the files.
+func TestScenarios(t *testing.T) {
+	datadriven.Walk(t, "testdata/leadership", func(t *testing.T, path string) {
+		datadriven.RunTest(t, path, func(t *testing.T, d *datadriven.TestData) string {
+			var voters int
+			d.ScanArgs(t, "voters", &voters)
+			s := newStory(1, voters)
+			for line := range strings.Lines(d.Input) {
+				s.do(t, line)
+			}
+			if s.judge.violation != nil {
+				t.Error(s.judge.violation)
+			}
+			return strings.Join(append(s.events, s.outcome()), "\n")
+		})
+	})
+}
+
+// outcome says whether a request for a free key is granted now.
+func (s *story) outcome() string {
+	s.narrator = nil
+	asked := s.now
+	s.askForFreeKey()
+	if s.runFor(5 * time.Second); s.judge.lastGrant <= asked {
+		return "end: no grants"
+	}
+	return fmt.Sprintf("end: n%d grants", s.leader().id)
+}
+
+func TestEachFailureInTheManualHasAScenario(t *testing.T) {
+	// These stop a node, as a crash does, or never reach Raft.
+	exempt := []string{"DNS is slow or down", "disk full, or write error", "panic", "last write torn by a crash", "data damaged, missing or outdated"}
+	manual, err := os.ReadFile("../../docs/reference/failures.md")
+	must(err)
+	var scenarios string
+	paths, _ := filepath.Glob("testdata/leadership/*")
+	for _, path := range paths {
+		text, err := os.ReadFile(path)
+		must(err)
+		scenarios += string(text)
+	}
+	for _, row := range regexp.MustCompile(`(?m)^\| (.*?) \|`).FindAllStringSubmatch(string(manual), -1)[1:] {
+		if failure := row[1]; !slices.Contains(exempt, failure) && !strings.Contains(scenarios, "# failures.md: "+failure+"\n") {
+			t.Errorf("no scenario for %q", failure)
+		}
+	}
+}
+
+// Any mix of faults that do not change moves leadership a few times at most, and not at all if all nodes have the same.
+func TestLeadershipSettles(t *testing.T) {
+	const (
+		settlesWithin = 50 * time.Second // old connections hide a firewall for 30 s
+		watched       = 40 * time.Second
+	)
+	kinds := []string{"hang", "slow", "slow", "firewall", "firewall", "weaken", "partition", "crash"}
+	seeds, moved := seed.All(t, schedules()/3), 0
+	for _, number := range seeds {
+		s := newStory(number, 3+2*int(number%2))
+		var told []string
+		alike := s.chance(0.2)
+		for range 1 + s.rng.IntN(3) {
+			kind, by := kinds[s.rng.IntN(len(kinds))], s.upTo(5*time.Second)
+			victims := []*node{s.anyNode()}
+			if alike {
+				kind, victims = []string{"hang", "firewall"}[s.rng.IntN(2)], s.nodes
+			} else if leader := s.leader(); leader != nil && s.chance(0.5) {
+				victims[0] = leader
+			}
+			for _, n := range victims {
+				if n.up {
+					told = append(told, fmt.Sprint(kind, " n", n.id, " ", by))
+					faults[kind](s, n, by)
+				}
+			}
+			s.runFor(s.upTo(4 * time.Second))
+		}
+		s.runFor(settlesWithin)
+		early := len(s.events)
+		s.runFor(watched)
+		if s.judge.violation != nil || len(s.events) > early || alike && early > 0 {
+			t.Errorf("seed %d: %v, after %q:\n%s\n%s", number, s.judge.violation, told, strings.Join(s.events, "\n"), seed.Advice(t, number))
+		}
+		if leader := s.leader(); leader != nil && leader.id != 1 && leader.core.Role() == core.Leading {
+			moved++
+		}
+	}
+	if len(seeds) > 1 && moved == 0 {
+		t.Error("no fault has moved leadership")
+	}
+}

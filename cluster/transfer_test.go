@@ -1,0 +1,122 @@
+package cluster
+
+import (
+	"log/slog"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"ticketing.example/cluster/internal/leadership"
+	"ticketing.example/cluster/state"
+	"ticketing.example/internal/test/need"
+	"ticketing.example/internal/test/servertest"
+)
+
+// connected waits until hellos use open connections, and returns the leader.
+func (r *rig) connected() *running {
+	r.t.Helper()
+	r.grant("first")
+	for _, n := range r.nodes {
+		if !servertest.Until(func() bool { return n.whyNotReady() == "" }) {
+			r.t.Fatal(n.whyNotReady())
+		}
+	}
+	time.Sleep(2 * helloInterval)
+	return r.leader()
+}
+
+// As after all certificates have expired: no node admits a connection, and the followers' old ones to the leader end first.
+func TestLeaderStaysIfNoNodeAdmitsConnections(t *testing.T) {
+	need.Slow(t)
+	t.Parallel()
+	var log servertest.Log
+	r := newRig(t, 3, func(c *Config) { c.Logger = slog.New(slog.NewTextHandler(&log, nil)) })
+	leader := r.connected()
+	for _, n := range r.nodes {
+		n.ln.Close()
+	}
+	leader.links.server.SetKeepAlivesEnabled(false)
+	time.Sleep(8 * time.Second)
+	if strings.Contains(log.String(), "transferring leadership") {
+		t.Error(log.String())
+	}
+	r.grant("second")
+}
+
+func TestRequestedTransferPrefersAMemberThatAdmitsConnections(t *testing.T) {
+	t.Parallel()
+	for _, pick := range []func(a, b uint64) uint64{func(a, b uint64) uint64 { return min(a, b) }, func(a, b uint64) uint64 { return max(a, b) }} {
+		r := newRig(t, 3)
+		leader := r.connected()
+		var followers []*running
+		for _, n := range r.nodes {
+			if n != leader {
+				followers = append(followers, n)
+			}
+		}
+		closed := pick(followers[0].id, followers[1].id)
+		for _, n := range followers {
+			if n.id == closed {
+				n.ln.Close()
+			}
+		}
+		// On a busy machine, the other follower may be silent, or the leader may have changed.
+		if err := leader.Transfer(t.Context(), ""); err == nil && r.leader().id == closed {
+			t.Error("the new leader admits no connection")
+		}
+	}
+}
+
+func TestTransferSaysWhyTheNamedMemberCannotLead(t *testing.T) {
+	t.Parallel()
+	r := newRig(t, 3)
+	r.grant("first")
+	name, disk := r.other(r.leader()).cfg.Node, &unevenDisk{}
+	expect := func(text string) {
+		t.Helper()
+		var err error
+		if !servertest.Until(func() bool {
+			err = r.leader().Transfer(t.Context(), name)
+			return err != nil && strings.Contains(err.Error(), text)
+		}) {
+			t.Errorf("%v, want %q", err, text)
+		}
+	}
+	if err := r.stop(name); err != nil {
+		t.Fatal(err)
+	}
+	expect("node " + name + " does not answer")
+
+	r.beforeRun = func(n *Node) { disk.install(n, new(atomic.Int64)) }
+	r.start(name)
+	r.same()
+	disk.hung.Store(true)
+	defer disk.hung.Store(false)
+	r.grant("second")
+	expect("the disk of " + name + " hangs")
+}
+
+func TestOnlyHellosOfMembersAreTracked(t *testing.T) {
+	n := byHand(t)
+	n.found(t, state.Member{Name: "n2", ID: 2})
+	tracked := func() (reached bool, of leadership.History) {
+		t.Helper()
+		if err := n.feedCore(); err != nil {
+			t.Fatal(err)
+		}
+		return n.tracker.ReachedAt() != leadership.Never, n.tracker.Of(2)
+	}
+	n.noteReached(n.view.Load(), &hello{ID: n.id})
+	n.noteReached(n.view.Load(), &hello{ID: 77})
+	n.trackAnswer(2, &helloAnswer{hello: hello{ID: 9}, dialed: true}, nil) // n2's disk was replaced
+	if reached, h := tracked(); reached || h != (leadership.History{}) {
+		t.Errorf("from strangers: reached %v, %+v", reached, h)
+	}
+	n.noteReached(n.view.Load(), &hello{ID: 2})
+	n.trackAnswer(2, &helloAnswer{hello: hello{ID: 2, Writing: time.Minute}, dialed: true, Connected: []uint64{n.id}}, nil)
+	now := n.tracker.Now()
+	if reached, h := tracked(); !reached || h != (leadership.History{AnswersSince: now, DialedAt: now, SlowWriteAt: now, Connections: 1}) {
+		t.Errorf("from a member: reached %v, %+v", reached, h)
+	}
+}
