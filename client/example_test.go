@@ -36,7 +36,7 @@ func ExampleClient_Do() {
 			fmt.Println("charging under token", t.Token())
 			return nil // give ctx and t.Token() to everything that writes
 		},
-		client.Wait(10*time.Second), client.Lease(10*time.Second))
+		client.Wait(10*time.Second))
 	fmt.Println("error:", err)
 	// Output:
 	// charging under token 1

@@ -11,7 +11,7 @@ async def work(client: AsyncClient, customer: int) -> None:
     ticket = None
     try:
         # Times are seconds. The budget is how much of the lease must be left for the work.
-        async with client.lock(f"customer-{customer}", budget=1, wait=10, lease=30) as ticket:
+        async with client.lock(f"customer-{customer}", budget=1, wait=10) as ticket:
             await asyncio.sleep(random.random() / 100)
             print("customer", customer, "done")
     except NotGrantedError as error:
