@@ -132,6 +132,7 @@ func (f diskFault) measure(r *rig, systems []diskSystem, out *figures) (err erro
 		gap := add("longest gap, ms", 1000*c.longestGap().Seconds())
 		add("p99, ms", quantile(c.latencies, .99)/1000)
 		lost := add(leasesLost, float64(len(slices.DeleteFunc(c.holders, func(lost func() bool) bool { return !lost() }))))
+		lost.isCount = true
 		if i == 0 && !f.kill && 2*len(f.faulty) < f.nodes {
 			gap.atMost(300)
 			lost.atMost(0)

@@ -12,6 +12,7 @@ type figure struct {
 	Row    string
 	Column string // includes the unit
 	spread
+	isCount bool // the value is a whole number, and is printed as one
 
 	target float64
 	sign   string // "≤" or "≥"; empty: it has no target
@@ -20,8 +21,15 @@ type figure struct {
 func (f *figure) atMost(target float64)  { f.sign, f.target = "≤", target }
 func (f *figure) atLeast(target float64) { f.sign, f.target = "≥", target }
 
+func (f *figure) median() string {
+	if f.isCount {
+		return thousands(int(f.Median))
+	}
+	return threeDigits(f.Median)
+}
+
 func (f *figure) String() string {
-	text := strings.TrimSuffix(f.Row+", "+f.Column, ", ") + ": " + threeDigits(f.Median)
+	text := strings.TrimSuffix(f.Row+", "+f.Column, ", ") + ": " + f.median()
 	if f.Min != f.Max {
 		text += fmt.Sprintf(" [%s %s]", threeDigits(f.Min), threeDigits(f.Max))
 	}
@@ -62,7 +70,7 @@ func (all figures) table() string {
 		if !slices.Contains(columns, f.Column) {
 			columns = append(columns, f.Column)
 		}
-		medians[[2]string{f.Row, f.Column}] = threeDigits(f.Median)
+		medians[[2]string{f.Row, f.Column}] = f.median()
 	}
 	if rows == nil {
 		return ""

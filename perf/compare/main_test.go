@@ -293,6 +293,14 @@ func TestFigures(t *testing.T) {
 	}
 }
 
+func TestCountsHaveNoDecimals(t *testing.T) {
+	var all figures
+	all.cell("a", "lost", spreadOf(10)).isCount = true
+	if have := fmt.Sprint(all) + all.table(); have != "[a, lost: 10]| | lost |\n|---|---:|\n| a | 10 |\n" {
+		t.Error(have)
+	}
+}
+
 // A ratio compares the trials of one round, not the medians.
 func TestRatiosArePaired(t *testing.T) {
 	trials := func(pairs ...int64) (s series) {
