@@ -46,7 +46,10 @@ func TestTutorial(t *testing.T) {
 			continue
 		}
 		if before, after, found := strings.Cut(command, "PROCESS"); found {
-			command = before + leaderProcess(t, commands.printed(), servers.printed()) + after
+			leader := leaderProcess(t, commands.printed(), servers.printed())
+			commands.run(before + leader + after)
+			awaitExit(t, leader)
+			continue
 		}
 		servertest.Until(func() bool {
 			commands.run(command)
@@ -65,6 +68,13 @@ func leaderProcess(t *testing.T, status, nodes string) string {
 		t.Fatalf("no leader in:\n%s", status)
 	}
 	return regexp.MustCompile(leader[1] + `: process (\d+)`).FindStringSubmatch(nodes)[1]
+}
+
+// awaitExit waits until the process is gone. The later steps print the same if the leader lives on.
+func awaitExit(t *testing.T, process string) {
+	if !servertest.Until(func() bool { _, err := os.Stat("/proc/" + process); return err != nil }) {
+		t.Fatalf("the leader, process %s, still runs", process)
+	}
 }
 
 // builtClone returns a directory with what the Makefile needs to start servers, and with the program in bin.
