@@ -36,6 +36,16 @@ func (p *Process) SlowWrites(dir string, by time.Duration) (end func(), err erro
 	return p.delayCalls("write,pwrite64", by, paths...)
 }
 
+// HangFiles makes each open and each stat of these paths hang until end is called, as on an NFS mount without its
+// server. Like such a call, it also keeps the process from exiting.
+func (p *Process) HangFiles(paths ...string) (end func(), err error) {
+	var filters []string
+	for _, path := range paths {
+		filters = append(filters, "-P", path)
+	}
+	return p.delayCalls("%file", Hang, filters...)
+}
+
 // StallingDisk makes the syncs of the process hang for the first part of each period, until end is called.
 func (p *Process) StallingDisk(stall, period time.Duration) (end func(), err error) {
 	resume, err := p.SlowDisk(Hang)

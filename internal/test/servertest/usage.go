@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"path/filepath"
 	"strings"
 	"time"
 
@@ -46,6 +47,23 @@ func (p *Process) Resident() (bytes int, err error) {
 	_, rest, _ := strings.Cut(string(status), "\nVmRSS:")
 	_, err = fmt.Sscan(rest, &bytes)
 	return bytes << 10, err
+}
+
+// Threads returns the number of threads of the process.
+func (p *Process) Threads() int {
+	threads, _ := os.ReadDir(fmt.Sprintf("/proc/%d/task", p.Pid())) // none after its exit
+	return len(threads)
+}
+
+// Sockets returns the number of open sockets of the process.
+func (p *Process) Sockets() (sockets int) {
+	files, _ := filepath.Glob(fmt.Sprintf("/proc/%d/fd/*", p.Pid())) // the pattern is valid
+	for _, file := range files {
+		if target, _ := os.Readlink(file); strings.HasPrefix(target, "socket:") {
+			sockets++
+		}
+	}
+	return sockets
 }
 
 // CPU returns the CPU time of all threads of the process, including those that have exited.
