@@ -40,11 +40,10 @@ func (c *Config) clientTLS() *tls.Config {
 // certificateExpires returns when other nodes stop accepting the certificate that this one presents, or zero without
 // TLS. Like each handshake, it rereads the certificate, but not the CAs.
 func (n *Node) certificateExpires() time.Time {
-	presented := credentials.ReadCertificates(n.cfg.CertFile)
-	if n.cfg.PeerTLS != nil {
-		presented = n.cfg.PeerTLS.InUse(presented, time.Now())
+	if n.cfg.PeerTLS == nil {
+		return time.Time{}
 	}
-	return credentials.NewChain(presented, n.peerCAs).Expires()
+	return credentials.NewChain(n.cfg.PeerTLS.InUse(time.Now()), n.peerCAs).Expires()
 }
 
 func (c *Config) certificateWarnings() []string {

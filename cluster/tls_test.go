@@ -120,7 +120,11 @@ func TestCertificateExpiry(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if got := (&Node{cfg: cfg}).certificateExpires(); got.Before(time.Now()) || got.After(pair.Leaf.NotAfter) {
+	n := &Node{cfg: cfg}
+	if err := n.loadCertificates(); err != nil {
+		t.Fatal(err)
+	}
+	if got := n.certificateExpires(); got.Before(time.Now()) || got.After(pair.Leaf.NotAfter) {
 		t.Errorf("%v, but the certificate expires at %v", got, pair.Leaf.NotAfter)
 	}
 }

@@ -62,6 +62,10 @@ func ChainOf(pair *tls.Certificate) Chain {
 // ReadCertificates returns the certificates in a PEM file, or none if it cannot be read.
 func ReadCertificates(path string) []*x509.Certificate {
 	data, _ := ReadPEM(path) // the code that loads the file for handshakes reports the error
+	return parsePEM(data)
+}
+
+func parsePEM(data []byte) []*x509.Certificate {
 	var blocks [][]byte
 	for block, rest := pem.Decode(data); block != nil; block, rest = pem.Decode(rest) {
 		blocks = append(blocks, block.Bytes)

@@ -10,6 +10,8 @@ import (
 	"slices"
 	"sync/atomic"
 	"time"
+
+	"ticketing.example/internal/inflight"
 )
 
 // changeCACure is the advice for members that disagree on the CA.
@@ -25,8 +27,11 @@ const changeCACure = "put the old files back, or give all nodes the new CA and c
 // It gives that pair up once it or its CA has expired. The other members may also trust CAs that this node does not.
 // So if a member refuses the CA of one pair, the node tries the other. No refusal is final, because that member may be
 // set up wrongly, and a TLS alert does not prove who has sent it.
+//
+// While a read of the files hangs, their last contents stand for them.
 type PeerTLS struct {
 	cert, key pemFile
+	files     *inflight.Call[pairFiles]
 	pool      *x509.CertPool
 	cas       []*x509.Certificate // those of pool
 
@@ -38,7 +43,9 @@ type PeerTLS struct {
 // LoadPeerTLS reads the files.
 func LoadPeerTLS(certFile, keyFile, caFile string) (*PeerTLS, error) {
 	p := &PeerTLS{cert: pemFile{nodeCert, certFile}, key: pemFile{nodeKey, keyFile}}
-	pair, err := loadPair(p.cert, p.key)
+	first := readPair(p.cert, p.key)
+	p.files = inflight.NewCall(first, func() pairFiles { return readPair(p.cert, p.key) })
+	pair, err := first.parse()
 	if err != nil {
 		return nil, err
 	}
@@ -81,7 +88,7 @@ type peerChoice struct {
 func (p *PeerTLS) choose(now time.Time) (choice peerChoice) {
 	defer func() { p.kept.Store(choice.kept) }()
 	last := p.accepted.Load()
-	pair, err := loadPair(p.cert, p.key)
+	pair, err := p.files.Get().parse()
 	if err == nil {
 		choice.pair = &pair
 		if last == nil || !slices.EqualFunc(pair.Certificate, last.Certificate, bytes.Equal) {
@@ -111,8 +118,9 @@ func (p *PeerTLS) NoteFailure(err error) {
 	}
 }
 
-// InUse returns the certificates that a handshake presents if the file has those of onDisk. It reads no file.
-func (p *PeerTLS) InUse(onDisk []*x509.Certificate, now time.Time) []*x509.Certificate {
+// InUse reads the files, and returns the certificates that a handshake would present.
+func (p *PeerTLS) InUse(now time.Time) []*x509.Certificate {
+	onDisk := parsePEM(p.files.Get().certData)
 	last := p.accepted.Load()
 	if last == nil || len(onDisk) > 0 && onDisk[0].Equal(last.Leaf) && !p.kept.Load() {
 		return onDisk

@@ -46,7 +46,7 @@ func (p peerFiles) presents(what string, after time.Duration, want *certs.CA, wa
 	if got := p.choose(now).pair; got == nil || !got.Leaf.Equal(want.Leaf) {
 		p.t.Errorf("%s: a handshake has another certificate", what)
 	}
-	if got := p.InUse(ReadCertificates(p.cert.path), now); !got[0].Equal(want.Leaf) {
+	if got := p.InUse(now); !got[0].Equal(want.Leaf) {
 		p.t.Errorf("%s: the status has another certificate", what)
 	}
 	got, _ := p.Check(now)
@@ -102,7 +102,7 @@ func TestAKeptPeerCertificateLastsUntilItOrItsCAExpires(t *testing.T) {
 		p.write(encode(own))
 		p.presents("renewed", 0, own, "")
 		p.write(encode(foreign))
-		if got := p.InUse(ReadCertificates(p.cert.path), today); !got[0].Equal(own.Leaf) {
+		if got := p.InUse(today); !got[0].Equal(own.Leaf) {
 			t.Error("before the next handshake, the status has the certificate on disk")
 		}
 		p.presents(what+" is still valid", 30*day, own, "keeps its previous one")

@@ -70,15 +70,12 @@ func (c *ClientTLS) renewal(last *tls.Certificate, now time.Time) (*tls.Certific
 
 // loadRenewal is loadPair, but refuses a damaged chain: crypto/tls skips a block that breaks off, and parses only the first.
 func loadRenewal(cert, key pemFile) (*tls.Certificate, error) {
-	data, err := cert.read()
+	read := readPair(cert, key)
+	pair, err := read.parse()
 	if err != nil {
 		return nil, err
 	}
-	pair, err := pairWithKey(data, cert, key)
-	if err != nil {
-		return nil, err
-	}
-	if bytes.Count(data, []byte("-----BEGIN CERTIFICATE-")) > len(parseAll(pair.Certificate)) {
+	if bytes.Count(read.certData, []byte("-----BEGIN CERTIFICATE-")) > len(parseAll(pair.Certificate)) {
 		return nil, cert.invalid(errors.New("a certificate in it is incomplete or damaged"), "a PEM certificate file")
 	}
 	return &pair, nil

@@ -16,6 +16,7 @@ import (
 	"syscall"
 
 	"ticketing.example/auth"
+	"ticketing.example/internal/inflight"
 	"ticketing.example/internal/setting"
 )
 
@@ -121,9 +122,13 @@ func ReadText(path string, most int) ([]byte, error) {
 	return auth.DecodeText(data), err
 }
 
+// HungReadEffect is the [inflight.Access] effect of every read of this package.
+const HungReadEffect = "the node uses what it has read before"
+
 // readSmall reads a regular file with a size limit in bytes. It opens the file without blocking, so that a
 // named pipe without a writer cannot stall a reload.
 func readSmall(path string, most int) ([]byte, error) {
+	defer inflight.Begin(path, HungReadEffect)()
 	f, err := os.OpenFile(path, os.O_RDONLY|syscall.O_NONBLOCK, 0)
 	if err != nil {
 		var cause *os.PathError

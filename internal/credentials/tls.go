@@ -164,23 +164,30 @@ func loadCAPool(file pemFile) (*x509.CertPool, error) {
 	return pool, nil
 }
 
-func loadPair(cert, key pemFile) (tls.Certificate, error) {
-	certData, err := cert.read()
-	if err != nil {
-		return tls.Certificate{}, err
-	}
-	return pairWithKey(certData, cert, key)
+func loadPair(cert, key pemFile) (tls.Certificate, error) { return readPair(cert, key).parse() }
+
+// pairFiles is the result of reading a certificate and its key.
+type pairFiles struct {
+	cert, key         pemFile
+	certData, keyData []byte
+	err               error // why either could not be read
 }
 
-// pairWithKey completes a pair whose certificate file has been read.
-func pairWithKey(certData []byte, cert, key pemFile) (tls.Certificate, error) {
-	keyData, err := key.read()
-	if err != nil {
-		return tls.Certificate{}, err
+func readPair(cert, key pemFile) pairFiles {
+	f := pairFiles{cert: cert, key: key}
+	if f.certData, f.err = cert.read(); f.err == nil {
+		f.keyData, f.err = key.read()
 	}
-	pair, err := tls.X509KeyPair(certData, keyData)
+	return f
+}
+
+func (f pairFiles) parse() (tls.Certificate, error) {
+	if f.err != nil {
+		return tls.Certificate{}, f.err
+	}
+	pair, err := tls.X509KeyPair(f.certData, f.keyData)
 	if err != nil {
-		return tls.Certificate{}, cert.invalid(err, "a certificate with the key that "+key.name+" names")
+		return tls.Certificate{}, f.cert.invalid(err, "a certificate with the key that "+f.key.name+" names")
 	}
 	return pair, nil
 }
