@@ -11,6 +11,7 @@ import (
 
 	"ticketing.example/cluster"
 	"ticketing.example/internal/credentials"
+	"ticketing.example/internal/inflight"
 )
 
 const (
@@ -38,18 +39,39 @@ func (c *certificates) init(cfg *Config) {
 	c.served.Store(cfg.Server.TLS)
 }
 
-// shareWith loads the peer certificate, and gives it and the warnings to the cluster member.
+// shareWith loads the peer certificate, and gives it to the cluster member.
 func (c *certificates) shareWith(member *cluster.Config) (err error) {
 	if member.CertFile != "" {
 		c.peer, err = credentials.LoadPeerTLS(member.CertFile, member.KeyFile, member.CAFile)
 	}
-	member.PeerTLS, member.CertificateWarnings = c.peer, c.lastWarnings
+	member.PeerTLS = c.peer
 	return err
 }
 
 func (c *certificates) lastWarnings() []string {
 	warnings, _ := c.warnings.Load().([]string)
 	return warnings
+}
+
+// certificateWarnings returns the warnings of the last check, and those of files that hang now. It never blocks.
+func (n *node) certificateWarnings() []string {
+	var hung []string
+	for _, read := range hungReads(n.isCertificateFile) {
+		hung = appendWarning(hung, read+", so the node cannot take a renewed certificate: check that file system")
+	}
+	return slices.Concat(hung, n.certificates.lastWarnings())
+}
+
+func (c *Config) isCertificateFile(path string) bool {
+	return c.isServerTLSFile(path) || c.isPeerTLSFile(path)
+}
+
+func (c *Config) isServerTLSFile(path string) bool {
+	return path == c.TLS.Cert.Value || path == c.TLS.Key.Value || path == c.TLS.ClientCA.Value
+}
+
+func (c *Config) isPeerTLSFile(path string) bool {
+	return c.Cluster != nil && (path == c.Cluster.CertFile || path == c.Cluster.KeyFile || path == c.Cluster.CAFile)
 }
 
 func (c *certificates) checkSoon() {
@@ -69,9 +91,10 @@ func chainOf(served *tls.Config) credentials.Chain {
 // watchCertificates renews and warns until ctx is done. It logs a warning when it is new, and then daily.
 func (n *node) watchCertificates(ctx context.Context) {
 	var logged time.Time
+	renewal := inflight.NewCall(nil, func() error { return n.maybeRenew(time.Now()) })
 	for {
 		now := time.Now()
-		peerFiles, due := n.checkCertificates(now)
+		peerFiles, due := n.checkCertificates(now, renewal.Get())
 		warnings := slices.Concat(peerFiles, due)
 		if !slices.Equal(warnings, n.certificates.lastWarnings()) || now.Sub(logged) >= certificateLogInterval {
 			logged = now
@@ -97,15 +120,15 @@ func (n *node) watchCertificates(ctx context.Context) {
 }
 
 // checkCertificates returns the warnings of the peer certificate's files, and those of certificates that are due.
-func (n *node) checkCertificates(now time.Time) (peerFiles, due []string) {
+// renewalErr is the last result of maybeRenew.
+func (n *node) checkCertificates(now time.Time, renewalErr error) (peerFiles, due []string) {
 	if n.certificates.peer != nil {
 		files, expiry := n.certificates.peer.Check(now)
 		peerFiles, due = appendWarning(nil, files), appendWarning(nil, expiry)
 	}
-	err := n.maybeRenew(now)
 	warning := chainOf(n.certificates.served.Load()).Warning(credentials.ServerRole, now)
-	if warning != "" && err != nil {
-		warning += "; its files were not loaded: " + err.Error()
+	if warning != "" && renewalErr != nil {
+		warning += "; its files were not loaded: " + renewalErr.Error()
 	}
 	return peerFiles, appendWarning(due, warning)
 }

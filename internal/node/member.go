@@ -35,8 +35,8 @@ func (c *Config) memberConfig() cluster.Config {
 	return member
 }
 
-// startMember runs the cluster member, if there is one, until stop is called. stop waits for it to return. An
-// earlier error is sent to failed.
+// startMember runs the cluster member, if there is one, until stop is called. stop waits until it has closed
+// its sockets, but not for its disk (memberEnded). An earlier error is sent to failed.
 func (n *node) startMember(ctx context.Context) (failed <-chan error, stop func()) {
 	errs := make(chan error, 1)
 	if n.member == nil {
@@ -44,14 +44,19 @@ func (n *node) startMember(ctx context.Context) (failed <-chan error, stop func(
 	}
 	// The member outlives ctx, because the Raft log must still commit what the server decides during the drain.
 	ctx, cancel := context.WithCancel(context.WithoutCancel(ctx))
-	ended := make(chan struct{})
+	n.memberEnded = make(chan struct{})
 	go func() {
-		defer close(ended)
-		if err := n.member.Run(ctx, n.server); err != nil && ctx.Err() == nil {
+		defer close(n.memberEnded)
+		_ = n.member.Run(ctx, n.server) // AwaitDisconnect returns the same error earlier
+	}()
+	disconnected := make(chan struct{})
+	go func() {
+		defer close(disconnected)
+		if err := n.member.AwaitDisconnect(); err != nil && ctx.Err() == nil {
 			errs <- err
 		}
 	}()
-	return errs, func() { cancel(); <-ended }
+	return errs, func() { cancel(); <-disconnected }
 }
 
 // transferLeadership hands leadership to another member if this node is the leader, so that clients find a

@@ -16,10 +16,11 @@ import (
 // nothing about the end; one that a server refuses for no such reason does.
 func TestLeadThatComesDuringTheEnd(t *testing.T) {
 	log := slog.New(slog.DiscardHandler)
-	n := &node{log: log, systemd: notifier{log}}
+	n := &node{log: log, systemd: newNotifier(log)}
 	failed, leave := leadAfterTheEnd(t, n)
 	err := <-failed
 	leave()
+	<-n.memberEnded
 	if !errors.Is(err, loop.ErrStopped) {
 		t.Fatalf("the engine ended with %v", err)
 	}

@@ -8,9 +8,7 @@ import (
 	"log/slog"
 	"net"
 	"os"
-	"os/signal"
 	"sync/atomic"
-	"syscall"
 	"time"
 
 	"ticketing.example/auth"
@@ -69,8 +67,14 @@ type node struct {
 	systemd notifier
 	server  *loop.Server
 	member  *cluster.Node // nil: a single node
+	state   *statedir.Dir // nil without STATE_DIR, and in a cluster
 	hung    atomic.Bool   // an event loop does not respond
 
+	started     atomic.Bool   // handleSignals runs, or has run
+	aborted     chan struct{} // closed at the second signal
+	memberEnded chan struct{} // closed when the member has released its data directory; nil if it never ran
+
+	hangups      chan struct{}     // SIGHUP has arrived since the last reload began
 	reloads      chan chan<- error // reload requests from the admin endpoint
 	reloadError  atomic.Value      // string: see lastReloadError
 	certificates certificates
@@ -83,23 +87,24 @@ type node struct {
 
 const readyPollInterval = time.Millisecond
 
-// repeatedSignalWindow is how long after the first signal a second one is ignored instead of aborting the
-// drain. GNU timeout sends two.
-const repeatedSignalWindow = time.Second
-
-var errSecondSignal = errors.New("second signal: exiting before the drain completed")
-
 // Run serves until SIGTERM or SIGINT arrives or ctx is done, and then drains. It returns nil after a
-// completed drain.
+// completed drain. After a second signal it may leave a write in flight, and the process must exit.
 func Run(ctx context.Context, cfg Config) error {
-	n := &node{Config: cfg, log: cfg.Logger, systemd: notifier{cfg.Logger}, reloads: make(chan chan<- error)}
-	// The reader of the log may go away. That must fail the write rather than kill the process.
-	signal.Ignore(syscall.SIGPIPE)
-	signals := make(chan os.Signal, 8)
-	signal.Notify(signals, syscall.SIGTERM, syscall.SIGINT, syscall.SIGHUP)
-	defer signal.Stop(signals)
+	n := &node{
+		Config: cfg, log: cfg.Logger, systemd: newNotifier(cfg.Logger),
+		aborted: make(chan struct{}), hangups: make(chan struct{}, 1), reloads: make(chan chan<- error),
+	}
+	defer inBackground(n.watchFiles)()
+	return n.withSignals(func(stop <-chan os.Signal) error {
+		err := n.run(ctx, stop)
+		return n.releaseDisk(err)
+	})
+}
 
-	n.certificates.init(&cfg)
+// run opens the node's ports and data, serves, and closes the ports. stop delivers the first SIGTERM or SIGINT.
+func (n *node) run(ctx context.Context, stop <-chan os.Signal) error {
+	cfg := &n.Config
+	n.certificates.init(cfg)
 	if cfg.TLS.Cert.Given {
 		n.logCertificate("TLS for clients", cfg.Server.TLS)
 	}
@@ -120,6 +125,7 @@ func Run(ctx context.Context, cfg Config) error {
 	server := n.Server
 	if cfg.Cluster != nil {
 		member := n.memberConfig()
+		member.CertificateWarnings = n.certificateWarnings
 		if err := n.certificates.shareWith(&member); err != nil {
 			return err
 		}
@@ -129,10 +135,10 @@ func Run(ctx context.Context, cfg Config) error {
 		n.compareWithMembers(server.Secrets, server.Access)
 		server.Replica = n.member
 	} else if cfg.State != "" {
-		if server.State, err = statedir.Open(cfg.State); err != nil {
+		if n.state, err = statedir.Open(cfg.State); err != nil {
 			return err
 		}
-		defer server.State.Close()
+		server.State = n.state
 	}
 	if n.server, err = loop.New(server); err != nil {
 		if errors.Is(err, loop.ErrV3Addr) {
@@ -149,7 +155,7 @@ func Run(ctx context.Context, cfg Config) error {
 		return err
 	}
 	defer stopAdmin()
-	return n.serve(ctx, signals, adminListener)
+	return n.serve(ctx, stop, adminListener)
 }
 
 // bindAdmin returns nil if the admin endpoint is off.
@@ -181,7 +187,7 @@ func (n *node) startAdmin(ctx context.Context, ln net.Listener, state *statedir.
 	cfg.TokenForReads, cfg.ReadToken = n.AdminPrivate, n.ReadToken
 	cfg.OldSecretRequests = n.oldSecrets.requests.Load
 	cfg.Reload, cfg.ReloadError = n.requestReload, n.lastReloadError
-	cfg.CertificateWarnings = n.certificates.lastWarnings
+	cfg.CertificateWarnings = n.certificateWarnings
 	cfg.Hung, cfg.DroppedLogLines, cfg.History = n.hung.Load, n.DroppedLogLines, n.history
 	if n.member != nil {
 		cfg.Cluster = n.member
@@ -208,7 +214,7 @@ func (n *node) startAdmin(ctx context.Context, ln net.Listener, state *statedir.
 	return func() { cancel(); <-ended }, nil
 }
 
-func (n *node) serve(ctx context.Context, signals <-chan os.Signal, adminListener net.Listener) error {
+func (n *node) serve(ctx context.Context, stop <-chan os.Signal, adminListener net.Listener) error {
 	ctx, drain := context.WithCancel(ctx)
 	defer drain()
 	ended := make(chan error, 1)
@@ -226,53 +232,9 @@ func (n *node) serve(ctx context.Context, signals <-chan os.Signal, adminListene
 	go n.systemd.runWatchdog(watching, n.server.Snapshot)
 	go n.watchLoops(watching)
 	go n.watchCertificates(watching)
-	return n.handleSignals(ctx, drain, signals, ended, failed)
-}
-
-// handleSignals handles signals and reload requests until the server returns (ended) or the cluster member
-// fails (failed). The first SIGTERM or SIGINT starts the drain.
-func (n *node) handleSignals(ctx context.Context, drain func(), signals <-chan os.Signal, ended, failed <-chan error) error {
-	var drainStart time.Time // zero before the drain
-	var memberErr error      // the member's loop.ErrStopped, if any
-	for {
-		select {
-		case err := <-ended:
-			switch {
-			case err != nil:
-				return fmt.Errorf("serving: %w", err)
-			case ctx.Err() == nil && memberErr != nil:
-				return memberErr
-			}
-			n.log.Info("ended")
-			return nil
-		case err := <-failed: // unanswered requests can no longer complete, so a drain would be pointless
-			// The member has found the server stopped. Either this node was elected just as its drain finished,
-			// or the server has failed. ended tells which.
-			if errors.Is(err, loop.ErrStopped) {
-				memberErr = err
-				continue
-			}
-			return err
-		case result := <-n.reloads:
-			result <- n.reload()
-		case s := <-signals:
-			switch {
-			case s == syscall.SIGHUP:
-				_ = n.reload() // reload logs its errors
-			case !drainStart.IsZero() && time.Since(drainStart) < repeatedSignalWindow:
-			case !drainStart.IsZero():
-				return errSecondSignal
-			default:
-				drainStart = time.Now()
-				n.log.Info("draining", "signal", s.String())
-				n.systemd.stopping()
-				go func() {
-					n.transferLeadership()
-					drain()
-				}()
-			}
-		}
-	}
+	go n.serveReloads(watching)
+	n.started.Store(true)
+	return n.handleSignals(ctx, drain, stop, ended, failed)
 }
 
 // awaitReady fails if the server stops before it is ready.

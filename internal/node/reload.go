@@ -4,34 +4,123 @@ import (
 	"context"
 	"errors"
 	"strings"
+	"time"
 
 	"ticketing.example/internal/credentials"
+	"ticketing.example/internal/inflight"
 	"ticketing.example/internal/setting"
 )
 
-// reload reloads secrets and certificates. If either fails to load, the server keeps its previous value, and
-// still replaces the other. The failure stays visible in lastReloadError until a reload succeeds.
-func (n *node) reload() error {
-	n.systemd.reloading()
-	defer n.systemd.ready()
-	var problems []string
-	note := func(err error, message string) {
-		if err != nil {
-			n.log.Error(message, "error", err)
-			problems = append(problems, err.Error())
-		}
+// reloadPollInterval is how often a reload checks whether the part that it waits for hangs.
+const reloadPollInterval = 100 * time.Millisecond
+
+// reloadPart loads files that are replaced together. If they fail to load or hang, the server keeps their previous
+// values, and still replaces those of the other parts. A part that has hung takes effect when its file responds.
+type reloadPart struct {
+	*inflight.Call[error]
+	reads func(path string) bool // reports whether the part may be waiting for that file
+}
+
+func (n *node) reloadParts() (parts []reloadPart) {
+	add := func(load func() error, reads func(string) bool, failure string) {
+		parts = append(parts, reloadPart{reads: reads, Call: inflight.NewCall(nil, func() error {
+			defer n.certificates.checkSoon()
+			err := load()
+			if err != nil {
+				n.log.Error(failure, "error", err)
+			}
+			return err
+		})})
 	}
 	if n.Secrets.File.Given || n.Access != nil {
-		note(n.reloadSecrets(), "reload failed: keeping the previous secrets")
+		add(n.reloadSecrets, func(path string) bool { return !n.isCertificateFile(path) }, "reload failed: keeping the previous secrets")
 	}
 	if n.TLS.Cert.Given {
-		note(n.reloadTLS(), "reload failed: keeping the previous certificates")
+		add(n.reloadTLS, n.isServerTLSFile, "reload failed: keeping the previous certificates")
 	}
+	if n.Cluster != nil {
+		add(n.checkPeerCertificate, n.isPeerTLSFile, "reload failed: new connections to other members may fail")
+	}
+	return parts
+}
+
+// hungReads describes the reads that the part hangs on.
+func (p reloadPart) hungReads() []string {
+	if _, age := p.Last(); age < inflight.HungAfter {
+		return nil
+	}
+	return hungReads(p.reads)
+}
+
+// problem returns why the part's files are not loaded, or "" if they are.
+func (p reloadPart) problem() string {
+	hung := p.hungReads()
+	err, age := p.Last()
+	switch {
+	case len(hung) > 0:
+		return strings.Join(hung, "; ") + "; the reload continues when the file responds"
+	case age > 0:
+		return "the reload has not finished yet"
+	case err != nil:
+		return err.Error()
+	}
+	return ""
+}
+
+// load runs the part, and waits until it has finished or hangs.
+func (p reloadPart) load() {
+	done := p.Start()
+	for len(p.hungReads()) == 0 {
+		select {
+		case <-done:
+			return
+		case <-time.After(reloadPollInterval):
+		}
+	}
+}
+
+// serveReloads reloads for SIGHUP and for the admin endpoint, until ctx is done.
+func (n *node) serveReloads(ctx context.Context) {
+	parts := n.reloadParts()
+	for {
+		var recheck <-chan time.Time
+		if n.lastReloadError() != "" { // a hang ages, and may end
+			recheck = time.After(fileCheckInterval)
+		}
+		select {
+		case <-ctx.Done():
+			return
+		case <-n.hangups:
+			_ = n.reload(parts) // the parts log their errors
+		case result := <-n.reloads:
+			result <- n.reload(parts)
+		case <-recheck:
+			_ = n.reportReload(parts)
+		}
+	}
+}
+
+// reload reloads secrets and certificates.
+func (n *node) reload(parts []reloadPart) error {
+	n.systemd.reloading()
+	defer n.systemd.ready()
 	if !n.Secrets.File.Given && !n.TLS.Cert.Given && n.Access == nil {
 		n.log.Info("reload: neither AUTH_SECRET_FILE nor TLS_CERT_FILE is set")
 	}
-	note(n.checkPeerCertificate(), "reload failed: new connections to other members may fail")
-	n.certificates.checkSoon()
+	for _, part := range parts {
+		part.load()
+	}
+	return n.reportReload(parts)
+}
+
+// reportReload returns the problems of all parts, which stay visible in lastReloadError until a reload succeeds.
+func (n *node) reportReload(parts []reloadPart) error {
+	var problems []string
+	for _, part := range parts {
+		if problem := part.problem(); problem != "" {
+			problems = append(problems, problem)
+		}
+	}
 	why := strings.Join(problems, "; ")
 	n.reloadError.Store(why)
 	if n.member != nil {
@@ -49,7 +138,7 @@ func (n *node) lastReloadError() string {
 	return why
 }
 
-// requestReload reloads on the goroutine that handles signals, and waits for the result.
+// requestReload reloads on the goroutine of serveReloads, and waits for the result.
 func (n *node) requestReload(ctx context.Context) error {
 	result := make(chan error, 1)
 	select {
@@ -68,9 +157,6 @@ func (n *node) requestReload(ctx context.Context) error {
 // checkPeerCertificate validates the cluster's TLS files. They need no reload, since each handshake reads
 // them, but a bad renewal would otherwise go unnoticed until the next handshake.
 func (n *node) checkPeerCertificate() error {
-	if n.Cluster == nil {
-		return nil
-	}
 	file := func(path string) setting.Text { return setting.Text{Given: path != "", Value: path} }
 	files := credentials.NodeTLS{Cert: file(n.Cluster.CertFile), Key: file(n.Cluster.KeyFile), CA: file(n.Cluster.CAFile)}
 	return files.Check()

@@ -159,7 +159,7 @@ func TestWatchdogOfAHangingLoop(t *testing.T) {
 	t.Setenv("NOTIFY_SOCKET", path)
 	t.Setenv("WATCHDOG_USEC", "2000")
 	log := &servertest.Log{}
-	m := notifier{slog.New(slog.NewTextHandler(log, nil))}
+	m := newNotifier(slog.New(slog.NewTextHandler(log, nil)))
 	ctx, cancel := context.WithCancel(context.Background())
 	ended := make(chan struct{})
 	looks := 0
@@ -190,7 +190,7 @@ func TestWatchdogOfABusyLoop(t *testing.T) {
 	path, told := notifySocket(t)
 	t.Setenv("NOTIFY_SOCKET", path)
 	t.Setenv("WATCHDOG_USEC", "2000000")
-	m := notifier{slog.New(slog.DiscardHandler)}
+	m := newNotifier(slog.New(slog.DiscardHandler))
 	ctx, cancel := context.WithCancel(context.Background())
 	ended := make(chan struct{})
 	go func() {

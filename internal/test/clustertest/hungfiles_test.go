@@ -1,0 +1,118 @@
+package clustertest
+
+import (
+	"regexp"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"ticketing.example/internal/test/manual"
+	"ticketing.example/internal/test/need"
+	"ticketing.example/internal/test/servertest"
+)
+
+func hangFiles(t *testing.T, n *servertest.Node, paths ...string) (end func()) {
+	t.Helper()
+	end, err := n.HangFiles(paths...)
+	need.Require(t, err)
+	t.Cleanup(end)
+	return end
+}
+
+func TestHungPeerCertificates(t *testing.T) {
+	t.Parallel()
+	now, c := time.Now(), servertest.NewCluster(t, 3)
+	ca := servertest.NewRoot(t, "ca", now.Add(-day), now.Add(900*day))
+	var links []*breakableLink
+	var files []string
+	for _, n := range c.Nodes {
+		dir := t.TempDir()
+		ca.Publish(dir, n.Host, now.Add(-day), now.Add(90*day))
+		link, listen := newBreakableLink(t, n)
+		links, files = append(links, link), append(files, dir+"/tls.crt")
+		n.Start(append(secretVolume(dir), listen)...)
+	}
+	c.AwaitLeader()
+
+	ends := []func(){hangFiles(t, c.Nodes[0], files[0])}
+	for _, n := range c.Nodes {
+		awaitWarning(t, c, n, `\nn1: reading `+regexp.QuoteMeta(files[0])+` has hung for \d+s`)
+	}
+	c.Nodes[0].Logs(0, "file="+files[0])
+	_, quoted, _ := strings.Cut(manual.Page(t, "operating/certificates.md"), "has hung for 12s")
+	advice, _, _ := strings.Cut(quoted, "\n")
+	awaitWarning(t, c, c.Nodes[1], `has hung for \d+s`+regexp.QuoteMeta(advice)+`\n`)
+
+	// All files hang, and every connection needs a new handshake.
+	ends = append(ends, hangFiles(t, c.Nodes[1], files[1]), hangFiles(t, c.Nodes[2], files[2]))
+	for _, link := range links {
+		link.breakAll()
+	}
+	lock(t, dial(t, c), "reconnected")
+	const probes = 30
+	for _, n := range c.Nodes {
+		threads := n.Threads()
+		for range probes {
+			awaitReadiness(c, n, 200, "")
+		}
+		n.AwaitMetric("ticketing_cluster_certificate_not_after_timestamp_seconds", float64(now.Add(90*day).Unix()))
+		if after := n.Threads(); after > threads+probes/3 {
+			t.Errorf("%s: %d threads became %d", n.Name, threads, after)
+		}
+	}
+
+	for _, end := range ends {
+		end()
+	}
+	c.Until("the warnings are gone", func() bool { return c.Nodes[1].Status().CertificateWarnings == nil })
+}
+
+func TestStopWithAHungDisk(t *testing.T) {
+	t.Parallel()
+	for _, then := range []string{"the disk returns", "a second signal", "removal"} {
+		t.Run(then, func(t *testing.T) {
+			t.Parallel()
+			c := servertest.NewCluster(t, 3)
+			for _, n := range c.Nodes {
+				n.Start("HTTP_ADDR="+servertest.FreeAddr(), "V3_ADDR="+servertest.FreeAddr())
+			}
+			n, cl := c.AwaitLeader(), dial(t, c)
+			if then == "removal" {
+				n = c.Follower(n)
+			}
+			end := slowDisk(t, n, servertest.Hang)
+			lock(t, cl, "written-by-two")
+			if then == "removal" {
+				c.Run("remove", n.Name)
+			} else {
+				n.Signal(syscall.SIGTERM)
+			}
+			c.Until("all sockets are closed", func() bool { return n.Sockets() == 0 })
+			n.Logs(n.Logs(0, "file="+n.Data), "cannot exit")
+			if then == "removal" {
+				n.Logs(0, "was removed from the cluster")
+			}
+			lock(t, cl, "granted-by-the-others")
+			code := 1
+			switch then {
+			case "a second signal":
+				n.Signal(syscall.SIGTERM)
+				n.Logs(0, "ticketing: second signal")
+			case "the disk returns":
+				code = 0
+				fallthrough
+			default:
+				if log := servertest.Fails(t, 1, n.Command()); !strings.Contains(log, "locked") {
+					t.Errorf("a second process on the data directory: %s", log)
+				}
+			}
+			end()
+			n.Exits(code)
+			if then != "removal" {
+				n.Start()
+				c.AwaitLeader()
+			}
+		})
+	}
+}
