@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"errors"
 	"reflect"
 	"time"
 
@@ -53,10 +54,14 @@ func (n *Node) notesOf(t *peerTable) *storage.Notes {
 // maybeSaveNotes wakes persistNotes if the notes of the published table differ from those of old.
 func (n *Node) maybeSaveNotes(old *peerTable) {
 	if !reflect.DeepEqual(n.notesOf(old), n.notesOf(n.peers.Load())) {
-		select {
-		case n.notesChanged <- struct{}{}:
-		default:
-		}
+		n.wakePersistNotes()
+	}
+}
+
+func (n *Node) wakePersistNotes() {
+	select {
+	case n.notesChanged <- struct{}{}:
+	default:
 	}
 }
 
@@ -73,7 +78,7 @@ func (n *Node) persistNotes() {
 			}
 		}
 		retry = nil
-		if err := n.notesOf(n.peers.Load()).Write(n.cfg.Dir); err != nil {
+		if err := errors.Join(n.storeMaxHold(), n.notesOf(n.peers.Load()).Write(n.cfg.Dir)); err != nil {
 			n.log.Warn("cannot store what is known of the peers", "error", err)
 			retry = time.After(notesRetryDelay)
 		}
