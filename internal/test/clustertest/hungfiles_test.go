@@ -1,6 +1,8 @@
 package clustertest
 
 import (
+	"os"
+	"path/filepath"
 	"regexp"
 	"strings"
 	"syscall"
@@ -114,5 +116,39 @@ func TestStopWithAHungDisk(t *testing.T) {
 				c.AwaitLeader()
 			}
 		})
+	}
+}
+
+// The record of another member's MAX_HOLD holds up the log of this node, but not its hellos.
+func TestHungRecordOfMaxHold(t *testing.T) {
+	t.Parallel()
+	c := started(t, 3)
+	leader := c.AwaitLeader()
+	hung := c.Follower(leader)
+	var raised *servertest.Node
+	for _, n := range c.Nodes {
+		if n != leader && n != hung {
+			raised = n
+		}
+	}
+	marker := filepath.Join(hung.Data, "max-hold-2h0m0s")
+	end := hangFiles(t, hung, marker)
+	raised.Kill()
+	raised.Start("MAX_HOLD=2h")
+	hung.Logs(hung.Logs(0, "file="+hung.Data), "MAX_HOLD")
+	raised.Kill()
+	hung.Logs(len(hung.Log.String()), `"peer unreachable" node=`+raised.Name)
+
+	// A grant now needs the disk of hung.
+	early := servertest.DialRaw(t, leader.ClientAddr())
+	early.Acquire(0, 1, "early")
+	time.Sleep(time.Second)
+	if leader.Status().Keys > 0 {
+		t.Error("the log was written before the record")
+	}
+	end()
+	lock(t, dial(t, c), "late")
+	if _, err := os.Stat(marker); err != nil {
+		t.Error(err)
 	}
 }
