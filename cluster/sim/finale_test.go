@@ -72,6 +72,9 @@ func (w *world) playFinale(leader *node, followers []*node) {
 		hangSoon(followers[0])
 		w.after(w.upTo(11*time.Second), leader.crash)
 	case kind <= 4 && w.wrong.operator:
+		for _, n := range followers { // so that the ranking prefers a new member
+			n.refusesConnections = kind == 4
+		}
 		leader.deliver(changeMembers)
 		hangSoon(leader)
 	case kind == 5 && w.wrong.operator: // the disk has the change and a grant behind it, but hangs before their commit index
