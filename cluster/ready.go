@@ -3,11 +3,13 @@ package cluster
 import (
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 )
 
 const (
-	// maxLag is how long a ready node may lack an entry that another member has applied.
+	// maxLag is how long a ready node may lack an entry that another member has applied, or wait for one log write.
+	// By then, a leader whose disk hangs has transferred leadership, or grants nothing (core/baddisk.go).
 	maxLag = 5 * time.Second
 
 	// dnsTimeout is how long a starting node may stay unready because DNS caches still have its old address.
@@ -18,9 +20,22 @@ const (
 )
 
 // whyNotReady implements the readiness check. It returns why this node cannot take part in a quorum, or "" if it
-// can. The check is stricter until it first succeeds (starting), because a rolling update then stops the next
-// node. What it knows about peers comes from their answers to periodic hellos (hello.go).
+// can. It adds the bad disks of all members, which may be the cause.
 func (n *Node) whyNotReady() string {
+	var reasons []string
+	if why := n.whyNotInQuorum(); why != "" {
+		reasons = append(reasons, why)
+	} else if n.writer.age() <= maxLag {
+		n.wasReady.Store(true)
+		return ""
+	}
+	return strings.Join(append(reasons, n.diskCauses()...), "; ")
+}
+
+// whyNotInQuorum is the part of the readiness check that compares this node with its peers. It is stricter until the
+// node is first ready (starting), because a rolling update then stops the next node. What it knows about peers comes
+// from their answers to periodic hellos (hello.go).
+func (n *Node) whyNotInQuorum() string {
 	v := n.view.Load()
 	switch {
 	case v.Lead == 0:
@@ -51,7 +66,6 @@ func (n *Node) whyNotReady() string {
 			}
 		}
 	}
-	n.wasReady.Store(true)
 	return ""
 }
 

@@ -89,6 +89,12 @@ type Health struct {
 	CommitSeconds    float64  `json:"commit_seconds,omitempty"`     // mean time to commit its proposals of the last 10 s
 	RoundTripSeconds float64  `json:"round_trip_seconds,omitempty"` // network round trip from the reporting node
 	CPUWaitSeconds   *float64 `json:"cpu_wait_seconds,omitempty"`   // recent mean wait for a CPU; nil up to version 0.7.0
+
+	// The state of its disk is also unset, and so unknown, for versions up to 0.8.0.
+	WritingSeconds  *float64 `json:"writing_seconds,omitempty"`  // age of the log write in flight; 0 if there is none
+	SnapshotSeconds *float64 `json:"snapshot_seconds,omitempty"` // likewise for the write of its own snapshot
+	StallSeconds    *float64 `json:"stall_seconds,omitempty"`    // for how long log writes have kept taking 1 s or more
+	DiskFault       string   `json:"disk_fault,omitempty"`       // hung, slow or snapshot_hung; empty if none is known
 }
 
 // Counts are counters since the start of the process.
