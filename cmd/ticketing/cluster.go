@@ -272,6 +272,9 @@ func writeCluster(out io.Writer, s *replica.Status) error {
 			if h.WriteSeconds > 0 {
 				write = millis(h.WriteSeconds)
 			}
+			if cell, _ := describeDiskFault(m); cell != "" { // the median has only writes that have finished
+				write = cell
+			}
 			if h.DiskSize > 0 {
 				free = fmt.Sprintf("%.1f GB, %d %%", float64(h.DiskFree)/1e9, h.DiskFree*100/h.DiskSize)
 			}
@@ -293,11 +296,50 @@ func writeCluster(out io.Writer, s *replica.Status) error {
 	if slots != nil {
 		fmt.Fprintf(&text, "\nprotocol 3 slots: %s\n", oneLine(strings.Join(slots, " ")))
 	}
+	if names := withoutDiskReport(s); len(names) > 0 {
+		fmt.Fprintf(&text, "\nunknown whether the disk hangs, because an older release does not report that: %s\n", oneLine(strings.Join(names, ", ")))
+	}
 	for _, line := range clusterWarnings(s) {
 		fmt.Fprintf(&text, "\n%s\n", oneLine(line))
 	}
 	_, err := out.Write(text.Bytes())
 	return err
+}
+
+// describeDiskFault returns a member's DISK WRITE and its warning, or nothing if its disk has no known fault.
+func describeDiskFault(m *replica.Member) (cell, warning string) {
+	h := m.Health
+	if h == nil || h.WritingSeconds == nil || h.StallSeconds == nil || h.SnapshotSeconds == nil {
+		return "", ""
+	}
+	const cure = "; check the disk of its CLUSTER_DATA_DIR"
+	switch h.DiskFault {
+	case "hung":
+		age := seconds(*h.WritingSeconds)
+		return "hung for " + age, "the disk of " + m.Name + " hangs: a log write has been in flight for " + age + cure
+	case "slow":
+		age := seconds(*h.StallSeconds)
+		return "slow for " + age, "the disk of " + m.Name + " is slow: for " + age + ", log writes have taken 1 s or more" + cure
+	case "snapshot_hung":
+		age := seconds(*h.SnapshotSeconds)
+		return "snapshot hung for " + age, "a snapshot of " + m.Name + " hangs: it has been in flight for " + age + ", and the log grows in memory and on disk" + cure
+	}
+	return "", ""
+}
+
+// withoutDiskReport returns the members that answer, but do not report their writes in flight. It returns none if the
+// node of s is that old itself, because that node passes on no member's report.
+func withoutDiskReport(s *replica.Status) (names []string) {
+	for _, m := range s.Members {
+		if !answers(&m) || m.Health.WritingSeconds != nil {
+			continue
+		}
+		if m.Name == s.Node {
+			return nil
+		}
+		names = append(names, m.Name)
+	}
+	return names
 }
 
 // answers reports whether a member answers the node's health checks, which come twice a second.
@@ -340,6 +382,11 @@ const (
 // clusterWarnings lists what an operator should act on.
 func clusterWarnings(s *replica.Status) (lines []string) {
 	lines = slices.Clone(s.CertificateWarnings) // first, because an expired certificate can be why the quorum is lost
+	for _, m := range s.Members {
+		if _, warning := describeDiskFault(&m); warning != "" {
+			lines = append(lines, warning)
+		}
+	}
 	switch {
 	case s.QuorumLost:
 		lines = append(lines, "quorum lost: start the missing nodes or repair the network; if their data is gone for good, run `ticketing cluster recover`")

@@ -178,6 +178,19 @@ n4      awaited   10.0.0.4:5290  10.0.0.4:5225  never        -               -  
 	}
 }
 
+func TestClusterStatusNamesMembersThatDoNotReportTheirDisk(t *testing.T) {
+	members := []replica.Member{
+		{Name: "n1", Health: &replica.Health{WritingSeconds: new(0.0)}},
+		{Name: "n2", Health: &replica.Health{}},
+		{Name: "n3", Health: &replica.Health{SilentSeconds: 61}},
+	}
+	var out bytes.Buffer
+	err := writeCluster(&out, &replica.Status{Node: "n1", Members: members})
+	if err != nil || !strings.Contains(out.String(), "an older release does not report that: n2\n") {
+		t.Errorf("%v\n%s", err, &out)
+	}
+}
+
 func TestClusterStatusSaysWhatANewNodeWaitsFor(t *testing.T) {
 	for _, members := range [][]replica.Member{nil, {{Name: "n1", ID: "1"}}} {
 		var out bytes.Buffer

@@ -93,6 +93,17 @@ func TestSlowClusterInABrowser(t *testing.T) {
 		`>n2<.*>slow network<.*"round trip">150 ms<.*>n3<.*>short of CPU<.*"CPU wait">70 ms<`)
 }
 
+func TestBadDisksInABrowser(t *testing.T) {
+	status := busyCluster()
+	status.NotReady = "the disk of this node hangs"
+	status.Members[0].Health = &replica.Health{WriteSeconds: 0.0005, DiskFault: "hung", WritingSeconds: new(61.0)}
+	status.Members[1].Health = &replica.Health{DiskFault: "snapshot_hung", WritingSeconds: new(0.0), SnapshotSeconds: new(62.0)}
+	status.Members[2].Health = &replica.Health{}
+	url, _ := listen(t, newClusterServer(t, &fakeCluster{status: status}))
+	pageShows(t, url, `>not ready: bad disk<`, `role="alert">n1: disk hangs\. n2: snapshot hangs\.`, `class="notice">Unknown whether [^<]*: n3<`,
+		`>n1<.*>disk hangs<.*"disk write">hung for 1 min 1 s<.*>n2<.*"disk write">snapshot hung for 1 min 2 s<`)
+}
+
 func TestLostQuorumClaimsNothingInABrowser(t *testing.T) {
 	status := busyCluster()
 	status.Leader, status.Serving, status.QuorumLost = "", false, true

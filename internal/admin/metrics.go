@@ -318,6 +318,9 @@ var (
 	diskSizeDesc  = desc("cluster_disk_size_bytes", "Size of the data file system.")
 	fsyncDesc     = desc("cluster_fsync_seconds", "Latency of Raft log writes, including fsync.")
 
+	writeAgeDesc  = desc("cluster_member_write_age_seconds", "Age of the member's write in flight to its log or its snapshot; 0 if there is none.", "member", "file")
+	diskStallDesc = desc("cluster_member_disk_stall_seconds", "For how long the member's log writes have kept taking 1 s or more, the one in flight included.", "member")
+
 	commitTimeDesc = desc("cluster_commit_seconds", "Time from a proposal to its commit, which every grant and release waits for. Only the leader adds to it.")
 	roundTripDesc  = desc("cluster_member_round_trip_seconds", "Shortest recent round trip from this node to the member; 0 to itself.", "member")
 	cpuWaitDesc    = desc("cluster_cpu_wait_seconds", "Recent mean time that this node waits for a CPU when it wakes.")
@@ -356,6 +359,11 @@ func (s sink) cluster(c *replica.Status) {
 		}
 		if m.Health != nil && (m.Health.RoundTripSeconds > 0 || m.Name == c.Node) {
 			s.gauge(roundTripDesc, m.Health.RoundTripSeconds, m.Name)
+		}
+		if h := m.Health; h != nil && h.StallSeconds != nil {
+			s.gauge(writeAgeDesc, *h.WritingSeconds, m.Name, "log")
+			s.gauge(writeAgeDesc, *h.SnapshotSeconds, m.Name, "snapshot")
+			s.gauge(diskStallDesc, *h.StallSeconds, m.Name)
 		}
 		if m.Name == c.Node && m.Health != nil && m.Health.CPUWaitSeconds != nil {
 			s.gauge(cpuWaitDesc, *m.Health.CPUWaitSeconds)

@@ -32,6 +32,8 @@ export function showBanner(status, reached) {
     setState("ready", noLeader);
   } else if (status.draining) {
     setState("draining");
+  } else if (!noLeader && status.cluster?.members.some((m) => m.name === status.cluster.node && m.health?.disk_fault)) {
+    setState("unready", "not ready: bad disk");
   } else {
     setState(noLeader ? "leaderless" : "starting", noLeader);
   }

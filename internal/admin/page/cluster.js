@@ -7,12 +7,44 @@ import { byId, cells, duration, few, make, millis, setText, whole } from "./text
 const slowCommitSeconds = 0.1;
 const longCPUWaitSeconds = 0.02;
 
+// diskFaults describes each value of disk_fault: the member's state, the field with its age, and the table's cell.
+const diskFaults = {
+  hung: { state: "disk hangs", age: "writing_seconds", cell: "hung" },
+  slow: { state: "slow disk", age: "stall_seconds", cell: "slow" },
+  snapshot_hung: { state: "snapshot hangs", age: "snapshot_seconds", cell: "snapshot hung" },
+};
+
+// diskWrite returns the median time of a write, unless a fault makes that misleading.
+function diskWrite(h) {
+  const fault = diskFaults[h.disk_fault];
+  if (fault) return `${fault.cell} for ${duration(h[fault.age])}`;
+  return h.write_seconds ? millis(Math.max(0.0001, h.write_seconds)) : "–";
+}
+
+// showDiskFaults names the members with a bad disk, and those of an older release, which do not report one.
+function showDiskFaults(members) {
+  const faults = members
+    .filter((m) => diskFaults[m.health?.disk_fault])
+    .map((m) => `${m.name}: ${diskFaults[m.health.disk_fault].state}.`);
+  byId("disk-faults").hidden = !faults.length;
+  setText(byId("disk-faults"), faults.length ? `${faults.join(" ")} Check the disk of CLUSTER_DATA_DIR there.` : "");
+  const older = members.filter((m) => m.health?.silent_seconds < 2 && m.health.writing_seconds === undefined);
+  byId("disks-unknown").hidden = !older.length;
+  setText(
+    byId("disks-unknown"),
+    older.length
+      ? `Unknown whether the disk hangs, because an older release does not report that: ${older.map((m) => m.name).join(", ")}`
+      : "",
+  );
+}
+
 // stateOf returns a member's state as text, and whether it needs an operator's attention. Members check
 // each other twice a second.
 function stateOf(m, selfShortOfCPU) {
   const h = m.health;
   if (!h) return [m.id ? "has not answered yet" : "not joined: start it with CLUSTER_JOIN=true", true];
   if (h.silent_seconds >= 2) return [`unreachable for ${duration(h.silent_seconds)}`, true];
+  if (diskFaults[h.disk_fault]) return [diskFaults[h.disk_fault].state, true];
   if (h.disk_size && (h.disk_free < 200e6 || h.disk_free < h.disk_size / 50)) return ["disk nearly full", true];
   if (h.cpu_wait_seconds > longCPUWaitSeconds) return ["short of CPU", true]; // which also inflates the next two
   if (h.write_seconds > 0.1) return ["slow disk", true];
@@ -27,7 +59,7 @@ function roleOf(m, leader, answers) {
   return answers ? "follower" : "unknown";
 }
 
-/** @param {{quorum_lost?: boolean}} c @param {number} voters @param {number} reachable */
+/** @param {{members: object[], quorum_lost?: boolean}} c @param {number} voters @param {number} reachable */
 function leaderlessAdvice(c, voters, reachable) {
   const needed = Math.floor(voters / 2) + 1;
   if (c.quorum_lost) {
@@ -37,6 +69,7 @@ function leaderlessAdvice(c, voters, reachable) {
   if (reachable < needed) {
     return `${reachable} of ${voters} nodes can be reached, and ${needed} are needed: start the others, or repair the network.`;
   }
+  if (c.members.some((m) => m.health?.disk_fault === "hung")) return "A node whose disk hangs cannot vote.";
   return "An election takes a second or two.";
 }
 
@@ -60,6 +93,7 @@ export function showCluster(c) {
     byId("leaderless"),
     `${c.node} knows no leader, so no key can be granted or released here. ${leaderlessAdvice(c, voters.length, there.length)}`,
   );
+  showDiskFaults(c.members);
   byId("mismatch").hidden = !c.mismatches;
   setText(byId("mismatch"), c.mismatches ? `Settings differ between members. ${c.mismatches.join("; ")}` : "");
   byId("members").replaceChildren(
@@ -74,7 +108,7 @@ export function showCluster(c) {
           ["", roleOf(m, c.leader, there.includes(m)), ""],
           ["", state, ill ? "ill" : ""],
           ["entries behind", m.health ? whole.format(h.behind) : "–", "number"],
-          ["disk write", h.write_seconds ? millis(Math.max(0.0001, h.write_seconds)) : "–", "number"],
+          ["disk write", diskWrite(h), "number"],
           [
             "disk free",
             h.disk_size
