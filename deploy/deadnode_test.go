@@ -156,17 +156,23 @@ func TestPanelsAndAlertsWithDeadNodes(t *testing.T) {
 			tests = append(tests, queryTest(firing, phase*phaseMinutes+after, 1, want...))
 		}
 	}
+	testRules(t, promtool, "1m", inputSeries(phases), tests)
+}
+
+// testRules has promtool evaluate the alerts at each interval, on series with a value for each.
+func testRules(t *testing.T, promtool, interval string, input []map[string]string, tests []map[string]any) {
+	t.Helper()
 	rules, err := filepath.Abs(alertsPath)
 	if err != nil {
 		t.Fatal(err)
 	}
-	text, err := json.Marshal(map[string]any{"rule_files": []string{rules}, "evaluation_interval": "1m", "tests": []map[string]any{
-		{"interval": "1m", "input_series": inputSeries(phases), "promql_expr_test": tests},
+	text, err := json.Marshal(map[string]any{"rule_files": []string{rules}, "evaluation_interval": interval, "tests": []map[string]any{
+		{"interval": interval, "input_series": input, "promql_expr_test": tests},
 	}})
 	if err != nil {
 		t.Fatal(err)
 	}
-	file := filepath.Join(t.TempDir(), "dead.json")
+	file := filepath.Join(t.TempDir(), "rules.json")
 	if err := os.WriteFile(file, text, 0o600); err != nil {
 		t.Fatal(err)
 	}

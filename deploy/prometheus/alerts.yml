@@ -181,6 +181,17 @@ groups:
         annotations:
           summary: "At {{ $labels.instance }} clients come without TLS, or their TLS fails; its log has their addresses"
 
+  # A group of its own, so that it is evaluated often, and fires before the alerts on a lost leader or member.
+  - name: ticketing-disks
+    interval: 5s
+    rules:
+      # The nodes measure how long it has lasted, hence no `for`. Each reports all members. This assumes one cluster per job.
+      - alert: TicketingDiskStalls
+        expr: max by (job, member) (ticketing_cluster_member_disk_stall_seconds) > 15 or on (job, member) max by (job, member, file) (ticketing_cluster_member_write_age_seconds{file="snapshot"}) > 15
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ if $labels.file }}A snapshot of {{ $labels.member }} has hung for {{ $value | humanizeDuration }}, so its log grows{{ else }}The disk of {{ $labels.member }} has hung or stayed far behind for {{ $value | humanizeDuration }}{{ end }}: check the disk of its CLUSTER_DATA_DIR, and see `ticketing cluster status`"
+
   # Of a cluster; a single node has none of these metrics.
   - name: ticketing-cluster
     rules:
@@ -189,7 +200,7 @@ groups:
         for: 30s
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.instance }} has no leader: network partition or lost quorum"
+          summary: "{{ $labels.instance }} has no leader: network partition or lost quorum, which hung disks can cause too: see `ticketing cluster status`"
 
       # A rolling change of a setting is a mismatch for a few minutes.
       - alert: TicketingSettingsMismatch
@@ -250,9 +261,10 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} hit a bug in the replicated state, which its log describes: please report it"
 
-      # The leader tells of the others, so that a node is seen that cannot be scraped.
+      # The leader tells of the others, so that a node is seen that cannot be scraped. A member that can be reached is also
+      # silent in Raft if its disk hangs, or the leader's: that is TicketingDiskStalls.
       - alert: TicketingMemberSilent
-        expr: ticketing_cluster_member_active == 0
+        expr: ticketing_cluster_member_active == 0 unless on (job, instance, member) (ticketing_cluster_member_reachable == 1 and on (job, instance) ticketing_cluster_member_disk_stall_seconds > 15)
         for: 1m
         labels: {severity: critical}
         annotations:

@@ -123,7 +123,7 @@ tests:
         alertname: TicketingNoLeader
         exp_alerts:
           - exp_labels: {severity: critical, instance: b}
-            exp_annotations: {summary: "b has no leader: network partition or lost quorum"}
+            exp_annotations: {summary: "b has no leader: network partition or lost quorum, which hung disks can cause too: see `ticketing cluster status`"}
       - {eval_time: 10m, alertname: TicketingNoLeader}
       - eval_time: 9m
         alertname: TicketingEndsAgainAndAgain
@@ -395,3 +395,26 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, job: closed, instance: a}
             exp_annotations: {summary: "Clients connect to followers, but not to the leader a: run `ticketing cluster transfer` there, and open its firewall"}
+  # The disk of b hangs, with its snapshot. That of c stalls briefly, and later its snapshot hangs.
+  - interval: 1m
+    input_series:
+      - {series: 'ticketing_cluster_member_disk_stall_seconds{instance="a", member="b"}', values: '0 15 75 135 0'}
+      - {series: 'ticketing_cluster_member_disk_stall_seconds{instance="b", member="b"}', values: '0 15 76 136 0'}
+      - {series: 'ticketing_cluster_member_write_age_seconds{instance="a", member="b", file="snapshot"}', values: '0 0 50 110 0'}
+      - {series: 'ticketing_cluster_member_active{instance="a", member="b"}', values: '1 0 0 0 1'}
+      - {series: 'ticketing_cluster_member_reachable{instance="a", member="b"}', values: '1x4'}
+      - {series: 'ticketing_cluster_member_disk_stall_seconds{instance="a", member="c"}', values: '0 0 14 0 0'}
+      - {series: 'ticketing_cluster_member_write_age_seconds{instance="a", member="c", file="snapshot"}', values: '0 0 0 15 16'}
+    alert_rule_test:
+      - {eval_time: 1m, alertname: TicketingDiskStalls}
+      - eval_time: 2m
+        alertname: TicketingDiskStalls
+        exp_alerts:
+          - exp_labels: {severity: critical, member: b}
+            exp_annotations: {summary: "The disk of b has hung or stayed far behind for 1m 16s: check the disk of its CLUSTER_DATA_DIR, and see `ticketing cluster status`"}
+      - {eval_time: 3m, alertname: TicketingMemberSilent}
+      - eval_time: 4m
+        alertname: TicketingDiskStalls
+        exp_alerts:
+          - exp_labels: {severity: critical, member: c, file: snapshot}
+            exp_annotations: {summary: "A snapshot of c has hung for 16s, so its log grows: check the disk of its CLUSTER_DATA_DIR, and see `ticketing cluster status`"}

@@ -46,6 +46,11 @@ func (p *Process) HangFiles(paths ...string) (end func(), err error) {
 	return p.delayCalls("%file", Hang, filters...)
 }
 
+// SlowSnapshots is like SlowDisk, but delays only the snapshots of a cluster node whose data is in dir.
+func (p *Process) SlowSnapshots(dir string, by time.Duration) (end func(), err error) {
+	return p.delayCalls("fsync,fdatasync", by, "-P", filepath.Join(dir, "snap"))
+}
+
 // StallingDisk makes the syncs of the process hang for the first part of each period, until end is called.
 func (p *Process) StallingDisk(stall, period time.Duration) (end func(), err error) {
 	resume, err := p.SlowDisk(Hang)
