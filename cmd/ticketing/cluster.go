@@ -388,6 +388,8 @@ func clusterWarnings(s *replica.Status) (lines []string) {
 		}
 	}
 	switch {
+	case s.QuorumLost && len(s.CertificateWarnings) > 0:
+		lines = append(lines, "quorum lost: start the missing nodes or repair the network; but first correct the certificates above, because the other nodes may be serving without this one")
 	case s.QuorumLost:
 		lines = append(lines, "quorum lost: start the missing nodes or repair the network; if their data is gone for good, run `ticketing cluster recover`")
 	case len(s.Members) == 0 && s.Leader == "":

@@ -191,6 +191,16 @@ func TestClusterStatusNamesMembersThatDoNotReportTheirDisk(t *testing.T) {
 	}
 }
 
+// A member whose certificate is refused reaches nobody, while the others may serve.
+func TestNoRecoveryIsAdvisedBesideACertificateWarning(t *testing.T) {
+	for _, warnings := range [][]string{nil, {"n1: the peer certificate expired"}} {
+		text := strings.Join(clusterWarnings(&replica.Status{QuorumLost: true, CertificateWarnings: warnings}), "\n")
+		if !strings.Contains(text, "quorum lost") || strings.Contains(text, "cluster recover") != (warnings == nil) {
+			t.Error(text)
+		}
+	}
+}
+
 func TestClusterStatusSaysWhatANewNodeWaitsFor(t *testing.T) {
 	for _, members := range [][]replica.Member{nil, {{Name: "n1", ID: "1"}}} {
 		var out bytes.Buffer

@@ -59,11 +59,14 @@ function roleOf(m, leader, answers) {
   return answers ? "follower" : "unknown";
 }
 
-/** @param {{members: object[], quorum_lost?: boolean}} c @param {number} voters @param {number} reachable */
+/** @param {{members: object[], quorum_lost?: boolean, certificate_warnings?: string[]}} c @param {number} voters @param {number} reachable */
 function leaderlessAdvice(c, voters, reachable) {
   const needed = Math.floor(voters / 2) + 1;
   if (c.quorum_lost) {
-    return `Quorum lost: ${needed} of ${voters} nodes are needed. Start the others or repair the network. If their data is gone for good, run "ticketing cluster recover".`;
+    const otherwise = c.certificate_warnings
+      ? "But first correct the certificates above, because the other nodes may be serving without this one."
+      : 'If their data is gone for good, run "ticketing cluster recover".';
+    return `Quorum lost: ${needed} of ${voters} nodes are needed. Start the others or repair the network. ${otherwise}`;
   }
   if (!voters) return "It has not found its cluster yet: its log says why.";
   if (reachable < needed) {
