@@ -180,7 +180,7 @@ func TestHungSnapshotIsNamed(t *testing.T) {
 	n := d.Follower(d.leader)
 	growLog := func(entries uint64) {
 		for d.AwaitLeader().Status().Commit < entries {
-			servertest.Output(t, "bench", "--addr="+strings.Join(d.ClientAddrs(), ","), "--duration=300ms", "--warmup=0s", "--connections=1")
+			servertest.Output(t, "bench", "--addr="+strings.Join(d.ClientAddrs(), ","), "--duration=300ms", "--warmup=0s", "--connections=1", "--pipeline=1", "--keys=8")
 		}
 	}
 	growLog(14_000) // strace would slow this down
