@@ -1,0 +1,63 @@
+package core
+
+import (
+	"testing"
+
+	"go.etcd.io/raft/v3/raftpb"
+)
+
+// Otherwise the node would propose nothing when it leads again.
+func TestTransferOfAnUnfitLeaderEndsWithItsTerm(t *testing.T) {
+	w := newNet(t, 3)
+	unfit := w.nodes[1]
+	unfit.SetUnfit([]uint64{1})
+	unfit.Campaign()
+	w.runUntilIdle()
+	if w.tick(1); unfit.Role() != Follower || unfit.Transferring() {
+		t.Errorf("it is %v, and transferring: %v", unfit.Role(), unfit.Transferring())
+	}
+}
+
+func TestTransferHasNotFailedIfATickFollowsTheTargetsCampaign(t *testing.T) {
+	w := newNet(t, 3)
+	leader := w.elect(1)
+	if err := leader.Transfer(2); err != nil {
+		t.Fatal(err)
+	}
+	w.pass(1)
+	w.pass(2) // its request for votes deposes the leader, which has not made a pass since
+	leader.Tick()
+	if w.runUntilIdle(); leader.gaveUp != 0 || w.nodes[2].Role() != Leading {
+		t.Errorf("%d transfers have failed, and the target is %v", leader.gaveUp, w.nodes[2].Role())
+	}
+}
+
+// Such a winner is only Elected. Its successor would start its clock within the margin.
+func TestUnfitEarlyWinnerKeepsTheMargin(t *testing.T) {
+	w := newNet(t, 5)
+	w.elect(1)
+	winner := w.nodes[2]
+	winner.SetUnfit([]uint64{2})
+	w.lost = func(m *raftpb.Message) bool { return m.GetTo() == 1 }
+	w.refuse(1)
+	for ends := w.now + earlyMargin; w.now < ends; w.tick(1) {
+		if winner.Role() != Elected {
+			t.Fatalf("%v before the margin ends, it is %v", ends-w.now, winner.Role())
+		}
+	}
+	if w.tick(2); winner.Role() != Follower {
+		t.Errorf("after the margin, it is %v", winner.Role())
+	}
+}
+
+func TestUnfitLeaderWaitsForNoCheckOfAnEarlierEpoch(t *testing.T) {
+	w := newNet(t, 3)
+	unfit := w.nodes[1]
+	unfit.verifySeq = 1 // as after it was deposed during a leadership check
+	unfit.SetUnfit([]uint64{1})
+	unfit.Campaign()
+	w.runUntilIdle()
+	if w.tick(1); unfit.Role() != Follower {
+		t.Errorf("it is %v", unfit.Role())
+	}
+}
