@@ -120,3 +120,50 @@ func TestOnlyHellosOfMembersAreTracked(t *testing.T) {
 		t.Errorf("from a member: reached %v, %+v", reached, h)
 	}
 }
+
+// The leader's connections to the followers are new, so it would not dial again for 30 s.
+func TestLeaderDialsOnceItIsNotReached(t *testing.T) {
+	need.Slow(t)
+	t.Parallel()
+	var log servertest.Log
+	r := newRig(t, 3, func(c *Config) { c.Logger = slog.New(slog.NewTextHandler(&log, nil)) })
+	leader := r.connected()
+	leader.ln.Close()
+	leader.links.server.SetKeepAlivesEnabled(false)
+	if !servertest.Until(leader.links.mustDial.Load) {
+		t.Error("it does not dial")
+	}
+	if !servertest.Until(func() bool { return r.leader() != leader }) {
+		t.Errorf("it stays:\n%s", log.String())
+	}
+}
+
+func TestHelloKnowsWhetherItHasDialed(t *testing.T) {
+	n := byHand(t)
+	client := n.links.helloClient()
+	defer client.CloseIdleConnections()
+	for i, want := range []bool{true, false} {
+		if a, err := sendHello(t.Context(), client, "http://"+n.ln.Addr().String(), n.hello()); err != nil || a.dialed != want {
+			t.Errorf("hello %d: dialed is %v, %v", i+1, a.dialed, err)
+		}
+	}
+}
+
+func TestUnaskedTransfersAreLogged(t *testing.T) {
+	n := byHand(t)
+	n.found(t, state.Member{Name: "n2", ID: 2})
+	for reason, want := range map[leadership.Reason]string{
+		leadership.LaggingDisk: "slow disk", leadership.WeakerSettings: "weaker settings", leadership.Unreached: "no member reaches this node's peer port",
+	} {
+		var log servertest.Log
+		n.log = slog.New(slog.NewTextHandler(&log, nil))
+		d := leadership.Decision{Reason: reason, To: 2}
+		n.tracker.Began(d)
+		n.tracker.Failed(d)
+		for _, line := range []string{want + `: transferring leadership" node=n2`, `leadership transfer failed" node=n2`} {
+			if !strings.Contains(log.String(), line) {
+				t.Errorf("no %q in:\n%s", line, log.String())
+			}
+		}
+	}
+}
