@@ -31,7 +31,7 @@ func (n *Node) trackAnswer(id uint64, a *helloAnswer, err error) {
 		n.inbox.callSoon(func(*core.Core) { n.tracker.Unanswered(id) })
 		return
 	}
-	answer := leadership.Answer{Dialed: a.dialed, WriteTime: max(a.Writing, a.Sync), Connections: len(a.Connected)}
+	answer := leadership.Answer{Dialed: a.dialed, Writing: a.Writing, Connections: len(a.Connected)}
 	n.inbox.callSoon(func(*core.Core) { n.tracker.Answered(id, answer) })
 }
 

@@ -59,7 +59,7 @@ func (n *node) sendHellos(mustDial bool) {
 		}
 		answer := leadership.Answer{Dialed: dials}
 		if peer.writing != nil {
-			answer.WriteTime = time.Duration(n.w.now - peer.writingSince)
+			answer.Writing = time.Duration(n.w.now - peer.writingSince)
 		}
 		for _, other := range peer.peers() {
 			if peer.reaches(other) {

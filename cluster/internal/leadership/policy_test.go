@@ -118,9 +118,9 @@ func TestNeedsNewConnections(t *testing.T) {
 func TestTracker(t *testing.T) {
 	var tracker Tracker
 	first := tracker.Now()
-	tracker.Answered(2, Answer{Dialed: true, WriteTime: time.Second})
+	tracker.Answered(2, Answer{Dialed: true, Writing: time.Second})
 	tracker.Advance(time.Second)
-	tracker.Answered(2, Answer{WriteTime: time.Second - 1, Connections: 2})
+	tracker.Answered(2, Answer{Writing: time.Second - 1, Connections: 2})
 	if got := tracker.Of(2); got != (History{AnswersSince: first, DialedAt: first, SlowWriteAt: first, Connections: 2}) {
 		t.Errorf("after two answers: %+v", got)
 	}

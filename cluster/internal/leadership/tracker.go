@@ -28,7 +28,7 @@ type History struct {
 // Answer is a member's answer to a hello.
 type Answer struct {
 	Dialed      bool          // it came on a new connection
-	WriteTime   time.Duration // of the write in flight or a typical one, whichever is longer
+	Writing     time.Duration // age of its write in flight; a median would stay high on an idle node
 	Connections int
 }
 
@@ -68,7 +68,7 @@ func (t *Tracker) Answered(id uint64, a Answer) {
 	if a.Dialed {
 		h.DialedAt = t.Now()
 	}
-	if a.WriteTime >= slowWrite {
+	if a.Writing >= slowWrite {
 		h.SlowWriteAt = t.Now()
 	}
 	t.set(id, h)

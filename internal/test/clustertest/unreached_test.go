@@ -44,3 +44,30 @@ func TestUnreachedLeaderHandsOver(t *testing.T) {
 		t.Error("a leader that is reached has given up leadership")
 	}
 }
+
+// No client reaches the leader, so nothing is written, and the members' median write time stays as it was.
+func TestUnreachedLeaderHandsOverAfterDisksWereSlow(t *testing.T) {
+	t.Parallel()
+	c := started(t, 3)
+	hidden, cl := c.Nodes[0], dial(t, c)
+	makeItLead := func() {
+		c.Until("the hidden node leads", func() bool {
+			servertest.Output(t, "cluster", "transfer", hidden.Name, "--admin-addr="+c.AwaitLeader().AdminAddr())
+			return hidden.Status().Serving
+		})
+	}
+	makeItLead()
+	const slow = 1100 * time.Millisecond
+	repairs := []func(){slowDisk(t, c.Nodes[1], slow), slowDisk(t, c.Nodes[2], slow)}
+	for range 8 { // more writes than the median covers
+		release(t, lock(t, cl, "key"))
+	}
+	for _, repair := range repairs {
+		repair()
+	}
+	stopAsPlanned(hidden.Server)
+	hidden.Start("CLUSTER_LISTEN="+net.JoinHostPort(hidden.Host, "5291"), "LISTEN_ADDR="+net.JoinHostPort(hidden.Host, "5226"),
+		"CLUSTER_ADVERTISE_CLIENT="+hidden.ClientAddr())
+	makeItLead()
+	c.Until("the hidden node gives up leadership", func() bool { return !hidden.Status().Serving })
+}
