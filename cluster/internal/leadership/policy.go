@@ -7,7 +7,10 @@
 // member that is known to be better off. A fault that hits all nodes at once moves nothing.
 package leadership
 
-import "time"
+import (
+	"slices"
+	"time"
+)
 
 // The thresholds of the policy.
 const (
@@ -107,14 +110,14 @@ func NeedsNewConnections(s *State, now Instant) bool {
 func (s *State) withBetterDisk(now Instant) uint64 {
 	var ahead []*Voter
 	for v := range s.active() {
-		if v.Match >= s.Lag.Lacks && !v.failedRecently(now) {
+		if v.Match >= s.Lag.Lacks {
 			ahead = append(ahead, v)
 		}
 	}
 	if !s.Settled || !s.isQuorum(len(ahead)) {
 		return 0
 	}
-	return s.best(ahead, now)
+	return s.best(slices.DeleteFunc(ahead, func(v *Voter) bool { return v.failedRecently(now) }), now)
 }
 
 // withOpenPort returns the best member that is reached while this leader is not, or 0.
