@@ -116,7 +116,7 @@ func TestOnlyHellosOfMembersAreTracked(t *testing.T) {
 	n.noteReached(n.view.Load(), &hello{ID: 2})
 	n.trackAnswer(2, &helloAnswer{hello: hello{ID: 2, Writing: time.Minute}, dialed: true, Connected: []uint64{n.id}}, nil)
 	now := n.tracker.Now()
-	if reached, h := tracked(); !reached || h != (leadership.History{AnswersSince: now, DialedAt: now, SlowWriteAt: now, Connections: 1}) {
+	if reached, h := tracked(); !reached || h != (leadership.History{AnswersSince: now, DialedAt: now, SlowWriteAt: now, Hangs: true, Connections: 1}) {
 		t.Errorf("from a member: reached %v, %+v", reached, h)
 	}
 }

@@ -171,6 +171,7 @@ func TestLeadershipSettles(t *testing.T) {
 	const (
 		settlesWithin = 50 * time.Second // old connections hide a firewall for 30 s
 		watched       = 40 * time.Second
+		backoff       = 10 * time.Second
 	)
 	kinds := []string{"hang", "slow", "slow", "firewall", "firewall", "weaken", "partition", "crash"}
 	seeds, moved := seed.All(t, schedules()/3), 0
@@ -197,7 +198,11 @@ func TestLeadershipSettles(t *testing.T) {
 		s.runFor(settlesWithin)
 		early := len(s.events)
 		s.runFor(watched)
-		if s.judge.violation != nil || len(s.events) > early || alike && early > 0 {
+		// A transfer may keep failing while commits are slow, but only once per member and backoff.
+		late := strings.Join(s.events[early:], "\n")
+		settled := !strings.Contains(late, "leads") && strings.Count(late, "fails") <= (len(s.nodes)-1)*int(watched/backoff)
+		stayed := early == 0 && late == ""
+		if s.judge.violation != nil || !settled || alike && !stayed {
 			t.Errorf("seed %d: %v, after %q:\n%s\n%s", number, s.judge.violation, told, strings.Join(s.events, "\n"), seed.Advice(t, number))
 		}
 		if leader := s.leader(); leader != nil && leader.id != 1 && leader.core.Role() == core.Leading {

@@ -38,6 +38,9 @@ const (
 	// slowWriteCountsFor is how long a slow write counts against its disk, which may stall only now and then.
 	slowWriteCountsFor = 10 * time.Second
 
+	// hungWrite is the age of a write in flight from which a member can neither win an election nor vote.
+	hungWrite = 2 * time.Second
+
 	// maxEntriesBehind is how many entries a successor may lack. Grants stop while it catches up.
 	maxEntriesBehind = 1000
 
@@ -106,11 +109,12 @@ func NeedsNewConnections(s *State, now Instant) bool {
 }
 
 // withBetterDisk returns the best member that has synced what this leader's disk lacks, which a member of any release
-// proves by its acknowledgement. It returns 0 unless such members are a quorum, as they must elect the successor.
+// proves by its acknowledgement. It returns 0 unless such members are a quorum that can write, as they must elect
+// the successor.
 func (s *State) withBetterDisk(now Instant) uint64 {
 	var ahead []*Voter
 	for v := range s.active() {
-		if v.Match >= s.Lag.Lacks {
+		if v.Match >= s.Lag.Lacks && !v.Hangs {
 			ahead = append(ahead, v)
 		}
 	}

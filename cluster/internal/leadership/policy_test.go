@@ -42,6 +42,7 @@ func TestDecide(t *testing.T) {
 		"lags in bytes":         {changes{func(s *State) { s.Lag = &Lag{Backlog: 32 << 20} }}, Decision{LaggingDisk, 2}},
 		"a quorum is ahead":     {changes{lags, func(s *State) { s.Lag.Lacks = 4996 }}, Decision{LaggingDisk, 2}},
 		"no quorum is ahead":    {changes{lags, func(s *State) { s.Lag.Lacks = 4997 }}, Decision{LaggingDisk, 0}},
+		"all disks hang":        {changes{lags, all(func(v *Voter) { v.Hangs = true })}, Decision{LaggingDisk, 0}},
 		"lags, unsettled":       {changes{lags, func(s *State) { s.Settled = false }}, Decision{LaggingDisk, 0}},
 		"lags, is transferring": {changes{lags, func(s *State) { s.Transferring = true }}, stay},
 		"lags, has just failed": {changes{lags, all(func(v *Voter) { v.FailedAt = ago(10 * time.Second) })}, Decision{LaggingDisk, 0}},
@@ -83,6 +84,7 @@ func TestRanking(t *testing.T) {
 		func(v *Voter) { v.AnswersSince = Never },
 		func(v *Voter) { v.Connections = 1 },
 		func(v *Voter) { v.Match -= 2000 },
+		func(v *Voter) { v.Hangs = true },
 		func(v *Voter) { v.FailedAt = now },
 		func(v *Voter) { v.Unfit = true },
 	}
@@ -123,6 +125,15 @@ func TestTracker(t *testing.T) {
 	tracker.Answered(2, Answer{Writing: time.Second - 1, Connections: 2})
 	if got := tracker.Of(2); got != (History{AnswersSince: first, DialedAt: first, SlowWriteAt: first, Connections: 2}) {
 		t.Errorf("after two answers: %+v", got)
+	}
+	for age, want := range map[time.Duration]bool{2*time.Second - 1: false, 2 * time.Second: true} {
+		if tracker.Answered(3, Answer{Writing: age}); tracker.Of(3).Hangs != want {
+			t.Errorf("a write of %v hangs: %v", age, !want)
+		}
+	}
+	tracker.Answered(3, Answer{Writing: time.Hour})
+	if tracker.Unanswered(3); tracker.Of(3).Hangs {
+		t.Error("a hang outlasts the member's answers")
 	}
 	tracker.Unanswered(2)
 	tracker.Failed(Decision{To: 2})

@@ -23,6 +23,7 @@ const (
 	silent                           // it has not answered the last hello
 	isolated                         // it is not connected to a quorum, and so cannot win
 	farBehind                        // its log is much shorter than another voter's
+	hungDisk                         // it cannot write its own vote
 	failedTransfer                   // so that a leader which must give up tries all members in turn
 )
 
@@ -37,6 +38,7 @@ func (s *State) flaws(v *Voter, now Instant) (all flaws) {
 	add(silent, v.AnswersSince == Never)
 	add(isolated, !s.isQuorum(1+max(1, v.Connections))) // version 0.1.0 lists no connections, but gets this node's vote
 	add(farBehind, slices.ContainsFunc(s.Voters, func(other Voter) bool { return other.Match > v.Match+maxEntriesBehind }))
+	add(hungDisk, v.Hangs)
 	add(failedTransfer, v.failedRecently(now))
 	return all
 }

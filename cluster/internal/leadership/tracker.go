@@ -22,6 +22,7 @@ type History struct {
 	DialedAt     Instant // its last answer on a new connection
 	SlowWriteAt  Instant // its last report of a slow write
 	FailedAt     Instant // the last failed transfer to it
+	Hangs        bool    // it has answered the last hello, and reported a hung write
 	Connections  int     // the other voters that it is connected to
 }
 
@@ -64,7 +65,7 @@ func (t *Tracker) Reached() { t.reachedAt = t.Now() }
 // Answered records a member's answer to a hello.
 func (t *Tracker) Answered(id uint64, a Answer) {
 	h := t.members[id]
-	h.AnswersSince, h.Connections = cmp.Or(h.AnswersSince, t.Now()), a.Connections
+	h.AnswersSince, h.Connections, h.Hangs = cmp.Or(h.AnswersSince, t.Now()), a.Connections, a.Writing >= hungWrite
 	if a.Dialed {
 		h.DialedAt = t.Now()
 	}
@@ -77,7 +78,7 @@ func (t *Tracker) Answered(id uint64, a Answer) {
 // Unanswered records that a hello to a member has failed.
 func (t *Tracker) Unanswered(id uint64) {
 	h := t.members[id]
-	h.AnswersSince, h.DialedAt = Never, Never
+	h.AnswersSince, h.DialedAt, h.Hangs = Never, Never, false
 	t.set(id, h)
 }
 
