@@ -64,6 +64,9 @@ func (s *State) best(voters []*Voter, now Instant) uint64 {
 }
 
 func (s *State) outranks(a, b *Voter, now Instant) bool {
+	if a.failedRecently(now) && b.failedRecently(now) {
+		return a.FailedAt < b.FailedAt
+	}
 	if ofA, ofB := s.flaws(a, now), s.flaws(b, now); ofA != ofB {
 		return ofA < ofB
 	}
