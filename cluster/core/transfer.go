@@ -60,6 +60,8 @@ func (c *Core) describe() *leadership.State {
 	return s
 }
 
+var errNoSuccessor = fmt.Errorf("no other node can become leader now: %w", ErrIgnored)
+
 // Transfer starts a leadership transfer to a voter, or to the best one if to is 0. Turns
 // submitted meanwhile wait, and are never proposed if the transfer succeeds. If it fails, a NoticeTransfer
 // follows within about a second, and the node keeps leading. Errors wrap ErrIgnored.
@@ -67,13 +69,16 @@ func (c *Core) Transfer(to uint64) error {
 	if c.role != Leading {
 		return fmt.Errorf("this node is not the leader: %w", ErrIgnored)
 	}
+	if c.isSuspended() {
+		return fmt.Errorf("%w, because the leader's disk is too far behind", errNoSuccessor)
+	}
 	s := c.describe()
 	if to == 0 {
 		to = leadership.Successor(s, c.tracker.Now())
 	}
 	i := slices.IndexFunc(s.Voters, func(v leadership.Voter) bool { return v.ID == to })
 	if i < 0 || s.Voters[i].Unfit {
-		return fmt.Errorf("no other node can become leader now: %w", ErrIgnored)
+		return errNoSuccessor
 	}
 	if !s.Voters[i].Active {
 		m, _ := c.machine.Member(to)
