@@ -33,5 +33,8 @@ func (s *Server) handleReload(w http.ResponseWriter, r *http.Request) {
 		err = fmt.Errorf("%s%w", api.ReloadFailed, err)
 	}
 	code, answer := s.responseFor(err)
+	if why := s.reloadError(); answer.Unknown && why != "" {
+		answer.Error += ", which says: " + why
+	}
 	writeJSON(w, code, answer)
 }

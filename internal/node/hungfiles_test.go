@@ -1,8 +1,10 @@
 package node
 
 import (
+	"fmt"
 	"net"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"strings"
 	"syscall"
@@ -77,7 +79,7 @@ func TestReloadsBesideAHungFile(t *testing.T) {
 	end := s.hang(files["key"])
 	reload := []string{"reload", "--admin-addr=" + s.Admin, "--admin-token-file=" + files["token"]}
 	hung := "reading " + files["key"] + " has hung for"
-	if out := servertest.Run(t, 1, reload...); !strings.Contains(out, hung) {
+	if out := servertest.Run(t, 13, reload...); !strings.Contains(out, hung) {
 		t.Errorf("the reload does not name the file: %s", out)
 	}
 	s.awaitStatus(hung, true)
@@ -101,6 +103,29 @@ func TestReloadsBesideAHungFile(t *testing.T) {
 	s.Logs(0, "a file responds again")
 	s.awaitStatus(files["key"], false)
 	servertest.Run(t, 0, reload...)
+}
+
+// A request waits for a slow file, although the status reports that file, and gets the result of its reload.
+func TestReloadRequestWaitsForASlowFile(t *testing.T) {
+	need.Slow(t)
+	t.Parallel()
+	for secret, code := range map[string]int{"second\n": 0, "": 1} {
+		t.Run(fmt.Sprint("exit ", code), func(t *testing.T) {
+			t.Parallel()
+			s, files := startWithFiles(t)
+			writeFile(t, files["secret"], secret)
+			end := s.hang(files["secret"])
+			job := servertest.StartJob(t, exec.Command(servertest.Program(t), "reload", "--admin-addr="+s.Admin, "--admin-token-file="+files["token"]))
+			s.AwaitMetric("ticketing_reload_failed", 1)
+			end()
+			if _, out := job.Exits(code); strings.Contains(out, "has hung") {
+				t.Error(out)
+			}
+			if status := s.status(); strings.Contains(status, "has hung") || strings.Contains(status, "reload failed") != (code != 0) {
+				t.Error(status)
+			}
+		})
+	}
 }
 
 func TestADueCertificateWarnsAlthoughItsFileHangs(t *testing.T) {

@@ -74,9 +74,9 @@ type node struct {
 	aborted     chan struct{} // closed at the second signal
 	memberEnded chan struct{} // closed when the member has released its data directory; nil if it never ran
 
-	hangups      chan struct{}     // SIGHUP has arrived since the last reload began
-	reloads      chan chan<- error // reload requests from the admin endpoint
-	reloadError  atomic.Value      // string: see lastReloadError
+	hangups      chan struct{}      // SIGHUP has arrived since the last reload began
+	reloads      chan *reloadResult // receiving from it requests a reload
+	reloadError  atomic.Value       // string: see lastReloadError
 	certificates certificates
 
 	history      *history.Recorder // nil: off
@@ -92,7 +92,7 @@ const readyPollInterval = time.Millisecond
 func Run(ctx context.Context, cfg Config) error {
 	n := &node{
 		Config: cfg, log: cfg.Logger, systemd: newNotifier(cfg.Logger),
-		aborted: make(chan struct{}), hangups: make(chan struct{}, 1), reloads: make(chan chan<- error),
+		aborted: make(chan struct{}), hangups: make(chan struct{}, 1), reloads: make(chan *reloadResult),
 	}
 	defer inBackground(n.watchFiles)()
 	return n.withSignals(func(stop <-chan os.Signal) error {

@@ -3,6 +3,7 @@ package node
 import (
 	"context"
 	"errors"
+	"slices"
 	"strings"
 	"time"
 
@@ -11,7 +12,7 @@ import (
 	"ticketing.example/internal/setting"
 )
 
-// reloadPollInterval is how often a reload checks whether the part that it waits for hangs.
+// reloadPollInterval is how often a reload checks whether a part that is still running hangs, or has finished.
 const reloadPollInterval = 100 * time.Millisecond
 
 // reloadPart loads files that are replaced together. If they fail to load or hang, the server keeps their previous
@@ -42,6 +43,11 @@ func (n *node) reloadParts() (parts []reloadPart) {
 		add(n.checkPeerCertificate, n.isPeerTLSFile, "reload failed: new connections to other members may fail")
 	}
 	return parts
+}
+
+func (p reloadPart) isRunning() bool {
+	_, age := p.Last()
+	return age > 0
 }
 
 // hungReads describes the reads that the part hangs on.
@@ -79,29 +85,41 @@ func (p reloadPart) load() {
 	}
 }
 
-// serveReloads reloads for SIGHUP and for the admin endpoint, until ctx is done.
+// reloadResult is shared by all requests that arrive until every part has finished.
+type reloadResult struct {
+	done chan struct{}
+	err  error // valid once done is closed
+}
+
+// serveReloads reloads for SIGHUP and for the admin endpoint, until ctx is done. A part that hangs holds up only the
+// result for requests, and not the next reload.
 func (n *node) serveReloads(ctx context.Context) {
 	parts := n.reloadParts()
+	result := &reloadResult{done: make(chan struct{})}
+	var recheck <-chan time.Time // nil unless a part is running
 	for {
-		var recheck <-chan time.Time
-		if n.lastReloadError() != "" { // a hang ages, and may end
-			recheck = time.After(fileCheckInterval)
-		}
 		select {
 		case <-ctx.Done():
 			return
 		case <-n.hangups:
-			_ = n.reload(parts) // the parts log their errors
-		case result := <-n.reloads:
-			result <- n.reload(parts)
+			n.reload(parts)
+		case n.reloads <- result:
+			n.reload(parts)
 		case <-recheck:
-			_ = n.reportReload(parts)
 		}
+		if slices.ContainsFunc(parts, reloadPart.isRunning) {
+			_ = n.reportReload(parts) // not the result yet
+			recheck = time.After(reloadPollInterval)
+			continue
+		}
+		result.err = n.reportReload(parts)
+		close(result.done)
+		result, recheck = &reloadResult{done: make(chan struct{})}, nil
 	}
 }
 
-// reload reloads secrets and certificates.
-func (n *node) reload(parts []reloadPart) error {
+// reload reloads secrets and certificates. It returns when each part has finished or hangs.
+func (n *node) reload(parts []reloadPart) {
 	n.systemd.reloading()
 	defer n.systemd.ready()
 	if !n.Secrets.File.Given && !n.TLS.Cert.Given && n.Access == nil {
@@ -110,7 +128,7 @@ func (n *node) reload(parts []reloadPart) error {
 	for _, part := range parts {
 		part.load()
 	}
-	return n.reportReload(parts)
+	_ = n.reportReload(parts) // so that the status is current when systemd hears of the end
 }
 
 // reportReload returns the problems of all parts, which stay visible in lastReloadError until a reload succeeds.
@@ -138,17 +156,17 @@ func (n *node) lastReloadError() string {
 	return why
 }
 
-// requestReload reloads on the goroutine of serveReloads, and waits for the result.
+// requestReload reloads on the goroutine of serveReloads, and waits for the result, even if a file hangs.
 func (n *node) requestReload(ctx context.Context) error {
-	result := make(chan error, 1)
+	var result *reloadResult
 	select {
-	case n.reloads <- result:
+	case result = <-n.reloads:
 	case <-ctx.Done():
 		return ctx.Err()
 	}
 	select {
-	case err := <-result:
-		return err
+	case <-result.done:
+		return result.err
 	case <-ctx.Done():
 		return ctx.Err()
 	}
