@@ -86,6 +86,23 @@ func TestSystemdIsTold(t *testing.T) {
 	s.Exits(0)
 }
 
+// A reload may overlap the stop. Its READY=1 would make the node seem to run again.
+func TestStoppingIsTheLastState(t *testing.T) {
+	path, told := notifySocket(t)
+	t.Setenv("NOTIFY_SOCKET", path)
+	m := newNotifier(slog.New(slog.DiscardHandler))
+	m.stopping()
+	m.reloading()
+	m.ready()
+	<-m.sender.Start()
+	m.sendNow("end of the test")
+	for _, want := range []string{"STOPPING=1", "end of the test"} {
+		if got := next(t, told); got != want {
+			t.Fatalf("told %q, want %q", got, want)
+		}
+	}
+}
+
 func TestSystemdWatchdog(t *testing.T) {
 	t.Parallel()
 	path, told := notifySocket(t)
