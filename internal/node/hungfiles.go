@@ -34,7 +34,12 @@ func (n *node) watchFiles(ctx context.Context) {
 // logHungFiles takes and returns when each hung access was last logged.
 func (n *node) logHungFiles(hung []inflight.Waiting, before map[inflight.Access]time.Time) map[inflight.Access]time.Time {
 	logged := map[inflight.Access]time.Time{}
+	responding := map[string]bool{} // paths that hung before, and on which no access hangs now
+	for access := range before {
+		responding[access.Path] = true
+	}
 	for _, w := range hung {
+		delete(responding, w.Path)
 		at := before[w.Access]
 		if time.Since(at) >= fileLogInterval {
 			at = time.Now()
@@ -42,10 +47,8 @@ func (n *node) logHungFiles(hung []inflight.Waiting, before map[inflight.Access]
 		}
 		logged[w.Access] = at
 	}
-	for access := range before {
-		if _, still := logged[access]; !still {
-			n.log.Info("a file responds again", "file", access.Path)
-		}
+	for path := range responding {
+		n.log.Info("a file responds again", "file", path)
 	}
 	return logged
 }

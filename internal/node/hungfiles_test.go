@@ -2,6 +2,7 @@ package node
 
 import (
 	"fmt"
+	"log/slog"
 	"net"
 	"os"
 	"os/exec"
@@ -11,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"ticketing.example/internal/inflight"
 	"ticketing.example/internal/test/need"
 	"ticketing.example/internal/test/servertest"
 )
@@ -207,6 +209,31 @@ func TestHungHistoryLog(t *testing.T) {
 	s.Logs(0, "file="+file)
 	s.Signal(syscall.SIGTERM)
 	s.Exits(0)
+}
+
+func TestAFileRespondsOnlyWhenNoAccessHangs(t *testing.T) {
+	t.Parallel()
+	log := &servertest.Log{}
+	n := &node{log: slog.New(slog.NewTextHandler(log, nil))}
+	hung := func(effect string) inflight.Waiting {
+		return inflight.Waiting{Access: inflight.Access{Path: "dir", Effect: effect}}
+	}
+	var logged map[inflight.Access]time.Time
+	for i, step := range []struct {
+		hung             []inflight.Waiting
+		warned, responds int // lines so far
+	}{
+		{[]inflight.Waiting{hung("a")}, 1, 0},
+		{[]inflight.Waiting{hung("b")}, 2, 0},
+		{[]inflight.Waiting{hung("b"), hung("c")}, 3, 0},
+		{nil, 3, 1},
+		{nil, 3, 1},
+	} {
+		logged = n.logHungFiles(step.hung, logged)
+		if text := log.String(); strings.Count(text, "slow or hangs") != step.warned || strings.Count(text, "responds again") != step.responds {
+			t.Fatalf("after step %d:\n%s", i, text)
+		}
+	}
 }
 
 func TestFullNotifySocket(t *testing.T) {
