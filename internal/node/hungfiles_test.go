@@ -1,6 +1,7 @@
 package node
 
 import (
+	"errors"
 	"fmt"
 	"log/slog"
 	"net"
@@ -13,6 +14,7 @@ import (
 	"time"
 
 	"ticketing.example/internal/inflight"
+	"ticketing.example/internal/statedir"
 	"ticketing.example/internal/test/need"
 	"ticketing.example/internal/test/servertest"
 )
@@ -160,6 +162,48 @@ func TestHungStateDirPostponesTheDrain(t *testing.T) {
 	end()
 	if log := s.Exits(0); !strings.Contains(log, `saved for the next start" locks=2`) {
 		t.Errorf("not both locks were saved:\n%s", log)
+	}
+}
+
+// The disk answers syncs, but one write hangs: it goes to a pipe that no process reads.
+func TestHungUpdatePostponesTheDrain(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	s := start(t, command(t, nil, "--state-dir="+dir))
+	if err := syscall.Mkfifo(dir+"/state.new", 0o600); err != nil {
+		t.Fatal(err)
+	}
+	s.dial().Acquire(0, 1, "needs-a-write")
+	s.Logs(0, "requests that need STATE_DIR")
+	s.Signal(syscall.SIGTERM)
+	s.Logs(0, "postpones its drain")
+	s.dial().refused()
+	if code, body := s.Get("/readyz"); code != 200 {
+		t.Errorf("/readyz of a node that serves on: %d %s", code, body)
+	}
+}
+
+// After a second signal a write may be in flight, so only the exit of the process may unlock STATE_DIR.
+// The test is not parallel, because a process that another test starts shares the lock until its exec.
+func TestStateDirIsUnlockedUnlessTheStopIsAborted(t *testing.T) {
+	for _, result := range []error{nil, errors.New("a failed start"), errSecondSignal} {
+		dir := t.TempDir()
+		state, err := statedir.Open(dir)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer state.Close()
+		n := &node{log: slog.New(slog.DiscardHandler), state: state}
+		if got := n.releaseDisk(result); !errors.Is(got, result) {
+			t.Errorf("%v became %v", result, got)
+		}
+		next, err := statedir.Open(dir)
+		if err == nil {
+			next.Close()
+		}
+		if locked := err != nil; locked != errors.Is(result, errSecondSignal) {
+			t.Errorf("after the result %v, the next server gets the error %v", result, err)
+		}
 	}
 }
 
