@@ -8,9 +8,12 @@ import (
 )
 
 const (
-	// maxLag is how long a ready node may lack an entry that another member has applied, or wait for one log write.
-	// By then, a leader whose disk hangs has transferred leadership, or grants nothing (core/baddisk.go).
+	// maxLag is how long a ready node may lack an entry that another member has applied.
 	maxLag = 5 * time.Second
+
+	// maxWriteAge is how long a ready node may wait for one log write. Then it is suspended (core/baddisk.go), and
+	// until then a leader may still grant, if the other disks are as slow.
+	maxWriteAge = 10 * time.Second
 
 	// dnsTimeout is how long a starting node may stay unready because DNS caches still have its old address.
 	dnsTimeout = time.Minute
@@ -25,8 +28,7 @@ func (n *Node) whyNotReady() string {
 	var reasons []string
 	if why := n.whyNotInQuorum(); why != "" {
 		reasons = append(reasons, why)
-	} else if n.writer.age() <= maxLag {
-		n.wasReady.Store(true)
+	} else if n.writer.age() <= maxWriteAge {
 		return ""
 	}
 	return strings.Join(append(reasons, n.diskCauses()...), "; ")
@@ -66,6 +68,7 @@ func (n *Node) whyNotInQuorum() string {
 			}
 		}
 	}
+	n.wasReady.Store(true)
 	return ""
 }
 

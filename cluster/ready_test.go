@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"testing"
+	"time"
 
 	"ticketing.example/cluster/core"
 	"ticketing.example/internal/test/servertest"
@@ -43,5 +44,24 @@ func TestLeaderReportsServingOnceItHasTheLocks(t *testing.T) {
 	loading.Unlock()
 	if !servertest.Until(serving) {
 		t.Error("not serving in the second term")
+	}
+}
+
+// A leader whose writes take 6 s still grants. And if all disks hang, a balancer that drops every HTTP API helps nobody.
+func TestLeaderIsReadyUntilItsWriteSuspendsIt(t *testing.T) {
+	n := byHand(t)
+	n.leadsAlone(t)
+	go n.notifier.run(t.Context().Done())
+	if !servertest.Until(n.Ready) {
+		t.Fatal("not ready:", n.whyNotReady())
+	}
+	for age, want := range map[time.Duration]string{8 * time.Second: "", 10*time.Second + 1: "the disk of this node hangs"} {
+		n.writer.state, n.writer.began = writerBackground, time.Now().Add(-age)
+		if got := n.whyNotReady(); got != want {
+			t.Errorf("with a write of %v: %q, want %q", age, got, want)
+		}
+		if !n.Ready() {
+			t.Errorf("with a write of %v, the HTTP API is not ready", age)
+		}
 	}
 }
