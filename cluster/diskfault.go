@@ -13,6 +13,7 @@ import (
 
 const (
 	// A stall is a run of log writes that each take slowWrite or longer. It is over after stallGap without one.
+	// A single write counts only while it is in flight, because a pause of the process or its VM looks the same.
 	// A disk that is slow enough to make a leader lag (core/baddisk.go) is in one long stall.
 	slowWrite = time.Second
 	stallGap  = 5 * time.Second
@@ -66,12 +67,16 @@ type stallMeter struct {
 }
 
 // stall spans the finished writes of a stall. It is immutable.
-type stall struct{ began, ended time.Time }
+type stall struct {
+	began, ended time.Time
+	repeated     bool // it has more than one slow write
+}
 
 // record notes a log write that has finished at now.
 func (m *stallMeter) record(now time.Time, took time.Duration) {
 	if took >= slowWrite {
-		m.last.Store(&stall{now.Add(-m.length(now, took)), now})
+		length := m.length(now, took)
+		m.last.Store(&stall{began: now.Add(-length), ended: now, repeated: length > took})
 	}
 }
 
@@ -83,7 +88,7 @@ func (m *stallMeter) length(now time.Time, writing time.Duration) time.Duration 
 	switch {
 	case continues && writing >= slowWrite:
 		return now.Sub(last.began)
-	case continues:
+	case continues && last.repeated:
 		return last.ended.Sub(last.began)
 	case writing >= slowWrite:
 		return writing

@@ -20,13 +20,15 @@ func TestStallSpansSlowWrites(t *testing.T) {
 	}{
 		{"a write is almost slow", 1 * s, slowWrite - 1, true, 0},
 		{"a slow write is in flight", 2 * s, slowWrite, false, 1 * s},
-		{"it finishes", 3 * s, 2 * s, true, 2 * s},
-		{"a fast write does not prolong the stall", 4 * s, time.Millisecond, true, 2 * s},
-		{"the next write begins just in time", 8*s + s/2, s/2 + 1, false, 2 * s},
-		{"it finishes, slowly", 10 * s, 2*s + 1, true, 9 * s},
+		{"it finishes, and may have been a pause of the process", 3 * s, 2 * s, true, 0},
+		{"the next write begins just in time", 8*s + s/2, s/2 + 1, false, 0},
+		{"it turns slow", 9 * s, s + 1, false, 8 * s},
+		{"it finishes", 10 * s, 2*s + 1, true, 9 * s},
+		{"a fast write does not prolong the stall", 11 * s, time.Millisecond, true, 9 * s},
 		{"the stall is almost over", 10*s + stallGap - 1, 0, false, 9 * s},
 		{"it is over", 10*s + stallGap, 0, false, 0},
-		{"another one begins", 18 * s, 3 * s, true, 3 * s},
+		{"another one begins", 18 * s, 3 * s, true, 0},
+		{"its second write is just slow", 19 * s, slowWrite, true, 4 * s},
 	} {
 		now, writing := start.Add(step.at), step.write
 		if step.finishes {
