@@ -262,9 +262,9 @@ groups:
           summary: "{{ $labels.instance }} hit a bug in the replicated state, which its log describes: please report it"
 
       # The leader tells of the others, so that a node is seen that cannot be scraped. A member that can be reached is also
-      # silent in Raft if its disk hangs, or the leader's: that is TicketingDiskStalls.
+      # silent in Raft if its disk hangs, or the leader's, to which the round trip is 0: that is TicketingDiskStalls.
       - alert: TicketingMemberSilent
-        expr: ticketing_cluster_member_active == 0 unless on (job, instance, member) (ticketing_cluster_member_reachable == 1 and on (job, instance) ticketing_cluster_member_disk_stall_seconds > 15)
+        expr: ticketing_cluster_member_active == 0 unless (ticketing_cluster_member_reachable == 1 and ticketing_cluster_member_disk_stall_seconds > 15) unless (ticketing_cluster_member_reachable == 1 and on (job, instance) (ticketing_cluster_member_disk_stall_seconds > 15 and ticketing_cluster_member_round_trip_seconds == 0))
         for: 1m
         labels: {severity: critical}
         annotations:

@@ -418,3 +418,22 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, member: c, file: snapshot}
             exp_annotations: {summary: "A snapshot of c has hung for 16s, so its log grows: check the disk of its CLUSTER_DATA_DIR, and see `ticketing cluster status`"}
+  # The leaders a and x get answers to hellos from b, but no Raft messages. Only the leader's own disk explains that.
+  - interval: 1m
+    input_series:
+      - {series: 'ticketing_cluster_member_active{instance="a", member="b"}', values: '0x3'}
+      - {series: 'ticketing_cluster_member_reachable{instance="a", member="b"}', values: '1x3'}
+      - {series: 'ticketing_cluster_member_disk_stall_seconds{instance="a", member="c"}', values: '60+60x3'}
+      - {series: 'ticketing_cluster_member_round_trip_seconds{instance="a", member="c"}', values: '0.001x3'}
+      - {series: 'ticketing_cluster_member_active{instance="x", member="b"}', values: '0x3'}
+      - {series: 'ticketing_cluster_member_reachable{instance="x", member="b"}', values: '1x3'}
+      - {series: 'ticketing_cluster_member_disk_stall_seconds{instance="x", member="x"}', values: '60+60x3'}
+      - {series: 'ticketing_cluster_member_round_trip_seconds{instance="x", member="x"}', values: '0x3'}
+      - {series: 'ticketing_cluster_member_active{instance="x", member="dead"}', values: '0x3'}
+      - {series: 'ticketing_cluster_member_reachable{instance="x", member="dead"}', values: '0x3'}
+    promql_expr_test:
+      - expr: count by (instance, member) (ALERTS{alertname="TicketingMemberSilent", alertstate="firing"})
+        eval_time: 2m
+        exp_samples:
+          - {labels: '{instance="a", member="b"}', value: 1}
+          - {labels: '{instance="x", member="dead"}', value: 1}
