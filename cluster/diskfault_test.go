@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"encoding/json"
+	"strings"
 	"testing"
 	"time"
 
@@ -77,5 +78,29 @@ func TestEntriesBehindOfABadDisk(t *testing.T) {
 	n.noteAnswer("n2", &helloAnswer{Applied: applied + 9, hello: hello{ID: 2}})
 	if got := n.healthOf("n1").Behind; got != 9 {
 		t.Errorf("this node is %d entries behind, want 9", got)
+	}
+}
+
+func TestHelloTellsWhatTheDiskLacks(t *testing.T) {
+	n := byHand(t)
+	n.meter.unsynced.Store(7)
+	if got := n.hello().Unsynced; got != 7 {
+		t.Errorf("%d entries, want 7", got)
+	}
+}
+
+// The last report of a dead member would keep the alert on its disk firing, and blame that disk for a lost quorum.
+func TestDiskFaultEndsWithItsMember(t *testing.T) {
+	n := byHand(t)
+	n.found(t, state.Member{Name: "n2", ID: 2})
+	n.noteAnswer("n2", &helloAnswer{hello: hello{ID: 2, Writing: time.Minute, diskReport: diskReport{Stall: new(time.Minute)}}})
+	for silent, named := range map[time.Duration]bool{-time.Hour: true, unreachableAfter + 1: false} {
+		n.peers.Load().of(2).answeredAt = time.Now().Add(-silent)
+		if h := n.healthOf("n2"); (h.StallSeconds != nil) != named {
+			t.Errorf("silent for %v: %+v", silent, h)
+		}
+		if why := n.whyNotReady(); strings.HasSuffix(why, "; the disk of n2 hangs") != named {
+			t.Errorf("silent for %v: %q", silent, why)
+		}
 	}
 }

@@ -189,6 +189,9 @@ func TestClusterStatusNamesMembersThatDoNotReportTheirDisk(t *testing.T) {
 	if err != nil || !strings.Contains(out.String(), "an older release does not report that: n2\n") {
 		t.Errorf("%v\n%s", err, &out)
 	}
+	if names := withoutDiskReport(&replica.Status{Node: "n2", Members: members}); names != nil {
+		t.Errorf("an older node passes on no report, but %v are called older", names)
+	}
 }
 
 // A member whose certificate is refused reaches nobody, while the others may serve.
