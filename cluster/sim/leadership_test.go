@@ -166,13 +166,9 @@ func TestEachFailureInTheManualHasAScenario(t *testing.T) {
 	}
 }
 
-// Any mix of faults that do not change moves leadership a few times at most, and not at all if all nodes have the same.
+// Under any mix of faults that do not change, leadership goes in no circle. It stays if all nodes have the same fault.
 func TestLeadershipSettles(t *testing.T) {
-	const (
-		settlesWithin = 50 * time.Second // old connections hide a firewall for 30 s
-		watched       = 40 * time.Second
-		backoff       = 10 * time.Second
-	)
+	const watched = 90 * time.Second // old connections hide a firewall for 30 s
 	kinds := []string{"hang", "slow", "slow", "firewall", "firewall", "weaken", "partition", "crash"}
 	seeds, moved := seed.All(t, schedules()/3), 0
 	for _, number := range seeds {
@@ -195,14 +191,9 @@ func TestLeadershipSettles(t *testing.T) {
 			}
 			s.runFor(s.upTo(4 * time.Second))
 		}
-		s.runFor(settlesWithin)
-		early := len(s.events)
+		before := len(s.events)
 		s.runFor(watched)
-		// A transfer may keep failing while commits are slow, but only once per member and backoff.
-		late := strings.Join(s.events[early:], "\n")
-		settled := !strings.Contains(late, "leads") && strings.Count(late, "fails") <= (len(s.nodes)-1)*int(watched/backoff)
-		stayed := early == 0 && late == ""
-		if s.judge.violation != nil || !settled || alike && !stayed {
+		if s.judge.violation != nil || !settles(s.events[before:]) || alike && len(s.events) > 0 {
 			t.Errorf("seed %d: %v, after %q:\n%s\n%s", number, s.judge.violation, told, strings.Join(s.events, "\n"), seed.Advice(t, number))
 		}
 		if leader := s.leader(); leader != nil && leader.id != 1 && leader.core.Role() == core.Leading {
@@ -212,4 +203,18 @@ func TestLeadershipSettles(t *testing.T) {
 	if len(seeds) > 1 && moved == 0 {
 		t.Error("no fault has moved leadership")
 	}
+}
+
+// settles reports whether no node becomes leader more than twice, and no transfer fails more often than its backoff
+// allows. A node may lead a second time, because a slow disk shows only when it is written to.
+func settles(events []string) bool {
+	counts := map[string]int{}
+	for _, event := range events {
+		what := event[strings.Index(event, "n"):]
+		counts[what]++
+		if strings.HasSuffix(what, "leads") && counts[what] > 2 || strings.HasSuffix(what, "fails") && counts[what] > 9 {
+			return false
+		}
+	}
+	return true
 }
