@@ -195,10 +195,10 @@ func TestClusterStatusNamesMembersThatDoNotReportTheirDisk(t *testing.T) {
 }
 
 // A member whose certificate is refused reaches nobody, while the others may serve.
-func TestNoRecoveryIsAdvisedBesideACertificateWarning(t *testing.T) {
+func TestCertificatesAreCorrectedBeforeARecovery(t *testing.T) {
 	for _, warnings := range [][]string{nil, {"n1: the peer certificate expired"}} {
 		text := strings.Join(clusterWarnings(&replica.Status{QuorumLost: true, CertificateWarnings: warnings}), "\n")
-		if !strings.Contains(text, "quorum lost") || strings.Contains(text, "cluster recover") != (warnings == nil) {
+		if !strings.Contains(text, "cluster recover") || strings.Contains(text, "first correct the certificates") != (warnings != nil) {
 			t.Error(text)
 		}
 	}

@@ -163,10 +163,12 @@ func clusterWarnings(s *replica.Status) (lines []string) {
 		}
 	}
 	switch {
-	case s.QuorumLost && len(s.CertificateWarnings) > 0:
-		lines = append(lines, "quorum lost: start the missing nodes or repair the network; but first correct the certificates above, because the other nodes may be serving without this one")
 	case s.QuorumLost:
-		lines = append(lines, "quorum lost: start the missing nodes or repair the network; if their data is gone for good, run `ticketing cluster recover`")
+		advice := "quorum lost: start the missing nodes or repair the network; if their data is gone for good, run `ticketing cluster recover`"
+		if len(s.CertificateWarnings) > 0 {
+			advice += "; but first correct the certificates above, because the other nodes may be serving without this one"
+		}
+		lines = append(lines, advice)
 	case len(s.Members) == 0 && s.Leader == "":
 		lines = append(lines, "no cluster yet: a new one bootstraps once every node of CLUSTER_PEERS is reachable, and a joining node needs a running member; see the log")
 	case s.NotReady != "" && s.Leader != "":

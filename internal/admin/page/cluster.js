@@ -63,10 +63,10 @@ function roleOf(m, leader, answers) {
 function leaderlessAdvice(c, voters, reachable) {
   const needed = Math.floor(voters / 2) + 1;
   if (c.quorum_lost) {
-    const otherwise = c.certificate_warnings
-      ? "But first correct the certificates above, because the other nodes may be serving without this one."
-      : 'If their data is gone for good, run "ticketing cluster recover".';
-    return `Quorum lost: ${needed} of ${voters} nodes are needed. Start the others or repair the network. ${otherwise}`;
+    const caution = c.certificate_warnings
+      ? " But first correct the certificates above, because the other nodes may be serving without this one."
+      : "";
+    return `Quorum lost: ${needed} of ${voters} nodes are needed. Start the others or repair the network. If their data is gone for good, run "ticketing cluster recover".${caution}`;
   }
   if (!voters) return "It has not found its cluster yet: its log says why.";
   if (reachable < needed) {
