@@ -56,9 +56,13 @@ func (c *certificates) lastWarnings() []string {
 // certificateWarnings returns the warnings of the last check, and those of files that hang now. It never blocks.
 func (n *node) certificateWarnings() []string {
 	var hung []string
-	for _, read := range hungReads(n.isCertificateFile) {
-		hung = appendWarning(hung, read+", so the node cannot take a renewed certificate: check that file system")
+	add := func(role string, isFile func(path string) bool) {
+		for _, read := range hungReads(isFile) {
+			hung = append(hung, read+", so the node cannot take a renewed "+role+" certificate: check that file system")
+		}
 	}
+	add("peer", n.isPeerTLSFile)
+	add("server", n.isServerTLSFile)
 	return slices.Concat(hung, n.certificates.lastWarnings())
 }
 
