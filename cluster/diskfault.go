@@ -4,6 +4,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"ticketing.example/cluster/internal/leadership"
 	"ticketing.example/cluster/replica"
 )
 
@@ -15,7 +16,7 @@ const (
 	// A stall is a run of log writes that each take slowWrite or longer. It is over after stallGap without one.
 	// A single write counts only while it is in flight, because a pause of the process or its VM looks the same.
 	// A disk that is slow enough to make a leader lag (core/baddisk.go) is in one long stall.
-	slowWrite = time.Second
+	slowWrite = leadership.SlowWrite
 	stallGap  = 5 * time.Second
 
 	snapshotHangsAfter = 5 * time.Second // the largest snapshot has about 10 MB

@@ -92,8 +92,8 @@ func (n *Node) Transfer(ctx context.Context, name string) error {
 
 // diskHangs reports whether a member that answers hellos says so of its disk.
 func (n *Node) diskHangs(id uint64) bool {
-	h := n.peers.Load().of(id)
-	return h.diskHangs() && time.Since(h.answeredAt) <= unreachableAfter
+	h := n.diskOf(id)
+	return h != nil && h.diskHangs()
 }
 
 // redialVoters sends a hello on a new connection to each voter that this leader hears, so that the ranking of

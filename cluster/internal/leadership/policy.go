@@ -31,15 +31,15 @@ const (
 	// dialValidFor is how long an answer on a new connection shows that the member admits one.
 	dialValidFor = 2 * time.Second
 
-	// slowWrite is the duration of a write from which a disk does not keep up. A disk with shorter writes never lags by
+	// SlowWrite is the duration of a write from which a disk does not keep up. A disk with shorter writes never lags by
 	// MaxDiskLag, because an entry waits for two writes at most.
-	slowWrite = time.Second
+	SlowWrite = time.Second
 
 	// slowWriteCountsFor is how long a slow write counts against its disk, which may stall only now and then.
 	slowWriteCountsFor = 10 * time.Second
 
-	// hungWrite is the age of a write in flight from which a member can neither win an election nor vote.
-	hungWrite = 2 * time.Second
+	// HungWrite is the age of a write in flight from which a member can neither win an election nor vote.
+	HungWrite = 2 * time.Second
 
 	// maxEntriesBehind is how many entries a successor may lack. Grants stop while it catches up.
 	maxEntriesBehind = 1000

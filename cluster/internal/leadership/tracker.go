@@ -65,11 +65,11 @@ func (t *Tracker) Reached() { t.reachedAt = t.Now() }
 // Answered records a member's answer to a hello.
 func (t *Tracker) Answered(id uint64, a Answer) {
 	h := t.members[id]
-	h.AnswersSince, h.Connections, h.Hangs = cmp.Or(h.AnswersSince, t.Now()), a.Connections, a.Writing >= hungWrite
+	h.AnswersSince, h.Connections, h.Hangs = cmp.Or(h.AnswersSince, t.Now()), a.Connections, a.Writing >= HungWrite
 	if a.Dialed {
 		h.DialedAt = t.Now()
 	}
-	if a.Writing >= slowWrite {
+	if a.Writing >= SlowWrite {
 		h.SlowWriteAt = t.Now()
 	}
 	t.set(id, h)
