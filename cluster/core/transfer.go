@@ -36,12 +36,14 @@ func (c *Core) tickLeadership() {
 	}
 	s := c.describe()
 	t.Redial = leadership.NeedsNewConnections(s, t.Now())
-	switch d := leadership.Decide(s, t.Now()); {
-	case d.To != 0:
+	d := leadership.Decide(s, t.Now())
+	if d.To != 0 {
 		c.beginTransfer(d)
-	case d.Reason == leadership.LaggingDisk:
-		c.disk.yields = true
-	case d.Reason == leadership.WeakerSettings && c.role == Leading:
+		return
+	}
+	c.disk.yields = d.Reason == leadership.LaggingDisk
+	// Also if its disk lags. Otherwise it would propose again while it is silent, and its next transfer could not begin.
+	if d.Reason != leadership.NoReason && s.Unfit && c.role == Leading {
 		c.depose()
 	}
 }

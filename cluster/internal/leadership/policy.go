@@ -75,8 +75,8 @@ type Reason uint8
 // The reasons, of which the first that holds counts.
 const (
 	NoReason       Reason = iota // the leader stays, unless it is asked to transfer leadership
-	WeakerSettings               // without a successor, it stops serving
 	LaggingDisk                  // without a successor, it falls silent, so that the others can elect one
+	WeakerSettings               // without a successor, it stops serving
 	Unreached                    // without a successor, it stays, and Decide does not return this reason
 )
 
@@ -91,10 +91,10 @@ func Decide(s *State, now Instant) Decision {
 	switch {
 	case s.Transferring:
 		return Decision{}
-	case s.Unfit:
-		return Decision{WeakerSettings, Successor(s, now)}
 	case s.Lag != nil && (s.Lag.For >= MaxDiskLag || s.Lag.Backlog >= MaxBacklog):
 		return Decision{LaggingDisk, s.withBetterDisk(now)}
+	case s.Unfit:
+		return Decision{WeakerSettings, Successor(s, now)}
 	}
 	if to := s.withOpenPort(now); to != 0 {
 		return Decision{Unreached, to}

@@ -48,7 +48,7 @@ func TestDecide(t *testing.T) {
 		"lags, has just failed": {changes{lags, all(func(v *Voter) { v.FailedAt = ago(10 * time.Second) })}, Decision{LaggingDisk, 0}},
 		"lags, failed long ago": {changes{lags, all(func(v *Voter) { v.FailedAt = ago(10*time.Second + 1) })}, Decision{LaggingDisk, 2}},
 		"lags, all are unfit":   {changes{lags, all(func(v *Voter) { v.Unfit = true })}, Decision{LaggingDisk, 0}},
-		"lags, and is unfit":    {changes{lags, func(s *State) { s.Unfit = true }}, Decision{WeakerSettings, 2}},
+		"lags, and is unfit":    {changes{lags, func(s *State) { s.Unfit = true }}, Decision{LaggingDisk, 2}},
 
 		"unfit, nothing is known": {changes{func(s *State) { s.Unfit, s.Settled = true, false }, all(func(v *Voter) { v.History = History{} })}, Decision{WeakerSettings, 2}},
 		"unfit, and alone":        {changes{func(s *State) { s.Unfit = true }, all(func(v *Voter) { v.Active = false })}, Decision{WeakerSettings, 0}},
