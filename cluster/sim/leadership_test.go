@@ -188,6 +188,9 @@ func TestLeadershipSettles(t *testing.T) {
 					told = append(told, fmt.Sprint(kind, " n", n.id, " ", by))
 					faults[kind](s, n, by)
 				}
+				if alike && n.id != 1 { // the leader's old connections outlast those of the others
+					faults["redial"](s, n, 0)
+				}
 			}
 			s.runFor(s.upTo(4 * time.Second))
 		}
