@@ -180,7 +180,7 @@ n4      awaited   10.0.0.4:5290  10.0.0.4:5225  never        -               -  
 
 func TestClusterStatusNamesMembersThatDoNotReportTheirDisk(t *testing.T) {
 	members := []replica.Member{
-		{Name: "n1", Health: &replica.Health{WritingSeconds: new(0.0)}},
+		{Name: "n1", Health: &replica.Health{WritingSeconds: new(0.0), StallSeconds: new(0.0), SnapshotSeconds: new(0.0)}},
 		{Name: "n2", Health: &replica.Health{}},
 		{Name: "n3", Health: &replica.Health{SilentSeconds: 61}},
 	}

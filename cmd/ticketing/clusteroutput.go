@@ -84,7 +84,7 @@ func writeCluster(out io.Writer, s *replica.Status) error {
 // describeDiskFault returns a member's DISK WRITE and its warning, or nothing if its disk has no known fault.
 func describeDiskFault(m *replica.Member) (cell, warning string) {
 	h := m.Health
-	if h == nil || h.WritingSeconds == nil || h.StallSeconds == nil || h.SnapshotSeconds == nil {
+	if h == nil || !hasDiskReport(h) {
 		return "", ""
 	}
 	const cure = "; check the disk of its CLUSTER_DATA_DIR"
@@ -102,11 +102,16 @@ func describeDiskFault(m *replica.Member) (cell, warning string) {
 	return "", ""
 }
 
+// hasDiskReport reports whether a member's health has the ages of its writes, which releases up to 0.8.0 lack.
+func hasDiskReport(h *replica.Health) bool {
+	return h.WritingSeconds != nil && h.StallSeconds != nil && h.SnapshotSeconds != nil
+}
+
 // withoutDiskReport returns the members that answer, but do not report their writes in flight. It returns none if the
 // node of s is that old itself, because that node passes on no member's report.
 func withoutDiskReport(s *replica.Status) (names []string) {
 	for _, m := range s.Members {
-		if !answers(&m) || m.Health.WritingSeconds != nil {
+		if !answers(&m) || hasDiskReport(m.Health) {
 			continue
 		}
 		if m.Name == s.Node {

@@ -75,7 +75,10 @@ func (c *Config) isServerTLSFile(path string) bool {
 }
 
 func (c *Config) isPeerTLSFile(path string) bool {
-	return c.Cluster != nil && (path == c.Cluster.CertFile || path == c.Cluster.KeyFile || path == c.Cluster.CAFile)
+	if c.Cluster == nil {
+		return false
+	}
+	return path == c.Cluster.CertFile || path == c.Cluster.KeyFile || path == c.Cluster.CAFile
 }
 
 func (c *certificates) checkSoon() {
