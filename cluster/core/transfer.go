@@ -42,7 +42,8 @@ func (c *Core) tickLeadership() {
 		return
 	}
 	c.disk.yields = d.Reason == leadership.LaggingDisk
-	// Also if its disk lags. Otherwise it would propose again while it is silent, and its next transfer could not begin.
+	// An unfit leader stops serving even if the reason is its disk. Otherwise it would propose again when that disk
+	// catches up, and its next transfer could not begin.
 	if d.Reason != leadership.NoReason && s.Unfit && c.role == Leading {
 		c.depose()
 	}

@@ -24,7 +24,7 @@ const (
 	isolated                         // it is not connected to a quorum, and so cannot win
 	farBehind                        // its log is much shorter than another voter's
 	hungDisk                         // it cannot write its own vote
-	failedTransfer                   // so that a leader which must give up tries all members in turn
+	failedTransfer                   // a transfer to it has failed lately
 )
 
 func (s *State) flaws(v *Voter, now Instant) (all flaws) {
@@ -49,7 +49,7 @@ func (v *Voter) failedRecently(now Instant) bool { return v.FailedAt.isWithin(tr
 // member is better off: for a drain, its own removal, `cluster transfer`, a hung event loop, or weaker settings.
 func Successor(s *State, now Instant) uint64 { return s.best(slices.Collect(s.active()), now) }
 
-// best is the one ranking of successors: the least flaws, and then the longest log. It returns 0 if none is fit to lead.
+// best is the one ranking of successors: the mildest flaws, and then the longest log. It returns 0 if none is fit to lead.
 func (s *State) best(voters []*Voter, now Instant) uint64 {
 	var best *Voter
 	for _, v := range voters {
@@ -64,7 +64,7 @@ func (s *State) best(voters []*Voter, now Instant) uint64 {
 }
 
 func (s *State) outranks(a, b *Voter, now Instant) bool {
-	if a.failedRecently(now) && b.failedRecently(now) {
+	if a.failedRecently(now) && b.failedRecently(now) { // a leader that must give up tries all members in turn
 		return a.FailedAt < b.FailedAt
 	}
 	if ofA, ofB := s.flaws(a, now), s.flaws(b, now); ofA != ofB {
