@@ -61,8 +61,10 @@ func TestRequestedTransferPrefersAMemberThatAdmitsConnections(t *testing.T) {
 				n.ln.Close()
 			}
 		}
-		// On a busy machine, the other follower may be silent, or the leader may have changed.
-		if err := leader.Transfer(t.Context(), ""); err == nil && r.leader().id == closed {
+		if err := leader.Transfer(t.Context(), ""); err != nil {
+			t.Skipf("no successor was chosen, as on a machine that is too busy: %v", err)
+		}
+		if r.leader().id == closed {
 			t.Error("the new leader admits no connection")
 		}
 	}
