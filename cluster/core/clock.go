@@ -15,7 +15,7 @@ type clock struct {
 	reading       time.Duration // cluster time at now
 	now           time.Duration // process time of the last call of Core.Ready
 	pausedUntil   time.Duration // process time until which reading is paused after an early election (early.go)
-	lastEntryTick uint64        // when this node last proposed an entry
+	lastEntryTick uint64        // when this node last proposed an entry, or waited for one (tickClock)
 }
 
 // forever is a time that no clock reaches.
@@ -50,6 +50,14 @@ func (c *Core) stamp() time.Duration {
 		return c.machine.Clock()
 	}
 	return c.clock.reading
+}
+
+// tickClock starts the interval until the next clock entry only when the previous entry delays no turn. Otherwise
+// slow disks would always be busy with a clock entry, and each grant would wait for two writes.
+func (c *Core) tickClock() {
+	if c.gathersTurns() {
+		c.clock.lastEntryTick = c.ticks
+	}
 }
 
 // clockEntryDue reports whether the leader must propose an entry just to replicate the clock: keys are held,
