@@ -128,20 +128,35 @@ func (s *State) withBetterDisk(now Instant) uint64 {
 //
 // A node whose firewall admits nobody can win an election over the connections that it has dialed, and then no client
 // gets a lock. It notices this because members of every release send it hellos. The successor must be flawless, or it
-// would soon give leadership back.
+// would soon give leadership back. But if every quorum needs a slow disk, that flaw is no reason to stay.
 func (s *State) withOpenPort(now Instant) uint64 {
 	if !s.Settled {
 		return 0
+	}
+	var tolerated flaws
+	if !s.hasFastQuorum(now) {
+		tolerated = slowDisk
 	}
 	var reached []*Voter
 	for v := range s.active() {
 		// No hello is expected from a member while it is down or cut off.
 		unreachedFor := now.Sub(max(s.ReachedAt, v.AnswersSince))
-		if unreachedFor > maxUnreached && s.flaws(v, now) == 0 {
+		if unreachedFor > maxUnreached && s.flaws(v, now)&^tolerated == 0 {
 			reached = append(reached, v)
 		}
 	}
 	return s.best(reached, now)
+}
+
+// hasFastQuorum reports whether this leader and the members without a slow disk are a quorum.
+func (s *State) hasFastQuorum(now Instant) bool {
+	fast := 1
+	for v := range s.active() {
+		if !v.isSlow(now) {
+			fast++
+		}
+	}
+	return s.isQuorum(fast)
 }
 
 func (s *State) isQuorum(votes int) bool { return votes > (1+len(s.Voters))/2 }

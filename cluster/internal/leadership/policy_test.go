@@ -30,6 +30,16 @@ func TestDecide(t *testing.T) {
 			}
 		}
 	}
+	// The first members have reported a slow write, and the others admit no new connection.
+	onlySlowAreOpen := func(members uint64, since time.Duration) func(*State) {
+		return all(func(v *Voter) {
+			if v.ID < 2+members {
+				v.SlowWriteAt = ago(since)
+			} else {
+				v.DialedAt = Never
+			}
+		})
+	}
 	type changes = []func(*State)
 	stay := Decision{}
 	for name, c := range map[string]struct {
@@ -59,8 +69,11 @@ func TestDecide(t *testing.T) {
 		"a partition has ended":     {changes{unreached, all(func(v *Voter) { v.AnswersSince = ago(5 * time.Second) })}, stay},
 		"a recent new connection":   {changes{unreached, all(func(v *Voter) { v.DialedAt = ago(2 * time.Second) })}, Decision{Unreached, 2}},
 		"only old connections":      {changes{unreached, all(func(v *Voter) { v.DialedAt = ago(2*time.Second + 1) })}, stay},
-		"a recent slow write":       {changes{unreached, all(func(v *Voter) { v.SlowWriteAt = ago(10 * time.Second) })}, stay},
-		"an old slow write":         {changes{unreached, all(func(v *Voter) { v.SlowWriteAt = ago(10*time.Second + 1) })}, Decision{Unreached, 2}},
+		"a recent slow write":       {changes{unreached, onlySlowAreOpen(2, 10*time.Second)}, stay},
+		"an old slow write":         {changes{unreached, onlySlowAreOpen(2, 10*time.Second+1)}, Decision{Unreached, 2}},
+		"no quorum is fast":         {changes{unreached, onlySlowAreOpen(3, 0)}, Decision{Unreached, 2}},
+		"a fast member is down":     {changes{unreached, onlySlowAreOpen(2, 0), func(s *State) { s.Voters[3].Active = false }}, Decision{Unreached, 2}},
+		"the slow disks hang":       {changes{unreached, onlySlowAreOpen(4, 0), all(func(v *Voter) { v.Hangs = true })}, stay},
 		"members reach a quorum":    {changes{unreached, all(func(v *Voter) { v.Connections = 2 })}, Decision{Unreached, 2}},
 		"members reach only this":   {changes{unreached, all(func(v *Voter) { v.Connections = 1 })}, stay},
 		"three nodes, of 0.1.0":     {changes{unreached, all(func(v *Voter) { v.Connections = 0 }), func(s *State) { s.Voters = s.Voters[:2] }}, Decision{Unreached, 2}},

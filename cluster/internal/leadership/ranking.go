@@ -34,7 +34,7 @@ func (s *State) flaws(v *Voter, now Instant) (all flaws) {
 		}
 	}
 	add(notRedialed, !v.DialedAt.isWithin(dialValidFor, now))
-	add(slowDisk, v.SlowWriteAt.isWithin(slowWriteCountsFor, now))
+	add(slowDisk, v.isSlow(now))
 	add(silent, v.AnswersSince == Never)
 	add(isolated, !s.isQuorum(1+max(1, v.Connections))) // version 0.1.0 lists no connections, but gets this node's vote
 	add(farBehind, slices.ContainsFunc(s.Voters, func(other Voter) bool { return other.Match > v.Match+maxEntriesBehind }))
@@ -42,6 +42,8 @@ func (s *State) flaws(v *Voter, now Instant) (all flaws) {
 	add(failedTransfer, v.failedRecently(now))
 	return all
 }
+
+func (v *Voter) isSlow(now Instant) bool { return v.SlowWriteAt.isWithin(slowWriteCountsFor, now) }
 
 func (v *Voter) failedRecently(now Instant) bool { return v.FailedAt.isWithin(transferBackoff, now) }
 
