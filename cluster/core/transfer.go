@@ -67,7 +67,7 @@ var errNoSuccessor = fmt.Errorf("no other node can become leader now: %w", ErrIg
 
 // Transfer starts a leadership transfer to a voter, or to the best one if to is 0. Turns
 // submitted meanwhile wait, and are never proposed if the transfer succeeds. If it fails, a NoticeTransfer
-// follows within about a second, and the node keeps leading. Errors wrap ErrIgnored.
+// follows within about a second of the leader's last write, and the node keeps leading. Errors wrap ErrIgnored.
 func (c *Core) Transfer(to uint64) error {
 	if c.role != Leading {
 		return fmt.Errorf("this node is not the leader: %w", ErrIgnored)
@@ -119,7 +119,11 @@ func (c *Core) tickTransfer() {
 	if t.To == 0 || c.inMargin() {
 		return
 	}
-	t.ticks++
+	// While no quorum has written the last entry, no member could grant sooner. But a change of the members can wait
+	// for this disk alone, and then the policy must get its turn.
+	if !c.gathersTurns() || c.applyWaits() {
+		t.ticks++
+	}
 	failed := t.ticks > transferTicks
 	if t.started {
 		status := c.raft.BasicStatus()

@@ -32,6 +32,28 @@ func TestTransferHasNotFailedIfATickFollowsTheTargetsCampaign(t *testing.T) {
 	}
 }
 
+func TestTransferDoesNotTimeOutDuringTheLeadersWrite(t *testing.T) {
+	for name, c := range map[string]struct {
+		leaderIsSlow bool
+		failures     int
+		target       Role
+	}{"all disks are slow": {true, 0, Leading}, "the leader has written": {false, 1, Follower}} {
+		w := newNet(t, 3).withBacklogs()
+		leader := w.elect(1)
+		w.hung[1], w.hung[2], w.hung[3] = c.leaderIsSlow, true, true
+		leader.submit(0, 1, grant("a", 1))
+		w.runUntilIdle()
+		if err := leader.Transfer(2); err != nil {
+			t.Fatal(err)
+		}
+		w.tick(3 * transferTicks)
+		clear(w.hung)
+		if w.runUntilIdle(); leader.gaveUp != c.failures || w.nodes[2].Role() != c.target || leader.confirmed[0] != 1 {
+			t.Errorf("%s: %d failures, the target is %v, and turn %d is confirmed", name, leader.gaveUp, w.nodes[2].Role(), leader.confirmed[0])
+		}
+	}
+}
+
 // Such a winner is only Elected. Its successor would start its clock within the margin.
 func TestUnfitEarlyWinnerKeepsTheMargin(t *testing.T) {
 	w := newNet(t, 5)
