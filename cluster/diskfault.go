@@ -19,6 +19,10 @@ const (
 	slowWrite = leadership.SlowWrite
 	stallGap  = 5 * time.Second
 
+	// Versions 0.4.0 to 0.8.0 call a disk stalling for legacyStallWindow after a write of legacyStall.
+	legacyStall       = 400 * time.Millisecond
+	legacyStallWindow = time.Minute
+
 	snapshotHangsAfter = 5 * time.Second // the largest snapshot has about 10 MB
 )
 
@@ -40,6 +44,10 @@ type diskReport struct {
 	Stall        *time.Duration `json:"stall,omitempty"`        // length of the stall, or 0; nil up to version 0.8.0
 	Snapshotting time.Duration  `json:"snapshotting,omitempty"` // age of the write of the node's own snapshot
 	Unsynced     uint64         `json:"unsynced,omitempty"`     // committed entries that the disk lacks
+
+	// LegacyStalls is only for a leader of 0.4.0 to 0.8.0. Without it, that leader takes this disk for a steady one,
+	// and transfers leadership to it when all disks stall.
+	LegacyStalls bool `json:"stalls,omitempty"`
 }
 
 func (h *hello) diskFault() diskFault {
@@ -64,7 +72,8 @@ func (h *hello) describeDisk(health *replica.Health) {
 
 // stallMeter measures stalls. One goroutine at a time records, and any may read.
 type stallMeter struct {
-	last atomic.Pointer[stall] // nil before the first slow write has finished
+	last       atomic.Pointer[stall]     // nil before the first slow write has finished
+	lastLegacy atomic.Pointer[time.Time] // when the last write of legacyStall or longer finished, or nil
 }
 
 // stall spans the finished writes of a stall. It is immutable.
@@ -75,6 +84,9 @@ type stall struct {
 
 // record notes a log write that has finished at now.
 func (m *stallMeter) record(now time.Time, took time.Duration) {
+	if took >= legacyStall {
+		m.lastLegacy.Store(new(now))
+	}
 	if took >= slowWrite {
 		length := m.length(now, took)
 		m.last.Store(&stall{began: now.Add(-length), ended: now, repeated: length > took})
@@ -97,10 +109,17 @@ func (m *stallMeter) length(now time.Time, writing time.Duration) time.Duration 
 	return 0
 }
 
+// legacyStalls returns the value of diskReport.LegacyStalls. writing is the age of the write in flight.
+func (m *stallMeter) legacyStalls(now time.Time, writing time.Duration) bool {
+	last := m.lastLegacy.Load()
+	return writing >= legacyStall || last != nil && now.Sub(*last) < legacyStallWindow
+}
+
 // measureDisk returns the age of the log write in flight, and the rest of this node's report.
 func (n *Node) measureDisk() (writing time.Duration, r diskReport) {
 	writing = n.writer.age()
-	r = diskReport{Stall: new(n.meter.stalls.length(time.Now(), writing)), Unsynced: n.meter.unsynced.Load()}
+	stalls, now := &n.meter.stalls, time.Now()
+	r = diskReport{Stall: new(stalls.length(now, writing)), Unsynced: n.meter.unsynced.Load(), LegacyStalls: stalls.legacyStalls(now, writing)}
 	if began := n.meter.snapshotBegan.Load(); began != nil {
 		r.Snapshotting = time.Since(*began)
 	}

@@ -89,6 +89,23 @@ func TestHelloTellsWhatTheDiskLacks(t *testing.T) {
 	}
 }
 
+func TestHelloTellsOlderLeadersOfAStall(t *testing.T) {
+	for _, c := range []struct {
+		took, ago time.Duration
+		want      bool
+	}{{legacyStall - 1, 0, false}, {legacyStall, legacyStallWindow / 2, true}, {legacyStall, legacyStallWindow, false}} {
+		n := byHand(t)
+		n.meter.stalls.record(time.Now().Add(-c.ago), c.took)
+		text, err := json.Marshal(n.hello())
+		if err != nil || strings.Contains(string(text), `"stalls":true`) != c.want {
+			t.Errorf("%v after a write of %v: %s, %v", c.ago, c.took, text, err)
+		}
+	}
+	if m, now := new(stallMeter), time.Now(); m.legacyStalls(now, legacyStall-1) || !m.legacyStalls(now, legacyStall) {
+		t.Errorf("a write in flight must count from an age of %v", legacyStall)
+	}
+}
+
 // The last report of a dead member would keep the alert on its disk firing, and blame that disk for a lost quorum.
 func TestDiskFaultEndsWithItsMember(t *testing.T) {
 	n := byHand(t)
