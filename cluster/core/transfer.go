@@ -119,9 +119,9 @@ func (c *Core) tickTransfer() {
 	if t.To == 0 || c.inMargin() {
 		return
 	}
-	// While no quorum has written the last entry, no member could grant sooner. But a change of the members can wait
-	// for this disk alone, and then the policy must get its turn.
-	if !c.gathersTurns() || c.applyWaits() {
+	// A write that is as slow on the other disks does not count. If this disk is behind theirs, the transfer must end
+	// soon, because the policy decides nothing meanwhile.
+	if !c.gathersTurns() || c.isOutrun() {
 		t.ticks++
 	}
 	failed := t.ticks > transferTicks
