@@ -101,9 +101,12 @@ func TestHelloTellsOlderLeadersOfAStall(t *testing.T) {
 			t.Errorf("%v after a write of %v: %s, %v", c.ago, c.took, text, err)
 		}
 	}
-	if m, now := new(stallMeter), time.Now(); m.legacyStalls(now, legacyStall-1) || !m.legacyStalls(now, legacyStall) {
+	n := byHand(t)
+	n.writer.state, n.writer.began = writerBackground, time.Now().Add(-legacyStall)
+	if !n.hello().LegacyStalls || n.meter.stalls.legacyStalls(time.Now(), legacyStall-1) {
 		t.Errorf("a write in flight must count from an age of %v", legacyStall)
 	}
+	n.writer.state = writerIdle
 }
 
 // The last report of a dead member would keep the alert on its disk firing, and blame that disk for a lost quorum.
