@@ -67,7 +67,7 @@ var errNoSuccessor = fmt.Errorf("no other node can become leader now: %w", ErrIg
 
 // Transfer starts a leadership transfer to a voter, or to the best one if to is 0. Turns
 // submitted meanwhile wait, and are never proposed if the transfer succeeds. If it fails, a NoticeTransfer
-// follows within about a second of the leader's last write, and the node keeps leading. Errors wrap ErrIgnored.
+// follows after about a second (see awaitsSlowQuorum), and the node keeps leading. Errors wrap ErrIgnored.
 func (c *Core) Transfer(to uint64) error {
 	if c.role != Leading {
 		return fmt.Errorf("this node is not the leader: %w", ErrIgnored)
@@ -119,9 +119,7 @@ func (c *Core) tickTransfer() {
 	if t.To == 0 || c.inMargin() {
 		return
 	}
-	// A write that is as slow on the other disks does not count. If this disk is behind theirs, the transfer must end
-	// soon, because the policy decides nothing meanwhile.
-	if !c.gathersTurns() || c.isOutrun() {
+	if !c.awaitsSlowQuorum() {
 		t.ticks++
 	}
 	failed := t.ticks > transferTicks
@@ -135,3 +133,7 @@ func (c *Core) tickTransfer() {
 		c.notice(Notice{Kind: NoticeTransfer})
 	}
 }
+
+// awaitsSlowQuorum reports whether the last entry takes as long on the other disks as on this one. That time does not
+// count against a transfer. But the policy decides nothing during a transfer, so it must end if this disk is behind or hangs.
+func (c *Core) awaitsSlowQuorum() bool { return c.gathersTurns() && !c.isOutrun() && !c.isSuspended() }
