@@ -54,6 +54,23 @@ func TestTransferDoesNotTimeOutDuringTheLeadersWrite(t *testing.T) {
 	}
 }
 
+func TestTransferTimesOutDuringAWriteWithoutTurns(t *testing.T) {
+	w := newNet(t, 3).withBacklogs()
+	leader := w.elect(1)
+	w.hung[1], w.hung[2], w.hung[3] = true, true, true
+	member, _ := leader.Machine().Member(3)
+	if err := leader.SetMember(member); err != nil {
+		t.Fatal(err)
+	}
+	leader.verifySeq = 1 // a leadership check that never ends
+	if err := leader.Transfer(2); err != nil {
+		t.Fatal(err)
+	}
+	if w.tick(transferTicks + 1); leader.gaveUp != 1 {
+		t.Errorf("%d transfers have failed, want 1", leader.gaveUp)
+	}
+}
+
 // Such a winner is only Elected. Its successor would start its clock within the margin.
 func TestUnfitEarlyWinnerKeepsTheMargin(t *testing.T) {
 	w := newNet(t, 5)
