@@ -12,7 +12,10 @@ import (
 )
 
 func TestSurfaceOfMetrics(t *testing.T) {
-	s := newClusterServer(t, &fakeCluster{status: busyCluster()})
+	status := busyCluster()
+	disk := status.Members[0].Health
+	disk.WritingSeconds, disk.SnapshotSeconds, disk.StallSeconds = new(0.0), new(0.0), new(0.0)
+	s := newClusterServer(t, &fakeCluster{status: status})
 	s.blocked.Store(&[]blockedKey{{key: "k"}})
 	samples, types := scrape(t, s)
 	var facts []string
