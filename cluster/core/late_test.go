@@ -71,7 +71,7 @@ func TestFirstOfFiveIsNotLate(t *testing.T) {
 }
 
 func TestOnlyAQuorumOutrunsTheLeader(t *testing.T) {
-	w := newNet(t, 3)
+	w := newNet(t, 3).withoutBacklogs()
 	leader := w.elect(1)
 	leader.submit(0, 1, grant("a", 1))
 	r, err := leader.Ready(w.now)

@@ -38,7 +38,7 @@ func TestTransferDoesNotTimeOutDuringTheLeadersWrite(t *testing.T) {
 		failures     int
 		target       Role
 	}{"all disks are slow": {true, 0, Leading}, "the leader has written": {false, 1, Follower}} {
-		w := newNet(t, 3).withBacklogs()
+		w := newNet(t, 3)
 		leader := w.elect(1)
 		w.hung[1], w.hung[2], w.hung[3] = c.leaderIsSlow, true, true
 		leader.submit(0, 1, grant("a", 1))
@@ -55,7 +55,7 @@ func TestTransferDoesNotTimeOutDuringTheLeadersWrite(t *testing.T) {
 }
 
 func TestTransferTimesOutDuringAWriteWithoutTurns(t *testing.T) {
-	w := newNet(t, 3).withBacklogs()
+	w := newNet(t, 3)
 	leader := w.elect(1)
 	w.hung[1], w.hung[2], w.hung[3] = true, true, true
 	member, _ := leader.Machine().Member(3)

@@ -206,7 +206,7 @@ func TestSilentTurnWaitsBehindARead(t *testing.T) {
 
 // What a node says about its disk waits for the disk; what it proposes does not.
 func TestAnswersWaitForTheDisk(t *testing.T) {
-	w := newNet(t, 3)
+	w := newNet(t, 3).withoutBacklogs()
 	n := w.elect(1)
 	n.submit(0, 1, grant("a", 1))
 	r, err := n.Ready(0)
@@ -229,7 +229,7 @@ func TestAnswersWaitForTheDisk(t *testing.T) {
 		t.Errorf("then it sends %v", after)
 	}
 
-	voter := newNet(t, 3).nodes[2]
+	voter := newNet(t, 3).withoutBacklogs().nodes[2]
 	last := voter.Machine()
 	if err := voter.Step(&raftpb.Message{Type: raftpb.MsgVote.Enum(), From: new(uint64(1)), To: new(uint64(2)),
 		Term: new(voter.Term() + 1), Index: new(last.Index()), LogTerm: new(last.Term())}); err != nil {
