@@ -40,6 +40,8 @@ func (n *Node) whyNotReady() string {
 func (n *Node) whyNotInQuorum() string {
 	v := n.view.Load()
 	switch {
+	case n.removedAt.Load() != nil:
+		return "this node was removed"
 	case v.Lead == 0:
 		return "no leader is known"
 	case !slices.Contains(v.Voters, n.id):

@@ -23,6 +23,7 @@ var pure = map[string][]string{
 	"internal/invariants":         {},
 	"internal/queue":              {},
 	"cluster/internal/leadership": {},
+	"cluster/internal/removal":    {},
 	"cluster/internal/backlog":    {"go.etcd.io/raft/v3", "go.etcd.io/raft/v3/raftpb"},
 	"cluster/core": {
 		"go.etcd.io/raft/v3", "go.etcd.io/raft/v3/raftpb", "go.etcd.io/raft/v3/tracker", // pure themselves
