@@ -31,13 +31,15 @@ func (n *Node) trackAnswer(id uint64, a *helloAnswer, err error) {
 		n.inbox.callSoon(func(*core.Core) { n.tracker.Unanswered(id) })
 		return
 	}
-	answer := leadership.Answer{Dialed: a.dialed, Writing: a.Writing, Connections: len(a.Connected)}
+	answer := leadership.Answer{Dialed: a.dialed, RoundTrip: a.roundTrip, Writing: a.Writing, Connections: len(a.Connected)}
 	n.inbox.callSoon(func(*core.Core) { n.tracker.Answered(id, answer) })
 }
 
 func (n *Node) logTransfer(d leadership.Decision) {
 	to, _ := n.core.Machine().Member(d.To)
 	switch d.Reason {
+	case leadership.LateProofs:
+		n.log.Warn("the other nodes answer too late: giving up leadership")
 	case leadership.LaggingDisk:
 		n.log.Warn("slow disk: transferring leadership", "node", to.Name, "unsynced_entries", n.meter.unsynced.Load())
 	case leadership.WeakerSettings:

@@ -31,7 +31,7 @@ func (c *Core) tickLeadership() {
 	t := c.tracker
 	t.Advance(TickMillis * time.Millisecond)
 	c.disk.yields, t.Redial = false, false
-	if !c.isLeader {
+	if !c.isLeader || c.hasResigned() {
 		return
 	}
 	s := c.describe()
@@ -39,6 +39,11 @@ func (c *Core) tickLeadership() {
 	d := leadership.Decide(s, t.Now())
 	if d.To != 0 {
 		c.beginTransfer(d)
+		return
+	}
+	if d.Reason == leadership.LateProofs {
+		c.resignedTerm = c.term
+		t.Began(d)
 		return
 	}
 	c.disk.yields = d.Reason == leadership.LaggingDisk
@@ -53,7 +58,7 @@ func (c *Core) tickLeadership() {
 func (c *Core) describe() *leadership.State {
 	s := &leadership.State{
 		Unfit: c.isUnfit(c.id), Transferring: c.Transferring(), Settled: c.role == Leading && !c.applyWaits(),
-		Lag: c.diskLag(), ReachedAt: c.tracker.ReachedAt(),
+		UnprovenFor: c.unprovenFor, Lag: c.diskLag(), ReachedAt: c.tracker.ReachedAt(),
 	}
 	for p := range c.Others() {
 		if !p.Learner {

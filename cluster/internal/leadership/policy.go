@@ -21,6 +21,17 @@ const (
 	// only a leader that commits without its disk gets there.
 	MaxBacklog = 32 << 20
 
+	// maxUnproven is how long a leader may wait for a timely proof of its leadership. If all links have become slow,
+	// the members' hellos show that within this time.
+	maxUnproven = 2 * time.Second
+
+	// maxRoundTrip is the longest round trip to a member that counts as near. A proof may take one tick more.
+	maxRoundTrip = 400 * time.Millisecond
+
+	// distanceCountsFor is how long a member's report counts that it is near no quorum. When all links recover, the
+	// leader has its proof within this time.
+	distanceCountsFor = 2 * time.Second
+
 	// maxUnreached is how long a leader may get no hello from a member that answers its own.
 	maxUnreached = 5 * time.Second
 
@@ -57,6 +68,9 @@ type State struct {
 	// could not confirm its last grants.
 	Settled bool
 
+	// UnprovenFor is how long it has confirmed nothing, because no quorum has answered in time to prove its leadership.
+	UnprovenFor time.Duration
+
 	Lag       *Lag    // nil if its disk has all that another voter has synced
 	ReachedAt Instant // when a member's hello last arrived
 	Voters    []Voter
@@ -75,6 +89,7 @@ type Reason uint8
 // The reasons, of which the first that holds counts.
 const (
 	NoReason       Reason = iota // the leader stays, unless it is asked to transfer leadership
+	LateProofs                   // it steps down, because a transfer needs a proof too
 	LaggingDisk                  // without a successor, it falls silent, so that the others can elect one
 	WeakerSettings               // without a successor, it stops serving
 	Unreached                    // without a successor, it stays, and Decide does not return this reason
@@ -89,6 +104,8 @@ type Decision struct {
 // Decide is the policy.
 func Decide(s *State, now Instant) Decision {
 	switch {
+	case s.UnprovenFor >= maxUnproven && s.hasNearerVoter(now):
+		return Decision{Reason: LateProofs}
 	case s.Transferring:
 		return Decision{}
 	case s.Lag != nil && (s.Lag.For >= MaxDiskLag || s.Lag.Backlog >= MaxBacklog):
@@ -106,6 +123,17 @@ func Decide(s *State, now Instant) Decision {
 // nothing: it outlives an expired certificate and a new firewall rule.
 func NeedsNewConnections(s *State, now Instant) bool {
 	return now.Sub(s.ReachedAt) > redialAfter || s.Lag != nil && s.Lag.For > redialAfter
+}
+
+// hasNearerVoter reports whether a member might get its proofs in time. One of an older release cannot say, and counts:
+// this leader serves nobody, so a needless election costs little.
+func (s *State) hasNearerVoter(now Instant) bool {
+	for v := range s.active() {
+		if !v.DistantAt.isWithin(distanceCountsFor, now) {
+			return true
+		}
+	}
+	return false
 }
 
 // withBetterDisk returns the best member that has synced what this leader's disk lacks, which a member of any release

@@ -22,13 +22,16 @@ type History struct {
 	DialedAt     Instant // its last answer on a new connection
 	SlowWriteAt  Instant // its last report of a slow write
 	FailedAt     Instant // the last failed transfer to it
+	DistantAt    Instant // its last report that it is near no quorum
+	AnswersLate  bool    // its last answer took longer than maxRoundTrip
 	Hangs        bool    // it has answered the last hello, and reported a hung write
 	Connections  int     // the other voters that it is connected to
 }
 
 // Answer is a member's answer to a hello.
 type Answer struct {
-	Dialed      bool          // it came on a new connection
+	Dialed      bool // it came on a new connection
+	RoundTrip   time.Duration
 	Writing     time.Duration // age of its write in flight; a median would stay high on an idle node
 	Connections int
 }
@@ -36,7 +39,8 @@ type Answer struct {
 // Tracker holds a node's memory for the policy, in every role. The zero value is ready for use. It belongs to the
 // goroutine that drives the core.
 type Tracker struct {
-	// OnTransfer is called when a transfer begins unasked, and OnFailure when it has failed. Both may be nil.
+	// OnTransfer is called when the leader begins to give up leadership unasked, and OnFailure when such a transfer has
+	// failed. Both may be nil.
 	OnTransfer, OnFailure func(Decision)
 
 	// Redial is the last result of NeedsNewConnections, and false unless this node leads.
@@ -66,6 +70,7 @@ func (t *Tracker) Reached() { t.reachedAt = t.Now() }
 func (t *Tracker) Answered(id uint64, a Answer) {
 	h := t.members[id]
 	h.AnswersSince, h.Connections, h.Hangs = cmp.Or(h.AnswersSince, t.Now()), a.Connections, a.Writing >= HungWrite
+	h.AnswersLate = a.RoundTrip > maxRoundTrip
 	if a.Dialed {
 		h.DialedAt = t.Now()
 	}
@@ -82,7 +87,26 @@ func (t *Tracker) Unanswered(id uint64) {
 	t.set(id, h)
 }
 
-// Began records that a transfer has begun.
+// HasNearQuorum reports whether a quorum of the voters is near. One that was never sent a hello is, such as this node.
+func (t *Tracker) HasNearQuorum(voters []uint64) bool {
+	near := len(voters)
+	for _, id := range voters {
+		h, known := t.members[id]
+		if known && (h.AnswersSince == Never || h.AnswersLate) {
+			near--
+		}
+	}
+	return near > len(voters)/2
+}
+
+// ReportedDistant records that a member's HasNearQuorum is false.
+func (t *Tracker) ReportedDistant(id uint64) {
+	h := t.members[id]
+	h.DistantAt = t.Now()
+	t.set(id, h)
+}
+
+// Began records that the leader has begun to carry out a decision.
 func (t *Tracker) Began(d Decision) {
 	if d.Reason != NoReason && t.OnTransfer != nil {
 		t.OnTransfer(d)

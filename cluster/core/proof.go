@@ -1,0 +1,70 @@
+package core
+
+import (
+	"encoding/binary"
+	"time"
+
+	"go.etcd.io/raft/v3/raftpb"
+)
+
+// A leader that has stalled, or whose commit was slow, may have been replaced. So it confirms nothing until it has a
+// *proof* of its leadership: a quorum's answer within leadershipValidFor.
+//
+// Behind slow links, every answer is too late, while the heartbeats still prevent an election. Package leadership then
+// has the leader *resign*: it ignores its followers, until Raft's quorum check makes it step down. That helps only if
+// another voter has faster links. Hellos time out on such a link, so a follower that is no better off says so in its
+// heartbeat responses.
+
+// distantMark is the RejectHint of such a response. Raft and older releases do not read that field there.
+const distantMark = 1
+
+// verifyLeadership requests a read index, and withholds confirmations until a quorum acknowledges it. A lease
+// that this node confirmed now could already have expired on a new leader.
+func (c *Core) verifyLeadership() {
+	if c.verifySeq == 0 {
+		c.unprovenFor = 0
+	}
+	c.turns.readSeq++
+	c.verifySeq, c.verifyStart = c.turns.readSeq, c.clock.now
+	c.raft.ReadIndex(binary.BigEndian.AppendUint64(nil, c.verifySeq))
+}
+
+// handleReadState handles a read index that a quorum has acknowledged. ctx is its sequence number.
+func (c *Core) handleReadState(ctx []byte) {
+	if c.role == Leading && len(ctx) == 8 {
+		seq := binary.BigEndian.Uint64(ctx)
+		switch {
+		case c.verifySeq == 0 || seq < c.verifySeq:
+		case c.clock.now-c.verifyStart > leadershipValidFor: // the answer is itself too old
+			c.verifyLeadership()
+		default:
+			c.verifySeq = 0
+		}
+		c.turns.completeReads(seq)
+	}
+}
+
+// tickProof counts the wait for a proof. A suspended node asks for none.
+func (c *Core) tickProof() {
+	if c.role == Leading && c.verifySeq != 0 && !c.isSuspended() {
+		c.unprovenFor += TickMillis * time.Millisecond
+	} else {
+		c.unprovenFor = 0
+	}
+}
+
+func (c *Core) hasResigned() bool { return c.isLeader && c.resignedTerm == c.term }
+
+// markIfDistant adjusts an outgoing message.
+func (c *Core) markIfDistant(m *raftpb.Message) {
+	if m.GetType() == raftpb.MsgHeartbeatResp && !c.tracker.HasNearQuorum(c.conf.GetVoters()) {
+		m.RejectHint = new(uint64(distantMark))
+	}
+}
+
+// noteDistance handles a heartbeat response.
+func (c *Core) noteDistance(m *raftpb.Message) {
+	if m.GetRejectHint() == distantMark {
+		c.tracker.ReportedDistant(m.GetFrom())
+	}
+}
