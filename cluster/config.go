@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"ticketing.example/internal/credentials"
+	"ticketing.example/internal/stranded"
 )
 
 // Config configures a node. The field comments name the server settings.
@@ -48,6 +49,8 @@ type Config struct {
 	Logger        *slog.Logger // nil disables logging
 
 	requestTimeout, diskCheckTimeout time.Duration // test overrides; 0 means the constant of the same name
+
+	Stranded *stranded.Detector // shared with this node's server; may be nil
 }
 
 // Peer is a node's name and the address at which the other nodes reach it.

@@ -31,7 +31,10 @@ func (n *Node) trackAnswer(id uint64, a *helloAnswer, err error) {
 		n.inbox.callSoon(func(*core.Core) { n.tracker.Unanswered(id) })
 		return
 	}
-	answer := leadership.Answer{Dialed: a.dialed, RoundTrip: a.roundTrip, Writing: a.Writing, Connections: len(a.Connected)}
+	answer := leadership.Answer{
+		Dialed: a.dialed, RoundTrip: a.roundTrip, Writing: a.Writing, Connections: len(a.Connected),
+		Answering: a.Answering, Stranded: a.Stranded,
+	}
 	n.inbox.callSoon(func(*core.Core) { n.tracker.Answered(id, answer) })
 }
 
@@ -44,6 +47,8 @@ func (n *Node) logTransfer(d leadership.Decision) {
 		n.log.Warn("slow disk: transferring leadership", "node", to.Name, "unsynced_entries", n.meter.unsynced.Load())
 	case leadership.WeakerSettings:
 		n.log.Warn("weaker settings: transferring leadership", "node", to.Name)
+	case leadership.StrandedClients:
+		n.log.Warn("a link is cut, and clients do not reach this node: transferring leadership", "node", to.Name)
 	case leadership.Unreached:
 		n.log.Warn("no member reaches this node's peer port: transferring leadership", "node", to.Name)
 	}

@@ -12,6 +12,7 @@ import (
 	"ticketing.example/internal/access"
 	"ticketing.example/internal/procs"
 	"ticketing.example/internal/statedir"
+	"ticketing.example/internal/stranded"
 	"ticketing.example/shard"
 )
 
@@ -41,6 +42,8 @@ type Config struct {
 	MaxThreads int           // the most threads that run the loops, 1..Loops; 0: Loops
 	MinThreads int           // 1..MaxThreads; 0: MaxThreads. Between the two, the number follows the load
 	MoveEvery  time.Duration // for tests: the interval at which the number of threads changes at random; 0: never
+
+	Stranded *stranded.Detector // is told of each request that a follower redirects; may be nil
 }
 
 // Observer receives the notable holds and waits of a server, for its history.

@@ -130,6 +130,7 @@ func (l *loop) admitAcquire(s *session, m *message, atOnce bool) bool {
 // redirect refuses a request on a node that is not the leader. Unless the protocol has an error reply per
 // request, the session closes with the leader's address.
 func (l *loop) redirect(s *session, m *message) bool {
+	l.noteRedirect(s, m)
 	if s.parser.FailsPerRequest() {
 		return l.answerNow(s, m, l.notExecuted(s))
 	}

@@ -20,6 +20,7 @@ import (
 	"ticketing.example/internal/gateway"
 	"ticketing.example/internal/history"
 	"ticketing.example/internal/statedir"
+	"ticketing.example/internal/stranded"
 	"ticketing.example/loop"
 )
 
@@ -126,6 +127,7 @@ func (n *node) run(ctx context.Context, stop <-chan os.Signal) error {
 	if cfg.Cluster != nil {
 		member := n.memberConfig()
 		member.CertificateWarnings = n.certificateWarnings
+		member.Stranded = stranded.New(time.Now())
 		if err := n.certificates.shareWith(&member); err != nil {
 			return err
 		}
@@ -133,7 +135,7 @@ func (n *node) run(ctx context.Context, stop <-chan os.Signal) error {
 			return err
 		}
 		n.compareWithMembers(server.Secrets, server.Access)
-		server.Replica = n.member
+		server.Replica, server.Stranded = n.member, member.Stranded
 	} else if cfg.State != "" {
 		if n.state, err = statedir.Open(cfg.State); err != nil {
 			return err

@@ -35,6 +35,10 @@ const (
 	// maxUnreached is how long a leader may get no hello from a member that answers its own.
 	maxUnreached = 5 * time.Second
 
+	// minBridged is how long a member must reach another that the leader does not. It is longer than two nodes differ
+	// in noticing that a third has stopped or started.
+	minBridged = 3 * time.Second
+
 	// redialAfter is how long a fault lasts before the leader's hellos use new connections, so that it knows in time
 	// which members admit one. Members send two hellos per second.
 	redialAfter = 2 * time.Second
@@ -88,11 +92,12 @@ type Reason uint8
 
 // The reasons, of which the first that holds counts.
 const (
-	NoReason       Reason = iota // the leader stays, unless it is asked to transfer leadership
-	LateProofs                   // it steps down, because a transfer needs a proof too
-	LaggingDisk                  // without a successor, it falls silent, so that the others can elect one
-	WeakerSettings               // without a successor, it stops serving
-	Unreached                    // without a successor, it stays, and Decide does not return this reason
+	NoReason        Reason = iota // the leader stays, unless it is asked to transfer leadership
+	LateProofs                    // it steps down, because a transfer needs a proof too
+	LaggingDisk                   // without a successor, it falls silent, so that the others can elect one
+	WeakerSettings                // without a successor, it stops serving
+	Unreached                     // without a successor, it stays, and Decide does not return this reason
+	StrandedClients               // likewise
 )
 
 // Decision is what a leader does now. The zero value means to stay.
@@ -116,12 +121,20 @@ func Decide(s *State, now Instant) Decision {
 	if to := s.withOpenPort(now); to != 0 {
 		return Decision{Unreached, to}
 	}
+	if to := s.withStrandedClients(now); to != 0 {
+		return Decision{StrandedClients, to}
+	}
 	return Decision{}
 }
 
 // NeedsNewConnections reports whether a transfer is near, so that each hello must dial. An open connection proves
 // nothing: it outlives an expired certificate and a new firewall rule.
 func NeedsNewConnections(s *State, now Instant) bool {
+	for v := range s.active() {
+		if v.bridgesFor(now) > redialAfter {
+			return true
+		}
+	}
 	return now.Sub(s.ReachedAt) > redialAfter || s.Lag != nil && s.Lag.For > redialAfter
 }
 
@@ -174,6 +187,32 @@ func (s *State) withOpenPort(now Instant) uint64 {
 		}
 	}
 	return s.best(reached, now)
+}
+
+// withStrandedClients returns the best member that bridges a cut link for clients, or 0.
+//
+// If the link between two sites is cut, the leader keeps its quorum through the third, but the clients behind the cut
+// lose their leases. The successor must reach more members than the leader, so leadership cannot go in a circle. And
+// stranded clients must come to it: otherwise nobody gains, and that member may be distant, or closed to clients.
+func (s *State) withStrandedClients(now Instant) uint64 {
+	if !s.Settled {
+		return 0
+	}
+	var bridges []*Voter
+	for v := range s.active() {
+		if v.bridgesFor(now) >= minBridged && s.flaws(v, now) == 0 {
+			bridges = append(bridges, v)
+		}
+	}
+	return s.best(bridges, now)
+}
+
+// bridgesFor returns how long v has reached more members than the leader, or 0 if it has no stranded clients.
+func (v *Voter) bridgesFor(now Instant) time.Duration {
+	if v.BridgesSince == Never || !v.Stranded {
+		return 0
+	}
+	return now.Sub(v.BridgesSince)
 }
 
 // hasFastQuorum reports whether this leader and the members without a slow disk are a quorum.

@@ -2,6 +2,7 @@ package leadership
 
 import (
 	"cmp"
+	"slices"
 	"time"
 )
 
@@ -23,6 +24,8 @@ type History struct {
 	SlowWriteAt  Instant // its last report of a slow write
 	FailedAt     Instant // the last failed transfer to it
 	DistantAt    Instant // its last report that it is near no quorum
+	BridgesSince Instant // it has reached more members than this node since then; Never if it does not
+	Stranded     bool    // by its last answer, clients reach it and not the leader
 	AnswersLate  bool    // its last answer took longer than maxRoundTrip
 	Hangs        bool    // it has answered the last hello, and reported a hung write
 	Connections  int     // the other voters that it is connected to
@@ -34,6 +37,8 @@ type Answer struct {
 	RoundTrip   time.Duration
 	Writing     time.Duration // age of its write in flight; a median would stay high on an idle node
 	Connections int
+	Answering   []uint64 // the members that answer its own hellos
+	Stranded    bool
 }
 
 // Tracker holds a node's memory for the policy, in every role. The zero value is ready for use. It belongs to the
@@ -70,7 +75,12 @@ func (t *Tracker) Reached() { t.reachedAt = t.Now() }
 func (t *Tracker) Answered(id uint64, a Answer) {
 	h := t.members[id]
 	h.AnswersSince, h.Connections, h.Hangs = cmp.Or(h.AnswersSince, t.Now()), a.Connections, a.Writing >= HungWrite
-	h.AnswersLate = a.RoundTrip > maxRoundTrip
+	h.AnswersLate, h.Stranded = a.RoundTrip > maxRoundTrip, a.Stranded
+	if t.reachesMore(id, a.Answering) {
+		h.BridgesSince = cmp.Or(h.BridgesSince, t.Now())
+	} else {
+		h.BridgesSince = Never
+	}
 	if a.Dialed {
 		h.DialedAt = t.Now()
 	}
@@ -80,10 +90,26 @@ func (t *Tracker) Answered(id uint64, a Answer) {
 	t.set(id, h)
 }
 
+// reachesMore reports whether all members that answer this node answer the given one too, and at least one more does.
+func (t *Tracker) reachesMore(member uint64, answering []uint64) (more bool) {
+	for id, h := range t.members {
+		answersHere, answersThere := h.AnswersSince != Never, slices.Contains(answering, id)
+		if id == member || answersHere == answersThere {
+			continue
+		}
+		if answersHere {
+			return false
+		}
+		more = true
+	}
+	return more
+}
+
 // Unanswered records that a hello to a member has failed.
 func (t *Tracker) Unanswered(id uint64) {
 	h := t.members[id]
 	h.AnswersSince, h.DialedAt, h.Hangs = Never, Never, false
+	h.BridgesSince = Never
 	t.set(id, h)
 }
 
