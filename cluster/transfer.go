@@ -38,6 +38,22 @@ func (n *Node) trackAnswer(id uint64, a *helloAnswer, err error) {
 	n.inbox.callSoon(func(*core.Core) { n.tracker.Answered(id, answer) })
 }
 
+// publishAnswering records which members answer this node's hellos, and compares them with the leader's.
+func (l *links) publishAnswering() {
+	var own []uint64
+	for _, p := range l.known {
+		if l.answers(p) {
+			own = append(own, p.member.ID)
+		}
+	}
+	l.answering.Store(&own)
+
+	leader := l.node.view.Load().Lead
+	theirs := l.node.peers.Load().of(leader).Answering // nil for this node, and for an older release
+	isCutOff := func(id uint64) bool { return id != leader && !slices.Contains(theirs, id) }
+	l.node.cfg.Stranded.SetCut(theirs != nil && slices.ContainsFunc(own, isCutOff), time.Now())
+}
+
 func (n *Node) logTransfer(d leadership.Decision) {
 	to, _ := n.core.Machine().Member(d.To)
 	switch d.Reason {

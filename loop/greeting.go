@@ -26,7 +26,7 @@ func (l *loop) greet(s *session) {
 	default:
 		l.sendHandshake(s, append(text[:0], auth.OpenGreeting...))
 		l.enter(s, fresh)
-		l.member.announceLeader(s)
+		l.maybeAnnounceLeader(s)
 		return
 	}
 	l.enter(s, authenticating)
@@ -87,7 +87,7 @@ func (l *loop) consumeDigest(s *session, b []byte) int {
 	case outcome == auth.Accepted:
 		s.parser.Dialect = l.srv.firstDialect()
 		l.enter(s, open)
-		l.member.announceLeader(s)
+		l.maybeAnnounceLeader(s)
 		return n
 	case outcome == auth.Denied || speaksTLS(s, b): // TLS bytes may never contain a newline
 		l.endSession(s, EndAuthFailed)

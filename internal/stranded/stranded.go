@@ -3,7 +3,9 @@
 // nothing.
 //
 // One redirect shows nothing, because most clients then reach the leader. A client is *stranded* if it comes back some
-// seconds later. That takes a request, so a TCP health check never counts.
+// seconds later. That takes a request, so a TCP health check never counts. But a client that is told the leader's
+// address with the greeting can leave before its first request. So while one of the leader's links is cut, a follower
+// waits for that request.
 package stranded
 
 import (
@@ -21,6 +23,9 @@ const (
 	// countsFor is how long a stranded client is reported.
 	countsFor = 5 * time.Second
 
+	// minCut is longer than two nodes usually differ in noticing that a third has stopped or started.
+	minCut = 1500 * time.Millisecond
+
 	// slots bounds the clients that are remembered. Further ones are ignored, because one stranded client is enough.
 	slots = 4096
 
@@ -33,11 +38,32 @@ type Detector struct {
 	start      time.Time
 	visits     [slots]atomic.Uint64
 	strandedAt atomic.Uint64
+	cutSince   atomic.Uint64 // 0 unless a link of the leader is cut
 }
 
 // New returns a Detector for the time from now on.
 func New(now time.Time) *Detector {
 	return &Detector{start: now.Add(-2 * maxAbsence)} // so that a stored time of 0 is long ago
+}
+
+// SetCut records whether this node reaches a member that its leader does not.
+func (d *Detector) SetCut(cut bool, now time.Time) {
+	switch {
+	case d == nil:
+	case cut:
+		d.cutSince.CompareAndSwap(0, d.millis(now))
+	default:
+		d.cutSince.Store(0)
+	}
+}
+
+// NeedsRequests reports whether a new client must send a request before it is told the leader's address.
+func (d *Detector) NeedsRequests(now time.Time) bool {
+	if d == nil {
+		return false
+	}
+	cutSince := d.cutSince.Load()
+	return cutSince != 0 && d.since(cutSince, now) >= minCut
 }
 
 // Redirected records that a client was sent to the leader. The hash identifies it across its connections.

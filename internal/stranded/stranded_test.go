@@ -47,3 +47,17 @@ func TestManyClients(t *testing.T) {
 		}
 	}
 }
+
+func TestRequestsAreNeededOnlyDuringACut(t *testing.T) {
+	d := New(start)
+	for _, step := range []struct {
+		at        time.Duration
+		cut, want bool
+	}{{0, true, false}, {1499 * ms, true, false}, {1500 * ms, true, true}, {2000 * ms, false, false}, {3000 * ms, true, false}} {
+		now := start.Add(step.at)
+		d.SetCut(step.cut, now)
+		if d.NeedsRequests(now) != step.want {
+			t.Errorf("%+v: got the opposite", step)
+		}
+	}
+}
