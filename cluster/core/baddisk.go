@@ -3,6 +3,8 @@ package core
 import (
 	"time"
 
+	"go.etcd.io/raft/v3/raftpb"
+
 	"ticketing.example/cluster/internal/leadership"
 )
 
@@ -16,6 +18,9 @@ import (
 // for hungTicks. It sends nothing, pauses its timeouts, and hears only heartbeats, from which it learns where to send
 // clients. So its backlog stops growing, and the others elect a leader if they can do so without it. If they cannot,
 // nothing has changed when the disk is back: the leader is the same, and its waiters have their places.
+//
+// A suspended leader may be cut off from its successor, and would then keep its clients waiting for good. So it does
+// ask the voters for their term, with a pre-vote request that none can grant. A later term in a refusal deposes it.
 
 // diskWatch measures how far this node's disk is behind.
 type diskWatch struct {
@@ -23,6 +28,7 @@ type diskWatch struct {
 	lacks        uint64 // the last index that any other voter had synced lagTicks ago; 0 unless this node leads
 	lagTicks     int
 	yields       bool // this leader has lagged too much, and has no successor
+	asksTerm     bool // the next Ready must ask the voters for their term
 }
 
 func (c *Core) tickDisk() {
@@ -35,6 +41,28 @@ func (c *Core) tickDisk() {
 	} else {
 		d.lacks, d.lagTicks = c.longestSyncedLog(), 0
 	}
+	d.asksTerm = c.isLeader && c.isSuspended() && c.ticks%electionTicks == 0
+}
+
+// appendTermQueries appends those requests, if they are due. They describe an empty log.
+func (c *Core) appendTermQueries(out []*raftpb.Message) []*raftpb.Message {
+	if !c.disk.asksTerm {
+		return out
+	}
+	c.disk.asksTerm = false
+	for _, id := range c.conf.GetVoters() {
+		if id != c.id {
+			out = append(out, c.message(raftpb.MsgPreVote, id))
+		}
+	}
+	return out
+}
+
+func (c *Core) hearsWhileSuspended(m *raftpb.Message) bool {
+	if m.GetType() == raftpb.MsgPreVoteResp {
+		return c.isLeader && m.GetReject() && m.GetTerm() > c.term
+	}
+	return m.GetType() == raftpb.MsgHeartbeat
 }
 
 // longestSyncedLog returns the last index on another voter's disk, or 0 if this node's own disk has nothing to write.
