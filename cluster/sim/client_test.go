@@ -17,6 +17,8 @@ type client struct {
 	asked *request // the request in flight, or nil
 	hold  *belief  // the client's current or last lock
 	last  bool     // the client sends no further requests
+
+	onGrant func() // may be nil
 }
 
 const clientTimeout = 4 * time.Second // until a client takes its connection for dead
@@ -104,6 +106,9 @@ func (c *client) hear(a *answer) {
 	switch {
 	case a.outcome == granted:
 		c.hold = c.w.judge.believe(c, a)
+		if c.onGrant != nil {
+			c.onGrant()
+		}
 	case a.outcome == extended:
 	case a.request.token != 0 && a.outcome != notDone && a.outcome != unknown:
 		c.hold = nil

@@ -5,6 +5,6 @@
 //
 // It checks that no other client holds a key during a lease, that tokens increase, that a definite reply
 // stays true, that all nodes have the same state at the same index, and that no submitted turn is forgotten.
-// With a minority of disks still hung, grants must go on. Under a steady fault, leadership must settle, and
-// testdata/leadership tells where it goes after each failure.
+// Grants must go on under any faults of one node or link (law_test.go), and with a minority of disks hung. Under a steady
+// fault, leadership must settle, and testdata/leadership tells where it goes after each failure.
 package sim

@@ -1,7 +1,6 @@
 package sim
 
 import (
-	"fmt"
 	"slices"
 	"time"
 )
@@ -21,7 +20,7 @@ const (
 func (w *world) beginFinale() {
 	leader := w.leader()
 	if leader == nil {
-		w.judge.missLeader("after the faults")
+		w.judge.wrong("no node leads after the faults")
 		return
 	}
 	var followers []*node
@@ -108,9 +107,7 @@ func (w *world) probe() {
 
 func (w *world) askForFreeKey() {
 	if n := w.leader(); n != nil {
-		c := &client{w: w, index: clients, last: true}
-		r := &request{id: w.events, client: c, key: fmt.Sprint("probe-", w.events), limit: 1, lease: 1, sent: w.now, boundary: w.judge.greatest}
-		c.asked = r
+		r := w.requestFreeKey()
 		n.deliver(func() { n.server.handle(r) })
 	}
 }

@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -22,11 +21,13 @@ type story struct {
 	began  moment
 	events []string
 	unfit  []uint64
+
+	residents []*resident
 }
 
 func newStory(seed uint64, voters int) *story {
 	s := &story{world: newWorld(seed, mistakes{voters: uint64(voters)})}
-	s.calm = true
+	s.calm, s.endsAt = true, moment(time.Hour)
 	s.after(0, s.trackHellos)
 	s.node(1).deliver(s.node(1).core.Campaign)
 	s.runFor(2 * time.Second)
@@ -39,9 +40,26 @@ func newStory(seed uint64, voters int) *story {
 
 func (s *story) runFor(d time.Duration) { s.runUntil(s.now.add(d)) }
 
-// faults are the commands that change one node. Only "slow" has a duration.
+// faults are the commands that change one node. Only "slow" and "distant" have a duration.
 var faults = map[string]func(*story, *node, time.Duration){
-	"crash": func(_ *story, n *node, _ time.Duration) { n.crash() },
+	"crash":  func(_ *story, n *node, _ time.Duration) { n.crash() },
+	"kill":   func(_ *story, n *node, _ time.Duration) { n.kill() },
+	"start":  func(_ *story, n *node, _ time.Duration) { n.start() },
+	"remove": func(s *story, n *node, _ time.Duration) { s.remove(n) },
+	"old":    func(_ *story, n *node, _ time.Duration) { n.stranded = nil },
+	"client": func(s *story, n *node, _ time.Duration) {
+		s.residents = append(s.residents, newResident(s.world, n.id))
+	},
+	"block": func(s *story, n *node, _ time.Duration) { // the last client
+		r := s.residents[len(s.residents)-1]
+		r.blocked = append(r.blocked, n)
+	},
+	"distant": func(s *story, n *node, roundTrip time.Duration) {
+		for _, other := range without(s.nodes, n) {
+			s.link(n.id, other.id).changeDelay(s.now, roundTrip/2, 3*time.Second)
+			s.link(other.id, n.id).changeDelay(s.now, roundTrip/2, 3*time.Second)
+		}
+	},
 	"stall": func(s *story, n *node, _ time.Duration) { n.pausedUntil = s.now.add(time.Hour) },
 	"hang":  func(s *story, n *node, _ time.Duration) { n.fault.hungUntil = s.now.add(time.Hour) },
 	"slow": func(s *story, n *node, by time.Duration) {
@@ -70,6 +88,9 @@ func (s *story) cutLink(a, b *node) {
 // transfer asks the leader as a drain or an operator does.
 func (s *story) transfer(to uint64) {
 	n := s.leader()
+	if n == nil {
+		return
+	}
 	n.deliver(func() {
 		if to == 0 {
 			n.sendHellos(true)
@@ -130,9 +151,17 @@ func TestScenarios(t *testing.T) {
 			if s.judge.violation != nil {
 				t.Error(s.judge.violation)
 			}
-			return strings.Join(append(s.events, s.outcome()), "\n")
+			return strings.Join(slices.Concat(s.events, s.outages(), []string{s.outcome()}), "\n")
 		})
 	})
+}
+
+// outages has a line for each resident.
+func (s *story) outages() (lines []string) {
+	for _, r := range s.residents {
+		lines = append(lines, fmt.Sprintf("longest outage at n%d: %ds", r.site, r.longestGap(r.grants[0])/time.Second))
+	}
+	return lines
 }
 
 // outcome says whether a request for a free key is granted now.
@@ -150,8 +179,6 @@ func TestEachFailureInTheManualHasAScenario(t *testing.T) {
 	// These stop a node, as a crash does, or never reach Raft.
 	exempt := []string{"DNS is slow or down", "disk full, or write error", "panic", "last write torn by a crash", "data damaged, missing or outdated",
 		"a certificate's or secret's file hangs, on any number of nodes"}
-	manual, err := os.ReadFile("../../docs/reference/failures.md")
-	must(err)
 	var scenarios string
 	paths, _ := filepath.Glob("testdata/leadership/*")
 	for _, path := range paths {
@@ -159,8 +186,9 @@ func TestEachFailureInTheManualHasAScenario(t *testing.T) {
 		must(err)
 		scenarios += string(text)
 	}
-	for _, row := range regexp.MustCompile(`(?m)^\| (.*?) \|`).FindAllStringSubmatch(string(manual), -1)[1:] {
-		if failure := row[1]; !slices.Contains(exempt, failure) && !strings.Contains(scenarios, "# failures.md: "+failure+"\n") {
+	failures, _ := manualTables()
+	for _, row := range failures {
+		if failure := row[0]; !slices.Contains(exempt, failure) && !strings.Contains(scenarios, "# failures.md: "+failure+"\n") {
 			t.Errorf("no scenario for %q", failure)
 		}
 	}

@@ -86,7 +86,7 @@ func (j *judge) checkLeader(n *node, r *core.Ready) {
 		if j.led[term] {
 			j.wrong("term %d is won twice", term)
 		}
-		n.led, j.led[term], j.lastLeader = term, true, n
+		n.led, j.led[term] = term, true
 		if j.w.wrong.operator && j.w.chance(0.5) {
 			n.deliver(n.administer) // while it is only elected
 		}
@@ -97,7 +97,8 @@ func (j *judge) checkLeader(n *node, r *core.Ready) {
 		}
 	}
 	sameDisks := !j.w.wrong.operator && len(j.w.nodes) == int(j.w.founders) && !j.w.replacing
-	if m := n.core.Machine(); m.Term() == n.core.Term() && sameDisks {
+	allVote := len(n.core.Conf().GetVoters()) == len(j.w.nodes)
+	if m := n.core.Machine(); m.Term() == n.core.Term() && sameDisks && allVote {
 		copies := 0
 		for _, other := range j.w.nodes {
 			if other.disk.has(m.Index(), m.Term()) {

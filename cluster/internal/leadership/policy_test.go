@@ -40,6 +40,8 @@ func TestDecide(t *testing.T) {
 			}
 		})
 	}
+	unproven := func(s *State) { s.UnprovenFor = 2 * time.Second }
+	bridges := func(s *State) { s.Voters[1].BridgesSince, s.Voters[1].Stranded = ago(3*time.Second), true }
 	type changes = []func(*State)
 	stay := Decision{}
 	for name, c := range map[string]struct {
@@ -62,6 +64,18 @@ func TestDecide(t *testing.T) {
 
 		"unfit, nothing is known": {changes{func(s *State) { s.Unfit, s.Settled = true, false }, all(func(v *Voter) { v.History = History{} })}, Decision{WeakerSettings, 2}},
 		"unfit, and alone":        {changes{func(s *State) { s.Unfit = true }, all(func(v *Voter) { v.Active = false })}, Decision{WeakerSettings, 0}},
+
+		"briefly unproven":          {changes{unproven, func(s *State) { s.UnprovenFor-- }}, stay},
+		"unproven":                  {changes{unproven}, Decision{LateProofs, 0}},
+		"unproven, is transferring": {changes{unproven, func(s *State) { s.Transferring = true }}, Decision{LateProofs, 0}},
+		"all are distant":           {changes{unproven, all(func(v *Voter) { v.DistantAt = ago(2 * time.Second) })}, stay},
+		"all were distant":          {changes{unproven, all(func(v *Voter) { v.DistantAt = ago(2*time.Second + 1) })}, Decision{LateProofs, 0}},
+
+		"a bridge":                  {changes{bridges}, Decision{StrandedClients, 3}},
+		"a new bridge":              {changes{bridges, func(s *State) { s.Voters[1].BridgesSince++ }}, stay},
+		"a bridge without clients":  {changes{bridges, all(func(v *Voter) { v.Stranded = !v.Stranded })}, stay},
+		"a bridge that admits none": {changes{bridges, all(func(v *Voter) { v.DialedAt = Never })}, stay},
+		"a bridge, unsettled":       {changes{bridges, func(s *State) { s.Settled = false }}, stay},
 
 		"unreached for 5 s":         {changes{func(s *State) { s.ReachedAt = ago(5 * time.Second) }}, stay},
 		"unreached for longer":      {changes{unreached}, Decision{Unreached, 2}},
@@ -155,5 +169,16 @@ func TestTracker(t *testing.T) {
 	}
 	if tracker.Forget(2); tracker.Of(2) != (History{}) {
 		t.Error("a removed member is remembered")
+	}
+}
+
+func TestNearQuorum(t *testing.T) {
+	for roundTrip, want := range map[time.Duration]bool{400 * time.Millisecond: true, 400*time.Millisecond + 1: false} {
+		var tracker Tracker
+		tracker.Unanswered(2)
+		tracker.Answered(3, Answer{RoundTrip: roundTrip})
+		if tracker.HasNearQuorum([]uint64{1, 2, 3}) != want {
+			t.Errorf("with a round trip of %v: want %v", roundTrip, want)
+		}
 	}
 }

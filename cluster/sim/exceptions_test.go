@@ -1,0 +1,102 @@
+package sim
+
+import (
+	"os"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+)
+
+const (
+	heavyLoss     = 0.1
+	slowRoundTrip = 500 * time.Millisecond // a transfer times out, and soon a hello that dials does too
+)
+
+// exceptions are all exceptions to the law of availability (law_test.go).
+var exceptions = []struct {
+	fault, reason string
+	excuses       func(tr *trial, r *resident) bool // nil if no schedule draws the fault
+}{
+	{"only the link between a client and the leader is cut",
+		"no member sees the cut, and other clients may not reach a successor", nil},
+	{"the link between the leader's site and the clients' loses many packets",
+		"some hellos pass, so the link does not count as cut", (*trial).isBehindLoss},
+	{"one of the leader's links is cut, and its others are slow or lossy",
+		"it still commits, but cannot confirm that a successor admits connections", (*trial).hasNoSoundLink},
+	{"the leader's firewall closes, but spares open connections",
+		"members notice only when they dial again, so leadership moves after up to 35 s", nil},
+	{"the leader can neither make nor accept connections, as with a full conntrack table or an MTU black hole",
+		"its heartbeats still pass, and it cannot tell its own fault from one of all nodes", nil},
+	{"a member runs release 0.9.0 or older",
+		"it reports no stranded clients, stays leader behind slow links, and exits as soon as it is removed", nil},
+}
+
+// excuse returns the exception that covers a resident's outage, or "".
+func (tr *trial) excuse(r *resident) string {
+	if !slices.ContainsFunc(tr.residents, tr.isServed) { // nothing excuses a cluster that serves nobody
+		return ""
+	}
+	for _, e := range exceptions {
+		if e.excuses != nil && e.excuses(tr, r) {
+			return e.fault
+		}
+	}
+	return ""
+}
+
+// faultyEnd returns the other end of the links that may be faulty for a resident.
+func (tr *trial) faultyEnd(r *resident) *node {
+	if r.site == tr.victim.id {
+		return tr.otherEnd
+	}
+	return tr.victim
+}
+
+func (tr *trial) isLossy(a, b uint64) bool {
+	return max(tr.link(a, b).loss, tr.link(b, a).loss) >= heavyLoss
+}
+
+func (tr *trial) isCut(a, b uint64) bool { return tr.cut[[2]uint64{a, b}] || tr.cut[[2]uint64{b, a}] }
+
+func (tr *trial) isSlow(a, b uint64) bool {
+	return tr.link(a, b).delay+tr.link(b, a).delay >= slowRoundTrip
+}
+
+func (tr *trial) isBehindLoss(r *resident) bool {
+	end := tr.faultyEnd(r).id
+	return tr.isLossy(r.site, end) && !tr.isCut(r.site, end)
+}
+
+func (tr *trial) hasNoSoundLink(*resident) bool {
+	isSound := func(peer *node) bool {
+		a, b := tr.victim.id, peer.id
+		return !tr.isCut(a, b) && !tr.isSlow(a, b) && !tr.isLossy(a, b)
+	}
+	return !slices.ContainsFunc(without(tr.new, tr.victim), isSound)
+}
+
+// manualTables returns the first two cells of each row in the tables of failures.md.
+func manualTables() (failures, exceptions [][]string) {
+	manual, err := os.ReadFile("../../docs/reference/failures.md")
+	must(err)
+	rows := func(table string) (all [][]string) {
+		for _, row := range regexp.MustCompile(`(?m)^\| (.*?) \| (.*?) \|`).FindAllStringSubmatch(table, -1)[1:] {
+			all = append(all, row[1:])
+		}
+		return all
+	}
+	before, after, _ := strings.Cut(string(manual), "\n## Exceptions\n")
+	return rows(before), rows(after)
+}
+
+func TestTheManualHasTheSameExceptions(t *testing.T) {
+	var want [][]string
+	for _, e := range exceptions {
+		want = append(want, []string{e.fault, e.reason})
+	}
+	if _, got := manualTables(); !slices.EqualFunc(got, want, slices.Equal) {
+		t.Errorf("failures.md has\n%q, want\n%q", got, want)
+	}
+}
