@@ -52,7 +52,7 @@ func (c *Conn) send(p packet) {
 		p.data = p.data[at:]
 	}
 	c.peer.inFlight = append(c.peer.inFlight, p)
-	time.AfterFunc(c.net.latency(), c.peer.arrive)
+	time.AfterFunc(c.net.latency(c.addr.Addr(), c.peer.addr.Addr()), c.peer.arrive)
 }
 
 // arrive delivers the oldest packet.

@@ -1,6 +1,6 @@
 // Package simnet is a faulty TCP network in memory, for the virtual time of a synctest bubble. It delays and
-// splits what is written. A test can stall, drop or reset a connection, and kill or unplug a host. Writes never
-// block, so it has no backpressure. The simulation in package whole uses it.
+// splits what is written. A test can stall, drop or reset a connection, kill or unplug a host, and cut or delay a link.
+// Writes never block, so it has no backpressure. The simulation in package whole uses it.
 package simnet
 
 import (
@@ -19,19 +19,25 @@ type Network struct {
 	mu        sync.Mutex
 	random    *rand.Rand
 	listeners map[netip.AddrPort]*listener
-	unplugged map[netip.Addr]time.Time // when each host's outage ends
-	conns     []*Conn                  // the clients' ends
-	port      uint16                   // the last client port that was assigned
+	unplugged map[netip.Addr]time.Time  // when each host's outage ends
+	sites     map[netip.Addr]netip.Addr // a host without an entry is a site of its own
+	cut       map[link]time.Time        // when each cut ends
+	delays    map[link]time.Duration
+	conns     []*Conn // the clients' ends
+	port      uint16  // the last client port that was assigned
 }
 
 // New returns an empty network.
 func New(seed uint64) *Network {
-	return &Network{random: rand.New(rand.NewPCG(seed, 1)), listeners: map[netip.AddrPort]*listener{}, unplugged: map[netip.Addr]time.Time{}}
+	return &Network{
+		random: rand.New(rand.NewPCG(seed, 1)), listeners: map[netip.AddrPort]*listener{}, unplugged: map[netip.Addr]time.Time{},
+		sites: map[netip.Addr]netip.Addr{}, cut: map[link]time.Time{}, delays: map[link]time.Duration{},
+	}
 }
 
 // latency draws the delay of one packet.
-func (n *Network) latency() time.Duration {
-	return time.Duration(50+n.random.IntN(2000)) * time.Microsecond
+func (n *Network) latency(from, to netip.Addr) time.Duration {
+	return n.delays[n.link(from, to)] + time.Duration(50+n.random.IntN(2000))*time.Microsecond
 }
 
 type listener struct {
@@ -98,7 +104,7 @@ func (n *Network) Dial(ctx context.Context, name string, from netip.Addr, addr s
 	}
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	for wait := n.latency(); wait > 0; wait = n.outage(from, to.Addr()) {
+	for wait := n.latency(from, to.Addr()) + n.delays[n.link(to.Addr(), from)]; wait > 0; wait = n.outage(from, to.Addr()) {
 		n.mu.Unlock()
 		select {
 		case <-ctx.Done():
@@ -124,7 +130,7 @@ func (n *Network) Dial(ctx context.Context, name string, from netip.Addr, addr s
 
 // outage returns for how long no packet passes between two hosts.
 func (n *Network) outage(a, b netip.Addr) time.Duration {
-	return max(time.Until(n.unplugged[a]), time.Until(n.unplugged[b]))
+	return max(time.Until(n.unplugged[a]), time.Until(n.unplugged[b]), time.Until(n.cut[n.link(a, b)]))
 }
 
 // Open returns the clients' ends of the connections that they still use.
@@ -159,7 +165,7 @@ func (n *Network) Unplug(host netip.Addr, d time.Duration) {
 	n.unplugged[host] = later(n.unplugged[host], d)
 }
 
-// Reaches reports whether neither host is unplugged.
+// Reaches reports whether packets pass between two hosts.
 func (n *Network) Reaches(a, b netip.Addr) bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()

@@ -14,6 +14,7 @@ import (
 
 	"ticketing.example/internal/gateway"
 	"ticketing.example/internal/statedir"
+	"ticketing.example/internal/stranded"
 	"ticketing.example/internal/test/chaos/history"
 	"ticketing.example/loop"
 )
@@ -76,6 +77,8 @@ func (n *node) tryStart() bool {
 	var err error
 	if w.nodes > 1 {
 		cfg.Replica, cfg.MaxKeys = p, loop.ClusterMaxKeys
+		p.stranded = stranded.New(time.Now())
+		cfg.Stranded = p.stranded
 	} else if w.stateDir {
 		cfg.State, err = statedir.Open(n.statePath())
 		must(err)
