@@ -11,6 +11,8 @@ import (
 type Route struct {
 	Addr  string        // the server's address
 	Delay time.Duration // added in each direction
+	// VaryingDelay, if not nil, replaces Delay. It is called for each read.
+	VaryingDelay func() time.Duration
 	// Drops, if not nil, decides whether to discard the data of each read. It is called with nil
 	// data at the end of the stream, and may discard that too.
 	Drops func(data []byte, toServer bool) bool
@@ -66,6 +68,9 @@ func (r Route) forward(to, from net.Conn, toServer bool) bool {
 		defer close(chunks)
 		for buf := make([]byte, 32<<10); ; {
 			n, err := from.Read(buf)
+			if r.VaryingDelay != nil {
+				r.Delay = r.VaryingDelay()
+			}
 			if n > 0 && (r.Drops == nil || !r.Drops(buf[:n], toServer)) {
 				chunks <- chunk{append([]byte(nil), buf[:n]...), time.Now().Add(r.Delay)}
 			}

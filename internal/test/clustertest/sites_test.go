@@ -1,0 +1,193 @@
+package clustertest
+
+import (
+	"context"
+	"crypto/tls"
+	"fmt"
+	"net"
+	"net/netip"
+	"os/exec"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"ticketing.example/client"
+	"ticketing.example/internal/test/need"
+	"ticketing.example/internal/test/servertest"
+)
+
+// sites is a cluster with TLS on all ports. Each node is a site, whose clients dial from its address.
+type sites struct {
+	*servertest.Cluster
+	t  *testing.T
+	ca *servertest.CA
+}
+
+func newSites(t *testing.T, nodes int) *sites {
+	return &sites{servertest.NewCluster(t, nodes, allowKeeping), t, servertest.NewCA(t)}
+}
+
+func (s *sites) start(n *servertest.Node, settings ...string) {
+	own := s.ca.IssueFor(n.Name, time.Now().Add(-time.Hour), time.Now().Add(24*time.Hour), n.Host)
+	n.Start(append(settings, "TLS_CERT_FILE="+own.CertFile, "TLS_KEY_FILE="+own.KeyFile,
+		"CLUSTER_TLS_CERT_FILE="+own.CertFile, "CLUSTER_TLS_KEY_FILE="+own.KeyFile, "CLUSTER_TLS_CA_FILE="+s.ca.File)...)
+}
+
+// clientAt returns a client that lists the nodes, beginning with the given one.
+func (s *sites) clientAt(site *servertest.Node, first int) *client.Client {
+	dialer, addrs := net.Dialer{LocalAddr: &net.TCPAddr{IP: net.ParseIP(site.Host)}}, s.ClientAddrs()
+	cl, err := client.New(client.Config{Addrs: slices.Concat(addrs[first:], addrs[:first]), TLS: &tls.Config{RootCAs: s.ca.Pool}, DialContext: dialer.DialContext})
+	if err != nil {
+		s.t.Fatal(err)
+	}
+	s.t.Cleanup(func() { cl.Close() })
+	return cl
+}
+
+// holdAt starts a job with the default lease at each site. The result waits until all have renewed once more.
+func (s *sites) holdAt(where ...*servertest.Node) (wantRenewals func()) {
+	var held, done sync.WaitGroup
+	struck := make(chan struct{})
+	for i, site := range where {
+		cl, began := s.clientAt(site, i), sync.OnceFunc(held.Done)
+		held.Add(1)
+		done.Go(func() {
+			defer began()
+			err := cl.Hold(s.t.Context(), "job-"+site.Name, func(ctx context.Context, ticket *client.Ticket) error {
+				began()
+				<-struck
+				for old := ticket.Deadline(); ctx.Err() == nil && !ticket.Deadline().After(old); {
+					time.Sleep(50 * time.Millisecond)
+				}
+				return context.Cause(ctx)
+			})
+			if err != nil {
+				s.t.Errorf("the job at %s: %v", site.Name, err)
+			}
+		})
+	}
+	held.Wait()
+	return func() { close(struck); done.Wait() }
+}
+
+func (s *sites) after(n *servertest.Node) *servertest.Node {
+	return s.Nodes[(slices.Index(s.Nodes, n)+1)%len(s.Nodes)]
+}
+
+func (s *sites) nft(command string) {
+	if out, err := exec.Command("nft", command).CombinedOutput(); err != nil {
+		s.t.Fatalf("nft: %v: %s", err, out)
+	}
+}
+
+func (s *sites) cut(a, b *servertest.Node) (repair func()) {
+	s.nft(fmt.Sprintf(`table ip cut { chain input { type filter hook input priority 0;
+		ip saddr %[1]s ip daddr %[2]s drop; ip saddr %[2]s ip daddr %[1]s drop; }; }`, a.Host, b.Host))
+	return func() { s.nft("delete table ip cut") }
+}
+
+// linkListener remembers where its last connection came from.
+type linkListener struct {
+	net.Listener
+	from string
+}
+
+func (l *linkListener) Accept() (net.Conn, error) {
+	conn, err := l.Listener.Accept()
+	if err == nil {
+		l.from = netip.MustParseAddrPort(conn.RemoteAddr().String()).Addr().String()
+	}
+	return conn, err
+}
+
+func TestLeasesSurviveADistantLeader(t *testing.T) {
+	t.Parallel()
+	s := newSites(t, 3)
+	delays := map[string]*atomic.Int64{} // by host; each counts for all links of that host
+	for _, n := range s.Nodes {
+		delays[n.Host] = new(atomic.Int64)
+	}
+	for _, n := range s.Nodes {
+		port, err := net.Listen("tcp", n.PeerAddr())
+		if err != nil {
+			t.Fatal(err)
+		}
+		l, behind := &linkListener{Listener: port}, net.JoinHostPort(n.Host, "5291")
+		servertest.Relay(t, l, func(int) servertest.Route {
+			from, to := delays[l.from], delays[n.Host]
+			return servertest.Route{Addr: behind, VaryingDelay: func() time.Duration { return time.Duration(from.Load() + to.Load()) }}
+		})
+		s.start(n, "CLUSTER_LISTEN="+behind)
+	}
+	s.AwaitLeader()
+	wantRenewals := s.holdAt(s.Nodes...)
+	leader := s.AwaitLeader()
+	for oneWay := time.Duration(0); oneWay <= 550*time.Millisecond; oneWay += 25 * time.Millisecond {
+		delays[leader.Host].Store(int64(oneWay))
+		time.Sleep(150 * time.Millisecond)
+	}
+	time.Sleep(2 * time.Second) // for the commit of a clock entry
+	delays[leader.Host].Store(int64(275 * time.Millisecond))
+	wantRenewals()
+}
+
+func TestLeasesSurviveACrashDuringARemoval(t *testing.T) {
+	t.Parallel()
+	s := newSites(t, 4)
+	for _, n := range s.Nodes {
+		s.start(n)
+	}
+	s.AwaitLeader()
+	wantRenewals := s.holdAt(s.Nodes...)
+	leader := s.AwaitLeader()
+	removed := s.after(leader) // it wins the early election
+	const sync = 1200 * time.Millisecond
+	slowDisk(t, leader, sync)
+	time.AfterFunc(sync, leader.Kill)
+	servertest.Output(t, "cluster", "remove", removed.Name, "--admin-addr="+leader.AdminAddr())
+	wantRenewals()
+	if !slices.Contains(s.after(removed).Members(), removed.Name) { // on a busy machine, the leader dies before the command
+		removed.Exits(1)
+	}
+}
+
+func TestLeasesSurviveACutBetweenSites(t *testing.T) {
+	t.Parallel()
+	need.Tool(t, "nft")
+	if !servertest.Isolate(t) {
+		return
+	}
+	const moves = "clients do not reach this node"
+	s := newSites(t, 3)
+	for _, n := range s.Nodes {
+		s.start(n)
+	}
+	leader := s.AwaitLeader()
+	cutOff := s.after(leader)
+	third := s.after(cutOff)
+
+	// Health checks, and clients that pass the third site on their way to the leader, gain nothing.
+	repair := s.cut(leader, cutOff)
+	for end := time.Now().Add(8 * time.Second); time.Now().Before(end); time.Sleep(300 * time.Millisecond) {
+		if check, err := tls.Dial("tcp", third.ClientAddr(), &tls.Config{RootCAs: s.ca.Pool}); err == nil {
+			check.Close()
+		}
+		release(t, lock(t, s.clientAt(leader, slices.Index(s.Nodes, third)), "cron"))
+	}
+	if strings.Contains(leader.Log.String(), moves) {
+		t.Error("leadership has moved although no client was stranded")
+	}
+	repair()
+	leader = s.AwaitLeader()
+	found := fmt.Sprintf(`"leader elected" leader=%s term=%d`+"\n", leader.Name, leader.Status().Term)
+
+	wantRenewals := s.holdAt(s.Nodes...)
+	s.cut(leader, s.after(leader))
+	wantRenewals()
+	if times := strings.Count(cutOff.Log.String(), found); times != 1 {
+		t.Errorf("a node that has lost and found its leader has logged it %d times", times)
+	}
+}
