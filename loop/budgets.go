@@ -118,7 +118,8 @@ func (l *loop) takePermit(s *session, m *message, p permitKind) bool {
 	if resumed {
 		scheduler.allowance--
 	}
-	if m.permit = p; s.tenant != nil {
+	m.permit = p
+	if s.tenant != nil {
 		budget.used.Add(1)
 		l.slots[s.id.Slot].permits++
 	}
@@ -130,7 +131,8 @@ func (l *loop) queueForPermit(s *session, budget *userBudget) {
 	q := &budget.queues[l.idx]
 	s.pause = untilPermit
 	q.sessions.Push(s)
-	if budget.waiting.Add(1); !q.listed {
+	budget.waiting.Add(1)
+	if !q.listed {
 		q.listed = true
 		l.scheduler.due.Push(budget)
 		l.awaitRoom(budget)
@@ -175,7 +177,8 @@ func (l *loop) returnTenantPermit(id shard.Session, p permitKind) {
 		return
 	}
 	sl.tenant.budgets[p].used.Add(-1)
-	if sl.permits--; sl.permits == 0 && sl.session == nil {
+	sl.permits--
+	if sl.permits == 0 && sl.session == nil {
 		l.freeSlots = append(l.freeSlots, id.Slot)
 	}
 }
@@ -202,7 +205,8 @@ func (l *loop) serveBudgets() {
 // relist puts a budget at the back of the round robin if sessions still wait for it.
 func (l *loop) relist(budget *userBudget) {
 	q := &budget.queues[l.idx]
-	if q.listed = q.sessions.Len() > 0; q.listed {
+	q.listed = q.sessions.Len() > 0
+	if q.listed {
 		l.scheduler.due.Push(budget)
 		l.awaitRoom(budget)
 	}

@@ -99,7 +99,8 @@ func (l *loop) handleHello2(s *session, m *message) bool {
 	}
 	s.channelEntry.served = true
 	// m becomes the answer, which carries MAX_HOLD in seconds and the user's name.
-	if m.ID, m.Keys = uint64(l.srv.cfg.MaxHold/time.Second), nil; s.user != nil {
+	m.ID, m.Keys = uint64(l.srv.cfg.MaxHold/time.Second), nil
+	if s.user != nil {
 		m.Keys = []byte(s.user.Name)
 	}
 	return l.answerNow(s, m, codec.StatusWelcome2)

@@ -82,7 +82,8 @@ func (c *connections) add(s *session, started time.Time) {
 }
 
 func (c *connections) nextNumber() uint32 {
-	if c.last++; c.last == 0 {
+	c.last++
+	if c.last == 0 {
 		c.last = 1
 	}
 	return c.last
@@ -103,7 +104,8 @@ func (c *connections) end(s *session, now time.Time, longestHold time.Duration) 
 	case s.wasGranted:
 		c.ended = append(c.ended, s.number)
 	case one.User != "":
-		if c.endedWithoutGrant = append(c.endedWithoutGrant, s.number); len(c.endedWithoutGrant) > maxEndedWithoutGrant {
+		c.endedWithoutGrant = append(c.endedWithoutGrant, s.number)
+		if len(c.endedWithoutGrant) > maxEndedWithoutGrant {
 			c.forget(c.endedWithoutGrant[0])
 			c.endedWithoutGrant = c.endedWithoutGrant[1:]
 		}
@@ -250,7 +252,8 @@ func (srv *Server) Connections(ctx context.Context) (all []LiveConnection, err e
 	}
 	err = srv.Waiters(ctx, func(key string, w *Waiting) {
 		if i, ok := at[w.Connection]; ok {
-			if all[i].Awaits++; len(all[i].Awaited) < awaitedShown {
+			all[i].Awaits++
+			if len(all[i].Awaited) < awaitedShown {
 				all[i].Awaited = append(all[i].Awaited, key)
 			}
 		}

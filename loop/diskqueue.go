@@ -121,7 +121,8 @@ func (l *loop) awaitDisk(m *message) bool {
 	} else if queued.number == 0 && !l.diskQueue.follows(m) {
 		return false
 	}
-	if queued.Keys = bytes.Clone(m.Keys); m.kind == fromClient {
+	queued.Keys = bytes.Clone(m.Keys)
+	if m.kind == fromClient {
 		queued.kind, queued.permit, m.outcome = diskResult, noPermit, shard.Pending
 		l.deliver(m)
 	}
@@ -144,7 +145,8 @@ func (l *loop) revertExtensions(all []queuedAnswer) {
 		c := &all[i].change
 		id := holdID{c.Token, string(c.Keys)}
 		until := cmp.Or(diskExpiry[id], c.Former)
-		if diskExpiry[id] = min(until, c.Deadline); c.Deadline > until {
+		diskExpiry[id] = min(until, c.Deadline)
+		if c.Deadline > until {
 			all[i].outcome = shard.NotStored
 		}
 	}

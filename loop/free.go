@@ -70,7 +70,8 @@ func (srv *Server) FreeAll(ctx context.Context, holds []Lock) (freed int, err er
 			return 0, ctx.Err()
 		}
 	}
-	switch freed = outcomes[shard.Released]; {
+	freed = outcomes[shard.Released]
+	switch {
 	case outcomes[shard.MaybeDone] > 0 || outcomes[shard.Undone] > 0 && freed > 0: // leadership was lost; Undone means not executed
 		return freed, ErrUnknown
 	case outcomes[shard.Undone] > 0:

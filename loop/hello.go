@@ -26,7 +26,8 @@ func (l *loop) identify(s *session, hello []byte) {
 		return
 	}
 	first := s.client == ""
-	if s.client = client; first {
+	s.client = client
+	if first {
 		l.register(s)
 	}
 }
@@ -34,7 +35,8 @@ func (l *loop) identify(s *session, hello []byte) {
 // register indexes s by the client id of its first hello: for operators, and for its user's limit on
 // connections (surplus.go).
 func (l *loop) register(s *session) {
-	if l.srv.connections.identify(s); s.user != nil {
+	l.srv.connections.identify(s)
+	if s.user != nil {
 		s.tenant.clients.add(s)
 	}
 }

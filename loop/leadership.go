@@ -222,7 +222,8 @@ func (m *member) postUnconfirmed(answers *batch, maybe bool) {
 // the last, each session's doubt is final, and the sessions are redirected.
 func (m *member) handleSteppedDown() {
 	l := m.loop
-	if m.steppedDown++; m.steppedDown < len(l.srv.loops) {
+	m.steppedDown++
+	if m.steppedDown < len(l.srv.loops) {
 		return
 	}
 	m.steppedDown, m.steppingDown = 0, false

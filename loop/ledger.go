@@ -54,7 +54,8 @@ func (o *output) unsentGrants(f func(keys []byte, token uint64)) {
 		return
 	}
 	for it, rest := (ledgerItem{}), o.ledger.B; len(rest) > 0; {
-		if it, rest = cutItem(rest); it.kind == grantItem {
+		it, rest = cutItem(rest)
+		if it.kind == grantItem {
 			f(it.keys, it.token)
 		}
 	}

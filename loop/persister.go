@@ -201,7 +201,8 @@ func (p *persister) write() error {
 	changes, counts := p.takeChanges()
 	longest, begun := p.wantedLease.Load(), time.Now()
 	plan := statedir.Plan{Tokens: p.srv.budgets.Tokens.Last() + tokenBlock, Pause: p.srv.pauseLeft()}
-	if p.preparesGrants = p.preparesGrants || plan.Pause <= p.grantPrepTime(); p.preparesGrants {
+	p.preparesGrants = p.preparesGrants || plan.Pause <= p.grantPrepTime()
+	if p.preparesGrants {
 		plan.Pause = max(plan.Pause, lease.Seconds(max(longest, p.formerWanted)))
 	}
 	fallback := p.dir.Fallback()
@@ -216,7 +217,8 @@ func (p *persister) write() error {
 			p.report(&counts, p.dir.Explain(errSlowDisk))
 		}
 	}
-	if p.writeTime = time.Since(begun); err == nil {
+	p.writeTime = time.Since(begun)
+	if err == nil {
 		if p.preparesGrants {
 			p.srv.budgets.Tokens.Reserve(plan.Tokens)
 			p.granting.Store(true)

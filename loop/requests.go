@@ -90,7 +90,8 @@ func (l *loop) dispatch(s *session, r *request) bool {
 		return false
 	}
 	if atOnce { // fast path: reply directly if nothing else has to be sent or stored first
-		if target.execute(m); (m.outcome == shard.Granted || m.outcome == shard.Released) && !target.shard.HasWork() && !target.mayAwaitDisk(m) {
+		target.execute(m)
+		if (m.outcome == shard.Granted || m.outcome == shard.Released) && !target.shard.HasWork() && !target.mayAwaitDisk(m) {
 			return l.answerNow(s, m, statuses[m.outcome])
 		}
 	}
@@ -172,7 +173,8 @@ func (l *loop) answer(m *message) {
 	if invariants.Debug {
 		l.checkAnswer(m)
 	}
-	if l.freedPermits[m.permit]++; m.permit != noPermit && l.slots[m.session.Slot].tenant != nil {
+	l.freedPermits[m.permit]++
+	if m.permit != noPermit && l.slots[m.session.Slot].tenant != nil {
 		l.returnTenantPermit(m.session, m.permit)
 	}
 	s := l.lookup(m.session)

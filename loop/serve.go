@@ -24,7 +24,8 @@ func (l *loop) serve(m *message) {
 	case m.kind == findToken:
 		l.findToken(m)
 	case m.kind == operatorRelease:
-		if m.outcome = shard.NotHeld; l.shard.Free(l.now, m.key(), m.hash, m.set(), m.Token) {
+		m.outcome = shard.NotHeld
+		if l.shard.Free(l.now, m.key(), m.hash, m.set(), m.Token) {
 			m.outcome = shard.Released
 		}
 	case m.kind == grantUnsent:
@@ -83,7 +84,8 @@ func (l *loop) execute(m *message) {
 	default:
 		a.Wait, a.LeaseSeconds = time.Duration(m.WaitMillis)*time.Millisecond, uint8(m.Seconds)
 		a.Waited, a.MixLimits = time.Duration(m.WaitedMillis)*time.Millisecond, m.MixLimits && l.member.mixesLimits()
-		if m.outcome, m.Token = l.shard.Acquire(l.now, &a); a.Limit > 1 && m.outcome != shard.Granted {
+		m.outcome, m.Token = l.shard.Acquire(l.now, &a)
+		if a.Limit > 1 && m.outcome != shard.Granted {
 			l.hintOtherLimit(&a)
 		}
 	}

@@ -36,7 +36,8 @@ func (c *tenantClients) remove(s *session) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	id := s.identity.clientID
-	if c.byID[id] = slices.DeleteFunc(c.byID[id], func(one shard.Session) bool { return one == s.id }); len(c.byID[id]) == 0 {
+	c.byID[id] = slices.DeleteFunc(c.byID[id], func(one shard.Session) bool { return one == s.id })
+	if len(c.byID[id]) == 0 {
 		delete(c.byID, id)
 	}
 }
@@ -82,7 +83,8 @@ func (l *loop) dispatchSurplus(s *session, m *message) bool {
 		s.client = ""
 	}
 	r := &replacement{loop: l, session: s, tenant: s.tenant, candidates: s.tenant.clients.sessionsOf(s.client.ID())}
-	if r.hasChannel = m.Verb == codec.VerbHello2; r.hasChannel {
+	r.hasChannel = m.Verb == codec.VerbHello2
+	if r.hasChannel {
 		r.channel, r.generation, _ = codec.ParseHello2(m.Keys)
 	}
 	s.pause = untilReplaced
@@ -140,7 +142,8 @@ func (r *replacement) finish(inherited bool) {
 	case s.state != open:
 	case inherited || s.identity.connections.Take():
 		s.surplus, s.identity.counted = false, true
-		if s.tenant.clients.releaseSurplus(); s.client != "" {
+		s.tenant.clients.releaseSurplus()
+		if s.client != "" {
 			l.register(s)
 		}
 		l.clearDeadline(s) // cancels surplusTimeout

@@ -52,7 +52,8 @@ func (srv *Server) newRules(p *access.Policy) *rules {
 		r.connections[u.Name].SetLimit(u.MaxConnections)
 		// "" stands for the clients of AUTH_SECRET. At the limit their acquires are refused as busy; users wait.
 		for _, name := range []string{u.Name, ""} {
-			if r.tenants[name] = cmp.Or(r.tenants[name], former.tenants[name]); r.tenants[name] == nil {
+			r.tenants[name] = cmp.Or(r.tenants[name], former.tenants[name])
+			if r.tenants[name] == nil {
 				r.tenants[name] = newTenant(srv.cfg.Loops)
 				r.tenants[name].getsBusy = name == ""
 			}
@@ -123,10 +124,12 @@ func (l *loop) authenticate(s *session, step func(*auth.Secrets) (int, auth.Verd
 	}
 	l.setTenant(s, r.tenants[s.user.Name])
 	s.identity.connections = r.connections[s.user.Name]
-	if s.identity.counted = s.identity.connections.Take(); !s.identity.counted {
+	s.identity.counted = s.identity.connections.Take()
+	if !s.identity.counted {
 		// Beyond max_connections, s gets a short time as a surplus session, to replace a dead connection of the
 		// same client (surplus.go). Protocol 3 (FailsPerRequest) cannot do that.
-		if s.surplus = !s.parser.FailsPerRequest() && s.tenant.clients.takeSurplus(); !s.surplus {
+		s.surplus = !s.parser.FailsPerRequest() && s.tenant.clients.takeSurplus()
+		if !s.surplus {
 			l.refuseSurplus(s)
 			return 0, auth.NeedMore
 		}
@@ -204,7 +207,8 @@ func (s *session) needsAccessCheck(m *message) bool {
 
 // denies reports whether the user of s may not make a request. It caches the key's prefix for the next one.
 func (s *session) denies(m *message) bool {
-	if s.prefix = s.user.Prefixes.Pattern(m.Keys); s.prefix != nil && m.set() == nil {
+	s.prefix = s.user.Prefixes.Pattern(m.Keys)
+	if s.prefix != nil && m.set() == nil {
 		return false
 	}
 	return s.user.Denied(m.Keys) != nil && !concernsNoLock(m)
@@ -242,7 +246,8 @@ func (srv *Server) logFullQuotas(ctx context.Context) {
 	logged := map[[2]string]uint64{}
 	report := func(prefix, what string, c *quota.Counter) {
 		refused, before := c.Refused(), logged[[2]string{prefix, what}]
-		if logged[[2]string{prefix, what}] = refused; refused > before {
+		logged[[2]string{prefix, what}] = refused
+		if refused > before {
 			srv.log.Warn("a quota is full: acquires get busy", "prefix", prefix, "quota", what, "limit", c.Limit(), "times", refused-before)
 		}
 	}
