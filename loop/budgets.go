@@ -232,7 +232,9 @@ func (l *loop) serveBudget(budget *userBudget, limit int) bool {
 // whether the next session is resumed.
 func (l *loop) resumeForPermit(s *session, budget *userBudget) {
 	defer l.recoverPanic() // recover here, or the budget would never be listed again
-	l.scheduler.current, l.scheduler.allowance, l.current = budget, permitsPerResume, s
+	l.scheduler.current = budget
+	l.scheduler.allowance = permitsPerResume
+	l.current = s
 	l.endPause(s)
 	l.flushSession(s)
 }

@@ -138,7 +138,9 @@ func (entry *channelEntry) delayMillis(now lease.Instant, sent uint32) uint32 {
 	passed := now.Sub(entry.refArrival)
 	delay := passed.Milliseconds() - int64(int32(sent-entry.refClock))
 	if entry.refArrival == 0 || passed > clockSampleTTL || delay < 0 || delay > clockSampleTTL.Milliseconds() {
-		entry.refArrival, entry.refClock, delay = now, sent, 0
+		entry.refArrival = now
+		entry.refClock = sent
+		delay = 0
 	}
 	return uint32(delay)
 }

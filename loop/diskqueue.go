@@ -123,7 +123,9 @@ func (l *loop) awaitDisk(m *message) bool {
 	}
 	queued.Keys = bytes.Clone(m.Keys)
 	if m.kind == fromClient {
-		queued.kind, queued.permit, m.outcome = diskResult, noPermit, shard.Pending
+		queued.kind = diskResult
+		queued.permit = noPermit
+		m.outcome = shard.Pending
 		l.deliver(m)
 	}
 	l.diskQueue.add(&queued)

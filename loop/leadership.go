@@ -105,7 +105,9 @@ func (srv *Server) Lead(epoch uint64, state replica.State) error {
 // begin activates this loop's empty shard for an epoch.
 func (m *member) begin(epoch uint64) {
 	l := m.loop
-	m.deciding, m.decidesSince, m.leader = epoch, l.now, ""
+	m.deciding = epoch
+	m.decidesSince = l.now
+	m.leader = ""
 	for i := range l.slots { // closing sessions wait for another leader's address, which will not come now
 		if s := l.slots[i].session; s != nil && s.state == ending {
 			if s.doubt == maybeDone {
@@ -181,7 +183,11 @@ func (m *member) stepDown(d replica.Deposed) {
 	l.sendShardResults()
 	l.shard.DismissAll(codec.TagFailsPerRequest) // answers the waiters of protocol 3; the others get their session's last frame
 	l.sendShardResults()
-	m.epoch, m.deciding, m.leader, m.leaderSlot, m.steppingDown = 0, 0, d.Leader, l.srv.leaderSlot(), true
+	m.epoch = 0
+	m.deciding = 0
+	m.leader = d.Leader
+	m.leaderSlot = l.srv.leaderSlot()
+	m.steppingDown = true
 	var proposed uint64
 	if l.idx < len(d.Proposed) {
 		proposed = d.Proposed[l.idx]

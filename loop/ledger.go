@@ -43,7 +43,9 @@ func cutItem(ledger []byte) (it ledgerItem, rest []byte) {
 	it, rest = ledgerItem{size: int(binary.LittleEndian.Uint16(ledger)), kind: itemKind(ledger[2])}, ledger[3:]
 	if it.kind == grantItem {
 		end := 10 + int(binary.LittleEndian.Uint16(rest[8:]))
-		it.token, it.keys, rest = binary.LittleEndian.Uint64(rest), rest[10:end], rest[end:]
+		it.token = binary.LittleEndian.Uint64(rest)
+		it.keys = rest[10:end]
+		rest = rest[end:]
 	}
 	return it, rest
 }

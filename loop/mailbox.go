@@ -192,7 +192,9 @@ func (l *loop) postShardMail() {
 		if invariants.Debug {
 			l.checkShardMail()
 		}
-		b, to, others := newBatch(), mail[0].To, mail[:0]
+		b := newBatch()
+		to := mail[0].To
+		others := mail[:0]
 		for _, m := range mail {
 			if m.To == to {
 				b.shardMail = append(b.shardMail, m)

@@ -60,7 +60,12 @@ func (l *loop) dispatch(s *session, r *request) bool {
 		return false
 	}
 	m := &r.message
-	m.kind, m.outcome, m.permit, m.session, m.connection, m.client = fromClient, 0, noPermit, s.id, s.holderNumber, s.client
+	m.kind = fromClient
+	m.outcome = 0
+	m.permit = noPermit
+	m.session = s.id
+	m.connection = s.holderNumber
+	m.client = s.client
 	target := l.localLoop(r.dst)
 	// atOnce: the request executes right here (same thread, no cluster, one key), so it needs no permit from the
 	// budgets of requests in flight (budgets.go).

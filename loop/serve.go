@@ -65,8 +65,15 @@ func (l *loop) execute(m *message) {
 		return
 	}
 	var a shard.Attempt // field by field: a composite literal would be built and then copied
-	a.Key, a.Set, a.Hash, a.Owner, a.Tag, a.Limit = m.key(), m.set(), m.hash, m.ID, m.Tag, m.Limit
-	a.Session, a.Connection, a.Client = m.session, m.connection, m.client
+	a.Key = m.key()
+	a.Set = m.set()
+	a.Hash = m.hash
+	a.Owner = m.ID
+	a.Tag = m.Tag
+	a.Limit = m.Limit
+	a.Session = m.session
+	a.Connection = m.connection
+	a.Client = m.client
 	switch {
 	case m.Verb == codec.VerbCancel:
 		l.shard.Cancel(l.now, &a)
@@ -162,7 +169,11 @@ func (l *loop) sendShardResults() {
 	for i := 0; i < len(l.shard.Events()); i++ { // an answer may add events
 		e := &l.shard.Events()[i]
 		m := message{kind: waitResult, session: e.Session, outcome: e.Kind}
-		m.Keys, m.ID, m.Token, m.Tag, m.Seconds = l.shard.EventKey(e), e.Owner, e.Token, e.Tag, uint32(e.LeaseSeconds)
+		m.Keys = l.shard.EventKey(e)
+		m.ID = e.Owner
+		m.Token = e.Token
+		m.Tag = e.Tag
+		m.Seconds = uint32(e.LeaseSeconds)
 		switch e.Answers {
 		case shard.AnAcquire:
 			m.kind, m.permit = fromClient, acquirePermit
