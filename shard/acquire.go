@@ -52,7 +52,8 @@ func (s *Shard) admit(now lease.Instant, a *Attempt, part uint32) (Outcome, uint
 		case !s.budgets.Keys.Take(now):
 			return BusyKeys, 0
 		}
-		if i, e = s.add(now, t, pos, fragment, a.Key); paused {
+		i, e = s.add(now, t, pos, fragment, a.Key)
+		if paused {
 			s.makeUnknown(i, e)
 			e.flags |= unclaimed // the key does not count against its quota yet
 		}
@@ -75,7 +76,8 @@ func (s *Shard) admit(now lease.Instant, a *Attempt, part uint32) (Outcome, uint
 
 // lookup is like find, but first expires the key's entry if its deadline has passed.
 func (s *Shard) lookup(now lease.Instant, fragment uint32, key []byte) (t *table, pos, i uint32, e *entry) {
-	if t, pos, i, e = s.find(fragment, key); i != 0 && now >= e.deadline {
+	t, pos, i, e = s.find(fragment, key)
+	if i != 0 && now >= e.deadline {
 		s.expire(now, i, e)
 		return s.find(fragment, key)
 	}

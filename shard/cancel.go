@@ -81,7 +81,8 @@ func (s *Shard) cancelWaiter(now lease.Instant, a *Attempt, g, j uint32) bool {
 
 // allowCancel makes a hold findable by Cancel.
 func (s *Shard) allowCancel(i uint32, e *entry) {
-	if e.flags |= cancellable; e.kind == sharedHold {
+	e.flags |= cancellable
+	if e.kind == sharedHold {
 		s.indexAttempt(s.keyEntry(e), s.entries.holders.At(i), i)
 	}
 }

@@ -62,7 +62,8 @@ func (s *Shard) count(o Outcome, identified bool) Outcome {
 	case Parked:
 		c.Parked++
 	case TimedOut, Unavailable:
-		if c.TimedOut++; !identified {
+		c.TimedOut++
+		if !identified {
 			return TimedOut
 		}
 	case BusyQueue:

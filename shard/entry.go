@@ -176,7 +176,8 @@ func (s *entries) put(i uint32, e *entry) {
 
 func (s *entries) free(i uint32) {
 	before := s.Cap()
-	if s.Free(i); s.Cap() < before {
+	s.Free(i)
+	if s.Cap() < before {
 		slab.TrimSideTable(&s.holders, &s.Slab)
 	}
 }

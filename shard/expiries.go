@@ -31,7 +31,8 @@ const (
 )
 
 func (x *expiries) reset() {
-	if x.heap, x.next, x.live = x.heap[:0], lease.Never, 0; cap(x.heap) > 16*compactionSlack {
+	x.heap, x.next, x.live = x.heap[:0], lease.Never, 0
+	if cap(x.heap) > 16*compactionSlack {
 		x.heap = nil
 	}
 }
@@ -64,7 +65,8 @@ func (x *expiries) pop() {
 		x.heap[i] = x.heap[child]
 	}
 	x.heap[i] = last
-	if x.heap, x.next = x.heap[:n], lease.Never; n > 0 {
+	x.heap, x.next = x.heap[:n], lease.Never
+	if n > 0 {
 		x.next = x.heap[0].at
 	}
 }
@@ -121,7 +123,8 @@ func (s *Shard) expireDue(now lease.Instant) {
 		if e != nil && now < item.at {
 			return
 		}
-		if s.expiries.pop(); e != nil {
+		s.expiries.pop()
+		if e != nil {
 			s.expire(now, item.entry, e)
 		}
 	}

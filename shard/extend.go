@@ -56,7 +56,8 @@ func (s *Shard) ExtendWith(now lease.Instant, x *Extension) Outcome {
 		return Pending
 	default:
 		var o Outcome
-		if i, e, o = s.adopt(now, x); o != Granted {
+		i, e, o = s.adopt(now, x)
+		if o != Granted {
 			return s.refuseExtension(x, o)
 		}
 	}
@@ -65,7 +66,8 @@ func (s *Shard) ExtendWith(now lease.Instant, x *Extension) Outcome {
 }
 
 func (s *Shard) refuseExtension(x *Extension, why Outcome) Outcome {
-	if s.counters.NotExtended++; x.Level2 {
+	s.counters.NotExtended++
+	if x.Level2 {
 		return why
 	}
 	return NotHeld
@@ -88,7 +90,8 @@ func (s *Shard) extend(now lease.Instant, i uint32, e *entry, x *Extension) {
 		store = store || former > deadline && e.flags&stored != 0
 		deadline, keep = max(deadline, former), wasKept
 	}
-	if e.flags = e.flags&^(kept|restored) | extended; keep {
+	e.flags = e.flags&^(kept|restored) | extended
+	if keep {
 		e.flags |= kept
 	}
 	if deadline != former || e.flags&scheduled == 0 { // else each renewal would add a valid item to the expiry heap

@@ -31,7 +31,8 @@ func (s *Shard) Inspect(now lease.Instant, a *Attempt) Inspection {
 	view := Inspection{Paused: now < s.pausedUntil}
 	until := s.pausedUntil
 	if _, _, g, key := s.find(fragmentOf(a.Hash), a.Key); g != 0 {
-		if view.Waiters = s.readExtra(key).waiters; key.kind != unknownHolder {
+		view.Waiters = s.readExtra(key).waiters
+		if key.kind != unknownHolder {
 			until = s.describeHolders(now, a, g, key, &view)
 		}
 	}
@@ -53,7 +54,8 @@ func (s *Shard) describeHolders(now lease.Instant, a *Attempt, g uint32, key *en
 		}
 		view.Kept, view.Own, view.Reserved = view.Kept && h.Kept, view.Own || h.Client.Is(a.Client), h.Reserved
 		until = max(until, h.Deadline)
-		if described++; described == maxInspected {
+		described++
+		if described == maxInspected {
 			break
 		}
 	}

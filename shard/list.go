@@ -55,7 +55,8 @@ func (s *Shard) List(now lease.Instant, from uint32, steps int, f func(*Hold)) (
 	var h Hold
 	return s.entries.Live(from, steps, func(i uint32) {
 		var ok bool
-		if h, ok = s.holdOf(now, i, s.entries.At(i)); ok {
+		h, ok = s.holdOf(now, i, s.entries.At(i))
+		if ok {
 			f(&h)
 		}
 	})
@@ -64,7 +65,8 @@ func (s *Shard) List(now lease.Instant, from uint32, steps int, f func(*Hold)) (
 // Look returns the oldest hold of a key, if it is held, and calls f for at most the given number of its
 // waiters, in queue order.
 func (s *Shard) Look(now lease.Instant, key []byte, hash uint64, waiters int, f func(*Waiting)) (h Hold, held bool) {
-	if s.Holders(now, key, hash, 1, func(first *Hold) { h, held = *first, true }); !held {
+	s.Holders(now, key, hash, 1, func(first *Hold) { h, held = *first, true })
+	if !held {
 		return Hold{}, false
 	}
 	_, _, _, e := s.find(fragmentOf(hash), key)
@@ -114,7 +116,8 @@ func (s *Shard) holdOf(now lease.Instant, i uint32, e *entry) (h Hold, ok bool) 
 		h.Owner, h.Connection, h.Client = st.Owner, st.Connection, st.Client
 		// Only a set's first key has the hold. Its other keys stay reserved after the grant, so once the set has
 		// a token, they are reported with the set's hold.
-		if h.Token = st.token.Load(); h.Token != 0 {
+		h.Token = st.token.Load()
+		if h.Token != 0 {
 			h.Granted, h.Deadline, h.Kept = lease.Instant(st.granted.Load()), lease.Instant(st.deadline.Load()), st.kept.Load()
 		} else {
 			h.Granted, h.Deadline, h.Reserved = st.since, st.since.Add(st.Wait), true

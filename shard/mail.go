@@ -130,7 +130,8 @@ func (s *Shard) dropPart(now lease.Instant, p *part) {
 		s.promote(now, i, s.entries.At(i))
 	case p.entry != 0:
 		e := s.entries.At(p.entry)
-		if s.vacate(now, p.entry, e); now < s.pausedUntil && p.set.adoption != nil && p.set.granted.Load() == 0 { // the adoption was refused: undo its claim on the key and its quota
+		s.vacate(now, p.entry, e)
+		if now < s.pausedUntil && p.set.adoption != nil && p.set.granted.Load() == 0 { // the adoption was refused: undo its claim on the key and its quota
 			if s.quotas != nil {
 				s.releaseQuotaHolds(e, 1)
 			}

@@ -70,7 +70,8 @@ func (s *Shard) countHolder(x *extra, limit uint16) {
 func (s *Shard) uncountHolder(x *extra, limit uint16) {
 	link := s.tallyLink(x, limit)
 	n, t := *link, s.tallies.At(*link)
-	if t.holders--; t.holders == 0 {
+	t.holders--
+	if t.holders == 0 {
 		*link = t.next
 		s.tallies.Free(n)
 	}

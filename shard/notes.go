@@ -65,7 +65,8 @@ func (s *Shard) noteWait(now lease.Instant, e *entry, waited time.Duration) {
 		return
 	}
 	x := s.ensureExtra(e)
-	if x.shortWaits += waited; x.shortWaits >= notableDuration {
+	x.shortWaits += waited
+	if x.shortWaits >= notableDuration {
 		s.observer.Observe(Note{Keys: s.keys.keyOf(e), At: now, Waited: x.shortWaits, Ending: ShortWaits})
 		x.shortWaits = 0
 	}

@@ -84,7 +84,8 @@ func (s *Shard) Free(now lease.Instant, key []byte, hash uint64, set []byte, tok
 // extension would otherwise revive that hold.
 func (s *Shard) makeUnknown(i uint32, e *entry) {
 	s.counters.Loaded++
-	if e.flags = 0; e.token != 0 {
+	e.flags = 0
+	if e.token != 0 {
 		e.flags = adoptionBarred
 	}
 	e.kind, e.token = unknownHolder, cmp.Or(s.oldTokenBound, math.MaxInt64)
@@ -166,7 +167,8 @@ func (s *Shard) adopt(now lease.Instant, x *Extension) (uint32, *entry, Outcome)
 		s.clients.release(s.entries.holders.At(i).client)
 	default:
 		var o Outcome
-		if i, e, o = s.claimUnknown(now, x.Key, x.Hash); o != Granted {
+		i, e, o = s.claimUnknown(now, x.Key, x.Hash)
+		if o != Granted {
 			return 0, nil, o
 		}
 	}

@@ -53,7 +53,8 @@ func (s *Shard) retryQuotaQueues(now lease.Instant) {
 		}
 	}
 	s.quotaQueues = slices.DeleteFunc(s.quotaQueues, func(blocked quotaQueue) bool { return blocked.entries.Len() == 0 })
-	if s.retryAt = lease.Never; len(s.quotaQueues) != 0 {
+	s.retryAt = lease.Never
+	if len(s.quotaQueues) != 0 {
 		s.retryAt = now.Add(quotaPollInterval)
 	}
 }

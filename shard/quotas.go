@@ -110,7 +110,8 @@ func (s *Shard) releaseKeyPermits(e *entry, n int) {
 // releaseQuotaHolds releases n permits of the key's quota. s.quotas must not be nil.
 func (s *Shard) releaseQuotaHolds(e *entry, n int) {
 	if q := s.findQuota(s.keys.keyOf(e)); q != nil {
-		if q.Holds.Add(-n); len(s.quotaQueues) != 0 && s.quotaQueueOf(q) >= 0 {
+		q.Holds.Add(-n)
+		if len(s.quotaQueues) != 0 && s.quotaQueueOf(q) >= 0 {
 			s.retryAt = immediately
 		}
 	}

@@ -68,7 +68,8 @@ func (c *clients) release(n uint32) {
 	if n == 0 {
 		return
 	}
-	if c.at(n).refCount--; c.at(n).refCount == 0 {
+	c.at(n).refCount--
+	if c.at(n).refCount == 0 {
 		c.remove(n)
 	}
 }

@@ -49,7 +49,8 @@ func (s *Shard) ReleaseSet(now lease.Instant, key []byte, hash uint64, set []byt
 // findHold returns the unexpired hold that token has on exactly these keys, and its position in the hash table
 // t. If it meets an expired entry, it expires it.
 func (s *Shard) findHold(now lease.Instant, key []byte, hash uint64, set []byte, token uint64) (t *table, pos, i uint32, e *entry) {
-	if t, pos, i, e = s.find(fragmentOf(hash), key); i != 0 && e.kind == sharedKey {
+	t, pos, i, e = s.find(fragmentOf(hash), key)
+	if i != 0 && e.kind == sharedKey {
 		t, pos, i, e = s.findSharedHold(i, e, token)
 	}
 	switch {

@@ -128,7 +128,8 @@ func (s *Shard) beginSet(now lease.Instant, a *Attempt) {
 // linkSet adds a set to its session's list.
 func (s *Shard) linkSet(st *set) {
 	of := s.attemptsOf(st.Session)
-	if st.next, of.sets = of.sets, st; st.next != nil {
+	st.next, of.sets = of.sets, st
+	if st.next != nil {
 		st.next.prev = st
 	}
 }
@@ -152,7 +153,8 @@ func (s *Shard) unlinkSet(st *set) {
 // requests for it stay in order (§4.4).
 func (s *Shard) requestNextKey(now lease.Instant, st *set, op mailOp) {
 	p := &st.parts[st.requested]
-	if st.requested++; st.requested == 1 {
+	st.requested++
+	if st.requested == 1 {
 		s.handle(now, Mail{part: p, op: op})
 	} else {
 		s.send(Mail{To: p.shard, part: p, op: op})
@@ -221,7 +223,8 @@ func (s *Shard) refuseSet(st *set, o Outcome) bool {
 // leaveSet drops the set of a closed session. If the set has had no answer yet, advanceSet drops it later.
 func (s *Shard) leaveSet(st *set, how departure) {
 	s.unlinkSet(st)
-	if st.departure = how; !st.answered {
+	st.departure = how
+	if !st.answered {
 		return
 	}
 	if how == dismissed {
@@ -253,7 +256,8 @@ func (s *Shard) dropSet(st *set) {
 
 // handleDropped counts a part's confirmation. After the last one, no shard refers to the set.
 func (s *Shard) handleDropped(st *set) {
-	if st.requested--; st.requested == 0 && len(s.spareSets) < maxSpareSets {
+	st.requested--
+	if st.requested == 0 && len(s.spareSets) < maxSpareSets {
 		s.spareSets = append(s.spareSets, st)
 	}
 }

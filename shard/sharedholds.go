@@ -38,7 +38,8 @@ func (s *Shard) findSharedHold(g uint32, group *entry, token uint64) (t *table, 
 	t = s.index.tableOf(fragment)
 	for pos = t.home(fragment); t.at(pos) != 0; pos = t.next(pos) {
 		if slot := t.at(pos); uint32(slot>>32) == fragment {
-			if e = s.entries.At(uint32(slot)); e.kind == sharedHold && e.token == token && s.readExtra(e).group == g {
+			e = s.entries.At(uint32(slot))
+			if e.kind == sharedHold && e.token == token && s.readExtra(e).group == g {
 				return t, pos, uint32(slot), e
 			}
 		}
@@ -76,7 +77,8 @@ func (s *Shard) removeSharedHold(now lease.Instant, i uint32, e *entry) {
 	s.remove(t, pos, i, e)
 	s.sharedHolds--
 	group := s.entries.At(x.group)
-	if s.uncountHolder(s.ensureExtra(group), x.limit); s.readExtra(group).holders == 0 {
+	s.uncountHolder(s.ensureExtra(group), x.limit)
+	if s.readExtra(group).holders == 0 {
 		s.vacate(now, x.group, group)
 	} else {
 		s.promote(now, x.group, group)

@@ -35,7 +35,8 @@ func (s *Shard) TakeChanges() []Change {
 func (s *Shard) Revert(now lease.Instant, c *Change) {
 	a := s.attemptOn(c.Keys)
 	if _, _, i, e := s.findHold(now, a.Key, a.Hash, a.Set, c.Token); i != 0 && e.deadline == c.Deadline {
-		if e.flags &^= kept; c.WasKept {
+		e.flags &^= kept
+		if c.WasKept {
 			e.flags |= kept
 		}
 		s.setDeadline(i, e, c.Former)

@@ -49,7 +49,8 @@ func (s *Shard) processDue(now lease.Instant) {
 		s.timeOut(j, w, e)
 		s.promote(now, i, e)
 	}
-	if s.expireDue(now); now >= s.retryAt {
+	s.expireDue(now)
+	if now >= s.retryAt {
 		s.retryQuotaQueues(now)
 	}
 	s.Deliver(now)

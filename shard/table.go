@@ -50,7 +50,8 @@ func (t *table) home(fragment uint32) uint32 {
 }
 
 func (t *table) next(pos uint32) uint32 {
-	if pos++; pos == t.slots {
+	pos++
+	if pos == t.slots {
 		return 0
 	}
 	return pos
@@ -71,7 +72,8 @@ func (t *table) at(pos uint32) uint64 {
 func (t *table) put(pos uint32, slot uint64) {
 	seg := &t.segments[pos>>segmentBits]
 	if *seg == &noSlots {
-		if *seg, t.spare = t.spare, nil; *seg == nil {
+		*seg, t.spare = t.spare, nil
+		if *seg == nil {
 			*seg = new(segment)
 		}
 	}

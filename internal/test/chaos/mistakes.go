@@ -125,8 +125,8 @@ var mistakes = []mistake{
 	{
 		Name: "one server: leases end early", Single: true,
 		Edits: []edit{
-			{"shard/acquire.go", "if i != 0 && now >= e.deadline {", "if i != 0 {"},
-			{"shard/acquire.go", "; i != 0 && now >= e.deadline {", "; i != 0 && now >= e.deadline-900e6 {"},
+			{"shard/acquire.go", " && now >= e.deadline {\n\t\tt, pos,", " {\n\t\tt, pos,"},
+			{"shard/acquire.go", "now >= e.deadline {\n\t\ts.expire(", "now >= e.deadline-900e6 {\n\t\ts.expire("},
 		},
 	},
 }
