@@ -129,7 +129,11 @@ func (s *Shard) hold(now lease.Instant, a *Attempt, i uint32, e *entry, token ui
 	} else {
 		e.kind = exclusive
 	}
-	e.token, e.granted, e.deadline, e.flags, e.leaseSeconds = token, now, lease.Never, 0, a.LeaseSeconds
+	e.token = token
+	e.granted = now
+	e.deadline = lease.Never
+	e.flags = 0
+	e.leaseSeconds = a.LeaseSeconds
 	*s.entries.holders.At(i) = holder{a.Owner, a.Connection, s.clients.retain(a.Client)}
 	return i, e
 }

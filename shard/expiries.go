@@ -31,7 +31,9 @@ const (
 )
 
 func (x *expiries) reset() {
-	x.heap, x.next, x.live = x.heap[:0], lease.Never, 0
+	x.heap = x.heap[:0]
+	x.next = lease.Never
+	x.live = 0
 	if cap(x.heap) > 16*compactionSlack {
 		x.heap = nil
 	}

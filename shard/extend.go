@@ -82,7 +82,10 @@ func (s *Shard) renews(i uint32, e *entry, x *Extension) bool {
 // extend applies and records an accepted extension.
 func (s *Shard) extend(now lease.Instant, i uint32, e *entry, x *Extension) {
 	s.counters.Extended++
-	former, deadline, keep, store := e.deadline, now.Add(lease.Seconds(x.Seconds)), x.Keep, x.Store
+	former := e.deadline
+	deadline := now.Add(lease.Seconds(x.Seconds))
+	keep := x.Keep
+	store := x.Store
 	wasKept := e.flags&kept != 0
 	if s.renews(i, e, x) {
 		// A renewal that changes nothing is still stored and recorded, so that its answer waits until the

@@ -52,7 +52,9 @@ func (s *Shard) describeHolders(now lease.Instant, a *Attempt, g uint32, key *en
 		if name := h.Client.Name(); name != "" {
 			view.Names = append(view.Names, name)
 		}
-		view.Kept, view.Own, view.Reserved = view.Kept && h.Kept, view.Own || h.Client.Is(a.Client), h.Reserved
+		view.Kept = view.Kept && h.Kept
+		view.Own = view.Own || h.Client.Is(a.Client)
+		view.Reserved = h.Reserved
 		until = max(until, h.Deadline)
 		described++
 		if described == maxInspected {
@@ -60,8 +62,10 @@ func (s *Shard) describeHolders(now lease.Instant, a *Attempt, g uint32, key *en
 		}
 	}
 	if x := s.readExtra(key); !view.Reserved {
-		view.Holders, view.Limit, view.LargestLimit = max(x.holders, 1), max(x.limit, 1), 1 // x has zeros for an exclusive hold
-		for n := x.tallies; n != 0; n = s.tallies.At(n).next {                              // the holders' limits, ascending
+		view.Holders = max(x.holders, 1) // x has zeros for an exclusive hold
+		view.Limit = max(x.limit, 1)
+		view.LargestLimit = 1
+		for n := x.tallies; n != 0; n = s.tallies.At(n).next { // the holders' limits, ascending
 			view.LargestLimit = s.tallies.At(n).limit
 		}
 	}

@@ -79,7 +79,9 @@ func (s *Shard) Abandon(now lease.Instant) {
 	extraPermits := 0 // taken for the additional holders of shared keys
 	s.extras.Live(0, math.MaxInt, func(i uint32) { extraPermits += int(s.extras.At(i).extraPermits) })
 	s.countInQuotas(-1)
-	c, j, quotas := s.counters, *s.journal, s.quotas
+	c := s.counters
+	j := *s.journal
+	quotas := s.quotas
 	*s = *New(Config{
 		MaxWaiters: int(s.maxWaiters), Budgets: s.budgets, Loops: len(s.sessions), MaxHold: s.maxHold,
 		Journal: true, Gate: j.gate, Index: s.self, Locator: s.locator, Observer: s.observer,

@@ -111,16 +111,25 @@ func (s *Shard) holdOf(now lease.Instant, i uint32, e *entry) (h Hold, ok bool) 
 	switch {
 	case e.isHold():
 		by := s.entries.holders.At(i)
-		h.Owner, h.Connection, h.Client, h.Granted = by.owner, by.connection, s.clients.get(by.client), e.granted
+		h.Owner = by.owner
+		h.Connection = by.connection
+		h.Client = s.clients.get(by.client)
+		h.Granted = e.granted
 	case e.kind == reserved:
-		h.Owner, h.Connection, h.Client = st.Owner, st.Connection, st.Client
+		h.Owner = st.Owner
+		h.Connection = st.Connection
+		h.Client = st.Client
 		// Only a set's first key has the hold. Its other keys stay reserved after the grant, so once the set has
 		// a token, they are reported with the set's hold.
 		h.Token = st.token.Load()
 		if h.Token != 0 {
-			h.Granted, h.Deadline, h.Kept = lease.Instant(st.granted.Load()), lease.Instant(st.deadline.Load()), st.kept.Load()
+			h.Granted = lease.Instant(st.granted.Load())
+			h.Deadline = lease.Instant(st.deadline.Load())
+			h.Kept = st.kept.Load()
 		} else {
-			h.Granted, h.Deadline, h.Reserved = st.since, st.since.Add(st.Wait), true
+			h.Granted = st.since
+			h.Deadline = st.since.Add(st.Wait)
+			h.Reserved = true
 		}
 	}
 	// An adopted hold has no known owner. A set records its adoption, and a single key gets an owner from lostOwner

@@ -84,7 +84,9 @@ func (s *Shard) handle(now lease.Instant, m Mail) {
 	switch m.op {
 	case mailReserve:
 		a := st.Attempt
-		a.Key, a.Hash, a.Wait = p.key, p.hash, st.Wait-now.Sub(st.since)
+		a.Key = p.key
+		a.Hash = p.hash
+		a.Wait = st.Wait - now.Sub(st.since)
 		if st.Wait == 0 {
 			a.Wait = 0 // a try-lock stays one, even if this shard's now is earlier than the home shard's
 		}
@@ -115,7 +117,10 @@ func (s *Shard) handle(now lease.Instant, m Mail) {
 
 // reserve assigns a vacant key to the part with index ref.
 func (s *Shard) reserve(ref, i uint32, e *entry) {
-	e.kind, e.token, e.flags, e.deadline = reserved, 0, 0, lease.Never
+	e.kind = reserved
+	e.token = 0
+	e.flags = 0
+	e.deadline = lease.Never
 	s.ensureExtra(e).part = ref
 	(*s.parts.at(ref)).entry = i
 }

@@ -33,7 +33,9 @@ type freedHold struct {
 // Pause starts the pause, which lasts until the given instant. Tokens below oldTokenBound count as pre-crash
 // tokens; no client may have oldTokenBound itself.
 func (s *Shard) Pause(until lease.Instant, oldTokenBound uint64) {
-	s.pausedUntil, s.oldTokenBound, s.freed = until, oldTokenBound, map[freedHold]bool{}
+	s.pausedUntil = until
+	s.oldTokenBound = oldTokenBound
+	s.freed = map[freedHold]bool{}
 	s.entries.Live(0, math.MaxInt, func(i uint32) {
 		// A shared key may have unknown holders too, so its entry lasts through the pause.
 		if e := s.entries.At(i); e.kind == sharedKey {

@@ -136,7 +136,10 @@ func (s *Shard) vacate(now lease.Instant, i uint32, e *entry) {
 	e.kind = vacant
 	if e.extra != 0 {
 		x := s.ensureExtra(e)
-		x.part, x.limit, x.gaveUp, x.waited = 0, 0, 0, 0
+		x.part = 0
+		x.limit = 0
+		x.gaveUp = 0
+		x.waited = 0
 	}
 	if now < s.pausedUntil && e.token < s.oldTokenBound { // a forgotten client may have a later token than this pre-crash one
 		s.makeUnknown(i, e)

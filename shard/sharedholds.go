@@ -51,7 +51,10 @@ func (s *Shard) findSharedHold(g uint32, group *entry, token uint64) (t *table, 
 func (s *Shard) addSharedHold(now lease.Instant, g uint32, group *entry, limit uint16, token uint64) (uint32, *entry) {
 	gx := s.ensureExtra(group)
 	if group.kind != sharedKey {
-		group.kind, group.token, group.flags, group.deadline = sharedKey, 0, 0, lease.Never
+		group.kind = sharedKey
+		group.token = 0
+		group.flags = 0
+		group.deadline = lease.Never
 		gx.next, gx.prev = g, g
 		if now < s.pausedUntil {
 			s.setDeadline(g, group, s.pausedUntil) // the waiters are served when the pause ends
@@ -61,7 +64,10 @@ func (s *Shard) addSharedHold(now lease.Instant, g uint32, group *entry, limit u
 	i, e := s.add(now, t, pos, sharedHoldFragment(group, token), s.keys.keyOf(group))
 	e.kind = sharedHold
 	x := s.ensureExtra(e)
-	x.group, x.next, x.prev, x.limit = g, g, gx.prev, limit
+	x.group = g
+	x.next = g
+	x.prev = gx.prev
+	x.limit = limit
 	s.ensureExtra(s.entries.At(x.prev)).next, gx.prev = i, i
 	s.countHolder(gx, limit)
 	s.sharedHolds++
