@@ -58,7 +58,8 @@ type Greeting struct {
 func ParseGreeting(line []byte) (g Greeting, ok bool) {
 	nonce, required := bytes.CutPrefix(line, []byte(secretPrefix))
 	if !required {
-		if nonce, ok = bytes.CutPrefix(line, []byte(openPrefix)); !ok {
+		nonce, ok = bytes.CutPrefix(line, []byte(openPrefix))
+		if !ok {
 			return Greeting{}, false
 		}
 	}

@@ -27,7 +27,8 @@ func (d *Dialect) ParseRequest(b []byte, r *Request) (n int, reason Reason) {
 	}
 	// Try Wide, unless the bytes are valid as Standard and that is preferred.
 	if looksWide(b) && (*d == Undecided || reason != ReasonNone) {
-		switch n, reason = parseRequest(b, r, true); {
+		n, reason = parseRequest(b, r, true)
+		switch {
 		case n > 0 || reason == ReasonBadLease: // Wide, even if its lease is refused
 			*d = Wide
 			return n, reason

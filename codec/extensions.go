@@ -178,7 +178,8 @@ func scanExtendedText(b []byte, head int) (text []byte, n int, tooLong bool) {
 
 // ParseExtendedReply is [ParseReply] for a connection that has sent a hello.
 func ParseExtendedReply(b []byte, r *Reply) (n int, err error) {
-	if n, err = ParseReply(b, r); err == nil || err == ErrReplyToken {
+	n, err = ParseReply(b, r)
+	if err == nil || err == ErrReplyToken {
 		return n, err
 	}
 	*r = Reply{Op: Op(b[0])}
@@ -203,7 +204,8 @@ func ParseExtendedReply(b []byte, r *Reply) (n int, err error) {
 	}
 	*number, r.Text = binary.BigEndian.Uint64(b[1:]), text
 	if r.Op == OpGranted {
-		if r.Owner = binary.BigEndian.Uint64(b[9:]); r.Token == 0 {
+		r.Owner = binary.BigEndian.Uint64(b[9:])
+		if r.Token == 0 {
 			return 0, ErrReplyToken
 		}
 	}

@@ -155,7 +155,8 @@ type Reply2 struct {
 
 // ParseReply2 is [ParseExtendedReply] for a connection that has asked for level 2.
 func ParseReply2(b []byte, r *Reply2) (n int, err error) {
-	if n, err = ParseExtendedReply(b, &r.Reply); err != ErrReplyOp {
+	n, err = ParseExtendedReply(b, &r.Reply)
+	if err != ErrReplyOp {
 		return n, err
 	}
 	head := refusedHead
@@ -175,7 +176,8 @@ func ParseReply2(b []byte, r *Reply2) (n int, err error) {
 		r.Inspection = parseInspection(b[answerHead:], text)
 		return n, nil
 	}
-	if r.Token, r.Request, r.Refusal = r.Owner, Op(b[9]), Refusal(b[10]); !CheckKeySet(text) {
+	r.Token, r.Request, r.Refusal = r.Owner, Op(b[9]), Refusal(b[10])
+	if !CheckKeySet(text) {
 		return 0, ErrReplyKey
 	}
 	return n, nil

@@ -33,13 +33,15 @@ func parseRequest(b []byte, r *Request, wide bool) (n int, reason Reason) {
 	var head int
 	switch Op(b[0]) {
 	case OpAcquire:
-		if head = acquireHead; wide {
+		head = acquireHead
+		if wide {
 			head = wideAcquireHead
 		}
 		if len(b) <= head {
 			return 0, ReasonNone
 		}
-		if r.Wait, r.Lease = b[1], b[2]; wide {
+		r.Wait, r.Lease = b[1], b[2]
+		if wide {
 			r.Wait, r.Lease = wideTimes(b)
 		}
 		r.Seconds, r.ID = 0, binary.BigEndian.Uint64(b[head-8:])

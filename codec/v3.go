@@ -54,7 +54,8 @@ func parseV3(b []byte, c *Command, scratch *[]byte) (n int, reason Reason) {
 		return 0, ReasonNone
 	}
 	length := int(binary.BigEndian.Uint16(b[1:]))
-	switch n = v3Head + length; {
+	n = v3Head + length
+	switch {
 	case length > v3MaxBody:
 		return 0, ReasonLineTooLong
 	case length < fixed:
@@ -76,8 +77,11 @@ func parseV3(b []byte, c *Command, scratch *[]byte) (n int, reason Reason) {
 		if c.Seconds < MinLease || c.Seconds > MaxLease {
 			c.invalidate(StatusBadLease)
 		}
-	} else if c.Verb, c.Token = VerbRelease, binary.BigEndian.Uint64(body[8:]); c.Token == 0 {
-		c.invalidate(StatusBadToken)
+	} else {
+		c.Verb, c.Token = VerbRelease, binary.BigEndian.Uint64(body[8:])
+		if c.Token == 0 {
+			c.invalidate(StatusBadToken)
+		}
 	}
 	switch text := body[fixed:]; {
 	case c.Verb == VerbInvalid:

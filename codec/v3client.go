@@ -71,7 +71,8 @@ func ParseV3Reply(b []byte, r *V3Reply) (n int, err error) {
 	if int(binary.BigEndian.Uint16(b[1:])) != length {
 		return 0, ErrReplyLength
 	}
-	if n = v3Head + length; len(b) < n {
+	n = v3Head + length
+	if len(b) < n {
 		return 0, nil
 	}
 	if r.Op != OpLeader {
@@ -79,7 +80,8 @@ func ParseV3Reply(b []byte, r *V3Reply) (n int, err error) {
 	}
 	switch r.Op {
 	case OpGranted, OpAcquireSet:
-		if r.Token = binary.BigEndian.Uint64(b[n-8:]); r.Token == 0 {
+		r.Token = binary.BigEndian.Uint64(b[n-8:])
+		if r.Token == 0 {
 			return 0, ErrReplyToken
 		}
 	case OpMoved, OpLeader:

@@ -196,7 +196,8 @@ func (w *Wheel) node(t Timer) *node { return w.nodes.At(uint32(t)) }
 // wake the loop for nothing.
 func (w *Wheel) check() {
 	have := w.next
-	if w.recomputeNext(); w.next != have {
+	w.recomputeNext()
+	if w.next != have {
 		panic(fmt.Sprintf("lease: next is %d, want %d", have, w.next))
 	}
 	if (w.Len() == 0) != (w.next == Never) {
