@@ -131,18 +131,25 @@ func (w *Wire) Parse(b []byte, c *Command, scratch *[]byte) (n int, reason Reaso
 	var text []byte
 	switch {
 	case Op(b[0]) == OpAcquire && MinLease <= b[2] && b[2] <= MaxLease:
-		c.Verb, c.WaitMillis, c.Seconds, c.ID = VerbAcquire, uint32(b[1])*1000, uint32(b[2]), binary.BigEndian.Uint64(b[3:])
+		c.Verb = VerbAcquire
+		c.WaitMillis = uint32(b[1]) * 1000
+		c.Seconds = uint32(b[2])
+		c.ID = binary.BigEndian.Uint64(b[3:])
 		text = b[acquireHead:]
 	case Op(b[0]) == OpRelease && binary.BigEndian.Uint64(b[1:]) < HelloToken: // a hello is a release with a reserved token
 		token := binary.BigEndian.Uint64(b[1:])
-		c.Verb, c.ID, c.Token = VerbRelease, token, token
+		c.Verb = VerbRelease
+		c.ID = token
+		c.Token = token
 		text = b[releaseHead:]
 	}
 	length := plainPrefix(text)
 	if length == 0 || length > MaxKey || length == len(text) || text[length] != '\n' {
 		return w.parseAny(b, c)
 	}
-	c.Keys, c.FirstKey, c.Limit = text[:length:length], uint8(length), 1
+	c.Keys = text[:length:length]
+	c.FirstKey = uint8(length)
+	c.Limit = 1
 	return len(b) - len(text) + length + 1, ReasonNone
 }
 
@@ -160,15 +167,22 @@ func (w *Wire) parseAny(b []byte, c *Command) (n int, reason Reason) {
 		return 0, reason
 	}
 	*c = Command{}
-	c.Keys, c.FirstKey, c.ID, c.Limit = r.Key, uint8(len(r.Key)), r.ID, 1
+	c.Keys = r.Key
+	c.FirstKey = uint8(len(r.Key))
+	c.ID = r.ID
+	c.Limit = 1
 	switch {
 	case r.Op == OpAcquire:
-		c.Verb, c.WaitMillis, c.Seconds = VerbAcquire, uint32(r.Wait)*1000, uint32(r.Lease)
+		c.Verb = VerbAcquire
+		c.WaitMillis = uint32(r.Wait) * 1000
+		c.Seconds = uint32(r.Lease)
 	case r.Op == OpRelease && r.ID == HelloToken:
 		if !checkHello(r.Key) {
 			return 0, ReasonBadKey
 		}
-		c.Verb, w.Protocol, w.Dialect = VerbHello, Protocol1Extended, Standard
+		c.Verb = VerbHello
+		w.Protocol = Protocol1Extended
+		w.Dialect = Standard
 	case r.Op == OpRelease && r.ID == Hello2Token && w.Protocol == Protocol1Extended:
 		if _, _, ok := ParseHello2(r.Key); !ok {
 			return 0, ReasonBadKey
@@ -179,7 +193,10 @@ func (w *Wire) parseAny(b []byte, c *Command) (n int, reason Reason) {
 	case r.Op == OpExtend && r.Seconds == 0:
 		c.Verb = VerbMaxHold
 	case r.Op == OpExtend:
-		c.Verb, c.Token, c.Seconds, c.Level2 = VerbExtend, r.ID, r.Seconds, w.Level2
+		c.Verb = VerbExtend
+		c.Token = r.ID
+		c.Seconds = r.Seconds
+		c.Level2 = w.Level2
 	}
 	return n, ReasonNone
 }

@@ -126,11 +126,16 @@ func (w *Wire) parseExtension(b []byte, c *Command, refused Reason) (n int, reas
 	case OpAcquireWith, OpAttempt:
 		wait, mix := uint64(binary.BigEndian.Uint32(b[1:])), byte(0)
 		if Op(b[0]) == OpAttempt { // level 2's acquire: more fields, and a wait in ms
-			mix, c.WaitedMillis, c.ClockMillis = b[16], binary.BigEndian.Uint32(b[17:]), binary.BigEndian.Uint32(b[21:])
+			mix = b[16]
+			c.WaitedMillis = binary.BigEndian.Uint32(b[17:])
+			c.ClockMillis = binary.BigEndian.Uint32(b[21:])
 		} else {
 			wait *= 1000
 		}
-		c.Verb, c.WaitMillis, c.Seconds, c.MixLimits = VerbAcquire, uint32(wait), uint32(b[5]), mix == 1
+		c.Verb = VerbAcquire
+		c.WaitMillis = uint32(wait)
+		c.Seconds = uint32(b[5])
+		c.MixLimits = mix == 1
 		c.Limit, c.ID = binary.BigEndian.Uint16(b[6:]), binary.BigEndian.Uint64(b[8:])
 		if max(wait, uint64(c.WaitedMillis)) > MaxLongWait*1000 || c.Limit == 0 || mix > 1 {
 			return 0, ReasonBadRequest
@@ -139,8 +144,13 @@ func (w *Wire) parseExtension(b []byte, c *Command, refused Reason) (n int, reas
 			return 0, ReasonBadLease
 		}
 	case OpExtendWith:
-		c.Verb, c.Token, c.Seconds = VerbExtend, c.ID, binary.BigEndian.Uint32(b[9:])
-		c.Limit, c.Keep, c.Renew, c.Level2 = binary.BigEndian.Uint16(b[13:]), b[15] == modeKeep, b[15] == modeRenew, w.Level2
+		c.Verb = VerbExtend
+		c.Token = c.ID
+		c.Seconds = binary.BigEndian.Uint32(b[9:])
+		c.Limit = binary.BigEndian.Uint16(b[13:])
+		c.Keep = b[15] == modeKeep
+		c.Renew = b[15] == modeRenew
+		c.Level2 = w.Level2
 		if b[15] > modeRenew || c.Renew && !w.Level2 {
 			return 0, ReasonBadRequest
 		}

@@ -176,7 +176,9 @@ func ParseReply2(b []byte, r *Reply2) (n int, err error) {
 		r.Inspection = parseInspection(b[answerHead:], text)
 		return n, nil
 	}
-	r.Token, r.Request, r.Refusal = r.Owner, Op(b[9]), Refusal(b[10])
+	r.Token = r.Owner
+	r.Request = Op(b[9])
+	r.Refusal = Refusal(b[10])
 	if !CheckKeySet(text) {
 		return 0, ErrReplyKey
 	}

@@ -59,7 +59,9 @@ func ParseReply(b []byte, r *Reply) (n int, err error) {
 		}
 		return 0, nil
 	}
-	r.Op, r.Token, r.Owner = op, 0, 0
+	r.Op = op
+	r.Token = 0
+	r.Owner = 0
 	switch op {
 	case OpGranted:
 		r.Token, r.Owner = binary.BigEndian.Uint64(b[1:]), binary.BigEndian.Uint64(b[9:])

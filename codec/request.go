@@ -49,13 +49,19 @@ func parseRequest(b []byte, r *Request, wide bool) (n int, reason Reason) {
 		if len(b) <= releaseHead {
 			return 0, ReasonNone
 		}
-		r.Wait, r.Lease, r.Seconds, r.ID = 0, 0, 0, binary.BigEndian.Uint64(b[1:])
+		r.Wait = 0
+		r.Lease = 0
+		r.Seconds = 0
+		r.ID = binary.BigEndian.Uint64(b[1:])
 		head = releaseHead
 	case OpExtend:
 		if len(b) <= extendHead {
 			return 0, ReasonNone
 		}
-		r.Wait, r.Lease, r.Seconds, r.ID = 0, 0, binary.BigEndian.Uint32(b[9:]), binary.BigEndian.Uint64(b[1:])
+		r.Wait = 0
+		r.Lease = 0
+		r.Seconds = binary.BigEndian.Uint32(b[9:])
+		r.ID = binary.BigEndian.Uint64(b[1:])
 		head = extendHead
 	case OpKeepAlive:
 		*r = Request{Op: OpKeepAlive}

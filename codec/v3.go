@@ -65,7 +65,10 @@ func parseV3(b []byte, c *Command, scratch *[]byte) (n int, reason Reason) {
 	}
 	body := b[v3Head:n:n]
 	*c = Command{}
-	c.ID, c.Tag, c.Limit, c.TellOtherKeys = binary.BigEndian.Uint64(body), uint8(op), 1, true
+	c.ID = binary.BigEndian.Uint64(body)
+	c.Tag = uint8(op)
+	c.Limit = 1
+	c.TellOtherKeys = true
 	if c.ID == 0 {
 		return 0, ReasonBadRequest
 	}
@@ -100,7 +103,10 @@ func (c *Command) invalidate(fault Status) { c.Verb, c.Fault = VerbInvalid, faul
 // parseKeyList copies count length-prefixed keys to scratch as a key set (joined by spaces), and sets c.Keys.
 // Errors take precedence in this order: malformed list, invalid key, keys not ascending.
 func (c *Command) parseKeyList(count int, list []byte, scratch *[]byte) {
-	start, found, legal, ascending := len(*scratch), 0, true, true
+	start := len(*scratch)
+	found := 0
+	legal := true
+	ascending := true
 	var last []byte
 	rest := list
 	for ; len(rest) > 0 && len(rest) > int(rest[0]); found++ {

@@ -150,7 +150,9 @@ func (w *Wheel) schedule(t Timer, n *node) {
 
 func (w *Wheel) link(t Timer, n *node, slot uint16) {
 	first := w.slots.first[slot]
-	n.slot, n.prev, n.next = slot, 0, first
+	n.slot = slot
+	n.prev = 0
+	n.next = first
 	if first != 0 {
 		w.node(first).prev = t
 	}
