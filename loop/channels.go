@@ -76,26 +76,26 @@ func (c *channels) leave(entry *channelEntry) {
 	}
 }
 
-// handleHello2 answers the second hello. It returns false if predecessors must be closed first; the hello is
+// handleHello2 answers the second hello. It returns mustWait if predecessors must be closed first; the hello is
 // then parsed and handled again.
-func (l *loop) handleHello2(s *session, m *message) bool {
+func (l *loop) handleHello2(s *session, m *message) disposition {
 	if s.channelEntry == nil {
 		number, generation, _ := codec.ParseHello2(m.Keys)
 		s.channelEntry = &channelEntry{channel: channelID{s.client.ID(), number}, session: s.id, generation: generation}
 		predecessors, ok := l.srv.channels.join(s.channelEntry)
 		if !ok {
 			l.endSession(s, EndReset)
-			return true
+			return handled
 		}
 		if len(predecessors) > 0 {
 			s.pause = untilReplaced
 			l.closePredecessors(predecessors, s)
-			return false
+			return mustWait
 		}
 	}
 	if s.channelEntry.served { // the hello was sent twice
 		l.endSession(s, EndBadRequest)
-		return true
+		return handled
 	}
 	s.channelEntry.served = true
 	// m becomes the answer, which carries MAX_HOLD in seconds and the user's name.

@@ -78,19 +78,19 @@ func (l *loop) extend(x *shard.Extension) shard.Outcome {
 	return o
 }
 
-// admitLongerLease handles an acquire whose lease is not covered yet, and requests the write. It returns false
-// if it has answered the acquire as busy, or has paused s until the write.
-func (l *loop) admitLongerLease(s *session, m *message) bool {
+// admitLongerLease handles an acquire whose lease is not covered yet, and requests the write.
+func (l *loop) admitLongerLease(s *session, m *message) disposition {
+	diskWorks := l.srv.persister.requestCover(m.Seconds)
 	switch {
-	case !l.srv.persister.requestCover(m.Seconds):
+	case !diskWorks:
 		l.busyState++
-		l.reply(s, m, codec.StatusBusy)
+		return l.answerNow(s, m, codec.StatusBusy)
 	case s.channelEntry == nil:
 		s.pause = untilWritten
+		return mustWait
 	default: // a client with level 2 of the protocol extensions is not paused: only its grant waits
-		return true
+		return admitted
 	}
-	return false
 }
 
 // mayAwaitDisk is a cheap check that spares nearly every answer the call of awaitDisk.

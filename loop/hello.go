@@ -9,7 +9,7 @@ import (
 // handleHello answers a hello or a query for MAX_HOLD, the longest total hold time. A hello is the frame with
 // which a client opts in to the protocol extensions, and states its client id and holder name (E1). Both
 // replies carry MAX_HOLD, in seconds, in the ID field.
-func (l *loop) handleHello(s *session, m *message) bool {
+func (l *loop) handleHello(s *session, m *message) disposition {
 	if m.Verb == codec.VerbMaxHold {
 		m.ID = uint64(l.srv.cfg.MaxHold / time.Second)
 		return l.answerNow(s, m, codec.StatusExtended)
@@ -42,7 +42,7 @@ func (l *loop) register(s *session) {
 }
 
 // welcome appends the reply to a hello.
-func (l *loop) welcome(s *session, m *message) bool {
+func (l *loop) welcome(s *session, m *message) disposition {
 	m.ID = uint64(l.srv.cfg.MaxHold / time.Second)
 	return l.answerNow(s, m, codec.StatusWelcome)
 }

@@ -25,6 +25,18 @@ type request struct {
 	dst  int // the loop whose shard has the first key
 }
 
+// disposition says what has become of a request on its session's loop.
+type disposition uint8
+
+const (
+	// admitted: the request has passed the checks so far, and the caller goes on with it.
+	admitted disposition = iota
+	// handled: the request was answered or passed to its shard, or the session closes. Its frame is consumed.
+	handled
+	// mustWait: the session is paused, and session.pause says why. The frame is dispatched again when it resumes.
+	mustWait
+)
+
 // shardOf returns the loop whose shard has a key, and the hash of the key in that shard.
 //
 // The loop is chosen by xxhash, which is the same in every process. The hash for the shard's table has a
@@ -49,15 +61,14 @@ func (srv *Server) address(m *message, keys []byte) (dst int) {
 	return dst
 }
 
-// dispatch checks a request of s, and answers it or forwards it to its key's shard. It returns false if the
-// request has to wait; s.pause then has the reason.
-func (l *loop) dispatch(s *session, r *request) bool {
+// dispatch checks a request of s, and answers it or forwards it to its key's shard. It returns handled or mustWait.
+func (l *loop) dispatch(s *session, r *request) disposition {
 	if invariants.Debug {
 		s.checkRequest()
 	}
 	if s.isFull() {
 		s.pause = untilRead
-		return false
+		return mustWait
 	}
 	m := &r.message
 	m.kind = fromClient
@@ -76,7 +87,7 @@ func (l *loop) dispatch(s *session, r *request) bool {
 	case !l.member.leads():
 		if l.member.decides() {
 			s.pause = untilLoaded
-			return false
+			return mustWait
 		}
 		return l.redirect(s, m)
 	case s.surplus: // the session exceeds its user's max_connections
@@ -84,15 +95,16 @@ func (l *loop) dispatch(s *session, r *request) bool {
 	case s.needsAccessCheck(m) && s.denies(m):
 		return l.deny(s, m)
 	case m.Verb == codec.VerbAcquire:
-		if !l.admitAcquire(s, m, atOnce) {
-			return s.pause == running // true if it was answered as busy
+		d := l.admitAcquire(s, m, atOnce)
+		if d != admitted {
+			return d
 		}
 	case m.Verb == codec.VerbHello2:
 		return l.handleHello2(s, m)
 	case m.Verb == codec.VerbHello || m.Verb == codec.VerbMaxHold:
 		return l.handleHello(s, m)
 	case !atOnce && !l.takePermit(s, m, releasePermit):
-		return false
+		return mustWait
 	}
 	if atOnce { // fast path: reply directly if nothing else has to be sent or stored first
 		target.execute(m)
@@ -107,47 +119,49 @@ func (l *loop) dispatch(s *session, r *request) bool {
 	} else {
 		l.toShard(r.dst, m)
 	}
-	return true
+	return handled
 }
 
 // admitAcquire checks that an acquire's lease is safe across a crash (diskqueue.go), and that the budget of
-// acquires in flight has room. If it returns false, the acquire has been answered as busy, or s is paused.
-func (l *loop) admitAcquire(s *session, m *message, atOnce bool) bool {
-	if !l.srv.persister.covers(m.Seconds) && !l.admitLongerLease(s, m) {
-		return false
+// acquires in flight has room. Otherwise it answers the acquire as busy, or pauses s.
+func (l *loop) admitAcquire(s *session, m *message, atOnce bool) disposition {
+	if !l.srv.persister.covers(m.Seconds) {
+		d := l.admitLongerLease(s, m)
+		if d != admitted {
+			return d
+		}
 	}
 	if s.tenant != nil && !s.tenant.getsBusy { // waits instead of getting busy
 		if !atOnce && !l.takePermit(s, m, acquirePermit) {
-			return false
+			return mustWait
 		}
 	} else if inFlight := l.srv.budgets.Acquires; atOnce && !inFlight.Open(l.now) || !atOnce && !inFlight.Take(l.now) {
 		l.busyInFlight++
-		l.reply(s, m, codec.StatusBusy)
-		return false
+		return l.answerNow(s, m, codec.StatusBusy)
 	} else if !atOnce {
 		m.permit = acquirePermit
 	}
 	if m.ClockMillis != 0 && m.WaitedMillis != 0 { // a repeated acquire: credit its time in transit
 		m.WaitedMillis += s.channelEntry.delayMillis(l.now, m.ClockMillis)
 	}
-	return true
+	return admitted
 }
 
 // redirect refuses a request on a node that is not the leader. Unless the protocol has an error reply per
 // request, the session closes with the leader's address.
-func (l *loop) redirect(s *session, m *message) bool {
+func (l *loop) redirect(s *session, m *message) disposition {
 	l.noteRedirect(s, m)
 	if s.parser.FailsPerRequest() {
 		return l.answerNow(s, m, l.notExecuted(s))
 	}
 	l.endSession(s, EndMoved)
-	return true
+	return handled
 }
 
-// answerNow replies, and returns true as the result for dispatch.
-func (l *loop) answerNow(s *session, m *message, status codec.Status) bool {
+// answerNow appends the reply to a request while it is dispatched.
+func (l *loop) answerNow(s *session, m *message, status codec.Status) disposition {
 	l.reply(s, m, status)
-	return true
+	return handled
 }
 
 // toShard passes m to the shard of loop dst, by a direct call if possible and otherwise as a message.

@@ -74,7 +74,7 @@ func (l *loop) refuseSurplus(s *session) {
 
 // dispatchSurplus is dispatch for a surplus session. It answers the first hello of a client that has another
 // connection. Any other request pauses the session, and starts the search for a session to replace.
-func (l *loop) dispatchSurplus(s *session, m *message) bool {
+func (l *loop) dispatchSurplus(s *session, m *message) disposition {
 	if m.Verb == codec.VerbHello && s.client == "" {
 		s.client = s.clientOf(m.Keys)
 		if len(s.tenant.clients.sessionsOf(s.client.ID())) > 0 {
@@ -89,7 +89,7 @@ func (l *loop) dispatchSurplus(s *session, m *message) bool {
 	}
 	s.pause = untilReplaced
 	r.try(0)
-	return false
+	return mustWait
 }
 
 // replacement is the search for a session that a surplus one can replace: its predecessor in the channel, or

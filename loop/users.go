@@ -220,9 +220,9 @@ func (srv *Server) NoteDenial(user, key, client string) {
 	srv.logLimited(&srv.access.deniedLog, slog.LevelWarn, "permission denied: the key has none of the user's prefixes", "user", user, "key", key, "client", client)
 }
 
-// deny refuses a request for a forbidden key, and returns true. It closes a session whose protocol has no
+// deny refuses a request for a forbidden key. It closes a session whose protocol has no
 // reply for that (E12.2 in protocol-extensions.md).
-func (l *loop) deny(s *session, m *message) bool {
+func (l *loop) deny(s *session, m *message) disposition {
 	if m.Verb == codec.VerbCancel && m.ID == 0 { // a reconnecting client sends this with an arbitrary key (E12.3)
 		return l.answerNow(s, m, codec.StatusCancelled)
 	}
@@ -235,7 +235,7 @@ func (l *loop) deny(s *session, m *message) bool {
 		return l.answerNow(s, m, codec.StatusDenied)
 	}
 	l.endSession(s, EndBadKey)
-	return true
+	return handled
 }
 
 // logFullQuotas logs each quota that has refused attempts, once per second, until ctx is done.
