@@ -82,6 +82,9 @@ func newTenantlessBudget(loops int) *userBudget {
 
 func (l *loop) setTenant(s *session, t *tenant) { s.tenant, l.slots[s.id.Slot].tenant = t, t }
 
+// waitsForAcquirePermits reports whether an acquire that gets no permit pauses s. Otherwise it is refused as busy.
+func (s *session) waitsForAcquirePermits() bool { return s.tenant != nil && !s.tenant.getsBusy }
+
 // level returns the server-wide count of permits below which this budget may take another.
 func (budget *userBudget) level() int {
 	if used := int(budget.used.Load()); used > 0 {
@@ -105,11 +108,15 @@ func (l *loop) takePermit(s *session, m *message, p permitKind) bool {
 		budget = &s.tenant.budgets[p]
 	}
 	resumed := scheduler.current == budget && scheduler.allowance > 0
-	taken := s.tenant == nil || resumed || budget.waiting.Load() == 0
-	if level := budget.level(); p == acquirePermit {
-		taken = taken && l.srv.budgets.Acquires.TakeBelow(l.now, level)
+	if s.tenant != nil && !resumed && budget.waiting.Load() != 0 {
+		l.queueForPermit(s, budget)
+		return false
+	}
+	var taken bool
+	if p == acquirePermit {
+		taken = l.srv.budgets.Acquires.TakeBelow(l.now, budget.level())
 	} else {
-		taken = taken && l.srv.budgets.Releases.TakeBelow(level)
+		taken = l.srv.budgets.Releases.TakeBelow(budget.level())
 	}
 	if !taken {
 		l.queueForPermit(s, budget)

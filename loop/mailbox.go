@@ -62,6 +62,9 @@ func (m *message) set() []byte {
 	return m.Keys
 }
 
+// isRepeatedAcquire reports whether an acquire continues an earlier wait, and says when it was sent (E10.3).
+func (m *message) isRepeatedAcquire() bool { return m.ClockMillis != 0 && m.WaitedMillis != 0 }
+
 // batch is the messages that one loop sends to another at a time.
 type batch struct {
 	next      *batch // links the batches in a mailbox, or those of a pendingTurn

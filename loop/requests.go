@@ -103,8 +103,11 @@ func (l *loop) dispatch(s *session, r *request) disposition {
 		return l.handleHello2(s, m)
 	case m.Verb == codec.VerbHello || m.Verb == codec.VerbMaxHold:
 		return l.handleHello(s, m)
-	case !atOnce && !l.takePermit(s, m, releasePermit):
-		return mustWait
+	default:
+		d := l.admitOrPause(s, m, releasePermit, atOnce)
+		if d != admitted {
+			return d
+		}
 	}
 	if atOnce { // fast path: reply directly if nothing else has to be sent or stored first
 		target.execute(m)
@@ -131,18 +134,46 @@ func (l *loop) admitAcquire(s *session, m *message, atOnce bool) disposition {
 			return d
 		}
 	}
-	if s.tenant != nil && !s.tenant.getsBusy { // waits instead of getting busy
-		if !atOnce && !l.takePermit(s, m, acquirePermit) {
-			return mustWait
-		}
-	} else if inFlight := l.srv.budgets.Acquires; atOnce && !inFlight.Open(l.now) || !atOnce && !inFlight.Take(l.now) {
+	var d disposition
+	if s.waitsForAcquirePermits() {
+		d = l.admitOrPause(s, m, acquirePermit, atOnce)
+	} else {
+		d = l.admitOrRefuse(s, m, atOnce)
+	}
+	if d == admitted && m.isRepeatedAcquire() { // its time in transit counts toward its place in the queue
+		m.WaitedMillis += s.channelEntry.delayMillis(l.now, m.ClockMillis)
+	}
+	return d
+}
+
+// admitOrRefuse takes a permit for an acquire, or answers it as busy. An acquire that executes at once needs no
+// permit, but it too is refused while there are none.
+func (l *loop) admitOrRefuse(s *session, m *message, atOnce bool) disposition {
+	var ok bool
+	if atOnce {
+		ok = l.srv.budgets.Acquires.Open(l.now)
+	} else {
+		ok = l.srv.budgets.Acquires.Take(l.now)
+	}
+	if !ok {
 		l.busyInFlight++
 		return l.answerNow(s, m, codec.StatusBusy)
-	} else if !atOnce {
+	}
+	if !atOnce {
 		m.permit = acquirePermit
 	}
-	if m.ClockMillis != 0 && m.WaitedMillis != 0 { // a repeated acquire: credit its time in transit
-		m.WaitedMillis += s.channelEntry.delayMillis(l.now, m.ClockMillis)
+	return admitted
+}
+
+// admitOrPause takes a permit for a request, or pauses s until there is one. A request that executes at once
+// needs none.
+func (l *loop) admitOrPause(s *session, m *message, p permitKind, atOnce bool) disposition {
+	if atOnce {
+		return admitted
+	}
+	taken := l.takePermit(s, m, p)
+	if !taken {
+		return mustWait
 	}
 	return admitted
 }
