@@ -52,6 +52,16 @@ type message struct {
 	outcome    shard.Outcome // 0 in a request, and set in an answer
 }
 
+// initRequest makes a parsed frame a request of s. It resets what an earlier request has left in m.
+func (m *message) initRequest(s *session) {
+	m.kind = fromClient
+	m.outcome = 0
+	m.permit = noPermit
+	m.session = s.id
+	m.connection = s.holderNumber
+	m.client = s.client
+}
+
 func (m *message) key() []byte { return m.Keys[:m.FirstKey] }
 
 // set returns the keys of a request if there are several, and otherwise nil.

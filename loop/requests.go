@@ -71,58 +71,73 @@ func (l *loop) dispatch(s *session, r *request) disposition {
 		return mustWait
 	}
 	m := &r.message
-	m.kind = fromClient
-	m.outcome = 0
-	m.permit = noPermit
-	m.session = s.id
-	m.connection = s.holderNumber
-	m.client = s.client
-	target := l.localLoop(r.dst)
+	m.initRequest(s)
+
+	target := l.localLoop(r.dst) // nil if only a message can reach the key's loop
 	// atOnce: the request executes right here (same thread, no cluster, one key), so it needs no permit from the
 	// budgets of requests in flight (budgets.go).
 	atOnce := target != nil && !l.member.withholds() && m.set() == nil
+	d := l.admit(s, m, atOnce)
+	if d != admitted {
+		return d
+	}
+
+	if !atOnce {
+		s.expectAnswer(m)
+		l.toShard(r.dst, m)
+		return handled
+	}
+	target.execute(m)
+	if target.canReplyNow(m) { // the fast path
+		return l.answerNow(s, m, statuses[m.outcome])
+	}
+	s.expectAnswer(m)
+	target.sendResults(m)
+	return handled
+}
+
+// canReplyNow reports whether m, which l has just executed, is a grant or a release before whose reply nothing
+// else has to be sent or stored.
+func (l *loop) canReplyNow(m *message) bool {
+	succeeded := m.outcome == shard.Granted || m.outcome == shard.Released
+	return succeeded && !l.shard.HasWork() && !l.mayAwaitDisk(m)
+}
+
+// expectAnswer counts a request whose outcome will reach s through answer.
+func (s *session) expectAnswer(m *message) {
+	s.inFlight++
+	if m.WaitMillis > 0 || m.set() != nil {
+		s.mayHaveWaiters = true
+	}
+}
+
+// admit decides whether a request goes to its shard. It handles the others itself: those that are refused or
+// have to wait, and those that concern no key.
+func (l *loop) admit(s *session, m *message, atOnce bool) disposition {
 	switch {
 	case m.Verb == codec.VerbInvalid:
 		return l.answerNow(s, m, m.Fault)
 	case !l.member.leads():
-		if l.member.decides() {
-			s.pause = untilLoaded
-			return mustWait
-		}
-		return l.redirect(s, m)
+		return l.redirectOrPause(s, m)
 	case s.surplus: // the session exceeds its user's max_connections
 		return l.dispatchSurplus(s, m)
-	case s.needsAccessCheck(m) && s.denies(m):
-		return l.deny(s, m)
-	case m.Verb == codec.VerbAcquire:
-		d := l.admitAcquire(s, m, atOnce)
-		if d != admitted {
-			return d
+	}
+	if s.needsAccessCheck(m) {
+		allowed := s.checkAccess(m)
+		if !allowed {
+			return l.deny(s, m)
 		}
-	case m.Verb == codec.VerbHello2:
+	}
+	switch m.Verb {
+	case codec.VerbAcquire:
+		return l.admitAcquire(s, m, atOnce)
+	case codec.VerbHello2:
 		return l.handleHello2(s, m)
-	case m.Verb == codec.VerbHello || m.Verb == codec.VerbMaxHold:
+	case codec.VerbHello, codec.VerbMaxHold:
 		return l.handleHello(s, m)
-	default:
-		d := l.admitOrPause(s, m, releasePermit, atOnce)
-		if d != admitted {
-			return d
-		}
+	default: // a release, extension, cancel or inspect
+		return l.admitOrPause(s, m, releasePermit, atOnce)
 	}
-	if atOnce { // fast path: reply directly if nothing else has to be sent or stored first
-		target.execute(m)
-		if (m.outcome == shard.Granted || m.outcome == shard.Released) && !target.shard.HasWork() && !target.mayAwaitDisk(m) {
-			return l.answerNow(s, m, statuses[m.outcome])
-		}
-	}
-	s.inFlight++
-	s.mayHaveWaiters = s.mayHaveWaiters || m.WaitMillis > 0 || m.set() != nil
-	if atOnce {
-		target.sendResults(m)
-	} else {
-		l.toShard(r.dst, m)
-	}
-	return handled
 }
 
 // admitAcquire checks that an acquire's lease is safe across a crash (diskqueue.go), and that the budget of
@@ -178,9 +193,13 @@ func (l *loop) admitOrPause(s *session, m *message, p permitKind, atOnce bool) d
 	return admitted
 }
 
-// redirect refuses a request on a node that is not the leader. Unless the protocol has an error reply per
-// request, the session closes with the leader's address.
-func (l *loop) redirect(s *session, m *message) disposition {
+// redirectOrPause handles a request on a node that does not serve as the leader. Unless the protocol has an error
+// reply per request, a follower closes the session with the leader's address.
+func (l *loop) redirectOrPause(s *session, m *message) disposition {
+	if l.member.decides() { // this node has been elected, and still loads its locks
+		s.pause = untilLoaded
+		return mustWait
+	}
 	l.noteRedirect(s, m)
 	if s.parser.FailsPerRequest() {
 		return l.answerNow(s, m, l.notExecuted(s))

@@ -205,13 +205,13 @@ func (s *session) needsAccessCheck(m *message) bool {
 	return s.user != nil && (!s.prefix.Matches(m.Keys) || m.set() != nil)
 }
 
-// denies reports whether the user of s may not make a request. It caches the key's prefix for the next one.
-func (s *session) denies(m *message) bool {
+// checkAccess reports whether the user of s may make a request. It caches the key's prefix for the next one.
+func (s *session) checkAccess(m *message) bool {
 	s.prefix = s.user.Prefixes.Pattern(m.Keys)
 	if s.prefix != nil && m.set() == nil {
-		return false
+		return true
 	}
-	return s.user.Denied(m.Keys) != nil && !concernsNoLock(m)
+	return s.user.Denied(m.Keys) == nil || concernsNoLock(m)
 }
 
 // NoteDenial counts and logs a request for a key that its user may not use. Any goroutine may call it.
