@@ -242,10 +242,7 @@ func (l *loop) answer(m *message) {
 	if invariants.Debug {
 		l.checkAnswer(m)
 	}
-	l.freedPermits[m.permit]++
-	if m.permit != noPermit && l.slots[m.session.Slot].tenant != nil {
-		l.returnTenantPermit(m.session, m.permit)
-	}
+	l.freePermit(m)
 	s := l.lookup(m.session)
 	if s == nil || s.state >= flushing {
 		if m.outcome == shard.Granted {
@@ -259,10 +256,21 @@ func (l *loop) answer(m *message) {
 	if m.kind != waitResult { // a wait's outcome only adds a reply, which schedules the flush anyway
 		l.markDirty(s)
 	}
+	s.countAnswer(m)
+	switch m.outcome {
+	case shard.Parked, shard.Pending: // interim answers, of which the client hears nothing
+	case shard.Undone, shard.MaybeDone:
+		l.answerInterrupted(s, m)
+	default:
+		l.reply(s, m, statuses[m.outcome])
+	}
+}
+
+// countAnswer updates the counts of the answers that s still expects.
+func (s *session) countAnswer(m *message) {
 	switch {
-	case m.outcome == shard.Pending: // the final answer waits for the disk (diskqueue.go)
+	case m.outcome == shard.Pending: // a diskResult follows (diskqueue.go)
 		s.awaitingDisk++
-		return
 	case m.kind == waitResult:
 		s.parked--
 	case m.kind == diskResult:
@@ -271,15 +279,20 @@ func (l *loop) answer(m *message) {
 	default:
 		s.inFlight--
 	}
-	switch o := m.outcome; {
-	case o == shard.Parked: // the outcome follows
+	if m.outcome == shard.Parked { // a waitResult follows
 		s.parked++
-	case (o == shard.Undone || o == shard.MaybeDone) && !s.parser.FailsPerRequest():
-		s.doubt = max(s.doubt, doubtOf(o)) // the session's last frame reports such failures together
-	case o == shard.Undone:
+	}
+}
+
+// answerInterrupted reports that a loss of leadership or a shutdown has left a request Undone or MaybeDone.
+func (l *loop) answerInterrupted(s *session, m *message) {
+	switch {
+	case !s.parser.FailsPerRequest():
+		s.doubt = max(s.doubt, doubtOf(m.outcome)) // the session's last frame reports such failures together
+	case m.outcome == shard.Undone:
 		l.reply(s, m, l.notExecuted(s))
 	default:
-		l.reply(s, m, statuses[o])
+		l.reply(s, m, statuses[m.outcome])
 	}
 }
 
@@ -292,6 +305,15 @@ func (l *loop) notExecuted(s *session) codec.Status {
 		return codec.StatusMoved
 	}
 	return codec.StatusNoLeader
+}
+
+// freePermit frees the permit of an answered request, if it has one. Its tenant gets it back now, and the
+// server-wide budget in returnPermits.
+func (l *loop) freePermit(m *message) {
+	l.freedPermits[m.permit]++
+	if m.permit != noPermit && l.slots[m.session.Slot].tenant != nil {
+		l.returnTenantPermit(m.session, m.permit)
+	}
 }
 
 // returnPermits returns the permits of answered requests to the server-wide budgets, all at once.
