@@ -33,45 +33,46 @@ func (s *Shard) Acquire(now lease.Instant, a *Attempt) (Outcome, uint64) {
 func (s *Shard) admit(now lease.Instant, a *Attempt, part uint32) (Outcome, uint64) {
 	fragment := fragmentOf(a.Hash)
 	t, pos, i, e := s.find(fragment, a.Key)
+	// Only an expired entry needs lookup, so the usual case saves that call.
 	if i != 0 && now >= e.deadline {
 		t, pos, i, e = s.lookup(now, fragment, a.Key)
 	}
-	if i == 0 {
-		// After a crash, grants pause until forgotten leases have expired. Meanwhile a key without an entry counts as
-		// held by an unknown client (pause.go).
-		paused := now < s.pausedUntil
-		switch {
-		case !paused:
-			if o := s.takeKeyPermit(now, a.Key); o != Granted {
-				return o, 0
-			}
-		case a.wait() <= 0:
-			return Unavailable, 0
-		case !s.budgets.Waiters.Open(now):
-			return BusyWaiters, 0
-		case !s.budgets.Keys.Take(now):
-			return BusyKeys, 0
+	switch {
+	case i == 0 && now >= s.pausedUntil: // the usual case: the key has no entry, so it is free
+		o := s.takeKeyPermit(now, a.Key)
+		if o != Granted {
+			return o, 0
 		}
 		i, e = s.add(now, t, pos, fragment, a.Key)
-		if paused {
-			s.makeUnknown(i, e)
-			e.flags |= unclaimed // the key does not count against its quota yet
-		}
-	}
-	// A set that has reserved keys must not wait for a full quota, or sets could deadlock.
-	if e.isBlockedByQuota() && s.hasReserved(part) {
-		return BusyQuota, 0
-	}
-	if e.kind != vacant && (!s.isFirst(now, a, e) || !s.hasRoom(now, e, a.Limit, a.MixLimits)) {
-		o := s.park(now, a, part, i, e)
-		s.maybeForget(i, e)
-		return o, 0
+	case i == 0: // after a crash, the key may have a holder that the server has forgotten
+		return s.parkInPause(now, a, part, t, pos), 0
+	case s.mustWait(now, a, e):
+		return s.parkOrRefuse(now, a, part, i, e), 0
 	}
 	o, token := s.grant(now, a, part, i, e, 0)
 	if o != Granted {
 		s.promote(now, i, e) // removes the entry if it stays vacant, which returns its permits
 	}
 	return o, token
+}
+
+// mustWait reports whether earlier waiters or the holders keep an attempt from getting the key now.
+func (s *Shard) mustWait(now lease.Instant, a *Attempt, e *entry) bool {
+	if e.kind == vacant {
+		return false
+	}
+	return !s.isFirst(now, a, e) || !s.hasRoom(now, e, a.Limit, a.MixLimits)
+}
+
+// parkOrRefuse handles an attempt that must wait. It returns Parked, or why the attempt cannot wait.
+func (s *Shard) parkOrRefuse(now lease.Instant, a *Attempt, part, i uint32, e *entry) Outcome {
+	// A set that has reserved keys must not wait for a full quota, or sets could deadlock.
+	if e.isBlockedByQuota() && s.hasReserved(part) {
+		return BusyQuota
+	}
+	o := s.park(now, a, part, i, e)
+	s.maybeForget(i, e) // in a pause, a refused attempt may have been the entry's only use
+	return o
 }
 
 // lookup is like find, but first expires the key's entry if its deadline has passed.

@@ -81,6 +81,25 @@ func (s *Shard) Free(now lease.Instant, key []byte, hash uint64, set []byte, tok
 	return true
 }
 
+// parkInPause handles an attempt on a key that has no entry, and so counts as held by an unknown client. If the
+// attempt can wait, the key gets an entry in slot pos of t. It returns Parked, or why the attempt cannot wait.
+func (s *Shard) parkInPause(now lease.Instant, a *Attempt, part uint32, t *table, pos uint32) Outcome {
+	if a.wait() <= 0 {
+		return Unavailable
+	}
+	if !s.budgets.Waiters.Open(now) {
+		return BusyWaiters
+	}
+	taken := s.budgets.Keys.Take(now)
+	if !taken {
+		return BusyKeys
+	}
+	i, e := s.add(now, t, pos, fragmentOf(a.Hash), a.Key)
+	s.makeUnknown(i, e)
+	e.flags |= unclaimed // the key does not count against its quota yet
+	return s.parkOrRefuse(now, a, part, i, e)
+}
+
 // makeUnknown locks a vacant key until the pause is over. The entry gets a token that no client has, with
 // which an operator can free it. If an exclusive hold has just ended, adoption is barred, because a delayed
 // extension would otherwise revive that hold.
