@@ -26,7 +26,8 @@ func (s *Shard) Cancel(now lease.Instant, a *Attempt) bool {
 	if st := s.setOf(key); key.kind == reserved && st.adoption == nil && a.matches(st.Owner, st.Client, st) {
 		return s.refuseSet(st, TimedOut)
 	}
-	if s.cancelHold(now, a, g, key) {
+	cancelled := s.cancelHold(now, a, g, key)
+	if cancelled {
 		return true
 	}
 	fragment := attemptFragment(key, a.Owner, a.Client)
@@ -35,13 +36,14 @@ func (s *Shard) Cancel(now lease.Instant, a *Attempt) bool {
 		switch slot := t.at(pos); {
 		case uint32(slot>>32) != fragment:
 		case slot&waiterBit != 0:
-			if s.cancelWaiter(now, a, g, uint32(slot)&^waiterBit) {
-				return true
-			}
+			cancelled = s.cancelWaiter(now, a, g, uint32(slot)&^waiterBit)
 		default:
-			if e := s.entries.At(uint32(slot)); s.readExtra(e).group == g && s.cancelHold(now, a, uint32(slot), e) {
-				return true
+			if e := s.entries.At(uint32(slot)); s.readExtra(e).group == g {
+				cancelled = s.cancelHold(now, a, uint32(slot), e)
 			}
+		}
+		if cancelled {
+			return true
 		}
 	}
 	return false

@@ -69,7 +69,8 @@ func (s *Shard) Free(now lease.Instant, key []byte, hash uint64, set []byte, tok
 	s.catchUp(now)
 	_, _, i, e := s.findHold(now, key, hash, set, token)
 	sole := i != 0 && set == nil && e.kind == exclusive && e.flags&restored == 0 && s.entries.holders.At(i).owner != lostLimit
-	if !s.ReleaseSet(now, key, hash, set, token, ByOperator) {
+	released := s.ReleaseSet(now, key, hash, set, token, ByOperator)
+	if !released {
 		return false
 	}
 	if now < s.pausedUntil {
@@ -116,7 +117,8 @@ func (s *Shard) makeUnknown(i uint32, e *entry) {
 // deferForQuota is called before a paused key goes to its waiters. If the key's quota is full, it keeps the
 // key locked until there is room, and returns true.
 func (s *Shard) deferForQuota(now lease.Instant, i uint32, e *entry) bool {
-	if s.claimQuota(e) {
+	claimed := s.claimQuota(e)
+	if claimed {
 		return false
 	}
 	e.flags |= adoptionBarred
@@ -212,12 +214,17 @@ func (s *Shard) holdAdopted(now lease.Instant, a *Attempt, i uint32, e *entry, t
 // refusal.
 func (s *Shard) claimUnknown(now lease.Instant, key []byte, hash uint64) (uint32, *entry, Outcome) {
 	t, pos, i, e := s.lookup(now, fragmentOf(hash), key)
-	switch {
-	case now >= s.pausedUntil || i != 0 && (e.kind != unknownHolder || e.flags&adoptionBarred != 0):
+	if now >= s.pausedUntil {
 		return 0, nil, NotHeld
-	case i != 0 && !s.claimQuota(e):
-		return 0, nil, NotStored // the quota is full, so the client should retry
-	case i != 0: // the entry already counts toward Budgets.Keys
+	}
+	if i != 0 { // the entry already counts toward Budgets.Keys
+		if e.kind != unknownHolder || e.flags&adoptionBarred != 0 {
+			return 0, nil, NotHeld
+		}
+		claimed := s.claimQuota(e)
+		if !claimed {
+			return 0, nil, NotStored // the quota is full, so the client should retry
+		}
 		s.counters.Unknown++
 		return i, e, Granted
 	}

@@ -47,7 +47,8 @@ func (s *Shard) waitForQuota(now lease.Instant, i uint32, e *entry) {
 func (s *Shard) retryQuotaQueues(now lease.Instant) {
 	for at := range s.quotaQueues { // retryFirst may append
 		for range s.quotaQueues[at].entries.Len() {
-			if !s.retryFirst(now, &s.quotaQueues[at]) {
+			hadRoom := s.retryFirst(now, &s.quotaQueues[at])
+			if !hadRoom {
 				break
 			}
 		}

@@ -64,12 +64,17 @@ func (s *Shard) takeKeyPermit(now lease.Instant, key []byte) Outcome {
 	if s.quotas != nil {
 		q = s.findQuota(key)
 	}
-	switch {
-	case q != nil && !q.Holds.Take():
-		return BusyQuota
-	case s.budgets.Keys.Take(now):
+	if q != nil {
+		inQuota := q.Holds.Take()
+		if !inQuota {
+			return BusyQuota
+		}
+	}
+	inBudget := s.budgets.Keys.Take(now)
+	if inBudget {
 		return Granted
-	case q != nil:
+	}
+	if q != nil {
 		q.Holds.Add(-1)
 	}
 	return BusyKeys
@@ -81,8 +86,11 @@ func (s *Shard) takeAdoptionPermit(now lease.Instant, key []byte) Outcome {
 	if s.budgets.Keys.Used() >= 2*s.budgets.Keys.Limit() {
 		return NotHeld
 	}
-	if q := s.quotas.Find(key); q != nil && !q.Holds.Take() {
-		return NotStored // the token may well hold the key, so its client should try again
+	if q := s.quotas.Find(key); q != nil {
+		inQuota := q.Holds.Take()
+		if !inQuota {
+			return NotStored // the token may well hold the key, so its client should try again
+		}
 	}
 	s.budgets.Keys.TakeAnyway(now)
 	return Granted
@@ -90,12 +98,16 @@ func (s *Shard) takeAdoptionPermit(now lease.Instant, key []byte) Outcome {
 
 // claimQuota takes the quota permit of an unclaimed key. It returns false if the quota is full.
 func (s *Shard) claimQuota(e *entry) bool {
-	if e.isUnclaimed() {
-		if q := s.quotaOf(e); q != nil && !q.Holds.Take() {
+	if !e.isUnclaimed() {
+		return true
+	}
+	if q := s.quotaOf(e); q != nil {
+		inQuota := q.Holds.Take()
+		if !inQuota {
 			return false
 		}
-		e.flags &^= unclaimed
 	}
+	e.flags &^= unclaimed
 	return true
 }
 
@@ -120,12 +132,17 @@ func (s *Shard) releaseQuotaHolds(e *entry, n int) {
 // takeWaiterPermit takes the permits for a waiter, and returns Parked or the refusal.
 func (s *Shard) takeWaiterPermit(now lease.Instant, e *entry) Outcome {
 	q := s.quotaOf(e)
-	switch {
-	case q != nil && !q.Waiters.Take():
-		return BusyQuota
-	case s.budgets.Waiters.Take(now):
+	if q != nil {
+		inQuota := q.Waiters.Take()
+		if !inQuota {
+			return BusyQuota
+		}
+	}
+	inBudget := s.budgets.Waiters.Take(now)
+	if inBudget {
 		return Parked
-	case q != nil:
+	}
+	if q != nil {
 		q.Waiters.Add(-1)
 	}
 	return BusyWaiters

@@ -33,8 +33,11 @@ func (s *Shard) ReleaseSet(now lease.Instant, key []byte, hash uint64, set []byt
 		}
 		return false
 	}
-	if e.kind == unknownHolder && s.deferForQuota(now, i, e) {
-		return true
+	if e.kind == unknownHolder {
+		deferred := s.deferForQuota(now, i, e)
+		if deferred {
+			return true
+		}
 	}
 	s.endHold(now, i, e, how)
 	if e.extra == 0 && now >= s.pausedUntil { // fast path: no waiters, set or sharing, and no pause
@@ -82,8 +85,11 @@ func (s *Shard) expire(now lease.Instant, i uint32, e *entry) {
 		s.promote(now, i, e)
 		return
 	}
-	if e.kind == unknownHolder && s.deferForQuota(now, i, e) {
-		return
+	if e.kind == unknownHolder {
+		deferred := s.deferForQuota(now, i, e)
+		if deferred {
+			return
+		}
 	}
 	s.endHold(e.deadline, i, e, ByExpiry)
 	s.vacate(now, i, e)

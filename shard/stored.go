@@ -34,7 +34,8 @@ func (s *Shard) TakeChanges() []Change {
 // Revert undoes a lease extension that could not be stored, unless the hold has changed since.
 func (s *Shard) Revert(now lease.Instant, c *Change) {
 	a := s.attemptOn(c.Keys)
-	if _, _, i, e := s.findHold(now, a.Key, a.Hash, a.Set, c.Token); i != 0 && e.deadline == c.Deadline {
+	_, _, i, e := s.findHold(now, a.Key, a.Hash, a.Set, c.Token)
+	if i != 0 && e.deadline == c.Deadline {
 		e.flags &^= kept
 		if c.WasKept {
 			e.flags |= kept
