@@ -20,15 +20,22 @@ type holdID struct {
 	keys  string
 }
 
-// postpone queues m if its set is being adopted, and reports whether it did.
-func (a adoptions) postpone(m *message) bool {
-	later, ok := a[holdID{m.Token, string(m.Keys)}]
-	if ok {
-		saved := *m
-		saved.Keys = bytes.Clone(m.Keys)
-		a[holdID{m.Token, string(m.Keys)}], m.outcome = append(later, saved), shard.Pending
+// has reports whether the request m is about a set that is being adopted.
+func (a adoptions) has(m *message) bool {
+	if len(a) == 0 { // nearly always
+		return false
 	}
+	_, ok := a[holdID{m.Token, string(m.Keys)}]
 	return ok
+}
+
+// postpone queues a copy of m until the adoption of its set is over.
+func (a adoptions) postpone(m *message) {
+	saved := *m
+	saved.Keys = bytes.Clone(m.Keys)
+	id := holdID{m.Token, string(m.Keys)}
+	a[id] = append(a[id], saved)
+	m.outcome = shard.Pending
 }
 
 // finish ends the adoption that answer is for, and returns the requests that waited for it.

@@ -18,14 +18,17 @@ func (l *loop) serve(m *message) {
 		}
 	case m.kind == fromClient:
 		// Requests wait while their key set is adopted: reclaimed after a crash by a lease extension.
-		if len(l.adoptions) == 0 || !l.adoptions.postpone(m) {
+		if l.adoptions.has(m) {
+			l.adoptions.postpone(m)
+		} else {
 			l.execute(m)
 		}
 	case m.kind == findToken:
 		l.findToken(m)
 	case m.kind == operatorRelease:
 		m.outcome = shard.NotHeld
-		if l.shard.Free(l.now, m.key(), m.hash, m.set(), m.Token) {
+		freed := l.shard.Free(l.now, m.key(), m.hash, m.set(), m.Token)
+		if freed {
 			m.outcome = shard.Released
 		}
 	case m.kind == grantUnsent:
@@ -54,8 +57,9 @@ func (l *loop) sendResults(m *message) {
 // execute runs a client's request on the shard, and sets m.outcome.
 func (l *loop) execute(m *message) {
 	if m.Verb == codec.VerbRelease {
+		released := l.shard.ReleaseSet(l.now, m.key(), m.hash, m.set(), m.Token, shard.ByRelease)
 		switch {
-		case l.shard.ReleaseSet(l.now, m.key(), m.hash, m.set(), m.Token, shard.ByRelease):
+		case released:
 			m.outcome = shard.Released
 		case m.TellOtherKeys:
 			l.findToken(m)
@@ -124,7 +128,8 @@ func (l *loop) findToken(m *message) {
 			m.outcome = shard.NotHeld
 			return
 		}
-		if dst := l.srv.address(m, m.Keys[int(m.FirstKey)+1:]); dst != l.idx {
+		dst := l.srv.address(m, m.Keys[int(m.FirstKey)+1:])
+		if dst != l.idx {
 			m.kind = findToken
 			l.outbox(dst).add(m)
 			return
@@ -135,8 +140,11 @@ func (l *loop) findToken(m *message) {
 
 // toSession passes an answer to its session's loop, unless it must first wait for the disk.
 func (l *loop) toSession(m *message) {
-	if l.mayAwaitDisk(m) && l.awaitDisk(m) {
-		return
+	if l.mayAwaitDisk(m) {
+		queued := l.awaitDisk(m)
+		if queued {
+			return
+		}
 	}
 	l.deliver(m)
 }
@@ -144,7 +152,8 @@ func (l *loop) toSession(m *message) {
 // deliver passes an answer that need not wait for the disk to its session's loop. In a cluster the answer
 // first waits for its commit (withhold).
 func (l *loop) deliver(m *message) {
-	if l.member.withhold(m) {
+	withheld := l.member.withhold(m)
+	if withheld {
 		return
 	}
 	if invariants.Debug {
