@@ -196,7 +196,9 @@ func (l *loop) serveBudgets() {
 	scheduler := &l.scheduler
 	waiting := scheduler.due.Len()
 	for range waiting {
-		if budget := scheduler.due.Pop(); l.serveBudget(budget, max(1, budget.perPass/waiting)) {
+		budget := scheduler.due.Pop()
+		resumed := l.serveBudget(budget, max(1, budget.perPass/waiting))
+		if resumed {
 			scheduler.served = append(scheduler.served, budget)
 		} else {
 			l.relist(budget)

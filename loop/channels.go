@@ -69,7 +69,8 @@ func (c *channels) join(entry *channelEntry) (predecessors []*channelEntry, ok b
 func (c *channels) leave(entry *channelEntry) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if rest := slices.DeleteFunc(c.entries[entry.channel], func(other *channelEntry) bool { return other == entry }); len(rest) > 0 {
+	rest := slices.DeleteFunc(c.entries[entry.channel], func(other *channelEntry) bool { return other == entry })
+	if len(rest) > 0 {
 		c.entries[entry.channel] = rest
 	} else {
 		delete(c.entries, entry.channel)

@@ -57,16 +57,21 @@ func (l *loop) appendLastFrame(s *session) {
 	if invariants.Debug {
 		s.checkLastFrame()
 	}
-	var frame [codec.MaxFrame + 1]byte
-	switch {
-	case s.parser.FailsPerRequest(): // protocol 3 has no last frame
-	case !l.member.resolveLastFrame(s):
+	if s.parser.FailsPerRequest() { // protocol 3 has no last frame
+		l.enter(s, flushing)
 		return
-	case endings[s.endReason].last == codec.OpError:
+	}
+	resolved := l.member.resolveLastFrame(s)
+	if !resolved {
+		return
+	}
+	var frame [codec.MaxFrame + 1]byte
+	switch endings[s.endReason].last {
+	case codec.OpError:
 		l.sendNotice(s, codec.AppendError(frame[:0], endings[s.endReason].reason))
-	case endings[s.endReason].last == codec.OpMoved:
+	case codec.OpMoved:
 		l.sendNotice(s, codec.AppendMoved(frame[:0], l.member.leader))
-	case endings[s.endReason].last == codec.OpLeader:
+	case codec.OpLeader:
 		l.sendNotice(s, codec.AppendLeader(frame[:0], l.member.leader))
 	}
 	l.enter(s, flushing)

@@ -83,7 +83,8 @@ func (l *loop) hintLegacy(s *session, first *codec.Command) {
 // incomplete or rejected.
 func (l *loop) consumeDigest(s *session, b []byte) int {
 	h := auth.Handshake{Nonce: [auth.NonceSize]byte(s.nonce[:])}
-	switch n, outcome := l.authenticate(s, func(secrets *auth.Secrets) (int, auth.Verdict) { return h.Step(b, secrets) }); {
+	n, outcome := l.authenticate(s, func(secrets *auth.Secrets) (int, auth.Verdict) { return h.Step(b, secrets) })
+	switch {
 	case outcome == auth.Accepted:
 		s.parser.Dialect = l.srv.firstDialect()
 		l.enter(s, open)

@@ -22,8 +22,11 @@ func (l *loop) handleHello(s *session, m *message) disposition {
 func (l *loop) identify(s *session, hello []byte) {
 	client := s.clientOf(hello)
 	// The HTTP API (trusted) also sends hellos that only name a request's user.
-	if s.trusted && l.attributeToUser(s, client) {
-		return
+	if s.trusted {
+		keepClient := l.attributeToUser(s, client)
+		if keepClient {
+			return
+		}
 	}
 	first := s.client == ""
 	s.client = client

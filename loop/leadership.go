@@ -151,12 +151,13 @@ func (srv *Server) Leading() uint64 { return srv.leadership.epoch.Load() }
 func (srv *Server) onEveryLoop(f func(*loop)) error {
 	done := make(chan error, len(srv.loops))
 	for _, l := range srv.loops {
-		if !l.do(func() {
+		queued := l.do(func() {
 			err := errLoad // the result if f panics
 			defer func() { done <- err }()
 			f(l)
 			err = nil
-		}) {
+		})
+		if !queued {
 			return ErrStopped
 		}
 	}

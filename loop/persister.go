@@ -125,7 +125,8 @@ func (p *persister) run(ctx context.Context) {
 		case <-p.work:
 		case <-countdown:
 		case <-ticker.C:
-			if !p.lowerCoveredLease(ctx) {
+			serving := p.lowerCoveredLease(ctx)
+			if !serving {
 				return
 			}
 		}
@@ -160,7 +161,8 @@ func (p *persister) lowerCoveredLease(ctx context.Context) bool {
 	wanted := p.wantedLease.Load()
 	var newest uint32
 	for _, l := range p.srv.loops {
-		if p.srv.runOn(ctx, l, func() { newest = max(newest, uint32(l.shard.TakeLongestLease())) }) != nil {
+		err := p.srv.runOn(ctx, l, func() { newest = max(newest, uint32(l.shard.TakeLongestLease())) })
+		if err != nil {
 			return false
 		}
 	}
@@ -168,7 +170,9 @@ func (p *persister) lowerCoveredLease(ctx context.Context) bool {
 	defer p.writeMu.Unlock()
 	copy(p.recentLeases[1:], p.recentLeases[:])
 	p.recentLeases[0] = newest
-	if needed := slices.Max(p.recentLeases[:]); p.wantedLease.CompareAndSwap(wanted, needed) { // else a client has just asked for more
+	needed := slices.Max(p.recentLeases[:])
+	swapped := p.wantedLease.CompareAndSwap(wanted, needed)
+	if swapped { // else a client has just asked for more
 		p.formerWanted = wanted
 		p.coveredLease.Store(min(needed, p.coveredLease.Load()))
 	}

@@ -136,19 +136,24 @@ func (r *replacement) replaces(l *loop, former *session, ifSilent bool) bool {
 // another is free by now. Otherwise it closes the session.
 func (r *replacement) finish(inherited bool) {
 	l, s := r.loop, r.session
-	switch {
-	case s.state != open && inherited:
-		s.identity.connections.Add(-1) // s has closed: return the permit
-	case s.state != open:
-	case inherited || s.identity.connections.Take():
-		s.surplus, s.identity.counted = false, true
-		s.tenant.clients.releaseSurplus()
-		if s.client != "" {
-			l.register(s)
+	if s.state != open {
+		if inherited {
+			s.identity.connections.Add(-1) // s has closed: return the permit
 		}
-		l.clearDeadline(s) // cancels surplusTimeout
-		l.endPause(s)
-	default:
-		l.refuseSurplus(s)
+		return
 	}
+	if !inherited {
+		taken := s.identity.connections.Take()
+		if !taken {
+			l.refuseSurplus(s)
+			return
+		}
+	}
+	s.surplus, s.identity.counted = false, true
+	s.tenant.clients.releaseSurplus()
+	if s.client != "" {
+		l.register(s)
+	}
+	l.clearDeadline(s) // cancels surplusTimeout
+	l.endPause(s)
 }

@@ -128,7 +128,9 @@ func (l *loop) authenticate(s *session, step func(*auth.Secrets) (int, auth.Verd
 	if !s.identity.counted {
 		// Beyond max_connections, s gets a short time as a surplus session, to replace a dead connection of the
 		// same client (surplus.go). Protocol 3 (FailsPerRequest) cannot do that.
-		s.surplus = !s.parser.FailsPerRequest() && s.tenant.clients.takeSurplus()
+		if !s.parser.FailsPerRequest() {
+			s.surplus = s.tenant.clients.takeSurplus()
+		}
 		if !s.surplus {
 			l.refuseSurplus(s)
 			return 0, auth.NeedMore
