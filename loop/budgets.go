@@ -180,7 +180,10 @@ func (srv *Server) freeReleasePermits(n int) {
 // reused entry (another gen) thus means that the request counted against no tenant.
 func (l *loop) returnTenantPermit(id shard.Session, p permitKind) {
 	sl := &l.slots[id.Slot]
-	if sl.gen != id.Gen || p == acquirePermit && sl.tenant.getsBusy {
+	if sl.gen != id.Gen {
+		return
+	}
+	if p == acquirePermit && sl.tenant.getsBusy { // the permit came straight from the server-wide budget
 		return
 	}
 	sl.tenant.budgets[p].used.Add(-1)
@@ -225,7 +228,10 @@ func (l *loop) relist(budget *userBudget) {
 // drops sessions that are no longer open, and stops if a panic has broken the thread.
 func (l *loop) serveBudget(budget *userBudget, limit int) bool {
 	q, resumed := &budget.queues[l.idx].sessions, 0
-	for resumed < limit && q.Len() > 0 && ((*q.At(0)).state != open || l.hasRoom(budget)) && !l.thread.Load().broken {
+	for resumed < limit && q.Len() > 0 && !l.thread.Load().broken {
+		if next := *q.At(0); next.state == open && !l.hasRoom(budget) {
+			break
+		}
 		s := q.Pop()
 		budget.waiting.Add(-1)
 		if s.state == open {

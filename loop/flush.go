@@ -15,11 +15,11 @@ func (l *loop) flushSession(s *session) {
 		l.removeWaiters(s)
 	}
 	// A session is in doubt if a loss of leadership has hit its requests; it must get a last frame, which says why it
-	// closes (leadership.go). It is dismissed if a shutdown answers each of its queued (parked) acquires.
+	// closes (leadership.go).
 	switch {
 	case s.state == halfClosed && s.inFlight == 0 && s.doubt == noDoubt:
 		l.enter(s, flushing)
-	case s.state == ending && s.inFlight == 0 && (!s.dismissed || s.parked == 0):
+	case s.state == ending && s.hasAllAnswers():
 		l.appendLastFrame(s)
 	}
 	if !l.delaysOutput(s) {
@@ -37,11 +37,21 @@ func (l *loop) flushSession(s *session) {
 	l.watch(s)
 }
 
+// hasAllAnswers reports whether a closing session expects no more answers. Its queued (parked) acquires get
+// answers only if a shutdown has dismissed them.
+func (s *session) hasAllAnswers() bool {
+	return s.inFlight == 0 && (!s.dismissed || s.parked == 0)
+}
+
 // delaysOutput reports whether the replies of s should wait for answers from other loops, which arrive within
 // microseconds, so that all leave in one write. Replies never wait for a commit or the disk, which take
 // longer.
 func (l *loop) delaysOutput(s *session) bool {
-	return s.inFlight > s.awaitingDisk && s.state < flushing && !s.isFull() && s.pause != untilPermit && !l.member.withholds()
+	awaitsLoops := s.inFlight > s.awaitingDisk && !l.member.withholds()
+	if !awaitsLoops {
+		return false
+	}
+	return s.state < flushing && !s.isFull() && s.pause != untilPermit
 }
 
 // isFlushed reports whether the kernel has taken all output of s.

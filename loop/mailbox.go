@@ -166,7 +166,11 @@ func (l *loop) localLoop(dst int) *loop {
 // otherLocalLoop is localLoop for another loop, which it also schedules for this turn.
 func (l *loop) otherLocalLoop(dst int) *loop {
 	t, to := l.thread.Load(), l.srv.loops[dst]
-	if !t.runs[dst] || l.outboxes[dst] != nil || to.receiving || !to.mail.empty() {
+	if !t.runs[dst] {
+		return nil
+	}
+	wouldOvertake := l.outboxes[dst] != nil || to.receiving || !to.mail.empty()
+	if wouldOvertake {
 		return nil
 	}
 	t.addToTurn(to, l.now)

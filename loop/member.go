@@ -81,7 +81,10 @@ func (m *member) withholds() bool { return m != nil }
 
 // hasExtendedRecords reports whether the log can record locks on several keys, and locks with several holders.
 func (m *member) hasExtendedRecords() bool {
-	return m == nil || m.gate != nil && m.gate.ExtendedRecords()
+	if m == nil {
+		return true
+	}
+	return m.gate != nil && m.gate.ExtendedRecords()
 }
 
 // mixesLimits reports whether semaphore holders with different limits can be recorded.

@@ -149,7 +149,7 @@ func (s *session) isFull() bool {
 	if s.trusted { // the HTTP API bounds its callers, and those that wait for the disk must not stall the others
 		due -= int(s.awaitingDisk)
 	}
-	return due >= maxDue || s.tls != nil && s.tls.Buffered() > maxRetainedOutput
+	return due >= maxDue || (s.tls != nil && s.tls.Buffered() > maxRetainedOutput)
 }
 
 // setDeadline sets the timer of s, replacing any earlier one.
