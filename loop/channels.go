@@ -138,7 +138,9 @@ const clockSampleTTL = 10 * time.Second
 func (entry *channelEntry) delayMillis(now lease.Instant, sent uint32) uint32 {
 	passed := now.Sub(entry.refArrival)
 	delay := passed.Milliseconds() - int64(int32(sent-entry.refClock))
-	if entry.refArrival == 0 || passed > clockSampleTTL || delay < 0 || delay > clockSampleTTL.Milliseconds() {
+	stale := entry.refArrival == 0 || passed > clockSampleTTL
+	outOfRange := delay < 0 || delay > clockSampleTTL.Milliseconds()
+	if stale || outOfRange {
 		entry.refArrival = now
 		entry.refClock = sent
 		delay = 0

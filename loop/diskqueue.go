@@ -72,7 +72,8 @@ func (l *loop) extend(x *shard.Extension) shard.Outcome {
 	x.Store = p != nil && !(p.granting.Load() && p.covers(x.Seconds)) // covers reflects the disk only while granting
 	x.Unstorable = x.Store && p.failing.Load()
 	o := l.shard.ExtendWith(l.now, x)
-	if o == shard.Extended && x.Store && x.Seconds <= codec.MaxLease && !x.Keep {
+	coverable := x.Seconds <= codec.MaxLease && !x.Keep
+	if o == shard.Extended && x.Store && coverable {
 		p.requestCover(x.Seconds) // so that the next extension need not wait
 	}
 	return o
@@ -107,8 +108,7 @@ func (l *loop) isUncovered(m *message) bool {
 // answer Pending, which returns the request's permit (budgets.go), so a slow disk holds up no other request.
 func (l *loop) awaitDisk(m *message) bool {
 	queued := queuedAnswer{message: *m}
-	// An extension waits for its hold's latest change, if any. So does a release, unless the disk is failing.
-	if m.kind == fromClient && (m.outcome == shard.Extended || m.outcome == shard.Released && !l.srv.persister.failing.Load()) {
+	if l.awaitsOwnChange(m) {
 		for i, c := range slices.Backward(l.shard.Changes()) {
 			if c.Token == m.Token && bytes.Equal(c.Keys, m.Keys) {
 				queued.change, queued.number = c, l.diskQueue.submitted+uint64(i)+1
@@ -130,6 +130,18 @@ func (l *loop) awaitDisk(m *message) bool {
 	}
 	l.diskQueue.add(&queued)
 	return true
+}
+
+// awaitsOwnChange reports whether an answer waits for its hold's latest change, if there is one. An extension
+// does. So does a release, unless the disk is failing.
+func (l *loop) awaitsOwnChange(m *message) bool {
+	if m.kind != fromClient {
+		return false
+	}
+	if m.outcome == shard.Released {
+		return !l.srv.persister.failing.Load()
+	}
+	return m.outcome == shard.Extended
 }
 
 func (l *loop) submitChanges() {
@@ -169,7 +181,10 @@ func (l *loop) handleWritten(upTo uint64, failed bool) {
 		l.revertExtensions(all)
 	}
 	for i := range all {
-		switch queued, uncovered := &all[i], l.isUncovered(&all[i].message); {
+		queued := &all[i]
+		uncovered := l.isUncovered(&queued.message)
+		awaitsWrite := queued.number > upTo && !failed
+		switch {
 		case uncovered && failed:
 			l.releaseGrant(queued.Keys, queued.Token)
 			l.busyState++
@@ -178,7 +193,7 @@ func (l *loop) handleWritten(upTo uint64, failed bool) {
 		case uncovered:
 			l.srv.persister.requestCover(queued.Seconds)
 			l.diskQueue.add(queued)
-		case queued.number > upTo && !failed || l.diskQueue.follows(&queued.message): // its change is not written yet, or an earlier answer still waits
+		case awaitsWrite || l.diskQueue.follows(&queued.message):
 			l.diskQueue.add(queued)
 		default:
 			l.deliver(&queued.message)

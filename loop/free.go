@@ -71,8 +71,9 @@ func (srv *Server) FreeAll(ctx context.Context, holds []Lock) (freed int, err er
 		}
 	}
 	freed = outcomes[shard.Released]
+	partlyDone := outcomes[shard.Undone] > 0 && freed > 0 // Undone means not executed
 	switch {
-	case outcomes[shard.MaybeDone] > 0 || outcomes[shard.Undone] > 0 && freed > 0: // leadership was lost; Undone means not executed
+	case outcomes[shard.MaybeDone] > 0 || partlyDone: // leadership was lost
 		return freed, ErrUnknown
 	case outcomes[shard.Undone] > 0:
 		return 0, replica.ErrNotLeader

@@ -73,7 +73,7 @@ func (srv *Server) firstDialect() codec.Dialect {
 // hintLegacy logs a warning if the first acquire of s may come from a 0.3 client. Read in the standard format,
 // its wait is 0, and its key begins with the end of the owner id, which is often a NUL.
 func (l *loop) hintLegacy(s *session, first *codec.Command) {
-	if s.parser.Dialect == codec.Wide || first.WaitMillis == 0 && first.Keys[0] == 0 {
+	if s.parser.Dialect == codec.Wide || (first.WaitMillis == 0 && first.Keys[0] == 0) {
 		l.srv.logLimited(&l.srv.legacyLog, slog.LevelWarn, "this looks like a 0.3 client; set LEGACY_CLIENTS=true, or its acquires "+
 			"that are also legal in the standard format lock other keys", "client", s.addr.String())
 	}

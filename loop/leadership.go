@@ -297,12 +297,17 @@ func (m *member) markEndingDirty() {
 // s.endReason to match. After a loss of leadership the frame depends on the outcomes from all shards, and on
 // the new leader's address, for which the session waits a limited time.
 func (m *member) resolveLastFrame(s *session) bool {
-	if m == nil || !endings[s.endReason].undone && s.endReason != EndLeadershipLost {
+	if m == nil {
+		return true
+	}
+	tellsOutcome := endings[s.endReason].undone || s.endReason == EndLeadershipLost
+	if !tellsOutcome {
 		return true
 	}
 	// Wait until all loops have stepped down, even if this loop has not begun to. A session that has a doubt and
 	// began to close in this epoch shows that another loop has begun.
-	if m.steppingDown || m.deciding != 0 && s.doubt != noDoubt && s.since > m.decidesSince {
+	otherHasBegun := m.deciding != 0 && s.doubt != noDoubt && s.since > m.decidesSince
+	if m.steppingDown || otherHasBegun {
 		return false
 	}
 	if s.doubt == maybeDone {

@@ -152,8 +152,7 @@ func (srv *Server) releaseUnsent() {
 		}
 		for b := l.mail.takeAll(); b != nil; b = b.next {
 			for _, m := range b.msgs {
-				// An undelivered grant is freed, and a release request (outcome 0) executed.
-				if m.outcome == shard.Granted || m.outcome == 0 && (m.kind == fromClient && m.Verb == codec.VerbRelease || m.kind == grantUnsent) {
+				if m.outcome == shard.Granted || m.isUnexecutedRelease() {
 					free(m.Keys, m.Token)
 				}
 			}
@@ -166,6 +165,12 @@ func (srv *Server) releaseUnsent() {
 			}
 		}
 	}
+}
+
+// isUnexecutedRelease reports whether m asks a shard to release a hold, and has no outcome yet.
+func (m *message) isUnexecutedRelease() bool {
+	byClient := m.kind == fromClient && m.Verb == codec.VerbRelease
+	return m.outcome == 0 && (byClient || m.kind == grantUnsent)
 }
 
 // locks yields every held lock, and counts them in *n.

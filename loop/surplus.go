@@ -114,7 +114,8 @@ func (r *replacement) try(step int) {
 	other := r.loop.srv.loops[id.Loop]
 	other.do(func() {
 		former := other.lookup(id)
-		if former == nil || former.tenant != r.tenant || !former.identity.counted || !r.replaces(other, former, step >= len(r.candidates)) {
+		hasPermit := former != nil && former.tenant == r.tenant && former.identity.counted
+		if !hasPermit || !r.replaces(other, former, step >= len(r.candidates)) {
 			r.try(step + 1)
 			return
 		}
@@ -129,7 +130,8 @@ func (r *replacement) replaces(l *loop, former *session, ifSilent bool) bool {
 		return t.generation <= r.generation
 	}
 	// former is not silent if it awaits an answer, or if its input is paused while its output is not blocked.
-	return ifSilent && former.inFlight == 0 && (former.pause == running || former.out.blocked) && l.now.Sub(former.lastReadAt) >= silenceTimeout
+	awaitsServer := former.inFlight != 0 || (former.pause != running && !former.out.blocked)
+	return ifSilent && !awaitsServer && l.now.Sub(former.lastReadAt) >= silenceTimeout
 }
 
 // finish admits the session if it has inherited the replaced session's permit of max_connections, or if
