@@ -110,8 +110,10 @@ func (a *Admission) compareAndSwap(old, next uint64, now lease.Instant) bool {
 func (a *Admission) atCloseLevel(word uint64) bool { return word>>1*10 >= a.limit*9 }
 
 func (a *Admission) admits(word uint64, now lease.Instant) bool {
-	return word&admissionClosed == 0 ||
-		!a.atCloseLevel(word) && now.Sub(lease.Instant(a.closedAt.Load())) >= reopenAfter
+	if word&admissionClosed == 0 {
+		return true
+	}
+	return !a.atCloseLevel(word) && now.Sub(lease.Instant(a.closedAt.Load())) >= reopenAfter
 }
 
 // Give releases n permits, and opens the admission if the use falls below 75 % of the limit.

@@ -92,7 +92,9 @@ func (s *Shard) setDeadline(i uint32, e *entry, at lease.Instant) {
 	if x.part != 0 && e.kind == exclusive {
 		s.setOf(e).publish(e) // the key belongs to a set: update the set's copy of the deadline
 	}
-	if s.journal != nil || x.waiters != 0 || x.part != 0 || e.kind == sharedHold || e.flags&stored != 0 {
+	recorded := s.journal != nil || e.flags&stored != 0 // the log or the disk must learn of the expiry
+	affectsOthers := x.waiters != 0 || x.part != 0 || e.kind == sharedHold
+	if recorded || affectsOthers {
 		s.scheduleExpiry(i, e)
 	}
 }

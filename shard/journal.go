@@ -103,7 +103,8 @@ func (s *Shard) recordGrant(i uint32, e *entry) {
 	r := replica.Record{Kind: replica.RecordGrant, Token: e.token, Lease: uint32(e.leaseSeconds), Key: s.keysOf(e), Terms: s.termsOf(i, e)}
 	// A shared hold (Limit) or a key set (more than the entry's own key) needs an extended record; the gate was
 	// checked before the grant. A client's identity needs one too, but is omitted if the gate is closed.
-	if r.Limit != 0 || len(r.Key) > int(e.keyLen) || r.Client != "" && j.hasExtendedRecords() {
+	sharedOrSet := r.Limit != 0 || len(r.Key) > int(e.keyLen)
+	if sharedOrSet || (r.Client != "" && j.hasExtendedRecords()) {
 		r.Kind = replica.RecordGrantWith
 	}
 	if e.kind == sharedHold && s.otherLimit(s.readExtra(s.keyEntry(e)), r.Limit) != 0 {

@@ -22,7 +22,10 @@ func (s *Shard) isBelowLimit(e *entry, limit uint16, mix bool) bool {
 	if e.kind != sharedKey || x.holders >= min(x.limit, limit) {
 		return false
 	}
-	return s.otherLimit(x, limit) == 0 || mix && isSemaphore(limit) && isSemaphore(x.limit)
+	if s.otherLimit(x, limit) == 0 { // all holders have this limit
+		return true
+	}
+	return mix && isSemaphore(limit) && isSemaphore(x.limit)
 }
 
 // otherLimit returns the smallest of the holders' limits that differs from limit, or 0.

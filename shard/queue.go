@@ -85,7 +85,10 @@ func (s *Shard) park(now lease.Instant, a *Attempt, part, i uint32, e *entry) Ou
 // if the attempt can wait and its backdated arrival precedes that of the current head.
 func (s *Shard) isFirst(now lease.Instant, a *Attempt, e *entry) bool {
 	head := s.readExtra(e).head
-	return head == 0 || a.Waited > 0 && a.wait() > 0 && now.Add(-a.Waited) < s.waiters.At(head).since
+	if head == 0 {
+		return true
+	}
+	return a.Waited > 0 && a.wait() > 0 && now.Add(-a.Waited) < s.waiters.At(head).since
 }
 
 // lastBefore returns the last waiter for entry i that arrived no later than since, or 0. It walks from the

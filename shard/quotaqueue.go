@@ -69,7 +69,7 @@ func (s *Shard) retryFirst(now lease.Instant, blocked *quotaQueue) bool {
 	}
 	e := s.entries.At(i)
 	pauseOver := e.isBlockedByQuota()
-	waits := pauseOver || e.kind == sharedKey && s.readExtra(e).waiters != 0
+	waits := pauseOver || (e.kind == sharedKey && s.readExtra(e).waiters != 0)
 	if q := blocked.quota; waits && q != nil && q.Holds.Used() >= q.Holds.Limit() {
 		return false
 	}

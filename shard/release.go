@@ -24,7 +24,7 @@ func (s *Shard) Release(now lease.Instant, key []byte, hash, token uint64) bool 
 func (s *Shard) ReleaseSet(now lease.Instant, key []byte, hash uint64, set []byte, token uint64, how Ending) bool {
 	s.catchUp(now)
 	t, pos, i, e := s.findHold(now, key, hash, set, token)
-	if i == 0 || e.kind == unknownHolder && how != ByOperator {
+	if i == 0 || (e.kind == unknownHolder && how != ByOperator) {
 		if set != nil {
 			s.stopAdoption(key, hash, token) // the client may still be reclaiming this pre-crash hold
 		}
@@ -60,8 +60,11 @@ func (s *Shard) findHold(now lease.Instant, key []byte, hash uint64, set []byte,
 	case i == 0:
 	case now >= e.deadline:
 		s.expire(now, i, e)
-	case e.token == token && token != 0 && (e.extra == 0 && set == nil || bytes.Equal(s.setOf(e).keyList(), set)):
-		return t, pos, i, e
+	case e.token == token && token != 0:
+		singleKey := e.extra == 0 && set == nil // the usual case needs no comparison
+		if singleKey || bytes.Equal(s.setOf(e).keyList(), set) {
+			return t, pos, i, e
+		}
 	}
 	return nil, 0, 0, nil
 }

@@ -14,7 +14,10 @@ import (
 // hasRoom reports whether a key can take one more holder with that limit; mix lets it join holders with other
 // limits. While grants pause after a crash, a shared key has no room, because it may have unknown holders.
 func (s *Shard) hasRoom(now lease.Instant, e *entry, limit uint16, mix bool) bool {
-	return e.kind == vacant || now >= s.pausedUntil && s.isBelowLimit(e, limit, mix && !s.journal.forbidsMixing())
+	if e.kind == vacant {
+		return true
+	}
+	return now >= s.pausedUntil && s.isBelowLimit(e, limit, mix && !s.journal.forbidsMixing())
 }
 
 // takeHolderPermit takes a permit of Budgets.Keys for one more holder, since each counts as an active key. The
