@@ -39,12 +39,13 @@ func (s *Shard) ExtendWith(now lease.Instant, x *Extension) Outcome {
 	_, _, i, e := s.findHold(now, x.Key, x.Hash, x.Set, x.Token)
 	// A grant has the deadline Never until the cluster commits it, and until then no client knows its token.
 	held := i != 0 && e.isHold() && e.deadline != lease.Never
+	adoptable := i == 0 && s.mayAdopt(now, x)
 	granted := now
 	if held {
 		granted = e.granted
 	}
 	switch {
-	case x.Seconds == 0 || !held && (i != 0 || !s.mayAdopt(now, x)):
+	case x.Seconds == 0 || (!held && !adoptable):
 		return s.refuseExtension(x, NotHeld)
 	case now.Add(lease.Seconds(x.Seconds)) > granted.Add(s.maxHold):
 		return s.refuseExtension(x, AboveMaxHold)
@@ -76,7 +77,13 @@ func (s *Shard) refuseExtension(x *Extension, why Outcome) Outcome {
 // renews reports whether an extension must not shorten the lease. A client below level 2 cannot set Renew, so its
 // plain extension of its own kept hold counts as a renewal: it may be a delayed one, and must not undo the Keep (E5.4).
 func (s *Shard) renews(i uint32, e *entry, x *Extension) bool {
-	return x.Renew || !x.Level2 && !x.Keep && e.flags&kept != 0 && x.Client.Is(s.clients.get(s.entries.holders.At(i).client))
+	if x.Renew {
+		return true
+	}
+	if x.Level2 || x.Keep {
+		return false
+	}
+	return e.flags&kept != 0 && x.Client.Is(s.clients.get(s.entries.holders.At(i).client))
 }
 
 // extend applies and records an accepted extension.
@@ -90,7 +97,9 @@ func (s *Shard) extend(now lease.Instant, i uint32, e *entry, x *Extension) {
 	if s.renews(i, e, x) {
 		// A renewal that changes nothing is still stored and recorded, so that its answer waits until the
 		// longer extension that it relies on is durable.
-		store = store || former > deadline && e.flags&stored != 0
+		if former > deadline && e.flags&stored != 0 {
+			store = true
+		}
 		deadline, keep = max(deadline, former), wasKept
 	}
 	e.flags = e.flags&^(kept|restored) | extended

@@ -134,7 +134,10 @@ func (s *Shard) holdOf(now lease.Instant, i uint32, e *entry) (h Hold, ok bool) 
 	}
 	// An adopted hold has no known owner. A set records its adoption, and a single key gets an owner from lostOwner
 	// up. An acquire may have such an ID too, so the value counts only if the hold predates the restart.
-	if st != nil && st.adoption != nil || h.Owner >= lostOwner && (h.Token < s.oldTokenBound || h.Connection == 0) {
+	adoptedSet := st != nil && st.adoption != nil
+	predatesRestart := h.Token < s.oldTokenBound || h.Connection == 0
+	adoptedKey := h.Owner >= lostOwner && predatesRestart
+	if adoptedSet || adoptedKey {
 		h.Owner, h.OwnerLost = 0, true
 	}
 	return h, now < h.Deadline && h.Deadline != lease.Never // Never: the grant is uncommitted

@@ -136,7 +136,8 @@ func (s *Shard) dropPart(now lease.Instant, p *part) {
 	case p.entry != 0:
 		e := s.entries.At(p.entry)
 		s.vacate(now, p.entry, e)
-		if now < s.pausedUntil && p.set.adoption != nil && p.set.granted.Load() == 0 { // the adoption was refused: undo its claim on the key and its quota
+		adoptionRefused := p.set.adoption != nil && p.set.granted.Load() == 0
+		if now < s.pausedUntil && adoptionRefused { // undo its claim on the key and its quota
 			if s.quotas != nil {
 				s.releaseQuotaHolds(e, 1)
 			}

@@ -68,7 +68,7 @@ func (s *Shard) ResumeKey(now lease.Instant, key []byte, hash uint64) {
 func (s *Shard) Free(now lease.Instant, key []byte, hash uint64, set []byte, token uint64) bool {
 	s.catchUp(now)
 	_, _, i, e := s.findHold(now, key, hash, set, token)
-	sole := i != 0 && set == nil && e.kind == exclusive && e.flags&restored == 0 && s.entries.holders.At(i).owner != lostLimit
+	sole := set == nil && s.isKnownExclusive(i, e) && e.flags&restored == 0
 	released := s.ReleaseSet(now, key, hash, set, token, ByOperator)
 	if !released {
 		return false
@@ -80,6 +80,11 @@ func (s *Shard) Free(now lease.Instant, key []byte, hash uint64, set []byte, tok
 		s.ResumeKey(now, key, hash)
 	}
 	return true
+}
+
+// isKnownExclusive reports whether entry i (0 for none) is a hold that is certainly exclusive; see lostLimit.
+func (s *Shard) isKnownExclusive(i uint32, e *entry) bool {
+	return i != 0 && e.kind == exclusive && s.entries.holders.At(i).owner != lostLimit
 }
 
 // parkInPause handles an attempt on a key that has no entry, and so counts as held by an unknown client. If the
@@ -161,7 +166,11 @@ func (s *Shard) timeoutOutcome(at lease.Instant, e *entry, limit uint16, mix boo
 	if e.isBlockedByQuota() {
 		return BusyQuota
 	}
-	if at < s.pausedUntil && (e.kind == unknownHolder || e.kind == vacant || s.isBelowLimit(e, limit, mix)) {
+	if at >= s.pausedUntil {
+		return TimedOut
+	}
+	blockedOnlyByPause := e.kind == unknownHolder || e.kind == vacant || s.isBelowLimit(e, limit, mix)
+	if blockedOnlyByPause {
 		return Unavailable
 	}
 	return TimedOut
@@ -170,7 +179,12 @@ func (s *Shard) timeoutOutcome(at lease.Instant, e *entry, limit uint16, mix boo
 // mayAdopt reports whether x may adopt its key. x needs a pre-crash token that no operator has freed, and either a
 // holder limit or protocol extensions of level 2. A cluster never adopts: its log rejects grants with old tokens.
 func (s *Shard) mayAdopt(now lease.Instant, x *Extension) bool {
-	return s.journal == nil && now < s.pausedUntil && 0 < x.Token && x.Token < s.oldTokenBound && (x.Limit != 0 || x.Level2) && !s.freed[freedHold{x.Token, string(x.Key)}]
+	if s.journal != nil || now >= s.pausedUntil {
+		return false
+	}
+	preCrash := 0 < x.Token && x.Token < s.oldTokenBound
+	hasLimit := x.Limit != 0 || x.Level2 // at level 2, an unstated limit counts as exclusive
+	return preCrash && hasLimit && !s.freed[freedHold{x.Token, string(x.Key)}]
 }
 
 // adopt makes a pre-crash token a holder of its key. It returns the hold's entry and Granted, or a refusal.
@@ -184,7 +198,7 @@ func (s *Shard) adopt(now lease.Instant, x *Extension) (uint32, *entry, Outcome)
 			return 0, nil, o
 		}
 		s.ensureExtra(e).extraPermits++
-	case i != 0 && e.kind == exclusive && e.token < x.Token && s.setOf(e) == nil && s.entries.holders.At(i).owner != lostLimit: // x displaces an older holder
+	case s.isKnownExclusive(i, e) && e.token < x.Token && s.setOf(e) == nil: // x displaces an older holder
 		s.counters.Unknown++
 		s.unstore(e)
 		s.clients.release(s.entries.holders.At(i).client)
