@@ -22,7 +22,8 @@ func DecodeText(file []byte) []byte {
 		for i := range units {
 			units[i] = order.Uint16(file[2*i:])
 		}
-		if units[0] == 0xfeff || slices.Min(units) > 0 && slices.Max(units) < 0x100 {
+		allLatin1 := slices.Min(units) > 0 && slices.Max(units) < 0x100
+		if units[0] == 0xfeff || allLatin1 {
 			file = []byte(string(utf16.Decode(units)))
 			break
 		}

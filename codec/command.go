@@ -128,9 +128,9 @@ func (w *Wire) Parse(b []byte, c *Command, scratch *[]byte) (n int, reason Reaso
 		return w.parseAny(b, c)
 	}
 	*c = Command{}
-	var text []byte
+	var text []byte // the bytes from the key on; nil if the frame needs the slow path
 	switch {
-	case Op(b[0]) == OpAcquire && MinLease <= b[2] && b[2] <= MaxLease:
+	case Op(b[0]) == OpAcquire && MinLease <= b[2] && b[2] <= MaxLease: // op(1) wait(1) lease(1) owner(8) key
 		c.Verb = VerbAcquire
 		c.WaitMillis = uint32(b[1]) * 1000
 		c.Seconds = uint32(b[2])
@@ -144,7 +144,7 @@ func (w *Wire) Parse(b []byte, c *Command, scratch *[]byte) (n int, reason Reaso
 		text = b[releaseHead:]
 	}
 	length := plainPrefix(text)
-	if length == 0 || length > MaxKey || length == len(text) || text[length] != '\n' {
+	if !isKeyLength(length) || length == len(text) || text[length] != '\n' {
 		return w.parseAny(b, c)
 	}
 	c.Keys = text[:length:length]

@@ -151,7 +151,7 @@ func (w *Wire) parseExtension(b []byte, c *Command, refused Reason) (n int, reas
 		c.Keep = b[15] == modeKeep
 		c.Renew = b[15] == modeRenew
 		c.Level2 = w.Level2
-		if b[15] > modeRenew || c.Renew && !w.Level2 {
+		if b[15] > modeRenew || (c.Renew && !w.Level2) {
 			return 0, ReasonBadRequest
 		}
 		if c.Seconds == 0 {
@@ -164,8 +164,8 @@ func (w *Wire) parseExtension(b []byte, c *Command, refused Reason) (n int, reas
 	case OpInspect:
 		c.Verb = VerbInspect
 	}
-	// Shared locks and inspects take only one key.
-	if !CheckKeySet(keys) || (c.Limit > 1 || c.Verb == VerbInspect) && len(rest) > 0 {
+	takesOneKey := c.Limit > 1 || c.Verb == VerbInspect // a shared lock or an inspect
+	if !CheckKeySet(keys) || (takesOneKey && len(rest) > 0) {
 		return 0, ReasonBadKey
 	}
 	return n, ReasonNone

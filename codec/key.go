@@ -10,12 +10,14 @@ import (
 // with no space and no '\n'. Every other byte is allowed, '\r', NUL and tab
 // too. It does not allocate.
 func CheckKey[K ~string | ~[]byte](key K) bool {
-	if len(key) == 0 || len(key) > MaxKey {
+	if !isKeyLength(len(key)) {
 		return false
 	}
 	text := []byte(key)
 	return isValidKeyText(text[plainPrefix(text):])
 }
+
+func isKeyLength(n int) bool { return 0 < n && n <= MaxKey }
 
 // scanRest finds the '\n' that terminates the text at the front of b, where plain is plainPrefix(b). It
 // returns the text's length, or -1 if b has no '\n', and whether the text passes isValidKeyText.

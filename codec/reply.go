@@ -73,7 +73,7 @@ func ParseReply(b []byte, r *Reply) (n int, err error) {
 	case OpReleased, OpExtended, OpNotHeld:
 		r.Token = binary.BigEndian.Uint64(b[1:])
 	}
-	if head != noticeHead && (length == 0 || length > MaxKey || !clean) {
+	if head != noticeHead && (!isKeyLength(length) || !clean) {
 		return 0, ErrReplyKey
 	}
 	end := head + length

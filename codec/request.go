@@ -91,7 +91,7 @@ func parseRequest(b []byte, r *Request, wide bool) (n int, reason Reason) {
 			return 0, ReasonBadLease
 		}
 	}
-	if length == 0 || length > MaxKey || !clean {
+	if !isKeyLength(length) || !clean {
 		return 0, ReasonBadKey
 	}
 	r.Op = Op(b[0])

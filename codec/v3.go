@@ -116,8 +116,9 @@ func (c *Command) parseKeyList(count int, list []byte, scratch *[]byte) {
 		*scratch = append(append(*scratch, ' '), key...)
 		last, rest = key, rest[1+len(key):]
 	}
+	matchesCount := found == count && len(rest) == 0
 	switch {
-	case count < 1 || count > MaxSetKeys || found != count || len(rest) > 0:
+	case count < 1 || count > MaxSetKeys || !matchesCount:
 		c.invalidate(StatusBadKeySet)
 	case !legal:
 		c.invalidate(StatusBadKey)
@@ -130,11 +131,14 @@ func (c *Command) parseKeyList(count int, list []byte, scratch *[]byte) {
 
 // checkV3Key is CheckKey, but also refuses '\r'.
 func checkV3Key(key []byte) bool {
-	if len(key) == 0 || len(key) > MaxKey {
+	if !isKeyLength(len(key)) {
 		return false
 	}
 	rest := key[plainPrefix(key):]
-	return len(rest) == 0 || isValidKeyText(rest) && bytes.IndexByte(rest, '\r') < 0
+	if len(rest) == 0 {
+		return true
+	}
+	return isValidKeyText(rest) && bytes.IndexByte(rest, '\r') < 0
 }
 
 func appendV3Result(dst []byte, r *Result) []byte {
