@@ -62,7 +62,7 @@ func (s *session) checkHung(now instant) bool {
 		return true
 	case detector.checkAt > now:
 		return false
-	case s.end.kind != endNone, s.active == 0 && (s.tombstones == 0 || !s.usesPings()): // tombstones await late replies
+	case s.end.kind != endNone || !s.awaitsReplies():
 		detector.checkAt = never
 		return false
 	case now.sub(detector.checkAt) < stallThreshold:
@@ -76,6 +76,15 @@ func (s *session) checkHung(now instant) bool {
 		s.hurryProbe(now)
 	}
 	return detector.silentChecks >= 2*silentChecksBeforeProbe
+}
+
+// awaitsReplies reports whether the server's silence matters. It does while calls are in flight. With pings, it
+// also does while requests that the client has given up (tombstones) await late replies.
+func (s *session) awaitsReplies() bool {
+	if s.active != 0 {
+		return true
+	}
+	return s.tombstones != 0 && s.usesPings()
 }
 
 // hurryProbe makes the probe of a waiting call due, if there is such a call.
@@ -93,7 +102,7 @@ func (s *session) hurryProbe(now instant) {
 // be kept until its server is hung, and without pings one overdue reply would retire it.
 func (s *session) usesPings() bool {
 	level := s.level.Load()
-	return level == level2 || level == level1 && s.c.cfg.Supervised
+	return level == level2 || (level == level1 && s.c.cfg.Supervised)
 }
 
 // ping repeats the hello, whose reply waits for neither disk nor quorum. No further ping is sent until input
@@ -108,7 +117,8 @@ func (s *session) ping(now instant) {
 // isSuspectLocked reports whether a ping has been unanswered for a whole check interval while calls are in
 // flight.
 func (s *session) isSuspectLocked() bool {
-	return s.silence.silentChecks >= 2 && s.usesPings() && s.active > 0 && s.end.kind == endNone
+	pingOverdue := s.silence.silentChecks >= 2 && s.usesPings()
+	return pingOverdue && s.active > 0 && s.end.kind == endNone
 }
 
 func (s *session) isSuspect() bool {
@@ -121,7 +131,8 @@ func (s *session) isSuspect() bool {
 func (s *session) isReplaceable() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.isSuspectLocked() || s.end.kind != endNone && !s.lingers
+	closesNow := s.end.kind != endNone && !s.lingers
+	return s.isSuspectLocked() || closesNow
 }
 
 // markReplaced makes the server count as hung, because another one leads (§2.13).
@@ -140,8 +151,17 @@ func (s *session) markReplaced() {
 //   - the wait is too short to retry after the ten silent checks, or the connection was idle before k. A busy
 //     connection is more likely stalled than dropped.
 func (s *session) needsPingCheck(k *call) bool {
-	return k.flags.retriesIndeterminate && !k.isRetry && k.batch > s.silence.confirmedBatch && k.state.Load() == callInFlight && !s.c.cfg.Supervised &&
-		(k.deadline.sub(k.sentAt) < outlastsHang || k.sentAt.sub(s.silence.lastReadAt) >= silenceCheckInterval)
+	firstAttempt := k.flags.retriesIndeterminate && !k.isRetry
+	if !firstAttempt {
+		return false
+	}
+	mayBeLost := k.batch > s.silence.confirmedBatch && k.state.Load() == callInFlight
+	if !mayBeLost || s.c.cfg.Supervised {
+		return false
+	}
+	shortWait := k.deadline.sub(k.sentAt) < outlastsHang
+	wasIdle := k.sentAt.sub(s.silence.lastReadAt) >= silenceCheckInterval
+	return shortWait || wasIdle
 }
 
 func (s *session) countPingChecks() (n int) {
@@ -211,8 +231,9 @@ func (c *Client) mayReinstateLocked(s *session) bool {
 	default:
 	}
 	for other := range c.all {
-		if other.channel == s.channel && other.generation > s.generation ||
-			other.addr != s.addr && !other.retired.Load() && other.level.Load() != levelUnknown {
+		tookOver := other.channel == s.channel && other.generation > s.generation
+		answersElsewhere := other.addr != s.addr && !other.retired.Load() && other.level.Load() != levelUnknown
+		if tookOver || answersElsewhere {
 			return false
 		}
 	}
