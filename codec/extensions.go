@@ -136,7 +136,8 @@ func (w *Wire) parseExtension(b []byte, c *Command, refused Reason) (n int, reas
 		c.WaitMillis = uint32(wait)
 		c.Seconds = uint32(b[5])
 		c.MixLimits = mix == 1
-		c.Limit, c.ID = binary.BigEndian.Uint16(b[6:]), binary.BigEndian.Uint64(b[8:])
+		c.Limit = binary.BigEndian.Uint16(b[6:])
+		c.ID = binary.BigEndian.Uint64(b[8:])
 		if max(wait, uint64(c.WaitedMillis)) > MaxLongWait*1000 || c.Limit == 0 || mix > 1 {
 			return 0, ReasonBadRequest
 		}
@@ -212,7 +213,8 @@ func ParseExtendedReply(b []byte, r *Reply) (n int, err error) {
 	case !CheckKeySet(text):
 		return 0, ErrReplyKey
 	}
-	*number, r.Text = binary.BigEndian.Uint64(b[1:]), text
+	*number = binary.BigEndian.Uint64(b[1:])
+	r.Text = text
 	if r.Op == OpGranted {
 		r.Owner = binary.BigEndian.Uint64(b[9:])
 		if r.Token == 0 {

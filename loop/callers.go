@@ -30,7 +30,8 @@ type callers struct {
 func (l *loop) attributeToUser(s *session, hello replica.Client) bool {
 	if hello.ID() != string(access.UserHello[:]) {
 		if s.callers != nil {
-			s.holderNumber, s.callers.next = cmp.Or(s.callers.next, s.number), 0
+			s.holderNumber = cmp.Or(s.callers.next, s.number)
+			s.callers.next = 0
 		}
 		return false
 	}
@@ -52,6 +53,7 @@ func (c *connections) addAlias(a alias) uint32 {
 		c.aliases, c.aliasesOf = map[uint32]alias{}, map[uint32][]uint32{}
 	}
 	number := c.nextNumber()
-	c.aliases[number], c.aliasesOf[a.connection] = a, append(c.aliasesOf[a.connection], number)
+	c.aliases[number] = a
+	c.aliasesOf[a.connection] = append(c.aliasesOf[a.connection], number)
 	return number
 }

@@ -100,7 +100,8 @@ func (l *loop) handleHello2(s *session, m *message) disposition {
 	}
 	s.channelEntry.served = true
 	// m becomes the answer, which carries MAX_HOLD in seconds and the user's name.
-	m.ID, m.Keys = uint64(l.srv.cfg.MaxHold/time.Second), nil
+	m.ID = uint64(l.srv.cfg.MaxHold / time.Second)
+	m.Keys = nil
 	if s.user != nil {
 		m.Keys = []byte(s.user.Name)
 	}

@@ -63,7 +63,8 @@ func (q *diskQueue) add(queued *queuedAnswer) {
 		q.orderKeys = map[orderKey]bool{}
 	}
 	token, _ := queued.orderToken()
-	q.answers, q.orderKeys[orderKey{queued.session, holdID{token, string(queued.Keys)}}] = append(q.answers, *queued), true
+	q.answers = append(q.answers, *queued)
+	q.orderKeys[orderKey{queued.session, holdID{token, string(queued.Keys)}}] = true
 }
 
 // extend extends a lease on the shard. If the pause after a crash would not cover it, the hold is stored.
@@ -111,7 +112,8 @@ func (l *loop) awaitDisk(m *message) bool {
 	if l.awaitsOwnChange(m) {
 		for i, c := range slices.Backward(l.shard.Changes()) {
 			if c.Token == m.Token && bytes.Equal(c.Keys, m.Keys) {
-				queued.change, queued.number = c, l.diskQueue.submitted+uint64(i)+1
+				queued.change = c
+				queued.number = l.diskQueue.submitted + uint64(i) + 1
 				break
 			}
 		}

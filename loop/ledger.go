@@ -40,7 +40,8 @@ func addGrantItem(ledger *bytebufferpool.ByteBuffer, size int, token uint64, key
 
 // cutItem decodes the first item of a ledger.
 func cutItem(ledger []byte) (it ledgerItem, rest []byte) {
-	it, rest = ledgerItem{size: int(binary.LittleEndian.Uint16(ledger)), kind: itemKind(ledger[2])}, ledger[3:]
+	it = ledgerItem{size: int(binary.LittleEndian.Uint16(ledger)), kind: itemKind(ledger[2])}
+	rest = ledger[3:]
 	if it.kind == grantItem {
 		end := 10 + int(binary.LittleEndian.Uint16(rest[8:]))
 		it.token = binary.LittleEndian.Uint64(rest)

@@ -68,7 +68,8 @@ func (b *loadBatch) add(h *replica.Held, hash uint64) {
 		b.keys = make([]byte, 0, loadsPerTurn*len(h.Key)) // an estimate
 	}
 	start := len(b.keys)
-	b.keys, b.hashes = append(b.keys, h.Key...), append(b.hashes, hash)
+	b.keys = append(b.keys, h.Key...)
+	b.hashes = append(b.hashes, hash)
 	b.holds = append(b.holds, shard.Restored{Keys: b.keys[start:], Token: h.Token, Lease: h.Lease, Elapsed: h.Elapsed, Terms: h.Terms})
 }
 

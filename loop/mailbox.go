@@ -105,7 +105,8 @@ func (b *batch) free() {
 // add appends m with a copy of its keys.
 func (b *batch) add(m *message) {
 	at := len(b.arena)
-	b.msgs, b.arena = append(b.msgs, *m), append(b.arena, m.Keys...)
+	b.msgs = append(b.msgs, *m)
+	b.arena = append(b.arena, m.Keys...)
 	b.msgs[len(b.msgs)-1].Keys = b.arena[at:]
 }
 

@@ -341,7 +341,8 @@ func (l *loop) removeWaiters(s *session) {
 		return
 	}
 	m := message{kind: removeWaiters, session: s.id}
-	s.mayHaveWaiters, s.dismissed = false, s.endReason == EndNotActive && s.parser.FailsPerRequest()
+	s.mayHaveWaiters = false
+	s.dismissed = s.endReason == EndNotActive && s.parser.FailsPerRequest()
 	if s.dismissed {
 		m.kind = dismissWaiters
 	}

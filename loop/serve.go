@@ -89,12 +89,15 @@ func (l *loop) execute(m *message) {
 		}
 	case m.Verb == codec.VerbInspect:
 		view := codec.Inspection(l.shard.Inspect(l.now, &a))
-		m.outcome, m.Keys = shard.Inspected, codec.AppendInspection(nil, &view)
+		m.outcome = shard.Inspected
+		m.Keys = codec.AppendInspection(nil, &view)
 	case (a.Set != nil || a.Limit > 1) && !l.member.hasExtendedRecords(): // older members could not apply it
 		m.outcome = shard.Unsupported
 	default:
-		a.Wait, a.LeaseSeconds = time.Duration(m.WaitMillis)*time.Millisecond, uint8(m.Seconds)
-		a.Waited, a.MixLimits = time.Duration(m.WaitedMillis)*time.Millisecond, m.MixLimits && l.member.mixesLimits()
+		a.Wait = time.Duration(m.WaitMillis) * time.Millisecond
+		a.LeaseSeconds = uint8(m.Seconds)
+		a.Waited = time.Duration(m.WaitedMillis) * time.Millisecond
+		a.MixLimits = m.MixLimits && l.member.mixesLimits()
 		m.outcome, m.Token = l.shard.Acquire(l.now, &a)
 		if a.Limit > 1 && m.outcome != shard.Granted {
 			l.hintOtherLimit(&a)

@@ -41,7 +41,8 @@ func (x *expiries) reset() {
 
 // presize makes room for count live items, which then cause no compaction.
 func (x *expiries) presize(count int) {
-	x.heap, x.live = slices.Grow(x.heap, count+compactionSlack), count
+	x.heap = slices.Grow(x.heap, count+compactionSlack)
+	x.live = count
 }
 
 func (x *expiries) push(item expiry) {
@@ -67,7 +68,8 @@ func (x *expiries) pop() {
 		x.heap[i] = x.heap[child]
 	}
 	x.heap[i] = last
-	x.heap, x.next = x.heap[:n], lease.Never
+	x.heap = x.heap[:n]
+	x.next = lease.Never
 	if n > 0 {
 		x.next = x.heap[0].at
 	}

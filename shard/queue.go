@@ -61,7 +61,8 @@ func (s *Shard) park(now lease.Instant, a *Attempt, part, i uint32, e *entry) Ou
 	if prev != 0 {
 		link = &s.waiters.At(prev).next
 	}
-	w.next, *link = *link, j
+	w.next = *link
+	*link = j
 	if w.next == 0 {
 		x.tail = j
 	} else {

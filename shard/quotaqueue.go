@@ -38,10 +38,12 @@ func (s *Shard) waitForQuota(now lease.Instant, i uint32, e *entry) {
 	}
 	at := s.quotaQueueOf(q)
 	if at < 0 {
-		at, s.quotaQueues = len(s.quotaQueues), append(s.quotaQueues, quotaQueue{quota: q})
+		at = len(s.quotaQueues)
+		s.quotaQueues = append(s.quotaQueues, quotaQueue{quota: q})
 	}
 	s.quotaQueues[at].entries.Push(i)
-	x.inQuotaQueue, s.retryAt = true, min(s.retryAt, now.Add(quotaPollInterval))
+	x.inQuotaQueue = true
+	s.retryAt = min(s.retryAt, now.Add(quotaPollInterval))
 }
 
 func (s *Shard) retryQuotaQueues(now lease.Instant) {

@@ -19,7 +19,8 @@ func (r *refs[T]) add(item T) uint32 {
 		return uint32(len(r.items))
 	}
 	n := r.free[last]
-	r.free, r.items[n-1] = r.free[:last], item
+	r.free = r.free[:last]
+	r.items[n-1] = item
 	return n
 }
 
@@ -29,7 +30,8 @@ func (r *refs[T]) len() int { return len(r.items) - len(r.free) }
 
 func (r *refs[T]) remove(n uint32) {
 	var none T
-	r.items[n-1], r.free = none, append(r.free, n)
+	r.items[n-1] = none
+	r.free = append(r.free, n)
 	if len(r.items) > maxRetainedRefs && r.len() == 0 {
 		*r = refs[T]{}
 	}

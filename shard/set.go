@@ -128,7 +128,8 @@ func (s *Shard) beginSet(now lease.Instant, a *Attempt) {
 // linkSet adds a set to its session's list.
 func (s *Shard) linkSet(st *set) {
 	of := s.attemptsOf(st.Session)
-	st.next, of.sets = of.sets, st
+	st.next = of.sets
+	of.sets = st
 	if st.next != nil {
 		st.next.prev = st
 	}

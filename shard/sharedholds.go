@@ -71,7 +71,8 @@ func (s *Shard) addSharedHold(now lease.Instant, g uint32, group *entry, limit u
 	x.next = g
 	x.prev = gx.prev
 	x.limit = limit
-	s.ensureExtra(s.entries.At(x.prev)).next, gx.prev = i, i
+	s.ensureExtra(s.entries.At(x.prev)).next = i
+	gx.prev = i
 	s.countHolder(gx, limit)
 	s.sharedHolds++
 	return i, e
