@@ -78,30 +78,38 @@ func (l *loop) execute(m *message) {
 	a.Session = m.session
 	a.Connection = m.connection
 	a.Client = m.client
-	switch {
-	case m.Verb == codec.VerbCancel:
+	switch m.Verb {
+	case codec.VerbAcquire:
+		l.acquire(m, &a)
+	case codec.VerbCancel:
 		l.shard.Cancel(l.now, &a)
 		m.outcome = shard.Cancelled
-	case m.Verb == codec.VerbExtend:
+	case codec.VerbExtend:
 		m.outcome = l.extend(&shard.Extension{Attempt: a, Token: m.Token, Seconds: m.Seconds, Keep: m.Keep, Renew: m.Renew, Level2: m.Level2})
 		if m.outcome == shard.Pending {
 			l.adoptions[holdID{m.Token, string(m.Keys)}] = nil // starts an adoption
 		}
-	case m.Verb == codec.VerbInspect:
+	case codec.VerbInspect:
 		view := codec.Inspection(l.shard.Inspect(l.now, &a))
 		m.outcome = shard.Inspected
 		m.Keys = codec.AppendInspection(nil, &view)
-	case (a.Set != nil || a.Limit > 1) && !l.member.hasExtendedRecords(): // older members could not apply it
+	}
+}
+
+// acquire completes the attempt a from the request m, and runs it. It sets m.outcome, and m.Token for a grant.
+func (l *loop) acquire(m *message, a *shard.Attempt) {
+	sharedOrSet := a.Set != nil || a.Limit > 1
+	if sharedOrSet && !l.member.hasExtendedRecords() { // older members of the cluster could not apply the grant
 		m.outcome = shard.Unsupported
-	default:
-		a.Wait = time.Duration(m.WaitMillis) * time.Millisecond
-		a.LeaseSeconds = uint8(m.Seconds)
-		a.Waited = time.Duration(m.WaitedMillis) * time.Millisecond
-		a.MixLimits = m.MixLimits && l.member.mixesLimits()
-		m.outcome, m.Token = l.shard.Acquire(l.now, &a)
-		if a.Limit > 1 && m.outcome != shard.Granted {
-			l.hintOtherLimit(&a)
-		}
+		return
+	}
+	a.Wait = time.Duration(m.WaitMillis) * time.Millisecond
+	a.LeaseSeconds = uint8(m.Seconds)
+	a.Waited = time.Duration(m.WaitedMillis) * time.Millisecond
+	a.MixLimits = m.MixLimits && l.member.mixesLimits()
+	m.outcome, m.Token = l.shard.Acquire(l.now, a)
+	if a.Limit > 1 && m.outcome != shard.Granted {
+		l.hintOtherLimit(a)
 	}
 }
 
