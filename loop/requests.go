@@ -17,6 +17,9 @@ import (
 //
 // The usual grant or release takes a fast path: on a single node, if the key's loop runs on the same thread,
 // dispatch executes the request and appends the reply itself.
+//
+// An acquire that waits for its key gets two answers. The first, Parked, only tells the session that it is queued.
+// The second, a waitResult, has the grant or the timeout, and becomes the reply.
 
 // request is a parsed frame of a client, with its destination.
 type request struct {
@@ -141,7 +144,7 @@ func (l *loop) admit(s *session, m *message, atOnce bool) disposition {
 }
 
 // admitAcquire checks that an acquire's lease is safe across a crash (diskqueue.go), and that the budget of
-// acquires in flight has room. Otherwise it answers the acquire as busy, or pauses s.
+// acquires in flight has room (budgets.go). Otherwise it answers the acquire as busy, or pauses s.
 func (l *loop) admitAcquire(s *session, m *message, atOnce bool) disposition {
 	if !l.srv.persister.covers(m.Seconds) {
 		d := l.admitLongerLease(s, m)
@@ -225,11 +228,19 @@ func (l *loop) toShard(dst int, m *message) {
 
 // statuses maps outcomes to replies. Those not listed map to the zero value, StatusBusy.
 var statuses = [256]codec.Status{
-	shard.Granted: codec.StatusGranted, shard.TimedOut: codec.StatusTimedOut, shard.Unavailable: codec.StatusUnavailable,
-	shard.Released: codec.StatusReleased, shard.Extended: codec.StatusExtended, shard.Cancelled: codec.StatusCancelled,
-	shard.NotHeld: codec.StatusNotHeld, shard.OtherKeys: codec.StatusOtherKeys, shard.Unsupported: codec.StatusUnsupported,
-	shard.MaybeDone: codec.StatusIndeterminate, shard.Inspected: codec.StatusInspected,
-	shard.AboveMaxHold: codec.StatusAboveMaxHold, shard.NotStored: codec.StatusNotStored,
+	shard.Granted:      codec.StatusGranted,
+	shard.TimedOut:     codec.StatusTimedOut,
+	shard.Unavailable:  codec.StatusUnavailable,
+	shard.Released:     codec.StatusReleased,
+	shard.Extended:     codec.StatusExtended,
+	shard.Cancelled:    codec.StatusCancelled,
+	shard.NotHeld:      codec.StatusNotHeld,
+	shard.OtherKeys:    codec.StatusOtherKeys,
+	shard.Unsupported:  codec.StatusUnsupported,
+	shard.MaybeDone:    codec.StatusIndeterminate,
+	shard.Inspected:    codec.StatusInspected,
+	shard.AboveMaxHold: codec.StatusAboveMaxHold,
+	shard.NotStored:    codec.StatusNotStored,
 }
 
 // answer delivers the outcome of a request or a wait to its session, on the session's loop. If the session can

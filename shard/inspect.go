@@ -62,7 +62,8 @@ func (s *Shard) describeHolders(now lease.Instant, a *Attempt, g uint32, key *en
 		}
 	}
 	if x := s.readExtra(key); !view.Reserved {
-		view.Holders = max(x.holders, 1) // x has zeros for an exclusive hold
+		// x has zeros for an exclusive hold.
+		view.Holders = max(x.holders, 1)
 		view.Limit = max(x.limit, 1)
 		view.LargestLimit = 1
 		for n := x.tallies; n != 0; n = s.tallies.At(n).next { // the holders' limits, ascending

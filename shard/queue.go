@@ -46,15 +46,24 @@ func (s *Shard) park(now lease.Instant, a *Attempt, part, i uint32, e *entry) Ou
 	if o := s.takeWaiterPermit(now, e); o != Parked {
 		return o
 	}
-	prev := x.tail
-	if a.Waited > 0 {
+	prev := x.tail    // the new waiter goes behind this one
+	if a.Waited > 0 { // a repeated attempt gets its former place
 		prev = s.lastBefore(now.Add(-a.Waited), i, prev)
 	}
 	j := s.waiters.Alloc()
 	w := s.waiters.At(j)
 	*w = waiter{
-		holder: holder{a.Owner, a.Connection, s.clients.retain(a.Client)}, session: a.Session, since: now.Add(-a.Waited), deadline: now.Add(a.wait()),
-		entry: i, part: part, prev: prev, limit: a.Limit, leaseSeconds: a.LeaseSeconds, tag: a.Tag, mixLimits: a.MixLimits,
+		holder:       holder{a.Owner, a.Connection, s.clients.retain(a.Client)},
+		session:      a.Session,
+		since:        now.Add(-a.Waited),
+		deadline:     now.Add(a.wait()),
+		entry:        i,
+		part:         part,
+		prev:         prev,
+		limit:        a.Limit,
+		leaseSeconds: a.LeaseSeconds,
+		tag:          a.Tag,
+		mixLimits:    a.MixLimits,
 	}
 	w.timer = s.wheel.Add(w.deadline, j)
 	link := &x.head
