@@ -25,15 +25,17 @@ type Extension struct {
 	Unstorable bool // Store is set but the disk is failing, so the extension is refused
 }
 
-// Extend sets a token's lease to expire in the given seconds, which may be earlier than before. It returns
-// false, and leaves the lease unchanged, for 0 seconds, if the token does not hold the key, or if the total
-// hold time would exceed Config.MaxHold.
+// Extend is ExtendWith for an exclusive hold of one key. It reports whether the lease was extended.
+//
+// Deprecated: Use ExtendWith.
 func (s *Shard) Extend(now lease.Instant, key []byte, hash, token uint64, seconds uint32) bool {
 	return s.ExtendWith(now, &Extension{Attempt: Attempt{Key: key, Hash: hash, Limit: 1}, Token: token, Seconds: seconds}) == Extended
 }
 
-// ExtendWith is Extend for any kind of hold. It returns Extended, a refusal (always NotHeld below level 2), or
-// Pending for a set of keys that is being adopted.
+// ExtendWith sets a token's lease to expire in x.Seconds, which may be earlier than before. It leaves the lease
+// unchanged for 0 seconds, if the token does not hold the key, or if the total hold time would exceed
+// Config.MaxHold. It returns Extended, a refusal (always NotHeld below level 2), or Pending for a set of keys that
+// is being adopted.
 func (s *Shard) ExtendWith(now lease.Instant, x *Extension) Outcome {
 	s.catchUp(now)
 	_, _, i, e := s.findHold(now, x.Key, x.Hash, x.Set, x.Token)

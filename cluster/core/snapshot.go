@@ -73,6 +73,8 @@ func (c *Core) BeginSnapshot() (*PendingSnapshot, error) {
 }
 
 // Snapshot is like BeginSnapshot, but encodes the state at once, and keeps the data in Storage too.
+//
+// Deprecated: Use BeginSnapshot, which lets another goroutine encode the state.
 func (c *Core) Snapshot() (*raftpb.Snapshot, error) { return c.storeSnapshot(c.machine.Snapshot()) }
 
 func (c *Core) storeSnapshot(data []byte) (*raftpb.Snapshot, error) {

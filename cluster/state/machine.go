@@ -60,6 +60,8 @@ func (m *Machine) Format() int {
 }
 
 // Extended reports whether Format is at least ExtendedSnapshotVersion.
+//
+// Deprecated: Use Format, which also tells the later formats apart.
 func (m *Machine) Extended() bool { return m.extended }
 
 // Len returns how many keys are held. A shared key counts once for each holder.
