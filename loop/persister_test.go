@@ -504,7 +504,7 @@ func TestReleasesBetweenLoopsAreDone(t *testing.T) {
 		"an unsent grant":    func() (*loop, message) { return there, message{kind: grantUnsent} },
 		"a grant on its way": func() (*loop, message) { return here, message{outcome: shard.Granted} },
 	} {
-		a := shard.Attempt{Key: key, Hash: hash, WaitSeconds: 250, LeaseSeconds: 250}
+		a := shard.Attempt{Key: key, Hash: hash, Wait: 250 * time.Second, LeaseSeconds: 250}
 		_, token := there.shard.Acquire(srv.clock(), &a)
 		for range 3 {
 			there.shard.Acquire(srv.clock(), &a)

@@ -17,16 +17,19 @@ type Session struct {
 
 // Attempt is one acquire request (protocol.md §3). The shard does not retain its byte slices.
 type Attempt struct {
-	Key          []byte // 1..128 bytes (§2), checked by the caller
-	Hash         uint64 // hash of Key; every command must use the same function
-	Owner        uint64 // a number that the client chose for this attempt, returned with the outcome
-	Session      Session
-	Connection   uint32 // the connection's number, for operators
-	WaitSeconds  uint8  // if this and Wait are 0, the attempt is a try-lock
-	LeaseSeconds uint8  // 1..250, checked by the caller
+	Key        []byte // 1..128 bytes (§2), checked by the caller
+	Hash       uint64 // hash of Key; every command must use the same function
+	Owner      uint64 // a number that the client chose for this attempt, returned with the outcome
+	Session    Session
+	Connection uint32 // the connection's number, for operators
+	// WaitSeconds is added to Wait.
+	//
+	// Deprecated: Use Wait.
+	WaitSeconds  uint8
+	LeaseSeconds uint8 // 1..250, checked by the caller
 
 	Limit  uint16        // holders that may share the key; 0 and 1: exclusive
-	Wait   time.Duration // added to WaitSeconds
+	Wait   time.Duration // how long the attempt may be queued; 0 makes it a try-lock
 	Set    []byte        // nil, or the 2 to 16 keys to lock together, ascending and space-separated; Key is the first
 	Client replica.Client
 	Tag    uint8 // opaque, returned in events
@@ -49,14 +52,18 @@ const (
 	BusyKeys                       // refused: the key is new, and the server-wide limit of keys is reached
 	BusyTokens                     // refused: fencing tokens have run out (§5)
 
+	// BusyInFlight says that too many acquires are in flight.
+	//
+	// Deprecated: Nothing returns it, because package loop refuses such an acquire before it reaches a shard.
+	BusyInFlight
+
 	// Outcomes that package loop mostly sets itself.
-	BusyInFlight // refused: too many acquires are in flight
-	BusyState    // refused: the state directory cannot be written
-	Released     // the token held the key and no longer does
-	Extended     // the lease has the requested expiry
-	NotHeld      // the token does not hold the key, or its lease is not extended
-	Undone       // not executed, because the node lost leadership or shuts down
-	MaybeDone    // executed by a leader that then lost leadership, and perhaps never committed
+	BusyState // refused: the state directory cannot be written
+	Released  // the token held the key and no longer does
+	Extended  // the lease has the requested expiry
+	NotHeld   // the token does not hold the key, or its lease is not extended
+	Undone    // not executed, because the node lost leadership or shuts down
+	MaybeDone // executed by a leader that then lost leadership, and perhaps never committed
 
 	Pending     // other shards or the disk are involved; the outcome follows
 	Unavailable // timed out while grants are paused after a crash (pause.go); only for attempts with a Client
