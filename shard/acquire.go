@@ -46,7 +46,7 @@ func (s *Shard) admit(now lease.Instant, a *Attempt, part uint32) (Outcome, uint
 		i, e = s.add(now, t, pos, fragment, a.Key)
 	case i == 0: // after a crash, the key may have a holder that the server has forgotten
 		return s.parkInPause(now, a, part, t, pos), 0
-	case s.mustWait(now, a, e):
+	case s.mustQueue(now, a, e):
 		return s.parkOrRefuse(now, a, part, i, e), 0
 	}
 	o, token := s.grant(now, a, part, i, e, 0)
@@ -56,8 +56,8 @@ func (s *Shard) admit(now lease.Instant, a *Attempt, part uint32) (Outcome, uint
 	return o, token
 }
 
-// mustWait reports whether earlier waiters or the holders keep an attempt from getting the key now.
-func (s *Shard) mustWait(now lease.Instant, a *Attempt, e *entry) bool {
+// mustQueue reports whether earlier waiters or the holders keep an attempt from getting the key now.
+func (s *Shard) mustQueue(now lease.Instant, a *Attempt, e *entry) bool {
 	if e.kind == vacant {
 		return false
 	}
