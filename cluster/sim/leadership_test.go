@@ -177,7 +177,7 @@ func (s *story) outcome() string {
 
 func TestEachFailureInTheManualHasAScenario(t *testing.T) {
 	// These stop a node, as a crash does, or never reach Raft.
-	exempt := []string{"DNS is slow or down", "disk full, or write error", "panic", "last write torn by a crash", "data damaged, missing or outdated",
+	exempt := []string{"DNS is slow or down", "disk full", "write error", "panic", "last write torn by a crash", "data damaged, missing or outdated",
 		"a certificate's or secret's file hangs, on any number of nodes"}
 	var scenarios string
 	paths, _ := filepath.Glob("testdata/leadership/*")
