@@ -63,21 +63,49 @@ func (t *peerTable) edit(id uint64) *peerInfo {
 	return &h
 }
 
-// updatePeers applies change to a copy of the table, publishes the copy, and updates the state derived from it.
+// draft returns an unpublished copy of the table. It shares the entries until edit replaces them.
+func (t *peerTable) draft() *peerTable {
+	draft := *t
+	draft.byID = maps.Clone(t.byID)
+	draft.idByName = maps.Clone(t.idByName)
+	return &draft
+}
+
+// maybePrune keeps an unpublished table near maxPeerInfos.
+func (t *peerTable) maybePrune(v *view) {
+	if len(t.byID) < maxPeerInfos {
+		return
+	}
+	answering := slices.Collect(maps.Values(t.idByName))
+	for id := range t.byID {
+		if !v.isMember(id) && !slices.Contains(answering, id) {
+			delete(t.byID, id)
+		}
+	}
+}
+
+// updatePeers replaces the table with a copy to which change was applied.
 func (n *Node) updatePeers(change func(*peerTable)) {
 	n.traits.mu.Lock()
 	defer n.traits.mu.Unlock()
-	old, v := n.peers.Load(), n.view.Load()
-	t := new(*old)
-	t.byID, t.idByName = maps.Clone(t.byID), maps.Clone(t.idByName)
-	if len(t.byID) >= maxPeerInfos {
-		answering := slices.Collect(maps.Values(t.idByName))
-		maps.DeleteFunc(t.byID, func(id uint64, _ *peerInfo) bool { return !v.isMember(id) && !slices.Contains(answering, id) })
-	}
+	t := n.peers.Load().draft()
+	v := n.view.Load()
+	t.maybePrune(v)
 	change(t)
+	n.setOwnTraits(t, v)
+	n.publishPeers(t, v)
+}
+
+// setOwnTraits updates this node's entry, whose slot may depend on those of the others.
+func (n *Node) setOwnTraits(t *peerTable, v *view) {
 	n.maybeChooseSlot(t, v)
-	t.edit(n.id).setTraits(&hello{Format: ownFormat, Slot: new(n.slotIn(t)), Settings: n.settings()})
-	n.peers.Store(t)
+	own := t.edit(n.id)
+	own.setTraits(&hello{Format: ownFormat, Slot: new(n.slotIn(t)), Settings: n.settings()})
+}
+
+// publishPeers makes t the current table, and updates the state that is derived from it.
+func (n *Node) publishPeers(t *peerTable, v *view) {
+	old := n.peers.Swap(t)
 	n.maybeSaveNotes(old)
 	n.applyTraits(t, v)
 }
@@ -86,7 +114,18 @@ func (n *Node) updatePeers(change func(*peerTable)) {
 func (n *Node) refreshTraits() { n.updatePeers(func(*peerTable) {}) }
 
 func (h *peerInfo) setTraits(from *hello) {
-	h.traitsAt, h.Format, h.Slot, h.Settings = time.Now(), from.Format, from.Slot, from.Settings
+	h.traitsAt = time.Now()
+	h.Format = from.Format
+	h.Slot = from.Slot
+	h.Settings = from.Settings
+}
+
+func (h *peerInfo) setAnswer(a *helloAnswer, now time.Time) {
+	h.helloAnswer = *a
+	h.answeredAt = now
+	h.traitsAt = now
+	kept := h.roundTrips[:min(len(h.roundTrips), keptRoundTrips-1)]
+	h.roundTrips = append([]time.Duration{a.roundTrip}, kept...) // a new slice, because readers share the old one
 }
 
 // noteTraits records the traits in a member's hello request.
@@ -97,12 +136,15 @@ func (n *Node) noteTraits(from *hello) {
 // noteAnswer records the hello answer that came from a member's address.
 func (n *Node) noteAnswer(name string, a *helloAnswer) {
 	n.updatePeers(func(t *peerTable) {
-		h, now := t.edit(a.ID), time.Now()
+		h := t.edit(a.ID)
+		now := time.Now()
 		if n.meter.applied.Load() >= h.catchUpIndex {
-			h.catchUpIndex, h.catchUpSetAt, h.caughtUpOnce = a.Applied, now, !h.answeredAt.IsZero()
+			h.catchUpIndex = a.Applied
+			h.catchUpSetAt = now
+			h.caughtUpOnce = !h.answeredAt.IsZero()
 		}
-		h.helloAnswer, h.answeredAt, h.traitsAt, h.behind = *a, now, now, n.commitLag(a.Applied)
-		h.roundTrips = append([]time.Duration{a.roundTrip}, h.roundTrips[:min(len(h.roundTrips), keptRoundTrips-1)]...)
+		h.setAnswer(a, now)
+		h.behind = n.commitLag(a.Applied)
 		t.idByName[name] = a.ID
 		if n.view.Load().isMember(a.ID) || a.hasMember(n.id) { // the answer is from this cluster
 			t.mergeTraits(a.Traits)
