@@ -73,6 +73,9 @@ func newMember(l *loop) *member {
 // leads reports whether the loop takes requests from clients.
 func (m *member) leads() bool { return m == nil || m.epoch != 0 }
 
+// followsKnownLeader reports whether clients can be sent to another node.
+func (m *member) followsKnownLeader() bool { return !m.leads() && !m.steppingDown && m.leader != "" }
+
 // decides reports whether the shard is active. On a new leader that is true before leads is.
 func (m *member) decides() bool { return m == nil || m.deciding != 0 }
 
@@ -222,7 +225,7 @@ func (m *member) post(answers *batch) {
 // announceLeader sends the leader's address to a follower's client, so that the client can connect there
 // before its first request (§9.1).
 func (m *member) announceLeader(s *session) {
-	if m == nil || m.epoch != 0 || m.steppingDown || m.leader == "" || !s.isOpen() {
+	if !m.followsKnownLeader() || !s.isOpen() {
 		return
 	}
 	var frame [codec.MaxFrame + 1]byte
