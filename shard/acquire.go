@@ -39,9 +39,9 @@ func (s *Shard) admit(now lease.Instant, a *Attempt, part uint32) (Outcome, uint
 	}
 	switch {
 	case i == 0 && now >= s.pausedUntil: // the usual case: the key has no entry, so it is free
-		o := s.takeKeyPermit(now, a.Key)
-		if o != Granted {
-			return o, 0
+		refusal := s.takeKeyPermit(now, a.Key)
+		if refusal != notRefused {
+			return refusal, 0
 		}
 		i, e = s.add(now, t, pos, fragment, a.Key)
 	case i == 0: // after a crash, the key may have a holder that the server has forgotten

@@ -84,7 +84,7 @@ func (a *Admission) TakeAnyway(now lease.Instant) {
 
 // TakeBelow takes a permit if fewer than level are in use, even while the admission is closed.
 func (a *Admission) TakeBelow(now lease.Instant, level int) bool {
-	for old := a.word.Load(); int(old>>1) < level; old = a.word.Load() {
+	for old := a.word.Load(); int(permitsIn(old)) < level; old = a.word.Load() {
 		if a.compareAndSwap(old, old+2, now) {
 			return true
 		}
@@ -107,7 +107,10 @@ func (a *Admission) compareAndSwap(old, next uint64, now lease.Instant) bool {
 	return true
 }
 
-func (a *Admission) atCloseLevel(word uint64) bool { return word>>1*10 >= a.limit*9 }
+// permitsIn returns the number of permits in use, from an Admission's word.
+func permitsIn(word uint64) uint64 { return word >> 1 }
+
+func (a *Admission) atCloseLevel(word uint64) bool { return permitsIn(word)*10 >= a.limit*9 }
 
 func (a *Admission) admits(word uint64, now lease.Instant) bool {
 	if word&admissionClosed == 0 {
@@ -121,7 +124,7 @@ func (a *Admission) Give(n int) {
 	for {
 		old := a.word.Load()
 		next := old - uint64(n)<<1
-		if next>>1*4 < a.limit*3 {
+		if permitsIn(next)*4 < a.limit*3 {
 			next &^= admissionClosed
 		}
 		if a.word.CompareAndSwap(old, next) {
@@ -134,7 +137,7 @@ func (a *Admission) Give(n int) {
 func (a *Admission) Open(now lease.Instant) bool { return a.admits(a.word.Load(), now) }
 
 // Used returns the number of permits in use.
-func (a *Admission) Used() int { return int(a.word.Load() >> 1) }
+func (a *Admission) Used() int { return int(permitsIn(a.word.Load())) }
 
 // Limit returns the hard limit.
 func (a *Admission) Limit() int { return int(a.limit) }

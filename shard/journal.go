@@ -20,6 +20,7 @@ type journal struct {
 	gate    replica.Gate
 }
 
+// hasExtendedRecords decides on optional details, such as the name of a holder. Without a gate, they are left out.
 func (j *journal) hasExtendedRecords() bool { return j.gate != nil && j.gate.ExtendedRecords() }
 
 // The journal's gate says whether every cluster member can apply the newer, "extended" kinds of record. It can

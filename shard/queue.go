@@ -43,8 +43,9 @@ func (s *Shard) park(now lease.Instant, a *Attempt, part, i uint32, e *entry) Ou
 	case x.waiters >= s.maxWaiters:
 		return BusyQueue
 	}
-	if o := s.takeWaiterPermit(now, e); o != Parked {
-		return o
+	refusal := s.takeWaiterPermit(now, e)
+	if refusal != notRefused {
+		return refusal
 	}
 	prev := x.tail    // the new waiter goes behind this one
 	if a.Waited > 0 { // a repeated attempt gets its former place

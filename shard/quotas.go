@@ -58,7 +58,10 @@ func (s *Shard) findQuota(key []byte) *quota.Quota {
 	return s.lastQuota
 }
 
-// takeKeyPermit takes the permits for an active key, and returns Granted or the refusal.
+// notRefused is the result of taking permits, if all were available.
+const notRefused Outcome = 0
+
+// takeKeyPermit takes the permits for an active key, or returns why it cannot.
 func (s *Shard) takeKeyPermit(now lease.Instant, key []byte) Outcome {
 	var q *quota.Quota
 	if s.quotas != nil {
@@ -72,7 +75,7 @@ func (s *Shard) takeKeyPermit(now lease.Instant, key []byte) Outcome {
 	}
 	inBudget := s.budgets.Keys.Take(now)
 	if inBudget {
-		return Granted
+		return notRefused
 	}
 	if q != nil {
 		q.Holds.Add(-1)
@@ -129,7 +132,7 @@ func (s *Shard) releaseQuotaHolds(e *entry, n int) {
 	}
 }
 
-// takeWaiterPermit takes the permits for a waiter, and returns Parked or the refusal.
+// takeWaiterPermit takes the permits for a waiter, or returns why it cannot.
 func (s *Shard) takeWaiterPermit(now lease.Instant, e *entry) Outcome {
 	q := s.quotaOf(e)
 	if q != nil {
@@ -140,7 +143,7 @@ func (s *Shard) takeWaiterPermit(now lease.Instant, e *entry) Outcome {
 	}
 	inBudget := s.budgets.Waiters.Take(now)
 	if inBudget {
-		return Parked
+		return notRefused
 	}
 	if q != nil {
 		q.Waiters.Add(-1)

@@ -25,8 +25,9 @@ func (s *Shard) hasRoom(now lease.Instant, e *entry, limit uint16, mix bool) boo
 // unused permits.
 func (s *Shard) takeHolderPermit(now lease.Instant, e *entry) Outcome {
 	if x := s.ensureExtra(e); x.holders > x.extraPermits {
-		if o := s.takeKeyPermit(now, s.keys.keyOf(e)); o != Granted {
-			return o
+		refusal := s.takeKeyPermit(now, s.keys.keyOf(e))
+		if refusal != notRefused {
+			return refusal
 		}
 		x.extraPermits++
 	}
