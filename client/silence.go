@@ -65,7 +65,9 @@ func (s *session) checkHung(now instant) bool {
 	case s.end.kind != endNone || !s.awaitsReplies():
 		detector.checkAt = never
 		return false
-	case now.sub(detector.checkAt) < stallThreshold:
+	}
+	onTime := now.sub(detector.checkAt) < stallThreshold
+	if onTime {
 		detector.silentChecks++
 	}
 	detector.checkAt = now.add(silenceCheckInterval)

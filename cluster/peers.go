@@ -141,7 +141,7 @@ func (n *Node) noteAnswer(name string, a *helloAnswer) {
 		if n.meter.applied.Load() >= h.catchUpIndex {
 			h.catchUpIndex = a.Applied
 			h.catchUpSetAt = now
-			h.caughtUpOnce = !h.answeredAt.IsZero()
+			h.caughtUpOnce = !h.answeredAt.IsZero() // the first answer only sets a target
 		}
 		h.setAnswer(a, now)
 		h.behind = n.commitLag(a.Applied)

@@ -217,7 +217,7 @@ func (w *Wire) AppendResult(dst []byte, r *Result) []byte {
 		return appendV3Result(dst, r)
 	case r.Status == StatusGranted:
 		return AppendGranted(dst, r.Token, r.ID, r.Keys)
-	case r.Status == StatusReleased:
+	case r.Status == StatusReleased: // frequent, so it skips the other cases
 	case r.Status == StatusAboveMaxHold && w.Level2:
 		return AppendRefused(dst, r.ID, OpExtend, RefusalMaxHold, r.Keys)
 	case r.Status == StatusNotStored && w.Level2:

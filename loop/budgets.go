@@ -16,23 +16,24 @@ import (
 // One is for acquires. The other, the release lane, is for releases, extensions, cancels and inspects, so that
 // acquires cannot use up their permits.
 //
-// A request that gets no permit pauses its session (its client connection): the request and all later input
-// wait, and TCP applies backpressure (§4.3). A paused acquire thus does delay its connection's later releases.
-// That cannot deadlock, because permits return without any lock being released. The session joins the queue of
-// its userBudget. When permits return, each loop resumes the budgets round robin, and the sessions of each in FIFO
-// order. An acquire waits like this only with ACCESS_FILE, and only if it is from a user or the HTTP API. Other
-// acquires are refused as busy.
+// An acquire that gets no permit is refused as busy. A request of the release lane pauses its session instead. With
+// ACCESS_FILE, so does an acquire of a user or of the HTTP API.
+//
+// In a paused session, the request and all later input wait, and TCP applies backpressure (§4.3). A paused acquire thus
+// delays its connection's later releases. That cannot deadlock, because permits return without any lock being released.
+// The session joins the queue of its userBudget. When permits return, each loop resumes the budgets round robin, and the
+// sessions of each in FIFO order.
 //
 // With ACCESS_FILE, one user must not be able to exhaust a budget for the others. So each tenant (usually one
 // user) counts the permits that it holds, and gets another only while that count is less than the number still
 // free under the budget's ceiling (budgetLevels). A single busy tenant thus gets half, and n busy tenants approach
 // 1/(n+1) each, which leaves one share free. But shares even out only as permits return. Until then each newcomer
-// takes half of the rest, and a dozen can use it up. So a tenant's first permit has a higher threshold than the
-// ceiling, called reserve. A permit counts against its tenant until the first answer, even if the session has
+// takes half of the rest, and a dozen can use it up. So a tenant's first permit may come from a reserve above
+// the ceiling. A permit counts against its tenant until the first answer, even if the session has
 // closed; otherwise reconnecting would reset the count.
 //
 // The acquires of AUTH_SECRET, the secret that belongs to no user, are not limited to a share. A flood of them can
-// slow each user to one acquire at a time. It can even push the count past reserve, where users get no permit at
+// slow each user to one acquire at a time. It can even use up the reserve, so that users get no permit at
 // all. But at that point, 90 % of the budget, the flood's acquires are refused as busy until the count has
 // fallen again (shard.Admission). So users wait only until some permits return.
 

@@ -280,7 +280,7 @@ func (l *loop) answer(m *message) {
 // countAnswer updates the counts of the answers that s still expects.
 func (s *session) countAnswer(m *message) {
 	switch {
-	case m.outcome == shard.Pending: // a diskResult follows (diskqueue.go)
+	case m.outcome == shard.Pending: // here it means that a diskResult follows (diskqueue.go)
 		s.awaitingDisk++
 	case m.kind == waitResult:
 		s.parked--

@@ -46,7 +46,7 @@ func (l *loop) sendResults(m *message) {
 	if m.outcome == shard.NotHeld || m.outcome == shard.Cancelled {
 		l.sendShardResults() // these replies must not overtake a grant that was decided earlier (§4.5)
 	}
-	if m.outcome != 0 && m.outcome != shard.Pending {
+	if m.outcome != 0 && m.outcome != shard.Pending { // a Pending set gets its first answer from an event of the shard
 		l.toSession(m)
 	}
 	if l.shard.HasWork() {
@@ -180,8 +180,8 @@ func (l *loop) deliver(m *message) {
 // sendShardResults passes on the side effects of the shard's last commands: outcomes for other requests, changes
 // for the disk, and mail for other shards.
 func (l *loop) sendShardResults() {
-	l.shard.Deliver(l.now)
-	if l.answering { // a nested call: delivering an answer below has released a grant
+	l.shard.Deliver(l.now) // the mail that the shard has sent to itself
+	if l.answering {       // a nested call: delivering an answer below has released a grant
 		return
 	}
 	l.answering = true

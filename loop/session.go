@@ -103,7 +103,8 @@ const (
 	untilLoaded         // this node has been elected, and is loading its shards (load.go)
 )
 
-// endPause lets flushSession resume the input of s, as soon as s is not full.
+// endPause lets flushSession resume the input of s. The session may have become full meanwhile, so it goes through
+// untilRead, which flushSession ends at once if it has not.
 func (l *loop) endPause(s *session) {
 	s.pause = untilRead
 	l.markDirty(s)
