@@ -38,7 +38,30 @@ func (s *ServerTLS) Renewal(served Chain, now time.Time) (*tls.Certificate, erro
 	if change := next.riskyChange(served, now); change != "" && !now.After(served[0].NotAfter) {
 		return nil, fmt.Errorf("the new certificate has %s, so it waits for a reload, or until the old one has expired", change)
 	}
+	if next.hasNewIntermediate(served) && served.Expires().Sub(now) > newIntermediateLead {
+		return nil, errors.New("the new certificate has a new intermediate CA, so it waits for the old chain's last hour: " +
+			"reload once all clients trust that CA or its root")
+	}
 	return pair, nil
+}
+
+// newIntermediateLead is how long before the served chain expires a certificate from a new intermediate replaces it.
+// So clients that trust the root meet no expired certificate, even if their clocks are ahead.
+const newIntermediateLead = time.Hour
+
+// hasNewIntermediate reports whether c has replaced the issuer of old, and has a CA that was created after old was
+// issued. Clients of a private CA often trust only the intermediate, and cannot have got that one together with old.
+// Let's Encrypt creates its intermediates long before it uses them.
+func (c Chain) hasNewIntermediate(old Chain) bool {
+	keepsIssuer := slices.ContainsFunc(c, func(cert *x509.Certificate) bool { return hasRootOf(cert, old[0]) })
+	return !keepsIssuer && slices.ContainsFunc(c[1:], func(ca *x509.Certificate) bool {
+		return ca.NotBefore.After(old[0].NotBefore) && !old.hasIssuer(ca)
+	})
+}
+
+// hasIssuer reports whether ca, or an earlier copy with its name and key, has signed a certificate of c.
+func (c Chain) hasIssuer(ca *x509.Certificate) bool {
+	return slices.ContainsFunc(c, func(cert *x509.Certificate) bool { return latestIssuer(cert, Chain{ca}) != nil })
 }
 
 // riskyChange returns why a client that accepts old might refuse c, or "".

@@ -284,6 +284,58 @@ func TestAnotherIntermediateUnderTheSameRoot(t *testing.T) {
 	}
 }
 
+// Clients may trust only the intermediate, so a new one waits for as long as that costs the other clients nothing.
+func TestANewIntermediateWaitsForTheLastHour(t *testing.T) {
+	const issued = -80 * day
+	newCA := func(by *certs.CA, name string, from, to time.Duration) *certs.CA {
+		c, err := by.Sign(&x509.Certificate{
+			Subject: pkix.Name{CommonName: name}, NotBefore: today.Add(from), NotAfter: today.Add(to), IsCA: true, BasicConstraintsValid: true,
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+		return &certs.CA{Certificate: c}
+	}
+	root := newCA(&certs.CA{}, "root", -900*day, 900*day)
+	reissue := func(ca certs.CA) *certs.CA {
+		template := *ca.Leaf
+		template.NotBefore = today.Add(-day)
+		der, err := x509.CreateCertificate(rand.Reader, &template, root.Leaf, template.PublicKey, root.PrivateKey)
+		if err != nil {
+			t.Fatal(err)
+		}
+		ca.Certificate.Certificate = [][]byte{der}
+		return &ca
+	}
+	usual, expiring := newCA(root, "issuing", -900*day, 900*day), newCA(root, "issuing", -900*day, time.Hour)
+	prepared, young := newCA(root, "issuing", issued, 900*day), newCA(root, "issuing", issued+time.Second, 900*day)
+	type cas = []*certs.CA
+	for what, c := range map[string]struct {
+		old   *certs.CA
+		left  time.Duration
+		next  cas
+		taken bool
+	}{
+		"a new intermediate":         {usual, 20 * day, cas{young}, false},
+		"with the root in the file":  {usual, 20 * day, cas{young, root}, false},
+		"before the last hour":       {usual, time.Hour + time.Second, cas{young}, false},
+		"in the last hour":           {usual, time.Hour, cas{young}, true},
+		"in the old CA's last hour":  {expiring, 20 * day, cas{young}, true},
+		"one that was prepared":      {usual, 20 * day, cas{prepared}, true},
+		"the old one, extended":      {usual, 20 * day, cas{reissue(*usual)}, true},
+		"the root, extended":         {usual, 20 * day, cas{prepared, reissue(*root)}, true},
+		"the first one below a root": {root, 20 * day, cas{young}, true},
+	} {
+		served := Chain{issue(t, c.old, issued, c.left, "a").Leaf, c.old.Leaf}
+		next := slices.Concat(cas{issue(t, c.next[0], 0, 90*day, "a")}, c.next)
+		pair, err := encode(next...).install(t).Renewal(served, today)
+		warns := err != nil && strings.Contains(err.Error(), "a new intermediate CA")
+		if (pair != nil) != c.taken || warns == c.taken {
+			t.Errorf("%s: taken %v, %v", what, pair != nil, err)
+		}
+	}
+}
+
 // Clients apply the constraints of the root, also if only the old file has it.
 func TestTheRootOfTheOldFileConstrainsTheSuccessor(t *testing.T) {
 	for name, taken := range map[string]bool{"b.example": true, "b.test": false} {

@@ -187,6 +187,10 @@ func TestRenewalByAnotherIntermediate(t *testing.T) {
 	s.Logs(0, "the new certificate has another issuer")
 	presents(own)
 
+	root.Intermediate("R12", now.Add(-day), until).Publish(dir, servertest.Host, now, now.Add(90*day))
+	s.Logs(0, "the new certificate has a new intermediate CA")
+	presents(own)
+
 	second.Publish(dir, servertest.Host, now, now.Add(6*day))
 	s.Logs(0, "the new certificate expires earlier")
 	presents(own)
