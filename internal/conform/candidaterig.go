@@ -84,6 +84,13 @@ func (c *candidate) wantLeader(leads bool) {
 	}
 }
 
+// wantSignalled checks the context or signal that the work's latest call got, if the client has one.
+func (c *candidate) wantSignalled(signalled bool) {
+	if got := c.status().Signalled; got != nil && *got != signalled {
+		c.r.fail("the work's signal is cancelled: %v, want %v", *got, signalled)
+	}
+}
+
 // log returns the first message that contains text, or "".
 func (c *candidate) log(text string) string {
 	messages := c.status().Log

@@ -264,6 +264,30 @@ var candidateCases = []Case{
 		},
 	},
 	noticeCase("before MAX_HOLD, a candidate's work has the notice of lead", formCandidate, 9, 10, 1),
+	{
+		Name: "every end of a term cancels the work's signal, before the candidate releases the key",
+		Rule: "client-rules.md §11.3",
+		Why:  "If one of two parallel tasks fails, the other would go on beside the next leader.",
+		run: func(r *run) {
+			c := r.startCandidate(30, longInterval)
+			c.setAnswers(stepRelease, scripted.After(time.Second/2, scripted.Honest()))
+			c.queue(request{Step: stepFail})
+			c.awaitSent(stepRelease)
+			c.wantSignalled(true)
+			c.finish()
+			for _, step := range []request{{Step: stepRelease}, {Step: stepKeep, Keep: keepTime}} {
+				c := r.startCandidate(30, longInterval)
+				c.wantStep(step, done)
+				c.wantSignalled(false) // the rest of this call may need it
+				c.queue(request{Step: stepReturn})
+				r.until("the work's signal is cancelled", func() bool {
+					signalled := c.status().Signalled
+					return signalled == nil || *signalled
+				})
+				c.finish()
+			}
+		},
+	},
 }
 
 // waitingCandidates each return a candidate in one of its waits.

@@ -83,7 +83,8 @@ type report struct {
 	Told int  `json:"told"` // how often this run was told to stop
 
 	// status, whose Held says whether the candidate leads
-	Log []string `json:"log"` // the client's messages since the candidate began
+	Log       []string `json:"log"`       // the client's messages since the candidate began
+	Signalled *bool    `json:"signalled"` // the context or signal of the work's latest call is cancelled; nil if the client has none
 
 	// inspect
 	Names   []string `json:"names"`

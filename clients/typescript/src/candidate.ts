@@ -140,6 +140,8 @@ class Term {
       }
     } finally {
       this.maybeLogLoss(); // it may have come between two steps
+      // The abort stops what a step has left running, such as the rest of a failed Promise.all.
+      ticket.resign(ticket.lost ? ticket.lossError() : undefined);
     }
     this.merelyLost = ticket.lost && !ticket.job?.mayHaveKept;
   }

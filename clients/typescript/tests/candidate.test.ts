@@ -6,7 +6,7 @@ import { after, test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { promisify } from "node:util";
 
-import { Client, InvalidInputError } from "../src/index.js";
+import { Client, InvalidInputError, type Ticket } from "../src/index.js";
 import { startServer } from "./server.js";
 
 const server = await startServer({ MAX_HOLD: "1h" });
@@ -41,6 +41,31 @@ test("a signal stops the candidate, even if it was aborted before", async () => 
   await client.candidate("signalled", { signal }, () => controller.abort()).wait();
   await client.candidate("signalled", { signal }, () => assert.fail("the work has begun")).wait();
   assert.deepEqual([getEventListeners(signal, "abort"), (await client.inspect("signalled")).holders], [[], 0]);
+});
+
+test("the rest of a failed Promise.all has stopped when the next holder begins", async () => {
+  const events: string[] = [];
+  let next: Promise<unknown> | undefined;
+  await using _ = client.candidate("parallel", { intervalMs: 600_000 }, async ({ signal }) => {
+    next = client.hold("parallel", () => events.push("next"));
+    const send = sleep(600_000, undefined, { signal }).catch((error: Error) => events.push(error.name));
+    await Promise.all([send, Promise.reject(new Error("the read has failed"))]);
+  });
+  while (!next) await sleep(5);
+  await next;
+  assert.deepEqual(events, ["AbortError", "next"]);
+});
+
+test("a failure aborts no signal of hold, lead or lock", async () => {
+  const signals: AbortSignal[] = [];
+  const work = ({ signal }: Ticket) => {
+    signals.push(signal);
+    throw new RangeError();
+  };
+  await assert.rejects(client.hold("fails", work), RangeError);
+  await assert.rejects(client.lead("fails", {}, work), RangeError);
+  await assert.rejects(client.lock("fails", { budgetMs: 0 }, work), RangeError);
+  assert.ok(!signals.some((signal) => signal.aborted));
 });
 
 test("a wrong argument is thrown in the caller", () => {

@@ -71,6 +71,7 @@ interface Report {
   held?: boolean;
   told?: number;
   log?: string[];
+  signalled?: boolean;
 }
 
 let client = new Client("127.0.0.1:1");
@@ -196,6 +197,7 @@ async function job(request: Request): Promise<Report> {
   let run = 0;
   const work = async (ticket: Ticket) => {
     const signals = request.form === "lock" ? [ticket.signal, cancel.signal] : [ticket.signal];
+    tickets.set(request.id, ticket);
     for (run++; ; ) {
       const step = (await next.next()).value as Request;
       const told = signals.find((signal) => signal.aborted);
@@ -251,8 +253,10 @@ async function call(request: Request): Promise<Report> {
       return client.lockAll(request.keys!, terms(request), () => ({ result: "ok" }));
     case "job":
       return job(request);
-    case "status":
-      return { result: "ok", held: candidates.get(request.call)!.isLeader, log };
+    case "status": {
+      const signalled = tickets.get(request.call)?.signal.aborted ?? false;
+      return { result: "ok", held: candidates.get(request.call)!.isLeader, log, signalled };
+    }
     case "close_candidate":
       await candidates.get(request.call)!.close();
       return { result: "ok" };

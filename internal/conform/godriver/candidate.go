@@ -37,7 +37,9 @@ func (d *driver) candidate(id int) *client.Candidate {
 func (d *driver) status(q *request) report {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	return report{Result: "ok", Held: d.candidates[q.Call].IsLeader(), Log: slices.Clone(d.log)}
+	ctx := d.contexts[q.Call]
+	signalled := ctx != nil && ctx.Err() != nil
+	return report{Result: "ok", Held: d.candidates[q.Call].IsLeader(), Log: slices.Clone(d.log), Signalled: &signalled}
 }
 
 // Write records one message of the log.

@@ -34,6 +34,9 @@ func (d *driver) work(c *client.Client, q *request) func(context.Context, *clien
 	d.mu.Unlock()
 	run := 0 // how often the client has started the work
 	return func(ctx context.Context, t *client.Ticket) error {
+		d.mu.Lock()
+		d.contexts[q.ID] = ctx
+		d.mu.Unlock()
 		for run++; ; {
 			switch step := <-steps; step.Step {
 			case "return":

@@ -68,6 +68,7 @@ type report struct {
 	HoldNames   bool     `json:"hold_names,omitempty"`
 	Candidates  bool     `json:"candidates,omitempty"`
 	Log         []string `json:"log,omitempty"`
+	Signalled   *bool    `json:"signalled,omitempty"`
 	Run         int      `json:"run,omitempty"`
 	Held        bool     `json:"held,omitempty"`
 	Told        int      `json:"told,omitempty"`
@@ -86,13 +87,14 @@ type driver struct {
 	holdEnders map[int]func() error  // each lets the work of a "hold" return, and returns the outcome
 	steps      map[int]chan *request // queued steps for the work of a "job" (job.go)
 	candidates map[int]*client.Candidate
-	log        []string // what candidates have logged since the last one began
+	contexts   map[int]context.Context // the context of each job's latest call of the work
+	log        []string                // what candidates have logged since the last one began
 }
 
 func main() {
 	d := &driver{
 		cancels: make(map[int]context.CancelFunc), tickets: make(map[int]*client.Ticket), holdEnders: make(map[int]func() error),
-		steps: make(map[int]chan *request), candidates: make(map[int]*client.Candidate),
+		steps: make(map[int]chan *request), candidates: make(map[int]*client.Candidate), contexts: make(map[int]context.Context),
 	}
 	log.SetOutput(d) // slog.Default writes there
 	lines := bufio.NewScanner(os.Stdin)
