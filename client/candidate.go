@@ -131,6 +131,7 @@ func (k *Candidate) lead(ctx context.Context, t *Ticket) (rests bool) {
 		k.ticket.Store(t)
 		defer k.ticket.Store(nil)
 		defer k.watchLease(t)()
+		defer context.AfterFunc(ctx, func() { time.AfterFunc(slowStop, k.maybeLogSlowStop) })()
 		return k.runSteps(held, t)
 	})
 	return j.loss == nil || j.mayHaveKept.Load() || err != nil
@@ -177,6 +178,13 @@ func (k *Candidate) watchLease(t *Ticket) (unwatch func()) {
 		stop()
 		cancel()
 		maybeLogLoss() // the work may have noticed it first
+	}
+}
+
+// maybeLogSlowStop warns if a stopped candidate's work has not returned. It may be waiting for itself.
+func (k *Candidate) maybeLogSlowStop() {
+	if k.working.Load() != nil {
+		k.log.Warn("ticketing: the stopped candidate still waits for its work, which must return, and must not call Close or Wait", "key", k.key)
 	}
 }
 

@@ -81,6 +81,27 @@ func TestClient_11_ClosedStandbyDoesNotBlameTheLeader(t *testing.T) {
 	}
 }
 
+// The work closes its own candidate, and gives up after a time.
+func TestClient_11_WorkThatWaitsForItselfIsLogged(t *testing.T) {
+	for patience, warnings := range map[time.Duration]int{4 * sec: 0, 6 * sec: 1, time.Minute: 1} {
+		var log strings.Builder
+		logged := func(cfg *client.Config) { cfg.Logger = slog.New(slog.NewTextHandler(&log, nil)) }
+		bubble(t, logged, func(r *rig) {
+			r.srv.MaxHold(time.Hour)
+			self := make(chan *client.Candidate, 1)
+			self <- r.candidate(r.ctx, func(context.Context, *client.Ticket) error {
+				go (<-self).Close()
+				time.Sleep(patience)
+				return nil
+			})
+			time.Sleep(2 * time.Minute)
+		})
+		if strings.Count(log.String(), "still waits for its work") != warnings {
+			t.Errorf("after %v, want %d warnings:\n%s", patience, warnings, &log)
+		}
+	}
+}
+
 func TestClient_11_CandidateNeedsWork(t *testing.T) {
 	bubble(t, nil, func(r *rig) {
 		if _, err := r.c.Candidate(r.ctx, "k", nil); !errors.Is(err, client.ErrNotExecuted) {

@@ -62,6 +62,8 @@ const (
 	defaultInterval = time.Second
 	// minRest is the least time between failed work and the next campaign, so that a fault causes no busy loop.
 	minRest = time.Second
+	// slowStop is how long a stopped candidate waits for its work before it logs that. Docker kills after 10 s.
+	slowStop = 5 * time.Second
 	// contextPollInterval is how often a ticket's context checks its expiry, in case the machine was suspended.
 	contextPollInterval = time.Second
 	// suspensionMin is the shortest suspension of the machine that the clock counts; less is measurement noise.

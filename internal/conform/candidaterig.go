@@ -15,7 +15,11 @@ const (
 	logFailure       = "has failed"
 	logLoss          = "lost"
 	logOverrun       = "still runs"
+	logSlowStop      = "still waits"
 )
+
+// slowStop is how long a stopped candidate waits for its work before it logs that.
+const slowStop = 5 * time.Second
 
 var (
 	formCandidate = form{call: "candidate"}

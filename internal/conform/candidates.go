@@ -288,6 +288,28 @@ var candidateCases = []Case{
 			}
 		},
 	},
+	{
+		Name: "a stopped candidate that still waits for its work after 5 s logs that",
+		Rule: "client-rules.md §11.5",
+		Why:  "Work that hangs, or waits for its own candidate, keeps the key, and nothing else shows why.",
+		run: func(r *run) {
+			c := r.startCandidate(30, longInterval)
+			time.Sleep(time.Second) // the time counts from the stop, not from the call
+			stoppedAt := time.Now()
+			closing := c.close()
+			time.Sleep(slowStop - time.Second)
+			c.awaitLog(logSlowStop)
+			if took := time.Since(stoppedAt); took < slowStop-timerSlack {
+				r.fail("the wait is logged after %v, want %v", took, slowStop)
+			}
+			if c.server.Held("k") == 0 {
+				r.fail("the key is released while the work runs")
+			}
+			c.queue(request{Step: stepReturn})
+			closing.want(done)
+			c.awaitFree()
+		},
+	},
 }
 
 // waitingCandidates each return a candidate in one of its waits.

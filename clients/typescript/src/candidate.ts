@@ -17,6 +17,8 @@ import { clearTimeout, setTimeout } from "./timers.js";
 const MIN_REST = SECOND;
 /** The time between checks of work that was told to stop. */
 const OVERRUN_POLL = 100;
+/** How long a stopped candidate waits for its work before it logs that. Docker kills after 10 s. */
+const SLOW_STOP = 5 * SECOND;
 /** Node.js fires a longer timer at once. */
 const MAX_TIMER = 2 ** 31 - 1;
 
@@ -57,6 +59,7 @@ export class Candidate implements AsyncDisposable {
 
   /** Ask the candidate to end, and return at once. The work or a signal handler may call it. */
   stop(): void {
+    this.#term?.watchStop();
     this.#stopping.abort();
   }
 
@@ -121,8 +124,19 @@ class Term {
   private lossLogged = false;
   private overrunLogged = false;
   private overrunTimer: NodeJS.Timeout | undefined;
+  private working = false;
+  private slowStopTimer: NodeJS.Timeout | undefined;
 
   constructor(readonly ticket: Ticket) {}
+
+  /** Warn if the running step outlasts a stop for long. It may be waiting for itself. */
+  watchStop(): void {
+    if (!this.working) return;
+    const key = JSON.stringify(this.ticket.key);
+    const advice = "which must return, and must not await close or wait";
+    const log = () => warn(`the stopped candidate for ${key} still waits for its work, ${advice}`);
+    this.slowStopTimer ??= setTimeout(log, SLOW_STOP).unref();
+  }
 
   /** Call the work for as long as the ticket is held, and log a failure. */
   async runSteps(work: Work<unknown>, intervalMs: number): Promise<void> {
@@ -154,9 +168,12 @@ class Term {
       this.overrunTimer = setTimeout(watch, OVERRUN_POLL).unref();
     };
     signal.addEventListener("abort", watch);
+    this.working = true;
     try {
       await work(this.ticket);
     } finally {
+      this.working = false;
+      clearTimeout(this.slowStopTimer);
       signal.removeEventListener("abort", watch);
       clearTimeout(this.overrunTimer);
       this.checkOverrun(); // the work may have blocked the event loop

@@ -104,6 +104,8 @@ class AsyncCandidate(BaseCandidate):
         steps.cancel()
         while not steps.done():
             term.check_lease()
+            if self._stopped:
+                term.check_stop()
             await self._wait_for_any(steps, seconds=OVERRUN_POLL)
 
     async def _run_steps(self, ticket: AsyncTicket, term: LeaderTerm) -> None:

@@ -17,7 +17,7 @@ from collections.abc import Callable, Iterator
 from ._clock import clock
 from ._core import Core
 from ._errors import InvalidInputError, WaitTimeoutError
-from ._inputs import MAX_KEEP, Duration, check_duration
+from ._inputs import MAX_KEEP, SECOND, Duration, check_duration
 from ._process import BaseRunner
 from ._state import NEVER
 from ._terms import check_keys, lead_terms
@@ -25,6 +25,7 @@ from ._ticket import BaseTicket, check_work, log
 
 OVERRUN_POLL = 0.1  # seconds between checks of work that was told to stop
 _MIN_REST = 1  # seconds between failed work and the next campaign, so that a fault causes no busy loop
+_SLOW_STOP = 5 * SECOND  # how long a stopped candidate waits for its work before it logs that; Docker kills after 10 s
 
 
 class BaseCandidate(ABC):
@@ -107,6 +108,8 @@ class LeaderTerm:
         self._failed = False
         self._overrun_at = NEVER  # when lost work must have returned; set when the loss is logged
         self._overrun_logged = False
+        self._slow_stop_at = NEVER  # when stopped work is logged; set when the stop is first seen
+        self._slow_stop_logged = False
 
     @contextlib.contextmanager
     def step(self) -> Iterator[None]:
@@ -135,6 +138,17 @@ class LeaderTerm:
             log.error(
                 "the former leader's work for %r still runs after its lease has expired, so there may be two leaders",
                 ticket.key,
+            )
+
+    def check_stop(self) -> None:
+        """Log once if the work of a stopped candidate takes long to return. It may be waiting for itself."""
+        self._slow_stop_at = min(self._slow_stop_at, clock() + _SLOW_STOP)
+        if self.is_working and clock() >= self._slow_stop_at and not self._slow_stop_logged:
+            self._slow_stop_logged = True
+            log.warning(
+                "the stopped candidate for %r still waits for its work, which must return, "
+                "and must not wait for its own candidate",
+                self._ticket.key,
             )
 
     def end(self) -> float:

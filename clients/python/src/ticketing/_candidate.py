@@ -121,6 +121,8 @@ class Candidate(BaseCandidate):
             self._tell(ticket)
         while not done.is_set() and not self._inherited:
             term.check_lease()
+            if self._stopped:
+                term.check_stop()
             self._alarm.wait(done.is_set, OVERRUN_POLL)
 
     def _tell(self, ticket: Ticket) -> None:

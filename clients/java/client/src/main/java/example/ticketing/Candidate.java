@@ -17,6 +17,8 @@ public final class Candidate implements AutoCloseable {
   private static final long MIN_REST = SECOND;
   /** The time between checks of work that was told to stop. */
   private static final long OVERRUN_POLL = 100 * MILLISECOND;
+  /** How long a stopped candidate waits for its work before it logs that. Docker kills after 10 s. */
+  private static final long SLOW_STOP = 5 * SECOND;
 
   private final Engine engine;
   private final String key;
@@ -147,6 +149,8 @@ public final class Candidate implements AutoCloseable {
     private volatile boolean working;
     private long overrunAt = Long.MAX_VALUE; // when lost work must have returned
     private boolean overrunLogged;
+    private long slowStopAt = Long.MAX_VALUE; // when stopped work is logged
+    private boolean slowStopLogged;
 
     Term(Ticket ticket, Event over) {
       this.ticket = ticket;
@@ -166,6 +170,7 @@ public final class Candidate implements AutoCloseable {
       }
       while (worker.isAlive()) {
         checkOverrun();
+        checkStop();
         try {
           TimeUnit.NANOSECONDS.timedJoin(worker, OVERRUN_POLL);
         } catch (InterruptedException ignored) {
@@ -214,6 +219,19 @@ public final class Candidate implements AutoCloseable {
         work.run(ticket);
       } finally {
         working = false;
+      }
+    }
+
+    /** Logs once if the work of a stopped candidate takes long to return. It may be waiting for itself. */
+    private void checkStop() {
+      if (slowStopLogged || !working || !stopped) {
+        return;
+      }
+      slowStopAt = Math.min(slowStopAt, Clock.now() + SLOW_STOP);
+      if (Clock.now() >= slowStopAt) {
+        slowStopLogged = true;
+        JvmExit.warn("the stopped candidate for \"" + key + "\" still waits for its work, which must return, and must"
+            + " not wait for its own candidate");
       }
     }
 
