@@ -11,6 +11,7 @@ import java.time.Duration;
  */
 final class Candidacy {
   private static final long STOP_WARNING_MILLIS = 1000; // how long interrupted work may run before a warning
+  private static final long EXIT_POLL_MILLIS = 100; // the time between checks of interrupted work
 
   private final Work<?> work;
   private final Runnable onLost;
@@ -18,6 +19,8 @@ final class Candidacy {
   private final Event elected = new Event(); // set once the worker was started
   private final Event termOver = new Event();
   private volatile Ticket ticket;
+  private volatile JvmExit exit;
+  private volatile boolean trapped; // the work will never return; see JvmExit
   // Written by the worker; read only after termOver is set.
   private Throwable failure;
   private boolean lostEarly; // the lock was lost before the work was done
@@ -64,6 +67,7 @@ final class Candidacy {
 
   private void lead(Ticket granted) throws InterruptedException {
     ticket = granted;
+    exit = new JvmExit(worker, granted.lease);
     try {
       worker.start();
     } catch (OutOfMemoryError noThread) {
@@ -76,8 +80,37 @@ final class Candidacy {
       termOver.await();
     } catch (InterruptedException e) {
       worker.interrupt();
+      startExitWatch();
       termOver.awaitUninterruptibly(); // the lease is extended meanwhile (§9.1)
       throw e;
+    }
+    if (trapped) {
+      throw ticket.notHeld(); // only handleLoss can have noticed it
+    }
+  }
+
+  /** The caller does not poll itself, because a ForkJoinPool replaces only a thread that waits for an Event. */
+  private void startExitWatch() {
+    try {
+      Threads.create("exit", this::watchExit).start();
+    } catch (OutOfMemoryError noThread) {
+      watchExit();
+    }
+  }
+
+  /** Watches interrupted work until the term is over. Ends the term, without a release, if the work is trapped. */
+  private void watchExit() {
+    while (worker.isAlive() && !termOver.isReleasable()) {
+      boolean isTrapped = exit.poll();
+      if (isTrapped) {
+        trapped = true;
+        termOver.set();
+      }
+      try {
+        worker.join(EXIT_POLL_MILLIS);
+      } catch (InterruptedException ignored) {
+        // The work has been interrupted already.
+      }
     }
   }
 
@@ -115,5 +148,6 @@ final class Candidacy {
       Lease.warn("the former leader's work for \"" + ticket.lease.keys + "\" still runs after its interrupt, so there"
           + " may be two leaders; stop it in onLost");
     }
+    watchExit();
   }
 }

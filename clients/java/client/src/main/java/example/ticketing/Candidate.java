@@ -56,7 +56,7 @@ public final class Candidate implements AutoCloseable {
 
   /**
    * Waits until the candidate has ended: it was stopped, its work has returned, and its key is released. In the work
-   * itself, it returns at once.
+   * itself, it returns at once. If the work has called System.exit, it returns after a stop, and the lease expires.
    */
   public void await() throws InterruptedException {
     if (!isCalledByWork()) {
@@ -168,9 +168,15 @@ public final class Candidate implements AutoCloseable {
       if (stopped || ticket.isLost()) {
         tell();
       }
+      JvmExit exit = new JvmExit(worker, ticket.lease);
       while (worker.isAlive()) {
         checkOverrun();
-        checkStop();
+        boolean trapped = exit.poll();
+        if (trapped) {
+          ended.set(); // a shutdown hook may return; this thread stays here, so the key is not released
+        } else {
+          checkStop();
+        }
         try {
           TimeUnit.NANOSECONDS.timedJoin(worker, OVERRUN_POLL);
         } catch (InterruptedException ignored) {

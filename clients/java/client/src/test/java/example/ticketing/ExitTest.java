@@ -1,0 +1,94 @@
+package example.ticketing;
+
+import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertTrue;
+
+import example.ticketing.ExitingProgram.Caller;
+import example.ticketing.ExitingProgram.Form;
+import java.io.IOException;
+import java.nio.file.Path;
+import org.junit.jupiter.api.AfterEach;
+import org.junit.jupiter.api.Test;
+
+/** Work that calls System.exit lets the JVM exit. Its key stays locked, because its threads run until the halt. */
+class ExitTest extends Rig {
+  private Process program;
+
+  @AfterEach
+  void kill() {
+    program.destroyForcibly();
+  }
+
+  @Test
+  void inACandidate() throws Exception {
+    start(Form.CANDIDATE, Caller.WORK, 250);
+    awaitLine("System.exit");
+    assertExitsWithoutRelease(3);
+  }
+
+  @Test
+  void inACandidateAfterSigterm() throws Exception {
+    start(Form.CANDIDATE, Caller.STOPPED_WORK, 250);
+    awaitLine("working");
+    program.toHandle().destroy();
+    assertExitsWithoutRelease(128 + 15);
+  }
+
+  @Test
+  void inHold() throws Exception {
+    start(Form.HOLD, Caller.WORK, 250);
+    assertExitsWithoutRelease(3);
+  }
+
+  @Test
+  void inLeadThatTheHookInterrupts() throws Exception {
+    start(Form.INTERRUPTED_LEAD, Caller.WORK, 250);
+    assertExitsWithoutRelease(3);
+  }
+
+  @Test
+  void inLeadWhoseClientTheHookCloses() throws Exception {
+    start(Form.CLOSED_LEAD, Caller.WORK, 250);
+    assertExitsWithoutRelease(3);
+  }
+
+  @Test
+  void inATaskThatTheWorkJoins() throws Exception {
+    start(Form.CANDIDATE, Caller.TASK, 6);
+    program.getOutputStream().close();
+    assertEquals(3, program.waitFor());
+    try (Candidate next = other.candidate("k", ticket -> { })) {
+      Server.until(next::isLeader);
+    }
+  }
+
+  @Test
+  void exitOfAnotherThreadWaitsForTheWorkAndReleases() throws Exception {
+    start(Form.CANDIDATE, Caller.BYSTANDER, 250);
+    awaitLine("still waits for its work");
+    program.getOutputStream().close();
+    assertEquals(3, program.waitFor());
+    assertEquals(0, holders());
+  }
+
+  private void start(Form form, Caller caller, int leaseSeconds) throws IOException {
+    String java = Path.of(System.getProperty("java.home"), "bin", "java").toString();
+    var builder = new ProcessBuilder(java, "-XX:TieredStopAtLevel=1", "-cp", System.getProperty("java.class.path"),
+        ExitingProgram.class.getName(), server.address, form.name(), caller.name(), Integer.toString(leaseSeconds));
+    program = builder.redirectErrorStream(true).start();
+  }
+
+  private void awaitLine(String text) {
+    assertTrue(program.inputReader().lines().anyMatch(line -> line.contains(text)), "no line has: " + text);
+  }
+
+  private void assertExitsWithoutRelease(int code) throws IOException, InterruptedException {
+    assertTrue(program.inputReader().lines().anyMatch("closed"::equals));
+    program.outputWriter().write("the work's thread runs\n");
+    program.outputWriter().flush();
+    awaitLine("the work's thread runs");
+    program.outputWriter().close();
+    assertEquals(code, program.waitFor());
+    assertEquals(1, holders());
+  }
+}

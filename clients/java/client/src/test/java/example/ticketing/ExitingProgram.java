@@ -1,0 +1,101 @@
+package example.ticketing;
+
+import java.io.IOException;
+import java.io.UncheckedIOException;
+import java.time.Duration;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.CountDownLatch;
+
+/**
+ * The program of ExitTest. Its work starts a thread that echoes stdin, and then the JVM exits with code 3. One shutdown
+ * hook ends the job and prints "closed". A second, slow one returns only at the end of stdin.
+ */
+final class ExitingProgram {
+  /** How the work is run, and how the hook ends it. */
+  enum Form { CANDIDATE, HOLD, INTERRUPTED_LEAD, CLOSED_LEAD }
+
+  /** Who calls System.exit. For a BYSTANDER, the work goes on until the end of stdin. */
+  enum Caller { WORK, STOPPED_WORK, TASK, BYSTANDER }
+
+  private final TicketingClient client;
+  private final Caller caller;
+  private final Event inputEnded = new Event();
+  private final Event jobEnded = new Event();
+  private final CompletableFuture<Candidate> candidate = new CompletableFuture<>();
+  private final Thread main = Thread.currentThread();
+
+  private ExitingProgram(TicketingClient client, Caller caller) {
+    this.client = client;
+    this.caller = caller;
+  }
+
+  /** The arguments are the server's address, a Form, a Caller, and the lease in seconds. */
+  public static void main(String[] args) {
+    Options options = Options.defaults().lease(Duration.ofSeconds(Long.parseLong(args[3])));
+    new ExitingProgram(TicketingClient.create(args[0]), Caller.valueOf(args[2])).run(Form.valueOf(args[1]), options);
+  }
+
+  private void run(Form form, Options options) {
+    Runtime.getRuntime().addShutdownHook(new Thread(() -> close(form)));
+    Runtime.getRuntime().addShutdownHook(new Thread(inputEnded::awaitUninterruptibly));
+    try {
+      switch (form) {
+        case CANDIDATE -> {
+          candidate.complete(client.candidate("k", options, this::work));
+          candidate.join().await();
+        }
+        case HOLD -> client.hold("k", options, this::work);
+        default -> client.lead("k", options, this::work);
+      }
+    } catch (InterruptedException | NotHeldException ended) {
+      jobEnded.set();
+    }
+  }
+
+  private void close(Form form) {
+    switch (form) {
+      case CANDIDATE -> candidate.join().close();
+      case INTERRUPTED_LEAD -> {
+        main.interrupt();
+        jobEnded.awaitUninterruptibly();
+      }
+      case CLOSED_LEAD -> {
+        client.close();
+        jobEnded.awaitUninterruptibly();
+      }
+      default -> { }
+    }
+    client.close();
+    System.out.println("closed");
+  }
+
+  private void work(Ticket ticket) throws InterruptedException {
+    new Thread(this::echo).start();
+    switch (caller) {
+      case WORK -> System.exit(3);
+      case TASK -> CompletableFuture.runAsync(() -> System.exit(3)).join();
+      case STOPPED_WORK -> {
+        try {
+          System.out.println("working");
+          new CountDownLatch(1).await();
+        } finally {
+          System.exit(3);
+        }
+      }
+      default -> {
+        new Thread(() -> System.exit(3)).start();
+        inputEnded.awaitUninterruptibly();
+      }
+    }
+  }
+
+  private void echo() {
+    try {
+      System.in.transferTo(System.out);
+    } catch (IOException e) {
+      throw new UncheckedIOException(e);
+    } finally {
+      inputEnded.set();
+    }
+  }
+}
