@@ -84,6 +84,20 @@ with Client(address) as client, client.candidate(key, lambda ticket: None) as in
     assert inherited.is_leader and client.inspect(key).holders == 1
 """)
 
+    def test_sys_exit_in_async_work_is_logged_and_ends_the_program(self) -> None:
+        self.succeeds("""
+import unittest
+async def work(ticket):
+    sys.exit(3)
+async def main():
+    async with AsyncClient(address) as client, client.candidate(key, work, lease=250) as candidate:
+        await candidate.wait()
+with unittest.TestCase().assertLogs("ticketing", "ERROR"), unittest.TestCase().assertRaises(SystemExit):
+    asyncio.run(main())
+with Client(address) as client:
+    assert not client.inspect(key).holders
+""")
+
     def test_the_end_of_asyncio_run_stops_a_candidate_that_swallows_its_cancellation(self) -> None:
         self.succeeds("""
 async def work(ticket):
@@ -262,6 +276,20 @@ class AsyncioTest(unittest.IsolatedAsyncioTestCase):
         with self.assertLogs("ticketing", "ERROR"):
             async with self.client.candidate("cancels", work):
                 self.assertLess(await calls.get(), await calls.get())
+
+    async def test_a_base_exception_is_a_failure(self) -> None:
+        errors = [BaseException("of a library"), GeneratorExit()]
+
+        async def work(ticket: AsyncTicket) -> None:
+            if len(errors) == 1:
+                candidate.stop()
+            raise errors.pop(0)
+
+        with self.assertLogs("ticketing", "ERROR") as logs:
+            candidate = self.client.candidate("base", work)
+            await candidate.wait()
+        self.assertIn("BaseException: of a library", logs.output[0])
+        self.assertIn("GeneratorExit", logs.output[1])
 
     async def test_work_that_blocks_the_loop_beyond_its_lease_is_logged(self) -> None:
         async def work(ticket: AsyncTicket) -> None:

@@ -120,8 +120,14 @@ class AsyncCandidate(BaseCandidate):
             await asyncio.sleep(0)  # if all tasks were cancelled, the campaign now stops the candidate
             if ticket.held:  # nobody has told the work to stop
                 term.fail(error)
-        except Exception as error:
+        except KeyboardInterrupt:
+            raise
+        except BaseException as error:
+            if asyncio.current_task(self._loop) is not self._worker:  # the garbage collector closes this coroutine
+                raise
             term.fail(error)
+            if isinstance(error, SystemExit):  # it ends the event loop, as in any task
+                raise
 
     async def _wait_for_any(self, *futures: asyncio.Future[Any], seconds: float | None = None) -> None:
         """Wait for the first of the futures. A cancellation, as at the end of asyncio.run, counts as a stop."""
