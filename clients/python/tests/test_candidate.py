@@ -71,6 +71,64 @@ with Client(address) as client, client.hold(key):
     until(lambda: not client.inspect(key).waiters)
 """)
 
+    def test_stop_on_signals_stops_all_and_then_restores_the_defaults(self) -> None:
+        self.succeeds("""
+signal.signal(signal.SIGINT, signal.default_int_handler)
+for number in signal.SIGTERM, signal.SIGINT:
+    ended, end = os.pipe()
+    if os.fork() == 0:
+        with Client(address) as client:
+            both = [client.candidate(key + name, lambda ticket: ticket.sleep(600)) for name in "ab"]
+            for candidate in both:
+                candidate.stop_on_signals()
+                until(lambda: candidate.is_leader)
+            signal.raise_signal(number)
+            for candidate in both:
+                candidate.wait()
+            candidate.stop_on_signals()  # too late to have an effect
+        os.write(end, b"ended")
+        sys.excepthook = lambda *_: None
+        signal.raise_signal(number)
+        sys.exit()
+    os.close(end)
+    assert os.read(ended, 5) == b"ended" and os.waitstatus_to_exitcode(os.wait()[1]) == -number
+""")
+
+    def test_stop_on_signals_keeps_the_programs_handler_but_not_in_a_child(self) -> None:
+        self.succeeds("""
+import multiprocessing
+calls = []
+signal.signal(signal.SIGTERM, lambda *_: calls.append(candidate.is_leader))
+with Client(address) as client, client.candidate(key, lambda ticket: None) as candidate:
+    candidate.stop_on_signals()
+    candidate.stop_on_signals()
+    for _ in range(20):
+        child = multiprocessing.get_context("fork").Process(target=time.sleep, args=[20])
+        child.start()
+        child.terminate()  # usually before the child's fork hooks
+        child.join()
+        assert child.exitcode == -signal.SIGTERM
+    until(lambda: candidate.is_leader)
+    signal.raise_signal(signal.SIGTERM)
+    candidate.wait()
+assert calls == [False]
+""")
+
+    def test_stop_on_signals_under_asyncio_when_another_thread_receives_them(self) -> None:
+        self.succeeds("""
+signal.signal(signal.SIGINT, signal.default_int_handler)
+async def work(ticket):
+    threading.Timer(0.3, signal.raise_signal, [number]).start()
+    await asyncio.Event().wait()
+async def main():
+    async with AsyncClient(address) as client, client.candidate(key, work, lease=250) as candidate:
+        candidate.stop_on_signals()
+        await candidate.wait()
+        assert not (await client.inspect(key)).holders
+for number in signal.SIGINT, signal.SIGTERM:
+    asyncio.run(main())
+""")
+
     def test_a_child_inherits_no_candidate_but_starts_its_own(self) -> None:
         self.succeeds("""
 with Client(address) as client, client.candidate(key, lambda ticket: None) as inherited:

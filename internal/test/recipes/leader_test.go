@@ -24,6 +24,15 @@ while sleep 0.1; [ -e busy ]; do :; done
 echo end >>log
 `
 
+// forkingWork hangs if a forked child survives SIGTERM. It does nothing unless the file forks exists.
+const forkingWork = `import multiprocessing, os, time
+def fork_and_terminate():
+    if os.path.exists("forks"):
+        with multiprocessing.get_context("fork").Pool(1) as pool:
+            pool.apply_async(time.sleep, [600])
+            time.sleep(0.1)
+`
+
 // Each of these defines the step of a recipe, which runs stepScript.
 const (
 	goStep = `package main
@@ -42,16 +51,18 @@ const step = () => promisify(execFile)("./scheduler");
   }
 }
 `
-	asyncioStep = `import asyncio
+	asyncioStep = forkingWork + `import asyncio
 async def step(ticket):
+    fork_and_terminate()
     process = await asyncio.create_subprocess_exec("./scheduler")
     try:
         assert await process.wait() == 0
     finally:
         await process.wait()
 `
-	threadsStep = `import subprocess
+	threadsStep = forkingWork + `import subprocess
 def step(ticket):
+    fork_and_terminate()
     subprocess.run("./scheduler", check=True)
 `
 )
@@ -69,6 +80,8 @@ func candidates(t *testing.T) map[string]candidate {
 		return manual.Blocks(t, "guide/leader-election.md", title, language)[0]
 	}
 	asyncio, threads := asyncioStep+recipe("Python with asyncio", "python"), threadsStep+recipe("Python with threads", "python")
+	gunicornFiles := map[string]string{"myapp.py": threadsStep, "gunicorn.conf.py": recipe("gunicorn", "python")}
+	const gunicorn = "env/bin/gunicorn --bind=127.0.0.1:0 --workers=2 --graceful-timeout=600 --timeout=600 --no-control-socket "
 	return map[string]candidate{
 		"shell": {
 			tool: "sh", files: map[string]string{"candidate.sh": section(t, "recipes.md", "Leader election", "sh")},
@@ -95,9 +108,10 @@ func candidates(t *testing.T) map[string]candidate {
 			tool: "python3", files: map[string]string{"web.py": asyncioStep + recipe("FastAPI", "python")},
 			run: "env/bin/uvicorn --host=127.0.0.1 --port=0 --workers=2 --timeout-worker-healthcheck=600 web:app", moreWorkers: 1,
 		},
-		"gunicorn": {
-			tool: "python3", files: map[string]string{"myapp.py": threadsStep, "gunicorn.conf.py": recipe("gunicorn", "python")},
-			run: "env/bin/gunicorn --bind=127.0.0.1:0 --workers=2 --graceful-timeout=600 --no-control-socket wsgiref.simple_server:demo_app", moreWorkers: 1,
+		"gunicorn": {tool: "python3", files: gunicornFiles, run: gunicorn + "wsgiref.simple_server:demo_app", moreWorkers: 1},
+		"gunicorn with uvicorn": {
+			tool: "python3", files: gunicornFiles, moreWorkers: 1,
+			run: gunicorn + "--worker-class=uvicorn.workers.UvicornWorker 'starlette.applications:Starlette()'",
 		},
 	}
 }
@@ -135,6 +149,14 @@ func (c candidate) setUp(k *kitchen, addr string) (start func() *servertest.Job)
 	}
 }
 
+// await waits until the log has the line so often.
+func (k *kitchen) await(line string, count int) {
+	k.Helper()
+	if !servertest.Until(func() bool { return k.count(line) >= count }) {
+		k.Fatalf("want %q %d times:\n%s", line, count, k.log())
+	}
+}
+
 // Each recipe outlives a refusal by the server and failing work. On SIGTERM, a standby exits, and a leader keeps
 // its key until the work has stopped and then releases it.
 func TestLeaderElection(t *testing.T) {
@@ -143,11 +165,8 @@ func TestLeaderElection(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			k := newKitchen(t, nil, name)
-			await := func(line string, count int) {
-				t.Helper()
-				if !servertest.Until(func() bool { return k.count(line) >= count }) {
-					t.Fatalf("want %q %d times:\n%s", line, count, k.log())
-				}
+			if name != "FastAPI" { // its recipe leaves the signals to uvicorn
+				writeFile(t, k.dir+"/forks", "")
 			}
 			writeFile(t, k.dir+"/down", "")
 			writeFile(t, k.dir+"/busy", "")
@@ -158,9 +177,9 @@ func TestLeaderElection(t *testing.T) {
 			leader.AwaitStderr("secret")
 			s.Kill()
 			s = servertest.Start(t, "MAX_HOLD=1h", "LISTEN_ADDR="+s.Client)
-			await("failed", 3) // more often than there are workers
+			k.await("failed", 3) // more often than there are workers
 			os.Remove(k.dir + "/down")
-			await("begin", 1)
+			k.await("begin", 1)
 
 			standby := start()
 			s.AwaitMetric("ticketing_waiters", float64(1+2*c.moreWorkers))
@@ -182,5 +201,31 @@ func TestLeaderElection(t *testing.T) {
 				t.Error("the leader has exited without releasing its key")
 			}
 		})
+	}
+}
+
+// In a reload, the old worker finishes its step and releases the key. Only then does a new worker lead.
+func TestGunicornReloadsUvicornsWorkers(t *testing.T) {
+	t.Parallel()
+	const name = "gunicorn with uvicorn"
+	k, s := newKitchen(t, nil, name), servertest.Start(t, "MAX_HOLD=1h")
+	writeFile(t, k.dir+"/busy", "")
+	master := candidates(t)[name].setUp(k, s.Client)()
+	awaitLines := func(text string, count int) {
+		t.Helper()
+		if !servertest.Until(func() bool { return strings.Count(master.Err.String(), text) >= count }) {
+			t.Fatalf("want %q %d times", text, count)
+		}
+	}
+	k.await("begin", 1)
+	awaitLines("Application startup complete", 2)
+	master.Signal(syscall.SIGHUP)
+	awaitLines("Finished server process", 2)
+	awaitLines("still waits for its work", 1)
+	k.wants("begin", 1)
+	os.Remove(k.dir + "/busy")
+	k.await("begin", 2)
+	if history := servertest.Run(t, 0, "history", "scheduler", "--admin-addr="+s.Admin); strings.Contains(history, "expired") {
+		t.Errorf("the key was not released:\n%s", history)
 	}
 }

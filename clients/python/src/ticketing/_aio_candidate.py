@@ -8,7 +8,7 @@ import inspect
 from collections.abc import Awaitable, Callable
 from typing import TYPE_CHECKING, Any
 
-from ._candidacy import OVERRUN_POLL, BaseCandidate, LeaderTerm
+from ._candidacy import OVERRUN_POLL, SIGNAL_POLL, BaseCandidate, LeaderTerm
 from ._errors import InvalidInputError, TicketingError
 from ._inputs import Duration
 from ._ticket import begin_block, end_block
@@ -40,6 +40,11 @@ class AsyncCandidate(BaseCandidate):
         self._task = self._loop.create_task(self._campaign(), name="ticketing-candidate")
         self._task.add_done_callback(lambda _: self._unregister())
 
+    def stop_on_signals(self) -> None:
+        """Have SIGTERM and SIGINT `stop` the candidate. See `Candidate.stop_on_signals`."""
+        super().stop_on_signals()
+        self._loop.call_soon_threadsafe(self._poll_signals)
+
     async def wait(self) -> None:
         """Wait until the candidate has ended: it was stopped, its work has returned, and its key is released.
 
@@ -59,6 +64,11 @@ class AsyncCandidate(BaseCandidate):
 
     async def __aexit__(self, *_: object) -> None:
         await self.close()
+
+    def _poll_signals(self) -> None:
+        """Keep waking the loop, so that handlers run. Its add_signal_handler would replace the program's handlers."""
+        if not self._stopped:
+            self._loop.call_later(SIGNAL_POLL, self._poll_signals)
 
     def _wake_campaign(self) -> None:
         with contextlib.suppress(RuntimeError):  # the loop is closed

@@ -14,6 +14,7 @@ import random
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Iterator
 
+from . import _stop_signals
 from ._clock import clock
 from ._core import Core
 from ._errors import InvalidInputError, WaitTimeoutError
@@ -24,6 +25,7 @@ from ._terms import check_keys, lead_terms
 from ._ticket import BaseTicket, check_work, log
 
 OVERRUN_POLL = 0.1  # seconds between checks of work that was told to stop
+SIGNAL_POLL = 0.1  # seconds; an endless wait would miss a signal that the kernel has given to another thread
 _MIN_REST = 1  # seconds between failed work and the next campaign, so that a fault causes no busy loop
 _SLOW_STOP = 5 * SECOND  # how long a stopped candidate waits for its work before it logs that; Docker kills after 10 s
 
@@ -63,6 +65,17 @@ class BaseCandidate(ABC):
             self._ticket._resign()
         self._wake_campaign()
 
+    def stop_on_signals(self) -> None:
+        """Have SIGTERM and SIGINT `stop` the candidate, instead of ending the program. Call it in the main thread.
+
+        Handlers that the program or its web server has installed before still run. While the candidate runs, a forked
+        child gets Python's default handlers, so that ``multiprocessing`` can terminate it. Once the candidate has
+        ended, the signals act as before.
+        """
+        _stop_signals.subscribe(self.stop)
+        if self._inherited or not self._registered:
+            _stop_signals.unsubscribe(self.stop)
+
     @abstractmethod
     def _wake_campaign(self) -> None:
         """End the campaign's current wait, without blocking."""
@@ -76,12 +89,17 @@ class BaseCandidate(ABC):
     def _stopped(self) -> bool:
         return self._stop_requested or self._inherited or self._base_runner.core.closing
 
+    @property
+    def _registered(self) -> bool:
+        return self.stop in self._base_runner.candidate_stops
+
     def _register(self) -> None:
         self._base_runner.candidate_stops.add(self.stop)
         self._base_runner.core.connector.outage.watch(self._key)
 
     def _unregister(self) -> None:
         self._base_runner.candidate_stops.discard(self.stop)
+        _stop_signals.unsubscribe(self.stop)
         self._base_runner.core.connector.outage.unwatch(self._key)
 
     def _begin_term(self, ticket: BaseTicket) -> LeaderTerm:

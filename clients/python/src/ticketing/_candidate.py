@@ -11,7 +11,7 @@ from functools import partial
 from typing import TYPE_CHECKING
 
 from ._cancellation import Cancellation
-from ._candidacy import OVERRUN_POLL, BaseCandidate, LeaderTerm
+from ._candidacy import OVERRUN_POLL, SIGNAL_POLL, BaseCandidate, LeaderTerm
 from ._errors import InvalidInputError, TicketingError
 from ._inputs import Duration
 from ._sync import Alarm
@@ -21,7 +21,6 @@ if TYPE_CHECKING:
     from ._threads import Client, Ticket
 
 _ASYNC_WORK = "work is async, so it would never run: use AsyncClient.candidate"
-_SIGNAL_POLL = 0.1  # seconds; an endless wait would miss a signal that the kernel has given to another thread
 
 
 class Candidate(BaseCandidate):
@@ -62,7 +61,7 @@ class Candidate(BaseCandidate):
         Signal handlers run meanwhile. In the work itself, it returns at once.
         """
         if threading.current_thread() is not self._worker:
-            self._ended.wait(lambda: self._has_ended or self._inherited, poll=_SIGNAL_POLL)
+            self._ended.wait(lambda: self._has_ended or self._inherited, poll=SIGNAL_POLL)
 
     def close(self) -> None:
         """`stop`, and then `wait`. The lease is renewed meanwhile, and the client stays open."""
