@@ -23,6 +23,10 @@
 // in a loop, in its own session. A cgroup is not used, because it would catch no additional process. Also,
 // few users may create one, and it would take CMD out of its systemd unit's cgroup.
 //
+// The invariant cannot hold for processes of another user, as after sudo, which neither may signal. They are named,
+// and the key stays locked for them as long as it can. When the lock ends, they are abandoned: both supervisors exit
+// without a release.
+//
 // On a terminal, each of the two also forks a lock-witness, which detects Ctrl-C (keyboard.go, witness.go).
 //
 // The package never talks to a server: it is given the command lines that release the keys. On macOS

@@ -90,9 +90,9 @@ func (g *Guard) Close() {
 	g.conn.Close()
 }
 
-// Run has the guard run CMD, and returns when CMD and all its descendants have exited. leaseExpiry returns
-// the current expiry, and is polled. Run relays the signals from caught to CMD, and subscribes caught to the
-// non-terminating signals too.
+// Run has the guard run CMD, and returns when CMD and all its descendants have exited or are abandoned.
+// leaseExpiry returns the current expiry, and is polled. Run relays the signals from caught to CMD, and subscribes
+// caught to the non-terminating signals too.
 func (g *Guard) Run(job Job, leaseExpiry func() time.Time, caught chan os.Signal) (Report, error) {
 	signals.Add(caught, nonTerminating)
 	expiry := bootTimeOf(leaseExpiry())
@@ -110,18 +110,13 @@ func (g *Guard) Run(job Job, leaseExpiry func() time.Time, caught chan os.Signal
 		}
 	}()
 	pending := []any{startMessage{job, expiry}}
-	reports := make(chan Report, 1)
-	go func() {
-		defer close(reports)
-		var report Report
-		if gob.NewDecoder(g.conn).Decode(&report) == nil {
-			reports <- report
-		}
-	}()
+	reports := g.receiveReport()
 	// The guard kills CMD KillMargin before the expiry. If it does not report, this later alarm kills both.
 	alarm.set(expiry - job.KillMargin/4)
 	poll := time.NewTicker(min(expiryPollInterval, job.KillMargin))
 	defer poll.Stop()
+	var sweeps <-chan time.Time // ticks once the guard was killed, while processes remain that cannot be
+	killed := Report{Status: syscall.WaitStatus(syscall.SIGKILL)}
 	for {
 		var out chan<- any // nil: nothing waits to be sent
 		var first any
@@ -140,32 +135,67 @@ func (g *Guard) Run(job Job, leaseExpiry func() time.Time, caught chan os.Signal
 		case s := <-caught:
 			pending = append(pending, updateMessage{Signal: s.(syscall.Signal), IsCtrlC: s == syscall.SIGINT && g.keyboard.sawCtrlC()})
 		case report, ok := <-reports:
-			if !ok {
-				return g.handleGuardKilled()
+			if ok {
+				g.keyboard.groupMissedCtrlC = report.Interrupted
+				return report, nil
 			}
-			g.keyboard.groupMissedCtrlC = report.Interrupted
-			return report, nil
+			done := g.handleGuardKilled(job.Key)
+			if done {
+				return killed, nil
+			}
+			reports, sweeps = nil, time.Tick(maxKillInterval)
+		case <-sweeps:
+			unkillable := g.killAll()
+			if len(unkillable) == 0 {
+				return killed, nil
+			}
 		case <-alarm.fired:
-			g.killAll()
-			g.warn(fmt.Errorf("the lease of %q is expiring and %s does not answer: it is killed, and CMD with it", job.Key, guardName))
-			return Report{LeaseExpired: true}, nil
+			return g.handleExpiry(&job), nil
 		}
 	}
+}
+
+// receiveReport returns a channel for the guard's Report. It is closed without one if the guard was killed.
+func (g *Guard) receiveReport() <-chan Report {
+	reports := make(chan Report, 1)
+	go func() {
+		defer close(reports)
+		var report Report
+		if gob.NewDecoder(g.conn).Decode(&report) == nil {
+			reports <- report
+		}
+	}()
+	return reports
 }
 
 // sameTime reports whether two results of bootTimeOf mean the same instant. They can differ by the time that
 // it takes to read two clocks.
 func sameTime(a, b time.Duration) bool { return max(a-b, b-a) < 10*time.Millisecond }
 
-// handleGuardKilled cleans up after a guard that exited without a Report, and reports CMD as killed.
-func (g *Guard) handleGuardKilled() (Report, error) {
-	g.killAll()
+// handleGuardKilled cleans up after a guard that exited without a Report. It reports whether no descendant is left.
+func (g *Guard) handleGuardKilled(key string) (done bool) {
+	unkillable := g.killAll()
+	if len(unkillable) > 0 {
+		g.warn(fmt.Errorf("%s was killed; %w", guardName, unkillableWarning(key, unkillable)))
+		return false
+	}
 	g.warn(fmt.Errorf("%s was killed, and CMD with it", guardName))
-	return Report{Status: syscall.WaitStatus(syscall.SIGKILL)}, nil
+	return true
 }
 
-// killAll kills the guard and all its descendants, which this process adopts once the guard has exited.
-func (g *Guard) killAll() {
+// handleExpiry ends a job whose guard has not reported in time.
+func (g *Guard) handleExpiry(job *Job) Report {
+	unkillable := g.killAll()
+	if len(unkillable) > 0 {
+		return job.abandon(g.warn, unkillable)
+	}
+	g.warn(fmt.Errorf("the lease of %q is expiring and %s does not answer: it is killed, and CMD with it", job.Key, guardName))
+	return Report{LeaseExpired: true}
+}
+
+// killAll kills the guard and all its descendants, which this process adopts once the guard has exited. It returns
+// the names of those that it may not kill.
+func (g *Guard) killAll() []string {
 	for pause := minKillInterval; ; pause = min(2*pause, maxKillInterval) {
 		signalDescendants(syscall.SIGKILL, g.inherited, func(processState) bool { return true })
 		for {
@@ -173,8 +203,10 @@ func (g *Guard) killAll() {
 				break
 			}
 		}
-		if left, err := descendants(g.inherited); err == nil && len(left) == 0 {
-			return
+		killable, unkillable, err := descendantNames(g.inherited)
+		futile := len(unkillable) > 0 && pause == maxKillInterval // a daemon of root may keep starting workers as this user
+		if err == nil && (len(killable) == 0 || futile) {
+			return unkillable
 		}
 		time.Sleep(pause)
 	}

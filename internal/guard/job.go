@@ -1,6 +1,8 @@
 package guard
 
 import (
+	"fmt"
+	"strings"
 	"syscall"
 	"time"
 )
@@ -24,6 +26,13 @@ type Report struct {
 	Status       syscall.WaitStatus
 	LeaseExpired bool // the lease expired, or was about to, while CMD still ran
 	Interrupted  bool // Ctrl-C was typed while CMD had the foreground
+	Abandoned    bool // processes that cannot be killed still run, so the keys must not be released; implies LeaseExpired
+}
+
+// abandon names the processes that outlive the lock, and returns the Report for that.
+func (j *Job) abandon(warn func(error), unkillable []string) Report {
+	warn(fmt.Errorf("the lock on %q is ending, and processes of another user still run: %s", j.Key, strings.Join(unkillable, ", ")))
+	return Report{LeaseExpired: true, Abandoned: true}
 }
 
 // startMessage is the first message from ticketing lock to the guard process.

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
+	"path/filepath"
 	"syscall"
 	"time"
 )
@@ -84,7 +85,11 @@ func (g *Guard) Run(job Job, leaseExpiry func() time.Time, caught chan os.Signal
 			expiry := bootTimeOf(leaseExpiry())
 			switch now := bootTime(); {
 			case now >= expiry-job.KillMargin:
-				cmd.Process.Kill()
+				err := cmd.Process.Kill()
+				if errors.Is(err, syscall.EPERM) {
+					name := fmt.Sprintf("%s[%d]", filepath.Base(job.Path), cmd.Process.Pid)
+					return job.abandon(g.warn, []string{name}), nil
+				}
 				if !report.LeaseExpired {
 					report.LeaseExpired = true
 					g.warn(fmt.Errorf("the lease of %q is expiring and CMD still runs: it is killed", job.Key))

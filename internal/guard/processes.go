@@ -49,15 +49,28 @@ func descendants(excluded []int) (map[int]processState, error) {
 	return all, err
 }
 
-// descendantNames returns "name[pid]" for each living descendant.
-func descendantNames() (names []string) {
-	all, _ := descendants(nil)
+// descendantNames returns "name[pid]" for each of descendants(excluded), by whether this process may signal it.
+func descendantNames(excluded []int) (killable, unkillable []string, err error) {
+	all, err := descendants(excluded)
 	for _, pid := range slices.Sorted(maps.Keys(all)) {
-		if name, err := os.ReadFile("/proc/" + strconv.Itoa(pid) + "/comm"); err == nil {
-			names = append(names, fmt.Sprintf("%s[%d]", bytes.TrimSpace(name), pid))
+		comm, _ := os.ReadFile("/proc/" + strconv.Itoa(pid) + "/comm") // the process may be hidden, or have exited
+		name := fmt.Sprintf("%s[%d]", bytes.TrimSpace(comm), pid)
+		if isUnkillable(pid) {
+			unkillable = append(unkillable, name)
+		} else {
+			killable = append(killable, name)
 		}
 	}
-	return names
+	return killable, unkillable, err
+}
+
+// isUnkillable reports whether a process exists but may not be signalled, like one that sudo has started.
+func isUnkillable(pid int) bool { return syscall.Kill(pid, 0) == syscall.EPERM }
+
+// unkillableWarning says for which processes the keys stay locked.
+func unkillableWarning(key string, names []string) error {
+	return fmt.Errorf("cannot kill processes of another user: %s; %q stays locked until they exit or the lock ends",
+		strings.Join(names, ", "), key)
 }
 
 func descendantsWithZombies(excluded []int) (map[int]processState, error) {
@@ -74,7 +87,8 @@ func descendantsWithZombies(excluded []int) (map[int]processState, error) {
 		for _, pid := range children(parents[0]) {
 			_, seen := all[pid] // a process can appear twice if it is reparented during the walk
 			s, err := readProcess(pid)
-			if seen || err != nil || slices.Contains(excluded, pid) {
+			gone := err != nil && !isUnkillable(pid) // the mount option hidepid hides the processes of other users
+			if seen || gone || slices.Contains(excluded, pid) {
 				continue
 			}
 			all[pid] = s

@@ -25,7 +25,8 @@ import (
 //	   └─────────────────────────────────────────────────────────────────┘
 //
 // If Job.Grace is no longer than Job.KillMargin, a CMD that still runs gets only SIGKILL. In any state, the
-// watcher returns as soon as the guard has no descendants left.
+// watcher returns as soon as the guard has no descendants left. Those that it may not kill are abandoned just
+// before the lease expires.
 type watcher struct {
 	warn    func(error)
 	job     *startMessage
@@ -36,17 +37,19 @@ type watcher struct {
 	updates <-chan updateMessage // closed when ticketing lock dies
 	direct  <-chan os.Signal     // signals sent to the guard itself
 
-	state          watchState
-	nextStepAt     time.Duration // when step is due; all instants here are bootTime readings
-	killInterval   time.Duration // delay before the next SIGKILL in watchKilling
-	filter         signalFilter
-	exited         bool          // CMD has exited; its descendants may still run
-	lingerDeadline time.Duration // until when those descendants may linger (run on)
-	lingerSkipped  bool          // the descendants get no time to linger, because a signal killed CMD
-	sigterm        sigtermProgress
-	status         syscall.WaitStatus
-	leaseExpired   bool // the lease expired, or was about to, while CMD still ran
-	wasShell       bool // CMD was an interactive shell when Ctrl-C was typed
+	state           watchState
+	nextStepAt      time.Duration // when step is due; all instants here are bootTime readings
+	killInterval    time.Duration // delay before the next SIGKILL in watchKilling
+	killingSince    time.Duration // when watchKilling began
+	namedUnkillable bool          // a warning has named the processes that cannot be killed
+	filter          signalFilter
+	exited          bool          // CMD has exited; its descendants may still run
+	lingerDeadline  time.Duration // until when those descendants may linger (run on)
+	lingerSkipped   bool          // the descendants get no time to linger, because a signal killed CMD
+	sigterm         sigtermProgress
+	status          syscall.WaitStatus
+	leaseExpired    bool // the lease expired, or was about to, while CMD still ran
+	wasShell        bool // CMD was an interactive shell when Ctrl-C was typed
 }
 
 type watchState uint8
@@ -126,6 +129,10 @@ func (w *watcher) run() Report {
 			if bootTime() >= w.nextStepAt {
 				w.step()
 			}
+			if unkillable := w.toAbandon(); len(unkillable) > 0 {
+				w.tty.takeBack()
+				return w.job.abandon(w.warn, unkillable)
+			}
 		}
 	}
 }
@@ -135,6 +142,7 @@ func (w *watcher) run() Report {
 func (w *watcher) setExpiry(expiry time.Duration) {
 	w.job.Expiry = expiry
 	if w.state != watchRunning {
+		w.wakeAt(min(w.nextStepAt, expiry-w.job.KillMargin)) // the key may have been freed
 		return
 	}
 	at := expiry - max(w.job.Grace, w.job.KillMargin)
@@ -215,7 +223,8 @@ func (w *watcher) handleDeathBySIGTERM() {
 
 // terminateLeftovers terminates the descendants that have outlived CMD, and lists them in a warning.
 func (w *watcher) terminateLeftovers() {
-	now, names, why := bootTime(), descendantNames(), "--linger gives them more time"
+	names, unkillable, _ := descendantNames(nil)
+	now, why := bootTime(), "--linger gives them more time"
 	if w.lingerSkipped {
 		why = "a signal killed CMD"
 	} else if now < w.lingerDeadline {
@@ -225,6 +234,29 @@ func (w *watcher) terminateLeftovers() {
 	if len(names) > 0 {
 		w.warn(fmt.Errorf("terminating processes that CMD left running: %s; %s", strings.Join(names, ", "), why))
 	}
+	w.nameUnkillable(unkillable)
+}
+
+func (w *watcher) nameUnkillable(names []string) {
+	if len(names) > 0 {
+		w.namedUnkillable = true
+		w.warn(unkillableWarning(w.job.Key, names))
+	}
+}
+
+// abandonAt is when the guard stops waiting for what it may not kill: after SIGKILL has had time to end the rest, and
+// before the alarm of ticketing lock.
+func (w *watcher) abandonAt() time.Duration {
+	return max(w.killingSince, w.job.Expiry-w.job.KillMargin) + w.job.KillMargin/2
+}
+
+// toAbandon returns the names of the processes that cannot be killed, once it is abandonAt.
+func (w *watcher) toAbandon() []string {
+	if w.state != watchKilling || bootTime() < w.abandonAt() {
+		return nil
+	}
+	_, unkillable, _ := descendantNames(nil)
+	return unkillable
 }
 
 // terminate sends SIGTERM to all descendants, continues those that are stopped, and schedules SIGKILL.
@@ -238,11 +270,20 @@ func (w *watcher) terminate(killAt time.Duration) error {
 
 func (w *watcher) kill() error {
 	if w.state != watchKilling {
-		w.state, w.killInterval = watchKilling, minKillInterval
+		w.state, w.killInterval, w.killingSince = watchKilling, minKillInterval, bootTime()
 	}
 	err := w.signalAll(syscall.SIGKILL)
-	w.wakeAt(bootTime() + w.killInterval)
+	now := bootTime()
+	next := now + w.killInterval
+	if now < w.abandonAt() {
+		next = min(next, w.abandonAt())
+	}
+	w.wakeAt(next)
 	w.killInterval = min(2*w.killInterval, maxKillInterval)
+	if !w.namedUnkillable && now < w.job.Expiry-w.job.KillMargin { // later, they are named when they are abandoned
+		_, unkillable, _ := descendantNames(nil)
+		w.nameUnkillable(unkillable)
+	}
 	return err
 }
 
@@ -261,17 +302,25 @@ func (w *watcher) forward(s syscall.Signal) {
 	if s == syscall.SIGCONT {
 		w.tty.lendAgain()
 	}
+	terminates := slices.Contains(signals.Terminating, s)
 	if !w.exited {
-		w.child.signal(s)
+		err := w.child.signal(s)
+		if terminates && err == syscall.EPERM {
+			_, unkillable, _ := descendantNames(nil)
+			w.nameUnkillable(unkillable)
+		}
 		if s == syscall.SIGTERM {
 			w.sigterm = sigtermGroup
 		}
 		return
 	}
-	names := descendantNames()
+	names, unkillable, _ := descendantNames(nil)
 	w.signalAll(s)
-	if w.state == watchRunning && len(names) > 0 && slices.Contains(signals.Terminating, s) {
+	if w.state == watchRunning && len(names) > 0 && terminates {
 		w.warn(fmt.Errorf("passing %s to processes that CMD left running: %s", signals.Name(s), strings.Join(names, ", ")))
+	}
+	if terminates {
+		w.nameUnkillable(unkillable)
 	}
 }
 
