@@ -203,10 +203,19 @@ func (g *Guard) killAll() []string {
 				break
 			}
 		}
+		// A walk can miss the children of a process that is exiting, as they move to this one. So a zombie counts too.
+		left, err := descendantsWithZombies(g.inherited)
+		if err == nil && len(left) == 0 {
+			return nil
+		}
 		killable, unkillable, err := descendantNames(g.inherited)
-		futile := len(unkillable) > 0 && pause == maxKillInterval // a daemon of root may keep starting workers as this user
-		if err == nil && (len(killable) == 0 || futile) {
+		isLate := pause == maxKillInterval
+		switch {
+		case err != nil:
+		case len(unkillable) > 0 && (len(killable) == 0 || isLate): // a daemon of root may keep starting workers as this user
 			return unkillable
+		case len(killable) == 0 && isLate: // only zombies that cannot be reaped are left
+			return nil
 		}
 		time.Sleep(pause)
 	}
