@@ -1,13 +1,16 @@
 package deploy
 
 import (
+	"net"
 	"os"
 	"os/exec"
 	"strings"
 	"syscall"
 	"testing"
+	"time"
 
 	"ticketing.example/internal/test/need"
+	"ticketing.example/internal/test/servertest"
 )
 
 // The rules load, in a network namespace of their own, and load again.
@@ -25,5 +28,45 @@ func TestFirewallLoads(t *testing.T) {
 	if err != nil || strings.Count(string(out), "tcp dport 5225") != 4 || strings.Count(string(out), "tcp dport 5270") != 4 ||
 		strings.Count(string(out), "tcp dport 5290 drop") != 2 {
 		t.Errorf("%v\n%s", err, out)
+	}
+}
+
+// PHP and nginx open a connection for each HTTP request. After a burst, one address may go on at 1000 a second.
+func TestFirewallAdmitsAConnectionPerHTTPRequest(t *testing.T) {
+	t.Parallel()
+	nft := need.Tool(t, "nft")
+	rules, err := os.ReadFile("nftables.conf")
+	if err != nil {
+		t.Fatal(err)
+	}
+	if !servertest.Isolate(t) {
+		return
+	}
+	// Loopback stands in for another host, and a dropped connection fails at once.
+	load := exec.Command(nft, "-f", "-")
+	load.Stdin = strings.NewReader(strings.NewReplacer("iif lo accept", "", "} drop", "} reject with tcp reset").Replace(string(rules)))
+	if out, err := load.CombinedOutput(); err != nil {
+		need.Missing(t, "no firewall here: %v: %s", err, out)
+	}
+	listener, err := net.Listen("tcp", "127.0.0.1:5270")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer listener.Close()
+	const burst = 2000
+	for i := range 2 * burst {
+		if i >= burst {
+			time.Sleep(time.Millisecond)
+		}
+		caller, err := net.Dial("tcp", listener.Addr().String())
+		if err != nil {
+			t.Fatalf("connection %d: %v", i+1, err)
+		}
+		served, err := listener.Accept()
+		if err != nil {
+			t.Fatal(err)
+		}
+		served.Close()
+		caller.Close()
 	}
 }
