@@ -22,6 +22,7 @@ import (
 // TestMain has PATH lead to the program.
 func TestMain(m *testing.M) {
 	need.SlowPackage()
+	servertest.RestoreSignals()
 	servertest.AddToPath()
 	servertest.SetParallelism(5)
 	m.Run()
