@@ -11,7 +11,7 @@ import { WaitTimeoutError } from "./errors.js";
 import type { Work } from "./job.js";
 import { SECOND } from "./state.js";
 import type { Ticket } from "./ticket.js";
-import { clearTimeout, setTimeout } from "./timers.js";
+import { clearTimeout, setTimeout, soon } from "./timers.js";
 
 /** The least time between failed work and the next campaign, so that a fault causes no busy loop. */
 const MIN_REST = SECOND;
@@ -135,7 +135,7 @@ class Term {
     const key = JSON.stringify(this.ticket.key);
     const advice = "which must return, and must not await close or wait";
     const log = () => warn(`the stopped candidate for ${key} still waits for its work, ${advice}`);
-    this.slowStopTimer ??= setTimeout(log, SLOW_STOP).unref();
+    this.slowStopTimer ??= setTimeout(log, SLOW_STOP); // not unref: an idle process would exit in silence
   }
 
   /** Call the work for as long as the ticket is held, and log a failure. */
@@ -150,6 +150,7 @@ class Term {
     } catch (error) {
       if (!isObeyedStop(signal, error)) {
         warn(`the leader's work for ${JSON.stringify(ticket.key)} has failed`, inspect(error));
+        await new Promise<void>((resolve) => soon(resolve)); // prints the warning before a listener can exit
         return;
       }
     } finally {

@@ -102,3 +102,21 @@ test("a candidate keeps the process alive until it is stopped", async () => {
   const { stdout } = await promisify(execFile)(process.execPath, ["--input-type=module", "--eval", program]);
   assert.equal(stdout, "told\n");
 });
+
+/** Run a candidate in a process of its own, which may fail, and return its stderr. */
+async function stderrOf(key: string, step: string): Promise<string> {
+  const program = `
+    import { Client } from "${new URL("../src/index.js", import.meta.url)}";
+    const candidate = new Client("${server.address}").candidate("${key}", async (ticket) => { ${step} });`;
+  const run = promisify(execFile)(process.execPath, ["--input-type=module", "--eval", program]);
+  return (await run.catch((error: { stderr: string }) => error)).stderr;
+}
+
+test("a failure is logged even if a listener of the signal exits", async () => {
+  const step = `ticket.signal.onabort = () => process.exit(1); throw new Error("the cause");`;
+  assert.match(await stderrOf("exits", step), /has failed.*the cause/s);
+});
+
+test("work that closes its own candidate is logged, even if nothing else keeps the process alive", async () => {
+  assert.match(await stderrOf("closes", "await candidate.close();"), /"closes" still waits for its work/);
+});
