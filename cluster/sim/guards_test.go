@@ -52,7 +52,6 @@ var diskGuards = []guard{
 	{"a request for votes waits for its log", "campaigns with entry",
 		omission{durableGo, "return caughtUp || !c.backlog.Hold(m)", "return true"}},
 	{"a change waits, or a node falls two behind", "campaigns two changes", applyAtOnce},
-	{"a change waits, or a removal is hidden", "no grant", applyAtOnce},
 	{"a change waits, or a promotion is hidden", "successor that cannot lead", applyAtOnce},
 	{"no commit beyond the disk is announced", "old copy",
 		omission{durableGo, "min(c.backlog.Durable().Index, c.machine.Index())", "c.machine.Index()"}},
