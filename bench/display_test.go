@@ -4,20 +4,22 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"ticketing.example/internal/report"
 )
 
 // The bar fills its line and no more; what has no terminal gets a line a second.
 func TestDisplay(t *testing.T) {
 	var out strings.Builder
-	bar := &Display{out: &out, columns: 60}
-	bar.Tell(Progress{Of: 10 * time.Second, Elapsed: 5 * time.Second, Rate: 1000, P50: 12345, P99: 2 * time.Second, Violations: 3})
-	bar.End()
+	terminal := &Display{out: &out, bar: &report.Bar{Out: &out, Columns: 60}}
+	terminal.Tell(Progress{Of: 10 * time.Second, Elapsed: 5 * time.Second, Rate: 1000, P50: 12345, P99: 2 * time.Second, Violations: 3})
+	terminal.End()
 	if got := out.String(); got != "\r5.0 of 10 s, 1000 attempts/s, p50 12.3µs, p99 2s, VIOLATION\x1b[K\r\x1b[K" {
 		t.Errorf("%q", got)
 	}
 	out.Reset()
-	bar.columns = 80
-	bar.Tell(Progress{Ops: 400, Done: 100, Elapsed: 2 * time.Second, Rate: 50})
+	terminal.bar.Columns = 80
+	terminal.Tell(Progress{Ops: 400, Done: 100, Elapsed: 2 * time.Second, Rate: 50})
 	if got := out.String(); got != "\r██████████░░░░░░░░░░░░░░░░░░░░░░░░░░░░░░ 2.0 s, 100 of 400, 50 attempts/s\x1b[K" {
 		t.Errorf("%q", got)
 	}

@@ -4,10 +4,10 @@ import (
 	"bytes"
 	_ "embed"
 	"fmt"
-	"html/template"
 	"io"
-	"strconv"
 	"strings"
+
+	"ticketing.example/internal/report"
 )
 
 //go:embed report.html
@@ -21,14 +21,10 @@ type reportRow struct {
 
 // WriteReport writes the result as a self-contained HTML page.
 func (r *Result) WriteReport(to io.Writer) error {
-	page, err := template.New("report").Parse(reportPage)
-	if err != nil {
-		return err
-	}
 	var remarks bytes.Buffer
 	r.writeRemarks(&remarks)
-	var plots []*plot
-	for _, p := range []*plot{r.throughputPlot(), r.latencyPlot(), r.distributionPlot()} {
+	var plots []*report.Plot
+	for _, p := range []*report.Plot{r.throughputPlot(), r.latencyPlot(), r.distributionPlot()} {
 		if p != nil {
 			plots = append(plots, p)
 		}
@@ -42,30 +38,13 @@ func (r *Result) WriteReport(to io.Writer) error {
 	if l, ok := r.Latency[kindNames[granted]]; ok {
 		tiles = append(tiles, tile{"p50 of grants", latencyText(l.P50)}, tile{"p99", latencyText(l.P99)}, tile{"p99.9", latencyText(l.P999)})
 	}
-	var b bytes.Buffer
-	err = page.Execute(&b, map[string]any{
-		"Result": r, "Started": r.Started.Format("2006-01-02 15:04:05 UTC"), "Setup": r.Setup.describe(),
+	return report.Write(to, reportPage, map[string]any{
+		"Command": "ticketing bench", "Result": r, "Started": r.Started.Format("2006-01-02 15:04:05 UTC"), "Setup": r.Setup.describe(),
 		"Tiles": tiles, "Rows": r.reportRows(), "Plots": plots,
 		"Violated": r.Violated(), "More": r.Violated() - int64(len(r.Violations)),
 		"Verified": r.isVerified(),
 		"Remarks":  strings.Split(strings.TrimSpace(remarks.String()), "\n"), "CPU": strings.TrimPrefix(r.cpuText(), "CPU per request: "),
 	})
-	if err != nil {
-		return err
-	}
-	_, err = to.Write(b.Bytes())
-	return err
-}
-
-// Title returns the plot's heading, for the template.
-func (p *plot) Title() string { return p.title }
-
-// Legend lists the curves of a plot.
-func (p *plot) Legend() (all []struct{ Name, Class string }) {
-	for _, c := range p.curves {
-		all = append(all, struct{ Name, Class string }{c.name, c.class})
-	}
-	return all
 }
 
 func (r *Result) reportRows() (rows []reportRow) {
@@ -90,64 +69,40 @@ func (r *Result) reportRows() (rows []reportRow) {
 
 func kindLabel(kind int) string { return strings.ReplaceAll(kindNames[kind], "_", " ") }
 
-func secondsText(v float64) string { return strconv.FormatFloat(v, 'g', 4, 64) + " s" }
-
 func nanosText(v float64) string { return latencyText(int64(v)) }
 
-// shortLatency formats a latency as an axis label, without trailing zeros.
-func shortLatency(v float64) string {
-	for _, unit := range []struct {
-		size float64
-		name string
-	}{{1e9, "s"}, {1e6, "ms"}, {1e3, "µs"}} {
-		if v >= unit.size*0.999 { // 0.999 allows for floating-point error
-			return strconv.FormatFloat(v/unit.size, 'g', 3, 64) + " " + unit.name
-		}
-	}
-	return strconv.FormatFloat(v, 'g', 3, 64) + " ns"
+func (r *Result) timeAxis() report.Axis {
+	return report.LinearAxis(max(r.Seconds, 0.001), report.Seconds)
 }
-
-// shortCount formats a count as an axis label, such as "1.5 M".
-func shortCount(v float64) string {
-	switch {
-	case v >= 1e6:
-		return strconv.FormatFloat(v/1e6, 'g', 4, 64) + " M"
-	case v >= 1e3:
-		return strconv.FormatFloat(v/1e3, 'g', 4, 64) + " k"
-	}
-	return strconv.FormatFloat(v, 'g', 4, 64)
-}
-
-func (r *Result) timeAxis() axis { return linearAxis(max(r.Seconds, 0.001), secondsText) }
 
 // middle returns the interval's midpoint in seconds.
 func (p *Point) middle() float64 { return p.From + p.Seconds/2 }
 
 // throughputPlot plots replies per second over time, one curve per kind. It returns nil if there were no replies.
-func (r *Result) throughputPlot() *plot {
-	p := &plot{title: "Replies per second", x: r.timeAxis()}
+func (r *Result) throughputPlot() *report.Plot {
+	p := &report.Plot{Title: "Replies per second", X: r.timeAxis()}
 	for kind := range numKinds {
 		if r.Counts.list()[kind] == 0 {
 			continue
 		}
-		c := curve{name: kindOps[kind] + " " + kindLabel(kind), class: "k" + kindOps[kind]}
+		c := report.Curve{Name: kindOps[kind] + " " + kindLabel(kind), Class: "k" + kindOps[kind]}
 		for i := range r.Series {
 			s := &r.Series[i]
-			c.points = append(c.points, point{s.middle(), float64(s.Counts.list()[kind]) / s.Seconds})
+			c.Points = append(c.Points, report.Point{X: s.middle(), Y: float64(s.Counts.list()[kind]) / s.Seconds})
 		}
-		p.curves = append(p.curves, c)
+		p.Curves = append(p.Curves, c)
 	}
-	_, high, any := extent(p.curves)
+	_, high, any := report.Extent(p.Curves)
 	if !any {
 		return nil
 	}
-	p.y = linearAxis(high*1.05, shortCount)
-	p.y.text = withCommas
+	p.Y = report.LinearAxis(high*1.05, report.ShortCount)
+	p.Y.Text = withCommas
 	return p
 }
 
-func (r *Result) latencyPlot() *plot {
-	p := &plot{title: "Latency of grants", x: r.timeAxis()}
+func (r *Result) latencyPlot() *report.Plot {
+	p := &report.Plot{Title: "Latency of grants", X: r.timeAxis()}
 	for _, c := range []struct {
 		name, class string
 		of          func(*Point) int64
@@ -156,25 +111,25 @@ func (r *Result) latencyPlot() *plot {
 		{"p99", "q99", func(s *Point) int64 { return s.P99 }},
 		{"max", "q100", func(s *Point) int64 { return s.Max }},
 	} {
-		line := curve{name: c.name, class: c.class}
+		line := report.Curve{Name: c.name, Class: c.class}
 		for i := range r.Series {
-			line.points = append(line.points, point{r.Series[i].middle(), float64(c.of(&r.Series[i]))})
+			line.Points = append(line.Points, report.Point{X: r.Series[i].middle(), Y: float64(c.of(&r.Series[i]))})
 		}
-		p.curves = append(p.curves, line)
+		p.Curves = append(p.Curves, line)
 	}
-	low, high, any := extent(p.curves)
+	low, high, any := report.Extent(p.Curves)
 	if !any {
 		return nil
 	}
-	p.y = logAxis(low, high, shortLatency)
-	p.y.text = nanosText
+	p.Y = report.LogAxis(low, high, report.ShortLatency)
+	p.Y.Text = nanosText
 	return p
 }
 
 // distributionPlot plots latency by percentile. The x value is 1/(1-quantile) on a logarithmic axis, so 90 %,
 // 99 % and 99.9 % are evenly spaced.
-func (r *Result) distributionPlot() *plot {
-	p := &plot{title: "Latency distribution"}
+func (r *Result) distributionPlot() *report.Plot {
+	p := &report.Plot{Title: "Latency distribution"}
 	least := 1e-2 // the smallest tail fraction on the axis
 	for kind := range numKinds {
 		l, ok := r.Latency[kindNames[kind]]
@@ -187,23 +142,23 @@ func (r *Result) distributionPlot() *plot {
 		}
 		smallest := min(1/float64(l.Count), 0.5)
 		least = min(least, smallest)
-		c := curve{name: kindOps[kind] + " " + kindLabel(kind), class: "k" + kindOps[kind]}
+		c := report.Curve{Name: kindOps[kind] + " " + kindLabel(kind), Class: "k" + kindOps[kind]}
 		for slower := 1.0; slower > smallest; slower *= 0.85 { // slower: the fraction of replies above this point
-			c.points = append(c.points, point{1 / slower, float64(h.ValueAtQuantile(100 * (1 - slower)))})
+			c.Points = append(c.Points, report.Point{X: 1 / slower, Y: float64(h.ValueAtQuantile(100 * (1 - slower)))})
 		}
-		c.points = append(c.points, point{1 / smallest, float64(h.Max())})
-		p.curves = append(p.curves, c)
+		c.Points = append(c.Points, report.Point{X: 1 / smallest, Y: float64(h.Max())})
+		p.Curves = append(p.Curves, c)
 	}
-	low, high, any := extent(p.curves)
+	low, high, any := report.Extent(p.Curves)
 	if !any {
 		return nil
 	}
-	p.y = logAxis(low, high, shortLatency)
-	p.y.text = nanosText
-	p.x = axis{low: 1, high: 1 / least, log: true, text: func(v float64) string { return percentileText(1 / v) }}
-	p.x.ticks = []tick{{1, "0 %"}, {2, "50 %"}}
+	p.Y = report.LogAxis(low, high, report.ShortLatency)
+	p.Y.Text = nanosText
+	p.X = report.Axis{Low: 1, High: 1 / least, Log: true, Text: func(v float64) string { return percentileText(1 / v) }}
+	p.X.Ticks = []report.Tick{{At: 1, Text: "0 %"}, {At: 2, Text: "50 %"}}
 	for slower := 0.1; slower >= least*0.999; slower /= 10 {
-		p.x.ticks = append(p.x.ticks, tick{1 / slower, percentileText(slower)})
+		p.X.Ticks = append(p.X.Ticks, report.Tick{At: 1 / slower, Text: percentileText(slower)})
 	}
 	return p
 }

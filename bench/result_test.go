@@ -256,32 +256,3 @@ func wellFormed(t *testing.T, text string) {
 		}
 	}
 }
-
-// Curves stay within the plot, and gaps are gaps.
-func TestPlot(t *testing.T) {
-	p := &plot{title: "t", x: linearAxis(10, secondsText), y: logAxis(100, 5000, shortLatency), curves: []curve{
-		{"a", "kA", []point{{0, 100}, {1, 0}, {2, 5000}, {3, 200}}},
-	}}
-	text := string(p.SVG())
-	if strings.Count(text, "M") != 2 || strings.Count(text, "h.01") != 1 {
-		t.Errorf("gaps: %s", text)
-	}
-	for _, pt := range p.curves[0].points {
-		if pt.y == 0 {
-			continue
-		}
-		if x, y := p.at(pt); x < plotLeft || x > plotWidth-plotRight || y < plotTop || y > plotHeight-plotBottom {
-			t.Errorf("%v is at %v %v", pt, x, y)
-		}
-	}
-	for _, high := range []float64{0.0003, 1, 7, 99, 101, 12345, 1e7} {
-		if a := linearAxis(high, secondsText); len(a.ticks) < 3 || len(a.ticks) > 12 || a.ticks[len(a.ticks)-1].at > high*1.001 {
-			t.Errorf("linear(%v): %d ticks", high, len(a.ticks))
-		}
-	}
-	for _, ends := range [][2]float64{{100, 101}, {64, 900}, {1e3, 1e9}, {50, 5e10}} {
-		if a := logAxis(ends[0], ends[1], shortLatency); len(a.ticks) < 1 || len(a.ticks) > 12 || a.fraction(ends[0]) < 0 || a.fraction(ends[1]) > 1 {
-			t.Errorf("decades(%v): %d ticks", ends, len(a.ticks))
-		}
-	}
-}

@@ -1,0 +1,35 @@
+package report
+
+import (
+	"strings"
+	"testing"
+)
+
+// Curves stay within the plot, and gaps are gaps.
+func TestPlot(t *testing.T) {
+	p := &Plot{Title: "t", X: LinearAxis(10, Seconds), Y: LogAxis(100, 5000, ShortLatency), Curves: []Curve{
+		{"a", "kA", []Point{{0, 100}, {1, 0}, {2, 5000}, {3, 200}}},
+	}}
+	text := string(p.SVG())
+	if strings.Count(text, "M") != 2 || strings.Count(text, "h.01") != 1 {
+		t.Errorf("gaps: %s", text)
+	}
+	for _, pt := range p.Curves[0].Points {
+		if pt.Y == 0 {
+			continue
+		}
+		if x, y := p.at(pt); x < plotLeft || x > plotWidth-plotRight || y < plotTop || y > plotHeight-plotBottom {
+			t.Errorf("%v is at %v %v", pt, x, y)
+		}
+	}
+	for _, high := range []float64{0.0003, 1, 7, 99, 101, 12345, 1e7} {
+		if a := LinearAxis(high, Seconds); len(a.Ticks) < 3 || len(a.Ticks) > 12 || a.Ticks[len(a.Ticks)-1].At > high*1.001 {
+			t.Errorf("linear(%v): %d ticks", high, len(a.Ticks))
+		}
+	}
+	for _, ends := range [][2]float64{{100, 101}, {64, 900}, {1e3, 1e9}, {50, 5e10}} {
+		if a := LogAxis(ends[0], ends[1], ShortLatency); len(a.Ticks) < 1 || len(a.Ticks) > 12 || a.fraction(ends[0]) < 0 || a.fraction(ends[1]) > 1 {
+			t.Errorf("decades(%v): %d ticks", ends, len(a.Ticks))
+		}
+	}
+}
