@@ -24,8 +24,9 @@ import (
 )
 
 type benchCmd struct {
-	Run     benchRunCmd     `cmd:"" default:"withargs" help:"Benchmark a server and verify its replies (default). See also: ticketing bench compare."`
-	Compare benchCompareCmd `cmd:"" help:"Compare two results that --json wrote."`
+	Run      benchRunCmd      `cmd:"" default:"withargs" help:"Benchmark a server and verify its replies (default). See also: ticketing bench failover, ticketing bench compare."`
+	Compare  benchCompareCmd  `cmd:"" help:"Compare two results that --json wrote."`
+	Failover benchFailoverCmd `cmd:"" help:"Hold locks through a failure that you cause, and report each outage."`
 }
 
 // benchRunCmd holds the settings of a load test. Only the flags that it shares with other client commands
@@ -56,8 +57,7 @@ type benchRunCmd struct {
 	Ops      setting.Count `range:"1..1000000000000" placeholder:"N" help:"Attempts to measure, instead of a duration."`
 	Warmup   setting.Span  `default:"1s" range:"0s..24h" placeholder:"DURATION" help:"Warm-up time, not measured."`
 
-	JSON   setting.Text `name:"json" range:"a file, or - for stdout" placeholder:"FILE" help:"Write the result as JSON. With -, the table goes to stderr."`
-	Report setting.Text `range:"a file, or - for stdout" placeholder:"FILE" help:"Write an HTML report with plots."`
+	benchOutputFlags
 }
 
 const (
@@ -92,7 +92,7 @@ func (c *benchRunCmd) Run(ctx context.Context, p *process, command *kong.Context
 	if err := checkBenchFileLimit(cfg, inProcess); err != nil {
 		return err
 	}
-	fmt.Fprintln(p.stderr, "target:", oneLine(c.describeTarget(command)))
+	fmt.Fprintln(p.stderr, "target:", oneLine(describeTarget(c.Addr, command)))
 	if inProcess {
 		server, err := startBenchServer(ctx, cfg)
 		if err != nil {
@@ -119,14 +119,14 @@ func (c *benchRunCmd) Run(ctx context.Context, p *process, command *kong.Context
 }
 
 // describeTarget names the server and the setting that chose it, since an exported TICKETING_ADDR may be production.
-func (c *benchRunCmd) describeTarget(command *kong.Context) string {
+func describeTarget(addr setting.Servers, command *kong.Context) string {
 	switch {
-	case c.Addr == "":
+	case addr == "":
 		return "a server in this process (no --addr or TICKETING_ADDR)"
 	case isOnCommandLine(command, "addr"):
-		return string(c.Addr) + " (from --addr)"
+		return string(addr) + " (from --addr)"
 	}
-	return string(c.Addr) + " (from TICKETING_ADDR)"
+	return string(addr) + " (from TICKETING_ADDR)"
 }
 
 // printResult also writes the output files and chooses the exit code. failed is the error that stopped the run
@@ -296,13 +296,8 @@ func (s *benchServer) stop() {
 	<-s.ended
 }
 
-// checkBenchFileLimit returns an error if the run needs more descriptors than RLIMIT_NOFILE allows. The Go
-// runtime has already raised that limit to its maximum.
+// checkBenchFileLimit returns an error if the run needs more descriptors than it may open.
 func checkBenchFileLimit(cfg *bench.Config, inProcess bool) error {
-	var limit unix.Rlimit
-	if err := unix.Getrlimit(unix.RLIMIT_NOFILE, &limit); err != nil {
-		return fmt.Errorf("reading RLIMIT_NOFILE: %w", err)
-	}
 	need := uint64(cfg.Connections) + uint64(cfg.Threads)*benchFilesPerThread + benchFilesForItself
 	if cfg.TLS != nil {
 		need += 2 * uint64(cfg.Connections) // each TLS connection is bridged through a socket pair
@@ -310,8 +305,18 @@ func checkBenchFileLimit(cfg *bench.Config, inProcess bool) error {
 	if inProcess {
 		need += node.FilesNeeded(cfg.Connections, defaultLoops(), 0)
 	}
+	return checkOpenFiles("--connections", cfg.Connections, need)
+}
+
+// checkOpenFiles refuses a flag's value if RLIMIT_NOFILE is below need. The Go runtime has already raised that limit
+// to its maximum.
+func checkOpenFiles(flag string, value int, need uint64) error {
+	var limit unix.Rlimit
+	if err := unix.Getrlimit(unix.RLIMIT_NOFILE, &limit); err != nil {
+		return fmt.Errorf("reading RLIMIT_NOFILE: %w", err)
+	}
 	if limit.Cur < need {
-		err := setting.Refuse("--connections", strconv.Itoa(cfg.Connections), fmt.Sprintf("needs %d open files and RLIMIT_NOFILE allows %d", need, limit.Cur))
+		err := setting.Refuse(flag, strconv.Itoa(value), fmt.Sprintf("needs %d open files and RLIMIT_NOFILE allows %d", need, limit.Cur))
 		err.Machine = true
 		return err
 	}

@@ -11,6 +11,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/alecthomas/kong"
+
 	"ticketing.example/bench"
 	"ticketing.example/client/scripted"
 	"ticketing.example/internal/test/servertest"
@@ -201,29 +203,32 @@ func TestBenchDefaults(t *testing.T) {
 
 // The table of flags in the guide is made from the flags themselves.
 func TestBenchTableIsCurrent(t *testing.T) {
-	var commands cli
-	parser, err := newParser(&commands, &process{stdout: os.Stdout, stderr: os.Stderr})
-	if err != nil {
-		t.Fatal(err)
+	marks := map[string]string{"bench run": "bench", "bench failover": "failover"}
+	for _, command := range model(t).Leaves(true) {
+		if mark := marks[command.Path()]; mark != "" {
+			currentTable(t, "<!-- "+mark+":begin -->\n", "<!-- "+mark+":end -->", benchFlagTable(t, command))
+			delete(marks, command.Path())
+		}
 	}
+	if len(marks) > 0 {
+		t.Errorf("no such commands: %v", marks)
+	}
+}
+
+func benchFlagTable(t *testing.T, command *kong.Node) string {
 	var table strings.Builder
 	table.WriteString("| flag | variable | default | allowed | meaning |\n|---|---|---|---|---|\n")
-	for _, node := range parser.Model.Children {
-		if node.Name != "bench" {
-			continue
+	for _, f := range command.Flags {
+		variable := ""
+		if len(f.Envs) > 0 {
+			variable = "`" + f.Envs[0] + "`"
 		}
-		for _, f := range node.DefaultCmd.Flags {
-			variable := ""
-			if len(f.Envs) > 0 {
-				variable = "`" + f.Envs[0] + "`"
-			}
-			fmt.Fprintf(&table, "| `--%s` | %s | %s | %s | %s |\n", f.Name, variable, cellDefault(f), f.Tag.Get("range"), f.Help)
-			if f.Help == "" || f.Tag.Get("range") == "" {
-				t.Errorf("--%s: help %q, allowed %q", f.Name, f.Help, f.Tag.Get("range"))
-			}
+		fmt.Fprintf(&table, "| `--%s` | %s | %s | %s | %s |\n", f.Name, variable, cellDefault(f), f.Tag.Get("range"), f.Help)
+		if f.Help == "" || f.Tag.Get("range") == "" {
+			t.Errorf("--%s: help %q, allowed %q", f.Name, f.Help, f.Tag.Get("range"))
 		}
 	}
-	currentTable(t, "<!-- bench:begin -->\n", "<!-- bench:end -->", table.String())
+	return table.String()
 }
 
 // Every violation there is is in the guide.

@@ -3,14 +3,27 @@
 package main
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
 	"os"
 
-	"ticketing.example/bench"
 	"ticketing.example/internal/setting"
 )
+
+// benchOutputFlags choose the files that a bench command writes.
+type benchOutputFlags struct {
+	JSON   setting.Text `name:"json" range:"a file, or - for stdout" placeholder:"FILE" help:"Write the result as JSON. With -, the table goes to stderr."`
+	Report setting.Text `range:"a file, or - for stdout" placeholder:"FILE" help:"Write an HTML report with plots."`
+}
+
+// benchResult is the result of bench run or bench failover.
+type benchResult interface {
+	Write(io.Writer) error
+	WriteReport(io.Writer) error
+	WriteTable(io.Writer) error
+}
 
 // benchOutputs are the destinations of a result. Files are opened before the run, so that an unwritable path
 // fails at once and not after an hour.
@@ -19,18 +32,18 @@ type benchOutputs struct {
 	onStdout resultFormat // takes the place of the table, which then goes to stderr; may be nil
 }
 
-type resultFormat func(*bench.Result, io.Writer) error
+type resultFormat func(benchResult, io.Writer) error
 
 type benchFile struct {
 	*os.File
 	format resultFormat
 }
 
-func (c *benchRunCmd) outputs(p *process) (*benchOutputs, error) {
+func (c *benchOutputFlags) outputs(p *process) (*benchOutputs, error) {
 	o := &benchOutputs{}
-	err := o.add(p, "--json", c.JSON, (*bench.Result).Write)
+	err := o.add(p, "--json", c.JSON, benchResult.Write)
 	if err == nil {
-		err = o.add(p, "--report", c.Report, (*bench.Result).WriteReport)
+		err = o.add(p, "--report", c.Report, benchResult.WriteReport)
 	}
 	if err != nil {
 		o.close()
@@ -75,27 +88,27 @@ func isRedirectedTo(out io.Writer, path string) bool {
 	return err == nil && os.SameFile(open, named)
 }
 
-func (o *benchOutputs) write(p *process, result *bench.Result) error {
+// write tries every destination. Ctrl-C also ends a reader of stdout, such as tee, and that must not cost the files.
+func (o *benchOutputs) write(p *process, result benchResult) error {
+	var errs []error
 	table := p.stdout
 	if o.onStdout != nil {
 		table = p.stderr
-		if err := o.onStdout(result, p.stdout); err != nil {
-			return err
-		}
+		errs = append(errs, o.onStdout(result, p.stdout))
 	}
-	if err := result.WriteTable(table); err != nil {
-		return err
-	}
+	errs = append(errs, result.WriteTable(table))
 	for _, f := range o.files {
-		_ = f.Truncate(0) // fails harmlessly on a pipe or device
-		if err := f.format(result, f); err != nil {
-			return fmt.Errorf("writing %q: %w", f.Name(), err)
-		}
-		if err := f.Close(); err != nil {
-			return err
-		}
+		errs = append(errs, f.write(result))
 	}
-	return nil
+	return cmp.Or(errs...)
+}
+
+func (f benchFile) write(result benchResult) error {
+	_ = f.Truncate(0) // fails harmlessly on a pipe or device
+	if err := f.format(result, f); err != nil {
+		return fmt.Errorf("writing %q: %w", f.Name(), err)
+	}
+	return f.Close()
 }
 
 func (o *benchOutputs) close() {

@@ -58,7 +58,7 @@ func TestSuggestions(t *testing.T) {
 		"serve --check --max-k":     "--max-keys",
 		"serve --max-keys ":         "",
 		"bench --dist ":             "uniform zipf single",
-		"bench ":                    "run compare",
+		"bench ":                    "run compare failover",
 		"bench run --dist=z":        "--dist=zipf",
 		"nonsense --":               "--help",
 		"--nonsense=":               "",

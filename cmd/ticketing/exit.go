@@ -21,7 +21,7 @@ const (
 	exitNotHeld       = 12
 	exitIndeterminate = 13  // the request may or may not have been executed
 	exitNoSession     = 14  // no request reached a server; also used by the admin commands and bench
-	exitLeaseExpired  = 15  // ticketing lock: the lease expired while its command still ran
+	exitLeaseExpired  = 15  // ticketing lock: the lease expired while its command still ran; also used by bench failover
 	exitDenied        = 16  // the user may not use the key
 	exitSignal        = 128 // plus the number of the terminating signal
 )

@@ -6,28 +6,15 @@ import (
 	"io"
 	"os"
 	"slices"
-	"strconv"
 	"strings"
 	"text/tabwriter"
-	"unicode"
 
 	"ticketing.example/internal/printable"
 )
 
 // oneLine escapes newlines and other unprintable characters. The text may contain a value that another user
 // chose, which must not forge a line or control the terminal.
-func oneLine(text string) string {
-	var b strings.Builder
-	for _, r := range text {
-		if unicode.IsPrint(r) {
-			b.WriteRune(r)
-		} else {
-			quoted := strconv.QuoteRune(r)
-			b.WriteString(quoted[1 : len(quoted)-1])
-		}
-	}
-	return b.String()
-}
+func oneLine(text string) string { return printable.Line(text) }
 
 // unquoteBackslashes undoes the doubling of backslashes in a key label from the admin API, so that a key can
 // be copied from the output.

@@ -15,6 +15,7 @@ import (
 	"ticketing.example/bench"
 	"ticketing.example/cluster/replica"
 	"ticketing.example/internal/admin/api"
+	"ticketing.example/internal/failover"
 	"ticketing.example/internal/test/compat"
 )
 
@@ -71,6 +72,7 @@ func TestSurfaceOfJSON(t *testing.T) {
 		"connections": api.Connections{}, "connections/end": api.EndConnection{}, "resume": api.ResumeAnswer{},
 		"cluster": replica.Status{}, "change": api.ClusterChange{}, "answer": api.ClusterAnswer{}, "bench": bench.Result{},
 		"history/events": api.Events{}, "history/top": api.Top{}, "keys/free-matching": api.FreeMatching{}, "matching": api.Matching{},
+		"bench failover": failover.Result{},
 	} {
 		facts = append(facts, jsonFacts(name, reflect.TypeOf(document))...)
 	}

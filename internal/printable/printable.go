@@ -4,6 +4,8 @@ package printable
 
 import (
 	"fmt"
+	"strconv"
+	"strings"
 	"unicode"
 	"unicode/utf16"
 	"unicode/utf8"
@@ -22,4 +24,18 @@ func JSON(document []byte) []byte {
 		}
 	}
 	return out
+}
+
+// Line escapes the characters that do not print, line breaks among them.
+func Line(text string) string {
+	var b strings.Builder
+	for _, r := range text {
+		if unicode.IsPrint(r) {
+			b.WriteRune(r)
+		} else {
+			quoted := strconv.QuoteRune(r)
+			b.WriteString(quoted[1 : len(quoted)-1])
+		}
+	}
+	return b.String()
 }

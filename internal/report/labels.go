@@ -3,7 +3,12 @@ package report
 import "strconv"
 
 // Seconds formats a time as an axis label.
-func Seconds(v float64) string { return strconv.FormatFloat(v, 'g', 4, 64) + " s" }
+func Seconds(v float64) string {
+	if v >= 1000 { // four digits would soon need an exponent
+		return strconv.FormatFloat(v, 'f', 0, 64) + " s"
+	}
+	return strconv.FormatFloat(v, 'g', 4, 64) + " s"
+}
 
 // ShortLatency formats a latency as an axis label, without trailing zeros.
 func ShortLatency(v float64) string {

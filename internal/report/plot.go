@@ -15,9 +15,15 @@ type Plot struct {
 	Title  string
 	X, Y   Axis
 	Curves []Curve
+
+	Outages   []Span // shaded parts of the x axis
+	DrawsZero bool   // without it, a point whose Y is 0 is a gap
 }
 
-// Curve is one line. A point whose y is not above 0 is a gap.
+// Span is a range of the x axis.
+type Span struct{ From, To float64 }
+
+// Curve is one line.
 type Curve struct {
 	Name, Class string
 	Points      []Point
@@ -45,6 +51,8 @@ const (
 	plotWidth, plotHeight = 720.0, 250.0
 	plotLeft, plotRight   = 64.0, 14.0
 	plotTop, plotBottom   = 10.0, 28.0
+
+	minSpanWidth = 2.0 // keeps an outage of milliseconds visible
 )
 
 // fraction returns the position of v along the axis, from 0 to 1.
@@ -60,6 +68,8 @@ func (p *Plot) at(pt Point) (x, y float64) {
 	return plotLeft + p.X.fraction(pt.X)*(plotWidth-plotLeft-plotRight),
 		plotHeight - plotBottom - p.Y.fraction(pt.Y)*(plotHeight-plotTop-plotBottom)
 }
+
+func (p *Plot) isGap(pt Point) bool { return pt.Y <= 0 && !p.DrawsZero }
 
 // SVG draws the plot.
 func (p *Plot) SVG() template.HTML {
@@ -77,6 +87,11 @@ func (p *Plot) SVG() template.HTML {
 			x, x, bottom, bottom+4, x, bottom+18, html.EscapeString(t.Text))
 	}
 	fmt.Fprintf(&b, `<line class="axis" x1="%g" x2="%g" y1="%g" y2="%g"/>`, plotLeft, plotWidth-plotRight, bottom, bottom)
+	for _, span := range p.Outages {
+		from, _ := p.at(Point{span.From, p.Y.Low})
+		to, _ := p.at(Point{span.To, p.Y.Low})
+		fmt.Fprintf(&b, `<rect class="outage" x="%.1f" y="%g" width="%.1f" height="%g"/>`, from, plotTop, max(to-from, minSpanWidth), bottom-plotTop)
+	}
 	for i := range p.Curves {
 		p.draw(&b, &p.Curves[i])
 	}
@@ -88,13 +103,13 @@ func (p *Plot) draw(b *strings.Builder, c *Curve) {
 	fmt.Fprintf(b, `<path class="curve %s" d="`, c.Class)
 	pathCommand := 'M'
 	for i, pt := range c.Points {
-		if pt.Y <= 0 {
+		if p.isGap(pt) {
 			pathCommand = 'M'
 			continue
 		}
 		x, y := p.at(pt)
 		fmt.Fprintf(b, "%c%.1f %.1f", pathCommand, x, y)
-		alone := pathCommand == 'M' && (i+1 == len(c.Points) || c.Points[i+1].Y <= 0)
+		alone := pathCommand == 'M' && (i+1 == len(c.Points) || p.isGap(c.Points[i+1]))
 		if alone {
 			b.WriteString("h.01") // a dot
 		}
@@ -119,7 +134,7 @@ func (p *Plot) JSON() (string, error) {
 		c := &p.Curves[i]
 		l := line{Name: c.Name, Class: c.Class}
 		for _, pt := range c.Points {
-			if pt.Y > 0 {
+			if !p.isGap(pt) {
 				x, y := p.at(pt)
 				l.Dots = append(l.Dots, dot{math.Round(x*10) / 10, math.Round(y*10) / 10, p.X.Text(pt.X), p.Y.Text(pt.Y)})
 			}

@@ -1,0 +1,139 @@
+package main
+
+import (
+	"encoding/json"
+	"os"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"ticketing.example/internal/failover"
+	"ticketing.example/internal/test/servertest"
+)
+
+const rehearsalReady = "Now stop, restart or cut off a node."
+
+func rehearse(t *testing.T, s *servertest.Server, flags ...string) *servertest.Job {
+	return servertest.StartJob(t, servertest.ClientCommand(s, nil, append([]string{"bench", "failover", "--clients=6"}, flags...)...))
+}
+
+// exitsSaying checks a job's exit code, and that its stdout or stderr has each text.
+func exitsSaying(t *testing.T, job *servertest.Job, code int, texts ...string) {
+	t.Helper()
+	stdout, stderr := job.Exits(code)
+	for _, text := range texts {
+		if !strings.Contains(stdout+stderr, text) {
+			t.Errorf("the output lacks %q", text)
+		}
+	}
+}
+
+func TestFailoverThroughAPlannedRestart(t *testing.T) {
+	t.Parallel()
+	s := start(t, []string{"MAX_HOLD=1h", "STATE_DIR=" + t.TempDir()})
+	job := rehearse(t, s, "--json=-", "--key-prefix="+strings.Repeat("k", failover.MaxKeyPrefix))
+	job.AwaitStderr(rehearsalReady)
+	s.Signal(syscall.SIGTERM)
+	s.Exits(0)
+	s = s.Restart()
+	job.AwaitStderr("outage at ")
+	job.Signal(syscall.SIGTERM)
+	stdout, _ := job.Exits(0)
+	var result struct {
+		LeasesLost json.Number `json:"leases_lost"`
+		Outages    []struct{ Seconds float64 }
+	}
+	if err := json.Unmarshal([]byte(stdout), &result); err != nil {
+		t.Fatal(err)
+	}
+	if result.LeasesLost != "0" || len(result.Outages) == 0 || result.Outages[0].Seconds <= 0 {
+		t.Errorf("%+v", result)
+	}
+	s.AwaitMetric("ticketing_keys", 0)
+}
+
+func TestFailoverFindsARestartThatForgets(t *testing.T) {
+	t.Parallel()
+	s := start(t, []string{"MAX_HOLD=1h"})
+	job := rehearse(t, s)
+	job.AwaitStderr(rehearsalReady)
+	s.Kill()
+	s.Restart()
+	job.AwaitStderr("VIOLATIONS")
+	job.Signal(syscall.SIGINT)
+	exitsSaying(t, job, exitViolations, "two holders: ", "LEASES LOST")
+}
+
+func TestFailoverFindsTwoServersBehindABalancer(t *testing.T) {
+	t.Parallel()
+	servers := []*servertest.Server{start(t, []string{"MAX_HOLD=1h"}), start(t, []string{"MAX_HOLD=1h"})}
+	balancer := servertest.Listen(t)
+	servertest.Relay(t, balancer, func(n int) servertest.Route { return servertest.Route{Addr: servers[n%2].Client} })
+	job := rehearse(t, nil, "--addr="+balancer.Addr().String())
+	job.AwaitStderr("VIOLATIONS")
+	job.Signal(syscall.SIGINT)
+	exitsSaying(t, job, exitViolations, "the server broke its guarantees: ")
+}
+
+func TestPausedFailoverBlamesNoServer(t *testing.T) {
+	t.Parallel()
+	job := rehearse(t, start(t, []string{"MAX_HOLD=1h"}), "--lease=2s")
+	job.AwaitStderr(rehearsalReady)
+	servertest.Pause(t, job.Cmd.Process.Pid)
+	time.Sleep(2 * time.Second)
+	job.Signal(syscall.SIGCONT)
+	job.AwaitStderr("6 of 6 locks held, LEASES LOST")
+	job.Signal(syscall.SIGINT)
+	exitsSaying(t, job, exitLeaseExpired, "verified: ", "or the test was paused")
+}
+
+func TestFailoverEndsWithoutService(t *testing.T) {
+	t.Parallel()
+	s := start(t, []string{"MAX_HOLD=1h"})
+	kept, lost := rehearse(t, s), rehearse(t, s, "--lease=2s")
+	kept.AwaitStderr(rehearsalReady)
+	lost.AwaitStderr(rehearsalReady)
+	s.Kill()
+	kept.AwaitStderr("OUTAGE for 6 clients")
+	kept.Signal(syscall.SIGINT)
+	lost.AwaitStderr("LEASES LOST")
+	lost.Signal(syscall.SIGINT)
+	exitsSaying(t, kept, exitNoSession, "NO SERVICE", "no lease was lost", "verified: ")
+	exitsSaying(t, lost, exitLeaseExpired, "NO SERVICE")
+}
+
+func TestFailoverNeedsMaxHold(t *testing.T) {
+	t.Parallel()
+	exitsSaying(t, rehearse(t, start(t, nil)), exitNoSession, "cannot start: ", "MAX_HOLD=24h")
+}
+
+func TestFailoverAsAUser(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	writeFile(t, dir+"/secret", "the-secret-of-the-billing-team")
+	writeFile(t, dir+"/access.toml", "[users.billing]\nsecret_file = 'secret'\nprefixes = ['billing/']\n")
+	s := start(t, []string{"MAX_HOLD=1h", "ACCESS_FILE=" + dir + "/access.toml"})
+	secret := "--secret-file=" + dir + "/secret"
+	exitsSaying(t, rehearse(t, s, secret), exitNoSession, "--key-prefix")
+	exitsSaying(t, rehearse(t, s, secret, "--key-prefix=billing/", "--duration=1ms"), 0, "verified: ")
+}
+
+// In a pipeline, Ctrl-C also ends the reader.
+func TestFailoverWritesItsFilesWithoutStdout(t *testing.T) {
+	t.Parallel()
+	reader, writer, err := os.Pipe()
+	if err != nil {
+		t.Fatal(err)
+	}
+	reader.Close()
+	defer writer.Close()
+	path := t.TempDir() + "/report.html"
+	cmd := servertest.ClientCommand(start(t, []string{"MAX_HOLD=1h"}), nil, "bench", "failover", "--clients=1", "--duration=1ms", "--report="+path)
+	cmd.Stdout = writer
+	servertest.StartJob(t, cmd).AwaitExit()
+	page, err := os.ReadFile(path)
+	if !strings.Contains(string(page), "Verified") {
+		t.Errorf("%v, %q", err, page)
+	}
+}

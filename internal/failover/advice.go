@@ -1,0 +1,58 @@
+package failover
+
+import (
+	"math"
+	"time"
+)
+
+// The rule for leases of docs/guide/guarantees.md: leaseFactor × (outage + searchSeconds).
+const (
+	leaseFactor   = 1.5
+	searchSeconds = 4
+
+	leastLeaseSeconds    = 10
+	leastTLSLeaseSeconds = 30
+
+	// faultGap is the time between two faults below which they count as one outage.
+	faultGap = 5 * time.Second
+)
+
+// adviseLease returns the lease that the longest outage asks for, or 0 if the tested lease is enough.
+func (r *Result) adviseLease() float64 {
+	longest := r.longestOutage()
+	needed := math.Ceil(leaseFactor * (longest + searchSeconds))
+	switch {
+	case longest == 0 || needed <= r.Setup.Lease:
+		return 0
+	case r.Setup.TLS:
+		return max(needed, leastTLSLeaseSeconds)
+	}
+	return max(needed, leastLeaseSeconds)
+}
+
+// longestOutage returns the longest time that a lease had to outlast, in seconds.
+func (r *Result) longestOutage() (longest float64) {
+	var joined Outage
+	for _, o := range r.Outages {
+		if o.Lag > o.Seconds/2 { // it says more about this host than about the servers
+			continue
+		}
+		if joined.Seconds == 0 || o.From-(joined.From+joined.Seconds) >= faultGap.Seconds() {
+			joined = o
+		}
+		joined.Seconds = o.From + o.Seconds - joined.From
+		joined.LeastLeaseLeft = min(joined.LeastLeaseLeft, o.LeastLeaseLeft)
+		longest = max(longest, joined.secondsWithoutRenewals(r.Setup.Lease))
+	}
+	return longest
+}
+
+// secondsWithoutRenewals is the outage's length, unless every holder has renewed during it. A single node does that
+// after a crash: it grants nothing for a whole lease, so a longer lease would only ask for a still longer one.
+func (o *Outage) secondsWithoutRenewals(lease float64) float64 {
+	leaseUsed := lease - o.LeastLeaseLeft
+	if o.LeastLeaseLeft > 0 && leaseUsed < o.Seconds {
+		return leaseUsed - lease/3
+	}
+	return o.Seconds
+}

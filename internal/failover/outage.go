@@ -1,0 +1,108 @@
+package failover
+
+import (
+	"cmp"
+	"time"
+)
+
+// alignsRenewals is the length of an outage after which so many clients renew together that they must be spread again.
+const alignsRenewals = time.Second
+
+// outage is the state behind an Outage.
+//
+// It opens when a probe is slow or has needed a new connection, and is dated back to the oldest probe that waits.
+// Every holder then probes at once, and counts as unserved until its grant. The last of these grants ends the
+// outage. But a renewal may be retried a little later, so the outage stays open for the figures about leases until
+// no renewal is overdue.
+type outage struct {
+	Outage
+	first    *probe
+	unserved map[*holder]struct{}
+	ended    time.Time // valid once unserved is empty
+}
+
+// unserved returns how many holders the open outage waits for.
+func (r *Rehearsal) unserved() int {
+	if r.open == nil {
+		return 0
+	}
+	return len(r.open.unserved)
+}
+
+// markUnserved adds a holder with a troubled probe to the open outage, or opens one.
+func (r *Rehearsal) markUnserved(h *holder) {
+	if r.open != nil {
+		r.open.unserved[h] = struct{}{}
+		return
+	}
+	o := &outage{first: r.oldestProbe(), unserved: make(map[*holder]struct{}, len(r.holders))}
+	o.Began = o.first.began
+	o.From = o.Began.Sub(r.began).Seconds()
+	o.LeastLeaseLeft = r.cfg.Lease.Seconds()
+	o.Early = o.Began.Before(r.spreadUntil)
+	r.open, r.outages = o, append(r.outages, o)
+	r.timeline.current.Unserved = len(r.holders) // the outage may be over before the next tick
+	for _, each := range r.holders {
+		o.unserved[each] = struct{}{}
+		r.maybeProbe(each, false)
+	}
+}
+
+func (r *Rehearsal) markServed(h *holder, now time.Time) {
+	if r.unserved() == 0 {
+		return
+	}
+	delete(r.open.unserved, h)
+	if r.unserved() == 0 {
+		r.endOutage(now)
+		r.running.Go(func() { r.tryAnotherKey(h) }) // a server that has forgotten its locks shows it now, at any rate
+	}
+}
+
+func (r *Rehearsal) endOutage(now time.Time) {
+	o := r.open
+	o.ended = now
+	o.Seconds = now.Sub(o.Began).Seconds()
+	o.Lag = (r.lag.at(now) - o.first.lag).Seconds()
+	if !o.first.passedAt.IsZero() {
+		o.FirstGrant = new(o.first.passedAt.Sub(o.Began).Seconds())
+	}
+}
+
+// closeOutage completes the open outage. Holders are still unserved only if the run ends.
+func (r *Rehearsal) closeOutage(now time.Time) {
+	o := r.open
+	o.Unserved = r.unserved()
+	if o.Unserved > 0 {
+		r.endOutage(now)
+		o.Reason = o.reason()
+	}
+	if o.Seconds >= alignsRenewals.Seconds() {
+		r.spreadRenewals(now)
+	}
+	o.unserved, r.open = nil, nil
+}
+
+// reason says why one of the holders is not served.
+func (o *outage) reason() string {
+	for h := range o.unserved {
+		if err := cmp.Or(h.client.Unavailable(), h.probe.err); err != nil {
+			return err.Error()
+		}
+	}
+	return "the server is connected, but grants nothing"
+}
+
+// outageThatCost returns the outage to which a lost lease belongs, or nil. If a server has forgotten a lock, its
+// holder learns that only from the first renewal after the outage.
+func (r *Rehearsal) outageThatCost(lost *hold) *outage {
+	if len(r.outages) == 0 {
+		return nil
+	}
+	last := r.outages[len(r.outages)-1]
+	forgotten := lost.isValidAt(time.Now()) && lost.confirmed.Before(last.ended)
+	if last == r.open || last.Unserved > 0 || forgotten {
+		return last
+	}
+	return nil
+}
