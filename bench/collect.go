@@ -173,7 +173,7 @@ func (c *collector) finish(workers []*worker) {
 	r.Counts = countsOf(counts)
 	r.Latency = latenciesOf(c.total)
 	c.run.mu.Lock()
-	r.Ends = c.run.closedEarly
+	r.Ends, r.EndCauses = c.run.closedEarly, c.run.endCauses
 	c.run.mu.Unlock()
 	c.run.violations.mu.Lock()
 	r.Violations, r.ViolationCounts = c.run.violations.kept, c.run.violations.count

@@ -38,10 +38,12 @@ func (r *Result) WriteReport(to io.Writer) error {
 	if l, ok := r.Latency[kindNames[granted]]; ok {
 		tiles = append(tiles, tile{"p50 of grants", latencyText(l.P50)}, tile{"p99", latencyText(l.P99)}, tile{"p99.9", latencyText(l.P999)})
 	}
+	shown := r.shownViolations()
 	return report.Write(to, reportPage, map[string]any{
 		"Command": "ticketing bench", "Result": r, "Started": r.Started.Format("2006-01-02 15:04:05 UTC"), "Setup": r.Setup.describe(),
 		"Tiles": tiles, "Rows": r.reportRows(), "Plots": plots,
-		"Violated": r.Violated(), "More": r.Violated() - int64(len(r.Violations)),
+		"Violated": r.Violated(), "Violations": shown, "More": r.Violated() - int64(len(shown)),
+		"OnlyLost": r.Violated() == r.ViolationCounts[Lost],
 		"Verified": r.isVerified(),
 		"Remarks":  strings.Split(strings.TrimSpace(remarks.String()), "\n"), "CPU": strings.TrimPrefix(r.cpuText(), "CPU per request: "),
 	})

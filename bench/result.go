@@ -41,6 +41,8 @@ type Result struct {
 	Indeterminate int64 `json:"indeterminate,omitempty"`
 	Unanswered    int64 `json:"unanswered,omitempty"`
 	Ends          Ends  `json:"ends,omitzero"`
+	// EndCauses counts the connections of Ends by why they closed, for the first few causes.
+	EndCauses map[string]int `json:"end_causes,omitempty"`
 
 	Latency map[string]Latency `json:"latency_ns"` // keyed by the JSON names of Counts
 	Series  []Point            `json:"series"`

@@ -34,7 +34,8 @@ type run struct {
 	mu           sync.Mutex
 	fatalErr     error // first failure of the generator itself
 	closedEarly  Ends
-	noSessionErr error // error of the first connection that closed before any reply
+	endCauses    map[string]int // see Result.EndCauses
+	noSessionErr error          // error of the first connection that closed before any reply
 }
 
 // Run benchmarks a server as cfg describes. It fails with a *ConfigError, or with an error that wraps
@@ -145,6 +146,12 @@ func (r *run) connClosed(id uint32, answered bool, err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.closedEarly.Count++
+	if r.endCauses == nil {
+		r.endCauses = map[string]int{}
+	}
+	if cause := err.Error(); r.endCauses[cause] > 0 || len(r.endCauses) < keptViolations {
+		r.endCauses[cause]++
+	}
 	if len(r.closedEarly.Reasons) < keptViolations {
 		r.closedEarly.Reasons = append(r.closedEarly.Reasons, fmt.Sprintf("connection %d: %v", id, err))
 	}

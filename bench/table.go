@@ -4,6 +4,8 @@ import (
 	"bytes"
 	"fmt"
 	"io"
+	"maps"
+	"slices"
 	"strings"
 	"text/tabwriter"
 	"time"
@@ -115,10 +117,36 @@ func (r *Result) writeRemarks(b *bytes.Buffer) {
 	remark(r.Indeterminate, "%s requests were not answered because their connection closed")
 	if r.Ends.Count > 0 {
 		fmt.Fprintf(b, "%d connections closed during the run:\n", r.Ends.Count)
-		for _, reason := range r.Ends.Reasons {
-			fmt.Fprintf(b, "  %s\n", reason)
+		for _, cause := range r.endCauses() {
+			fmt.Fprintf(b, "  %s\n", cause)
 		}
 	}
+	lostServer := r.Ends.Count > 0 && r.Counts.Replies() > 0
+	if lostServer || r.ViolationCounts[Lost] > 0 {
+		b.WriteString("bench does not reconnect; to test a leader that moves or falls silent, use ticketing bench failover\n")
+	}
+}
+
+// endCauses returns a line for each reason why connections closed.
+func (r *Result) endCauses() (lines []string) {
+	if r.EndCauses == nil { // the result is from an earlier release
+		return r.Ends.Reasons
+	}
+	for _, cause := range slices.Sorted(maps.Keys(r.EndCauses)) {
+		lines = append(lines, fmt.Sprintf("%d × %s", r.EndCauses[cause], cause))
+	}
+	return lines
+}
+
+// shownViolations leaves out all lost replies but the first, because a silent server loses one for each request.
+func (r *Result) shownViolations() (shown []Violation) {
+	firstLost := slices.IndexFunc(r.Violations, func(v Violation) bool { return v.Kind == Lost })
+	for i, v := range r.Violations {
+		if v.Kind != Lost || i == firstLost {
+			shown = append(shown, v)
+		}
+	}
+	return shown
 }
 
 // isVerified is false after a violation, and for a server that has only closed connections.
@@ -135,10 +163,11 @@ func (r *Result) writeViolations(b *bytes.Buffer) {
 		return
 	}
 	fmt.Fprintf(b, "VIOLATIONS: %s\n", withCommas(float64(n)))
-	for _, v := range r.Violations {
+	shown := r.shownViolations()
+	for _, v := range shown {
 		fmt.Fprintf(b, "  %s\n", v)
 	}
-	if more := n - int64(len(r.Violations)); more > 0 {
+	if more := n - int64(len(shown)); more > 0 {
 		fmt.Fprintf(b, "  and %s more\n", withCommas(float64(more)))
 	}
 }

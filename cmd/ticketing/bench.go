@@ -137,6 +137,8 @@ func (c *benchRunCmd) printResult(p *process, result *bench.Result, outputs *ben
 	}
 	n := result.Violated()
 	switch {
+	case n > 0 && n == result.ViolationCounts[bench.Lost]:
+		return &exitError{exitViolations, fmt.Errorf("the server fell silent, or lost replies: %d unanswered; the first: %s", n, result.Violations[0])}
 	case n > 0:
 		return &exitError{exitViolations, fmt.Errorf("the server broke the protocol %d times; the first: %s", n, result.Violations[0])}
 	case failed != nil:

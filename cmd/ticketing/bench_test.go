@@ -110,6 +110,20 @@ func TestBenchServerGoesAway(t *testing.T) {
 		!strings.Contains(stderr, "ticketing: 16 of 16 connections closed during the run; the first: ") {
 		t.Errorf("stdout %q, stderr %q", stdout, stderr)
 	}
+	if strings.Count(stdout, "E not_active") != 1 || !strings.Contains(stdout, "ticketing bench failover") {
+		t.Errorf("want one line for the cause, and the command that survives it: %q", stdout)
+	}
+}
+
+func TestBenchServerFallsSilent(t *testing.T) {
+	t.Parallel()
+	srv, listener := scripted.New(), servertest.Listen(t)
+	defer srv.Close()
+	defer listener.Close()
+	srv.Otherwise(scripted.Silent())
+	go srv.Serve(listener)
+	r := servertest.StartJob(t, servertest.ClientCommand(nil, nil, "bench", "--addr="+listener.Addr().String(), "--warmup=0s", "--ops=256", "--wait=0s"))
+	exitsSaying(t, r, exitViolations, "fell silent, or lost replies: 256 unanswered", "and 255 more", "ticketing bench failover")
 }
 
 // A TLS server waits for the client to speak first, so bench is still connecting until its timeout.
