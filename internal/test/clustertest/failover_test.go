@@ -122,7 +122,7 @@ func BenchmarkFailover(b *testing.B) {
 	}
 	kill := func(_ *testing.B, leader *servertest.Node) { leader.Kill() }
 	freeze := func(b *testing.B, leader *servertest.Node) { servertest.Pause(b, leader.Pid()) }
-	for _, f := range []failover{
+	for _, f := range []failoverTrial{
 		{"three nodes", 3, false, kill}, {"three nodes with TLS", 3, true, kill}, {"five nodes", 5, false, kill},
 		{"frozen leader", 3, false, freeze}, {"transfer", 3, false, transfer},
 	} {
@@ -144,14 +144,14 @@ func BenchmarkFailover(b *testing.B) {
 			b.ReportMetric(medianOf(ratios), "ratio")
 		})
 	}
-	for _, f := range []failover{{"kill by size", 3, false, kill}, {"transfer by size", 3, false, transfer}} {
+	for _, f := range []failoverTrial{{"kill by size", 3, false, kill}, {"transfer by size", 3, false, transfer}} {
 		b.Run(f.name, func(b *testing.B) {
 			compareSizes(b, func(size heldKeys) func() time.Duration { return f.prepare(b, servertest.Program(b), size) })
 		})
 	}
 }
 
-type failover struct {
+type failoverTrial struct {
 	name   string
 	nodes  int
 	tls    bool
@@ -166,7 +166,7 @@ func transfer(b *testing.B, leader *servertest.Node) {
 }
 
 // prepare starts a cluster of a program, and returns a function that measures one failover of it.
-func (f failover) prepare(b *testing.B, program string, held heldKeys) (measure func() time.Duration) {
+func (f failoverTrial) prepare(b *testing.B, program string, held heldKeys) (measure func() time.Duration) {
 	c, dir := servertest.NewCluster(b, f.nodes, allowKeeping), filepath.Join(b.TempDir(), "certs")
 	args := []string{"certs", "--dir=" + dir}
 	for _, n := range c.Nodes {
