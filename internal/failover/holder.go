@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"sync/atomic"
 	"time"
 
 	"ticketing.example/client"
@@ -17,6 +18,8 @@ type holder struct {
 	hold     *hold  // the latest grant of key; nil before the first
 	probe    *probe // the probe that waits for its grant, or nil
 	connects uint64 // how many connections the client had opened at its last probe's grant
+
+	probing atomic.Bool // a probe waits or is about to begin; it is read without the lock
 }
 
 // hold is one grant of a holder's key.

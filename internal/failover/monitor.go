@@ -39,7 +39,10 @@ func (r *Rehearsal) monitor() {
 	for r.sleep(tick) {
 		runtime.Gosched() // a timer's goroutine jumps the run queue, and would not see how long the clients wait in it
 		r.mu.Lock()
-		if r.phase != releasing {
+		switch r.phase {
+		case connecting:
+			r.lag.handleTick(time.Now())
+		case measuring, finishing:
 			r.inspect(time.Now())
 		}
 		r.mu.Unlock()

@@ -69,8 +69,7 @@ func (r *Rehearsal) pace() {
 	}
 }
 
-// onLog is a slog.Handler that calls a function for each record. It does so on a new goroutine, because the client
-// may log under its locks.
+// onLog is a slog.Handler that calls a function for each record.
 type onLog func()
 
 func (f onLog) Enabled(_ context.Context, level slog.Level) bool { return level >= slog.LevelInfo }
@@ -78,15 +77,22 @@ func (f onLog) WithAttrs([]slog.Attr) slog.Handler               { return f }
 func (f onLog) WithGroup(string) slog.Handler                    { return f }
 
 func (f onLog) Handle(context.Context, slog.Record) error {
-	go f()
+	f()
 	return nil
 }
 
 // handleClientEvent probes out of turn when a client has logged something, such as a closed connection.
 func (r *Rehearsal) handleClientEvent(h *holder) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	r.maybeProbe(h, false)
+	wasProbing := h.probing.Swap(true)
+	if wasProbing { // in a storm, each failed dial would queue for the lock
+		return
+	}
+	go func() { // the client may log under its own locks
+		r.mu.Lock()
+		defer r.mu.Unlock()
+		r.maybeProbe(h, false)
+		h.probing.Store(h.probe != nil)
+	}()
 }
 
 // maybeProbe begins a probe, unless the holder has one. With tryKey, the holder then tries another's key.
@@ -97,6 +103,7 @@ func (r *Rehearsal) maybeProbe(h *holder, tryKey bool) {
 	}
 	now := time.Now()
 	h.probe = &probe{began: now, lag: r.lag.at(now)}
+	h.probing.Store(true)
 	r.probes.unpassed.Push(h.probe)
 	r.running.Go(func() {
 		r.runProbe(h)
@@ -171,6 +178,7 @@ func (r *Rehearsal) handleProbeGranted(h *holder) {
 		r.open.Reconnects++
 	}
 	h.probe, h.connects = nil, connects
+	h.probing.Store(false)
 	r.markServed(h, now)
 }
 

@@ -80,24 +80,33 @@ const (
 func Start(ctx context.Context, cfg Config) (*Rehearsal, error) {
 	r := &Rehearsal{cfg: cfg, keyPrefix: cfg.KeyPrefix + "failover:" + rand.Text()[:8] + ":", result: newResult(cfg)}
 	r.ctx, r.release = context.WithCancel(context.Background())
+	r.lag.tickDue = time.Now().Add(tick)
+	r.running.Go(r.monitor)
 	if err := r.prepare(ctx); err != nil {
-		r.shutDown(releaseTimeout)
-		if len(r.result.Violations) > 0 {
-			err = fmt.Errorf("%w; before that, the server broke its guarantees: %w", err, r.result.Violations[0])
-		}
-		return nil, err
+		return nil, r.abortStart(err)
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.phase, r.began = measuring, time.Now()
 	r.result.Started = r.began
-	r.lag.tickDue = r.began.Add(tick)
+	r.lag = lag{tickDue: r.began.Add(tick)}
 	r.spreadRenewals(r.began)
-	r.running.Go(r.monitor)
 	if cfg.Rate > 0 {
 		r.running.Go(r.pace)
 	}
 	return r, nil
+}
+
+// abortStart releases the keys, and adds to err what was seen while connecting.
+func (r *Rehearsal) abortStart(err error) error {
+	r.shutDown(releaseTimeout)
+	if r.lag.longest >= noticeableLag {
+		err = fmt.Errorf("%w; also, this host was short of CPU for %s", err, secondsText(r.lag.total.Seconds()))
+	}
+	if len(r.result.Violations) > 0 {
+		err = fmt.Errorf("%w; before that, the server broke its guarantees: %w", err, r.result.Violations[0])
+	}
+	return err
 }
 
 func (r *Rehearsal) prepare(ctx context.Context) error {
@@ -184,14 +193,12 @@ func (r *Rehearsal) awaitLastProbes() {
 	r.phase = finishing
 	r.maybeProbe(r.holders[0], true)
 	r.mu.Unlock()
-	for range (r.probes.slowAfter + lastProbeGrace) / tick { // ticks are counted, in case this process is paused
-		r.mu.Lock()
-		waiting := r.oldestProbe() != nil
-		r.mu.Unlock()
-		if !waiting {
-			return
-		}
+	deadline := time.Now().Add(r.probes.slowAfter + lastProbeGrace)
+	for waiting := true; waiting && time.Now().Before(deadline); {
 		time.Sleep(tick)
+		r.mu.Lock()
+		waiting = r.oldestProbe() != nil
+		r.mu.Unlock()
 	}
 }
 

@@ -13,7 +13,7 @@ import (
 	"ticketing.example/internal/printable"
 )
 
-// noticeableLag is the total lag from which the report mentions it.
+// noticeableLag is the least lag that the output mentions.
 const noticeableLag = 250 * time.Millisecond
 
 var columns = []string{"began", "first grant after", "all served after", "leases lost", "least lease left"}
