@@ -3,22 +3,19 @@ package clustertest
 import (
 	"bufio"
 	"cmp"
-	"context"
 	"crypto/tls"
-	"crypto/x509"
 	"flag"
 	"fmt"
 	"io"
-	"net"
 	"os"
 	"os/exec"
 	"slices"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
 	"ticketing.example/client"
+	"ticketing.example/internal/failover"
 	"ticketing.example/internal/test/servertest"
 )
 
@@ -57,18 +54,7 @@ func runReconnectStorm(b *testing.B, fault stormFault) {
 	if servertest.SmokeRun() {
 		size, lease = 20, 3*time.Second
 	}
-	c := servertest.NewCluster(b, fault.nodes, "MAX_CONNECTIONS=8192", "MAX_HOLD=1h")
-	var ca *servertest.CA
-	if !fault.plaintext {
-		ca = servertest.NewCA(b)
-		var ips []net.IP
-		for _, n := range c.Nodes {
-			ips = append(ips, net.ParseIP(n.Host))
-		}
-		cert := ca.Sign(&x509.Certificate{IPAddresses: ips, NotBefore: time.Now().Add(-time.Minute), NotAfter: time.Now().Add(time.Hour)})
-		c.Settings = append(c.Settings, "TLS_CERT_FILE="+cert.CertFile, "TLS_KEY_FILE="+cert.KeyFile)
-	}
-	c.StartAll()
+	c, ca := startForManyClients(b, fault.nodes, !fault.plaintext)
 	addrs := c.ClientAddrs() // the order is the one that cluster prepare writes
 	if fault.reversed {
 		slices.Reverse(addrs)
@@ -101,8 +87,7 @@ func runReconnectStorm(b *testing.B, fault stormFault) {
 		leader.Kill()
 	}
 	failed := time.Now()
-	clients.acquire()
-	b.ReportMetric(time.Since(failed).Seconds(), "served-after-s")
+	b.ReportMetric(clients.served(failed).Sub(failed).Seconds(), "served-after-s")
 	time.Sleep(time.Until(failed.Add(lease)))
 	b.ReportMetric((accepted()-before)/float64(size), "connections/client")
 	b.ReportMetric(float64(clients.lost()), "leases-lost")
@@ -110,8 +95,8 @@ func runReconnectStorm(b *testing.B, fault stormFault) {
 
 // clientGroup is a number of clients that each hold a key.
 type clientGroup struct {
-	acquire func()     // returns when each client has been granted one more key
-	lost    func() int // counts the clients that have lost their first key
+	served func(failed time.Time) time.Time // waits until each client has been granted one more key, and says when
+	lost   func() int                       // counts the lost leases
 }
 
 func startGoClients(b *testing.B, size int, lease time.Duration, ca *servertest.CA, addrs []string) clientGroup {
@@ -119,36 +104,19 @@ func startGoClients(b *testing.B, size int, lease time.Duration, ca *servertest.
 	if ca != nil {
 		cfg.TLS = &tls.Config{RootCAs: ca.Pool}
 	}
-	clients, tickets := make([]*client.Client, size), make([]*client.Ticket, size)
-	for i := range clients {
-		var err error
-		if clients[i], err = client.New(cfg); err != nil {
-			b.Fatal(err)
-		}
-		b.Cleanup(func() { clients[i].Close() })
-		if tickets[i], err = clients[i].Acquire(b.Context(), fmt.Sprint("held-", i), 0, client.Lease(lease), client.AutoExtend()); err != nil {
-			b.Fatalf("client %d: %v", i, err)
-		}
-	}
-	acquire := func() {
-		ctx, cancel := context.WithTimeout(b.Context(), time.Minute)
-		defer cancel()
-		var served sync.WaitGroup
-		for i, one := range clients {
-			served.Go(func() {
-				for ; ctx.Err() == nil; time.Sleep(100 * time.Millisecond) {
-					if _, err := one.Acquire(ctx, fmt.Sprint("new-", i), 0, client.Wait(time.Minute), client.Lease(250*time.Second)); err == nil {
-						return
-					}
+	rehearsal, stop := rehearse(b, failover.Config{Client: cfg, Clients: size, Lease: lease, Rate: 100})
+	served := func(failed time.Time) time.Time {
+		for ; time.Since(failed) < time.Minute; time.Sleep(100 * time.Millisecond) {
+			for _, o := range rehearsal.Status(0).Outages {
+				if end := o.Began.Add(time.Duration(o.Seconds * float64(time.Second))); end.After(failed) {
+					return end
 				}
-			})
+			}
 		}
-		served.Wait()
-		if ctx.Err() != nil {
-			b.Error("not all clients are served again")
-		}
+		b.Error("not all clients are served again")
+		return time.Now()
 	}
-	return clientGroup{acquire, func() int { return len(slices.DeleteFunc(tickets, (*client.Ticket).Held)) }}
+	return clientGroup{served, func() int { return stop().LeasesLost }}
 }
 
 // startClientProgram runs clients of another library. The program's arguments are their number, the lease in seconds,
@@ -181,5 +149,9 @@ func startClientProgram(b *testing.B, size int, lease time.Duration, ca *servert
 		return awaitStep()
 	}
 	awaitStep()
-	return clientGroup{func() { nextStep() }, nextStep}
+	served := func(time.Time) time.Time {
+		nextStep()
+		return time.Now()
+	}
+	return clientGroup{served, nextStep}
 }

@@ -1,0 +1,122 @@
+package clustertest
+
+import (
+	"crypto/x509"
+	"fmt"
+	"net"
+	"os/exec"
+	"strings"
+	"sync"
+	"syscall"
+	"testing"
+	"time"
+
+	"ticketing.example/internal/failover"
+	"ticketing.example/internal/test/manual"
+	"ticketing.example/internal/test/servertest"
+)
+
+// rehearse returns when the clients hold their locks, and their renewals are spread. stop fails the test for a
+// violation.
+func rehearse(t testing.TB, cfg failover.Config) (rehearsal *failover.Rehearsal, stop func() *failover.Result) {
+	t.Helper()
+	rehearsal, err := failover.Start(t.Context(), cfg)
+	if err != nil {
+		t.Fatal(err)
+	}
+	stop = sync.OnceValue(func() *failover.Result {
+		result := rehearsal.Stop()
+		for _, violation := range result.Violations {
+			t.Error(violation)
+		}
+		if result.LeasesLost+result.Unreleased > 0 {
+			t.Logf("%d leases lost (%s), %d keys not released; this process lagged for %.1f s", result.LeasesLost, result.FirstLoss, result.Unreleased, result.Lag)
+		}
+		return result
+	})
+	t.Cleanup(func() { stop() })
+	time.Sleep(cfg.Lease / 3)
+	return rehearsal, stop
+}
+
+// startForManyClients starts a cluster that accepts the most connections. ca is nil without TLS.
+func startForManyClients(t testing.TB, nodes int, withTLS bool) (c *servertest.Cluster, ca *servertest.CA) {
+	c = servertest.NewCluster(t, nodes, "MAX_CONNECTIONS=8192", "MAX_HOLD=1h")
+	if withTLS {
+		ca = servertest.NewCA(t)
+		var ips []net.IP
+		for _, n := range c.Nodes {
+			ips = append(ips, net.ParseIP(n.Host))
+		}
+		cert := ca.Sign(&x509.Certificate{IPAddresses: ips, NotBefore: time.Now().Add(-time.Minute), NotAfter: time.Now().Add(time.Hour)})
+		c.Settings = append(c.Settings, "TLS_CERT_FILE="+cert.CertFile, "TLS_KEY_FILE="+cert.KeyFile)
+	}
+	c.StartAll()
+	return c, ca
+}
+
+// startBenchFailover returns when the command's clients hold their locks in a new cluster with TLS.
+func startBenchFailover(t testing.TB, clients int) (*servertest.Cluster, *servertest.Job) {
+	c, ca := startForManyClients(t, 3, true)
+	cmd := exec.Command(servertest.Program(t), "bench", "failover", "--addr="+addrs(c), "--tls-ca="+ca.File, fmt.Sprint("--clients=", clients))
+	cmd.Env = servertest.Environ()
+	job := servertest.StartJob(t, cmd)
+	for read := 0; !strings.Contains(job.Err.String(), "hold their locks"); { // each line of progress renews the timeout
+		read = awaitLine(t, job, read, "\n")
+	}
+	return c, job
+}
+
+func awaitLine(t testing.TB, job *servertest.Job, from int, text string) (end int) {
+	t.Helper()
+	end, ok := job.Err.Await(from, text)
+	if !ok {
+		t.Fatalf("bench failover does not print %q:\n%s", text, job.Err)
+	}
+	return end
+}
+
+func TestRehearsalOfTheManual(t *testing.T) {
+	t.Parallel()
+	c, job := startBenchFailover(t, 10)
+	suffer := func(fault func(leader *servertest.Node)) *servertest.Node {
+		leader := c.AwaitLeader()
+		from := len(job.Err.String())
+		fault(leader)
+		awaitLine(t, job, from, "outage at ")
+		return leader
+	}
+	suffer(func(leader *servertest.Node) { leader.Kill() }).Start()
+	suffer(func(leader *servertest.Node) { servertest.Pause(t, leader.Pid()) }).Signal(syscall.SIGCONT)
+	suffer(func(*servertest.Node) {
+		for _, n := range c.Nodes {
+			stopAsPlanned(n.Server)
+			n.Start()
+			c.AwaitLeader()
+		}
+	})
+	awaitLine(t, job, len(job.Err.String()), "10 of 10 locks held\n")
+	job.Signal(syscall.SIGINT)
+	stdout, stderr := job.Exits(0)
+	const page = "operating/rehearse.md"
+	manual.Compare(t, manual.Blocks(t, page, "Run the test", "text")[0], stderr, `\d+ clients`)
+	manual.Compare(t, manual.Blocks(t, page, "Read the result", "text")[0], stdout, `\d\d:\d\d:\d\d`)
+}
+
+// BenchmarkRehearsalCost measures `ticketing bench failover` with 8,000 TLS clients while nothing fails. The targets
+// are 1,024 MiB and a quarter of a core. The run is long enough for the garbage collector to reach its steady state.
+func BenchmarkRehearsalCost(b *testing.B) {
+	clients, length := 8000, 150*time.Second
+	if servertest.SmokeRun() {
+		clients, length = 20, 100*time.Millisecond
+	}
+	_, job := startBenchFailover(b, clients)
+	process := servertest.Process{Cmd: job.Cmd}
+	before := process.CPU()
+	time.Sleep(length)
+	b.ReportMetric((process.CPU()-before).Seconds()/length.Seconds(), "cores")
+	job.Signal(syscall.SIGINT)
+	_, stderr := job.Exits(0)
+	b.ReportMetric(float64(job.Cmd.ProcessState.SysUsage().(*syscall.Rusage).Maxrss>>10), "peak-MiB")
+	b.ReportMetric(float64(strings.Count(stderr, "outage at ")), "outages")
+}
