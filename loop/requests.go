@@ -203,7 +203,7 @@ func (l *loop) redirectOrPause(s *session, m *message) disposition {
 		s.pause = untilLoaded
 		return mustWait
 	}
-	l.noteRedirect(s, m)
+	l.noteRedirect(m)
 	if s.parser.FailsPerRequest() {
 		return l.answerNow(s, m, l.notExecuted(s))
 	}

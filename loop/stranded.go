@@ -14,16 +14,11 @@ func (l *loop) maybeAnnounceLeader(s *session) {
 	}
 }
 
-// noteRedirect records that a request of s is sent to the leader, so that the cluster learns of clients that cannot
-// reach it. A client that begins without a hello has no id, and is known by its IP address.
-func (l *loop) noteRedirect(s *session, m *message) {
-	if l.member.leader == "" || s.trusted {
-		return
+// noteRedirect records that a client is sent to the leader, so that the cluster learns of clients that cannot reach it.
+// Only a hello counts. By its IP address, a client that comes back looks like the next run of a cron job.
+func (l *loop) noteRedirect(m *message) {
+	if m.Verb == codec.VerbHello && l.member.followsKnownLeader() {
+		id := m.Keys[:2*codec.ClientIDSize] // in hex
+		l.srv.cfg.Stranded.Redirected(maphash.Bytes(l.srv.seed, id), time.Now())
 	}
-	ip := s.addr.Addr().As16()
-	identity := ip[:]
-	if m.Verb == codec.VerbHello {
-		identity = m.Keys[:2*codec.ClientIDSize] // in hex
-	}
-	l.srv.cfg.Stranded.Redirected(maphash.Bytes(l.srv.seed, identity), time.Now())
 }

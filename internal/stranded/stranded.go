@@ -1,4 +1,4 @@
-// Package stranded notices clients that reach a follower, but not its leader. The event loops record each request that
+// Package stranded notices clients that reach a follower, but not its leader. The event loops record each hello that
 // they redirect, and the cluster tells the leader the result. The package reads no clock, takes no lock and allocates
 // nothing.
 //
