@@ -138,11 +138,10 @@ func NeedsNewConnections(s *State, now Instant) bool {
 	return now.Sub(s.ReachedAt) > redialAfter || s.Lag != nil && s.Lag.For > redialAfter
 }
 
-// hasNearerVoter reports whether a member might get its proofs in time. One of an older release cannot say, and counts:
-// this leader serves nobody, so a needless election costs little.
+// hasNearerVoter reports whether a member might get its proofs in time.
 func (s *State) hasNearerVoter(now Instant) bool {
 	for v := range s.active() {
-		if !v.DistantAt.isWithin(distanceCountsFor, now) {
+		if !v.HidesLinks && !v.DistantAt.isWithin(distanceCountsFor, now) {
 			return true
 		}
 	}

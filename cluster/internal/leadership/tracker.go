@@ -26,6 +26,7 @@ type History struct {
 	DistantAt    Instant // its last report that it is near no quorum
 	BridgesSince Instant // it has reached more members than this node since then; Never if it does not
 	Stranded     bool    // by its last answer, clients reach it and not the leader
+	HidesLinks   bool    // its last answer listed no links, as up to release 0.9.0, which never reports its distance
 	AnswersLate  bool    // its last answer took longer than maxRoundTrip
 	Hangs        bool    // it has answered the last hello, and reported a hung write
 	Connections  int     // the other voters that it is connected to
@@ -38,6 +39,7 @@ type Answer struct {
 	Writing     time.Duration // age of its write in flight; a median would stay high on an idle node
 	Connections int
 	Answering   []uint64 // the members that answer its own hellos
+	HidesLinks  bool     // Answering is absent
 	Stranded    bool
 }
 
@@ -75,7 +77,9 @@ func (t *Tracker) Reached() { t.reachedAt = t.Now() }
 func (t *Tracker) Answered(id uint64, a Answer) {
 	h := t.members[id]
 	h.AnswersSince, h.Connections, h.Hangs = cmp.Or(h.AnswersSince, t.Now()), a.Connections, a.Writing >= HungWrite
-	h.AnswersLate, h.Stranded = a.RoundTrip > maxRoundTrip, a.Stranded
+	h.AnswersLate = a.RoundTrip > maxRoundTrip
+	h.HidesLinks = a.HidesLinks
+	h.Stranded = a.Stranded
 	if t.reachesMore(id, a.Answering) {
 		h.BridgesSince = cmp.Or(h.BridgesSince, t.Now())
 	} else {
