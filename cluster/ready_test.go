@@ -19,6 +19,10 @@ func TestStartingLeaderIsReadyOnceItServes(t *testing.T) {
 	if !servertest.Until(n.Ready) {
 		t.Error("not ready:", n.whyNotReady())
 	}
+	n.noteRemoved()
+	if n.Ready() {
+		t.Error("ready after its removal")
+	}
 }
 
 // Every term begins like that, and requests to the admin endpoint are refused meanwhile.

@@ -4,6 +4,8 @@ import (
 	"context"
 	"crypto/tls"
 	"fmt"
+	"io"
+	"maps"
 	"net"
 	"net/netip"
 	"os/exec"
@@ -14,6 +16,7 @@ import (
 	"testing"
 	"time"
 
+	"ticketing.example/auth"
 	"ticketing.example/client"
 	"ticketing.example/internal/test/need"
 	"ticketing.example/internal/test/servertest"
@@ -89,6 +92,20 @@ func (s *sites) cut(a, b *servertest.Node) (repair func()) {
 	return func() { s.nft("delete table ip cut") }
 }
 
+// wantNoHint requires a follower to send nothing but its greeting to a client that asks nothing.
+func (s *sites) wantNoHint(n *servertest.Node) {
+	s.Until("the follower waits for a request", func() bool {
+		conn, err := tls.Dial("tcp", n.ClientAddr(), &tls.Config{RootCAs: s.ca.Pool})
+		if err != nil {
+			return false
+		}
+		defer conn.Close()
+		_ = conn.SetReadDeadline(time.Now().Add(500 * time.Millisecond))
+		received, _ := io.ReadAll(conn)
+		return string(received) == auth.OpenGreeting
+	})
+}
+
 // linkListener remembers where its last connection came from.
 type linkListener struct {
 	net.Listener
@@ -103,10 +120,9 @@ func (l *linkListener) Accept() (net.Conn, error) {
 	return conn, err
 }
 
-func TestLeasesSurviveADistantLeader(t *testing.T) {
-	t.Parallel()
-	s := newSites(t, 3)
-	delays := map[string]*atomic.Int64{} // by host; each counts for all links of that host
+// startWithRelays returns a delay for each host. A link has the greater one of its two ends, in each direction.
+func (s *sites) startWithRelays() map[string]*atomic.Int64 {
+	t, delays := s.t, map[string]*atomic.Int64{}
 	for _, n := range s.Nodes {
 		delays[n.Host] = new(atomic.Int64)
 	}
@@ -118,19 +134,51 @@ func TestLeasesSurviveADistantLeader(t *testing.T) {
 		l, behind := &linkListener{Listener: port}, net.JoinHostPort(n.Host, "5291")
 		servertest.Relay(t, l, func(int) servertest.Route {
 			from, to := delays[l.from], delays[n.Host]
-			return servertest.Route{Addr: behind, VaryingDelay: func() time.Duration { return time.Duration(from.Load() + to.Load()) }}
+			return servertest.Route{Addr: behind, VaryingDelay: func() time.Duration { return time.Duration(max(from.Load(), to.Load())) }}
 		})
 		s.start(n, "CLUSTER_LISTEN="+behind)
 	}
 	s.AwaitLeader()
-	wantRenewals := s.holdAt(s.Nodes...)
-	leader := s.AwaitLeader()
+	return delays
+}
+
+// raise brings round trips to 1.1 s, too slowly for an election, and then down to 550 ms.
+func raise(delays ...*atomic.Int64) {
+	set := func(oneWay time.Duration) {
+		for _, delay := range delays {
+			delay.Store(int64(oneWay))
+		}
+	}
 	for oneWay := time.Duration(0); oneWay <= 550*time.Millisecond; oneWay += 25 * time.Millisecond {
-		delays[leader.Host].Store(int64(oneWay))
+		set(oneWay)
 		time.Sleep(150 * time.Millisecond)
 	}
 	time.Sleep(2 * time.Second) // for the commit of a clock entry
-	delays[leader.Host].Store(int64(275 * time.Millisecond))
+	set(275 * time.Millisecond)
+}
+
+func TestLeasesSurviveADistantLeader(t *testing.T) {
+	t.Parallel()
+	s := newSites(t, 3)
+	delays := s.startWithRelays()
+	wantRenewals := s.holdAt(s.Nodes...)
+	raise(delays[s.AwaitLeader().Host])
+	wantRenewals()
+}
+
+func TestLeasesSurviveAWhileOfSlowLinks(t *testing.T) {
+	t.Parallel()
+	s := newSites(t, 3)
+	delays := slices.Collect(maps.Values(s.startWithRelays()))
+	wantRenewals, leader := s.holdAt(s.Nodes...), s.AwaitLeader()
+	raise(delays...)
+	time.Sleep(4 * time.Second)
+	if strings.Contains(leader.Log.String(), "answer too late") {
+		t.Error("the leader has resigned, although no node has faster links")
+	}
+	for _, delay := range delays {
+		delay.Store(0)
+	}
 	wantRenewals()
 }
 
@@ -179,6 +227,9 @@ func TestLeasesSurviveACutBetweenSites(t *testing.T) {
 	}
 	if strings.Contains(leader.Log.String(), moves) {
 		t.Error("leadership has moved although no client was stranded")
+	}
+	if leader.Status().Serving { // a busy machine may have caused an election
+		s.wantNoHint(third)
 	}
 	repair()
 	leader = s.AwaitLeader()
