@@ -47,11 +47,18 @@ func (l *links) publishAnswering() {
 		}
 	}
 	l.answering.Store(&own)
+	l.node.cfg.Stranded.SetCut(l.node.leaderHasCutLink(own), time.Now())
+}
 
-	leader := l.node.view.Load().Lead
-	theirs := l.node.peers.Load().of(leader).Answering // nil for this node, and for an older release
+// leaderHasCutLink reports whether the leader is not among the members that answer this follower, or lacks one of them.
+func (n *Node) leaderHasCutLink(answering []uint64) bool {
+	leader := n.view.Load().Lead
+	theirs := n.peers.Load().of(leader).Answering
+	if theirs == nil { // this node leads, none does, or one of an older release
+		return false
+	}
 	isCutOff := func(id uint64) bool { return id != leader && !slices.Contains(theirs, id) }
-	l.node.cfg.Stranded.SetCut(theirs != nil && slices.ContainsFunc(own, isCutOff), time.Now())
+	return !slices.Contains(answering, leader) || slices.ContainsFunc(answering, isCutOff)
 }
 
 func (n *Node) logTransfer(d leadership.Decision) {

@@ -58,7 +58,7 @@ func (c *Core) tickLeadership() {
 func (c *Core) describe() *leadership.State {
 	s := &leadership.State{
 		Unfit: c.isUnfit(c.id), Transferring: c.Transferring(), Settled: c.role == Leading && !c.applyWaits(),
-		UnprovenFor: c.unprovenFor, Lag: c.diskLag(), ReachedAt: c.tracker.ReachedAt(),
+		UnprovenFor: c.unprovenFor, Lag: c.diskLag(), ElectedAt: c.electedAt, ReachedAt: c.tracker.ReachedAt(),
 	}
 	for p := range c.Others() {
 		if !p.Learner {

@@ -46,7 +46,7 @@ func New(now time.Time) *Detector {
 	return &Detector{start: now.Add(-2 * maxAbsence)} // so that a stored time of 0 is long ago
 }
 
-// SetCut records whether this node reaches a member that its leader does not.
+// SetCut records whether one of the links of this node's leader is cut.
 func (d *Detector) SetCut(cut bool, now time.Time) {
 	switch {
 	case d == nil:

@@ -35,9 +35,13 @@ const (
 	// maxUnreached is how long a leader may get no hello from a member that answers its own.
 	maxUnreached = 5 * time.Second
 
-	// minBridged is how long a member must reach another that the leader does not. It is longer than two nodes differ
-	// in noticing that a third has stopped or started.
+	// minBridged is how long a member must be reached by one that does not reach the leader. It is longer than two
+	// nodes differ in noticing that a third has stopped or started.
 	minBridged = 3 * time.Second
+
+	// strandedCountsFor is how long a member reports a stranded client (internal/stranded), plus the age of its answer.
+	// Until a leader is that old, such a report may be about its predecessor.
+	strandedCountsFor = 6 * time.Second
 
 	// redialAfter is how long a fault lasts before the leader's hellos use new connections, so that it knows in time
 	// which members admit one. Members send two hellos per second.
@@ -75,7 +79,8 @@ type State struct {
 	// UnprovenFor is how long it has confirmed nothing, because no quorum has answered in time to prove its leadership.
 	UnprovenFor time.Duration
 
-	Lag       *Lag    // nil if its disk has all that another voter has synced
+	Lag       *Lag // nil if its disk has all that another voter has synced
+	ElectedAt Instant
 	ReachedAt Instant // when a member's hello last arrived
 	Voters    []Voter
 }
@@ -191,10 +196,10 @@ func (s *State) withOpenPort(now Instant) uint64 {
 // withStrandedClients returns the best member that bridges a cut link for clients, or 0.
 //
 // If the link between two sites is cut, the leader keeps its quorum through the third, but the clients behind the cut
-// lose their leases. The successor must reach more members than the leader, so leadership cannot go in a circle. And
+// lose their leases. More members must reach the successor than the leader, so leadership cannot go in a circle. And
 // stranded clients must come to it: otherwise nobody gains, and that member may be distant, or closed to clients.
 func (s *State) withStrandedClients(now Instant) uint64 {
-	if !s.Settled {
+	if !s.Settled || s.ElectedAt.isWithin(strandedCountsFor, now) {
 		return 0
 	}
 	var bridges []*Voter
@@ -206,7 +211,7 @@ func (s *State) withStrandedClients(now Instant) uint64 {
 	return s.best(bridges, now)
 }
 
-// bridgesFor returns how long v has reached more members than the leader, or 0 if it has no stranded clients.
+// bridgesFor returns how long more members have reached v than the leader, or 0 if v has no stranded clients.
 func (v *Voter) bridgesFor(now Instant) time.Duration {
 	if v.BridgesSince == Never || !v.Stranded {
 		return 0

@@ -73,6 +73,8 @@ func TestDecide(t *testing.T) {
 		"all were distant":          {changes{unproven, all(func(v *Voter) { v.DistantAt = ago(2*time.Second + 1) })}, Decision{LateProofs, 0}},
 
 		"a bridge":                  {changes{bridges}, Decision{StrandedClients, 3}},
+		"a bridge, a new leader":    {changes{bridges, func(s *State) { s.ElectedAt = ago(6 * time.Second) }}, stay},
+		"a bridge, an older leader": {changes{bridges, func(s *State) { s.ElectedAt = ago(6*time.Second + 1) }}, Decision{StrandedClients, 3}},
 		"a new bridge":              {changes{bridges, func(s *State) { s.Voters[1].BridgesSince++ }}, stay},
 		"a bridge without clients":  {changes{bridges, all(func(v *Voter) { v.Stranded = !v.Stranded })}, stay},
 		"a bridge that admits none": {changes{bridges, all(func(v *Voter) { v.DialedAt = Never })}, stay},
@@ -181,5 +183,18 @@ func TestNearQuorum(t *testing.T) {
 		if tracker.HasNearQuorum([]uint64{1, 2, 3}) != want {
 			t.Errorf("with a round trip of %v: want %v", roundTrip, want)
 		}
+	}
+}
+
+func TestABridgeMustKeepAnswering(t *testing.T) {
+	tracker := Tracker{Self: 1}
+	tracker.Unanswered(2)
+	tracker.Answered(3, Answer{Answering: []uint64{1, 2}})
+	if tracker.Of(3).BridgesSince == Never {
+		t.Fatal("node 3 is no bridge")
+	}
+	tracker.Unanswered(3)
+	if tracker.Of(3).BridgesSince != Never {
+		t.Error("a silent member is a bridge")
 	}
 }

@@ -24,7 +24,7 @@ type History struct {
 	SlowWriteAt  Instant // its last report of a slow write
 	FailedAt     Instant // the last failed transfer to it
 	DistantAt    Instant // its last report that it is near no quorum
-	BridgesSince Instant // it has reached more members than this node since then; Never if it does not
+	BridgesSince Instant // more members have reached it than this node since then; otherwise Never
 	Stranded     bool    // by its last answer, clients reach it and not the leader
 	HidesLinks   bool    // its last answer listed no links, as up to release 0.9.0, which never reports its distance
 	AnswersLate  bool    // its last answer took longer than maxRoundTrip
@@ -53,9 +53,13 @@ type Tracker struct {
 	// Redial is the last result of NeedsNewConnections, and false unless this node leads.
 	Redial bool
 
+	// Self is the ID of this node. The core sets it.
+	Self uint64
+
 	elapsed   time.Duration
 	reachedAt Instant
 	members   map[uint64]History
+	answering map[uint64][]uint64 // Answer.Answering of the members that have answered the last hello
 }
 
 // Advance moves the clock.
@@ -75,12 +79,16 @@ func (t *Tracker) Reached() { t.reachedAt = t.Now() }
 
 // Answered records a member's answer to a hello.
 func (t *Tracker) Answered(id uint64, a Answer) {
+	if t.answering == nil {
+		t.answering = map[uint64][]uint64{}
+	}
+	t.answering[id] = a.Answering
 	h := t.members[id]
 	h.AnswersSince, h.Connections, h.Hangs = cmp.Or(h.AnswersSince, t.Now()), a.Connections, a.Writing >= HungWrite
 	h.AnswersLate = a.RoundTrip > maxRoundTrip
 	h.HidesLinks = a.HidesLinks
 	h.Stranded = a.Stranded
-	if t.reachesMore(id, a.Answering) {
+	if t.isReachedByMore(id) {
 		h.BridgesSince = cmp.Or(h.BridgesSince, t.Now())
 	} else {
 		h.BridgesSince = Never
@@ -94,19 +102,31 @@ func (t *Tracker) Answered(id uint64, a Answer) {
 	t.set(id, h)
 }
 
-// reachesMore reports whether all members that answer this node answer the given one too, and at least one more does.
-func (t *Tracker) reachesMore(member uint64, answering []uint64) (more bool) {
-	for id, h := range t.members {
-		answersHere, answersThere := h.AnswersSince != Never, slices.Contains(answering, id)
-		if id == member || answersHere == answersThere {
-			continue
-		}
-		if answersHere {
+// isReachedByMore reports whether all members that reach this node reach the given one too, and at least one more does.
+func (t *Tracker) isReachedByMore(member uint64) (more bool) {
+	for id := range t.members {
+		here, there := t.reaches(id, t.Self), t.reaches(id, member)
+		if here && !there {
 			return false
 		}
-		more = true
+		more = more || here != there
 	}
 	return more
+}
+
+// reaches reports whether one member's hellos to another are answered. A firewall may close only that direction. But if
+// the sender does not say, the opposite direction counts.
+func (t *Tracker) reaches(from, to uint64) bool {
+	reported, answers := t.answering[from]
+	switch {
+	case from == to:
+		return true
+	case reported != nil:
+		return slices.Contains(reported, to)
+	case to == t.Self:
+		return answers
+	}
+	return slices.Contains(t.answering[to], from)
 }
 
 // Unanswered records that a hello to a member has failed.
@@ -114,6 +134,7 @@ func (t *Tracker) Unanswered(id uint64) {
 	h := t.members[id]
 	h.AnswersSince, h.DialedAt, h.Hangs = Never, Never, false
 	h.BridgesSince = Never
+	delete(t.answering, id)
 	t.set(id, h)
 }
 
@@ -154,7 +175,10 @@ func (t *Tracker) Failed(d Decision) {
 }
 
 // Forget drops a member that was removed.
-func (t *Tracker) Forget(id uint64) { delete(t.members, id) }
+func (t *Tracker) Forget(id uint64) {
+	delete(t.members, id)
+	delete(t.answering, id)
+}
 
 func (t *Tracker) set(id uint64, h History) {
 	if t.members == nil {
