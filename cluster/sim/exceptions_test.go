@@ -21,16 +21,20 @@ var exceptions = []struct {
 }{
 	{"only the link between a client and the leader is cut",
 		"no member sees the cut, and other clients may not reach a successor", nil},
-	{"the link between the leader's site and the clients' loses many packets",
-		"some hellos pass, so the link does not count as cut", (*trial).isBehindLoss},
+	{"the link between the leader's site and the clients' loses many packets, or has a round trip of about 1 s or more",
+		"clients time out while they connect, but members still get answers, so the link does not count as cut", (*trial).isBehindPoorLink},
 	{"one of the leader's links is cut, and its others are slow or lossy",
 		"it still commits, but cannot confirm that a successor admits connections", (*trial).hasNoSoundLink},
+	{"the only clients behind a cut link are idle, or connect for the first time",
+		"they must ask a member twice, and spend 2 s on each address behind the cut; so leadership moves after up to 20 s, which leases of 30 s survive", nil},
+	{"the only clients behind a cut link send no hello, such as the Rust crate",
+		"a follower cannot tell that they come back", nil},
 	{"the leader's firewall closes, but spares open connections",
 		"members notice only when they dial again, so leadership moves after up to 35 s", nil},
 	{"the leader can neither make nor accept connections, as with a full conntrack table or an MTU black hole",
 		"its heartbeats still pass, and it cannot tell its own fault from one of all nodes", nil},
 	{"a member runs release 0.9.0 or older",
-		"it reports no stranded clients, stays leader behind slow links, and exits as soon as it is removed", nil},
+		"it reports neither its links nor stranded clients, acts on no such report, and exits as soon as it is removed", nil},
 }
 
 // excuse returns the exception that covers a resident's outage, or "".
@@ -60,19 +64,20 @@ func (tr *trial) isLossy(a, b uint64) bool {
 
 func (tr *trial) isCut(a, b uint64) bool { return tr.cut[[2]uint64{a, b}] || tr.cut[[2]uint64{b, a}] }
 
-func (tr *trial) isSlow(a, b uint64) bool {
-	return tr.link(a, b).delay+tr.link(b, a).delay >= slowRoundTrip
+func (tr *trial) delayBetween(a, b uint64) time.Duration {
+	return tr.link(a, b).delay + tr.link(b, a).delay
 }
 
-func (tr *trial) isBehindLoss(r *resident) bool {
+func (tr *trial) isBehindPoorLink(r *resident) bool {
 	end := tr.faultyEnd(r).id
-	return tr.isLossy(r.site, end) && !tr.isCut(r.site, end)
+	isPoor := tr.isLossy(r.site, end) || tr.delayBetween(r.site, end) >= connectTimeout/2*9/10
+	return isPoor && !tr.isCut(r.site, end)
 }
 
 func (tr *trial) hasNoSoundLink(*resident) bool {
 	isSound := func(peer *node) bool {
 		a, b := tr.victim.id, peer.id
-		return !tr.isCut(a, b) && !tr.isSlow(a, b) && !tr.isLossy(a, b)
+		return !tr.isCut(a, b) && !tr.isLossy(a, b) && tr.delayBetween(a, b) < slowRoundTrip
 	}
 	return !slices.ContainsFunc(without(tr.new, tr.victim), isSound)
 }

@@ -9,7 +9,7 @@ import (
 const (
 	helloInterval  = 500 * time.Millisecond
 	redialInterval = 30 * time.Second
-	dialTimeout    = time.Second // also limits each round trip of a hello
+	dialTimeout    = time.Second
 	helloTimeout   = 2 * time.Second
 )
 
@@ -87,16 +87,12 @@ func (n *node) helloTime(peer *node, dials bool) (took time.Duration, inTime boo
 	if peer.up && !peer.runs() {
 		return helloTimeout, false
 	}
-	roundTrips := 1
-	if dials {
-		roundTrips = 3
+	took = n.w.roundTrip(n.id, peer.id)
+	if took >= tcpUserTimeout || (dials && took > dialTimeout) {
+		return dialTimeout, false
 	}
-	for range roundTrips {
-		next := n.w.roundTrip(n.id, peer.id)
-		if next > dialTimeout {
-			return min(took+dialTimeout, helloTimeout), false
-		}
-		took += next
+	if dials {
+		took += n.w.roundTrip(n.id, peer.id) + n.w.roundTrip(n.id, peer.id)
 	}
 	return min(took, helloTimeout), took <= helloTimeout
 }
@@ -128,6 +124,7 @@ func (n *node) answerHello() (answer leadership.Answer) {
 			answer.Answering = append(answer.Answering, other.id)
 		}
 	}
+	answer.HidesLinks = answer.Answering == nil
 	answer.Stranded = n.stranded.HasStranded(n.w.now.time())
 	return answer
 }

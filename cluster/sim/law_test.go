@@ -178,6 +178,11 @@ func (tr *trial) losePackets() {
 
 func (tr *trial) cutLinks() {
 	links := tr.drawLinks()
+	if len(links) == 1 && tr.chance(0.5) {
+		tr.note("a firewall blocks %v", links)
+		tr.link(links[0][0], links[0][1]).blocked = true
+		return
+	}
 	set := func(cut bool) {
 		for _, l := range links {
 			tr.cut[l] = cut

@@ -122,6 +122,8 @@ func (s *story) do(t *testing.T, line string) {
 		s.heal()
 	case command == "cut":
 		s.cutLink(nodes[0], nodes[1])
+	case command == "one-way":
+		s.link(nodes[0].id, nodes[1].id).blocked = true
 	case command == "add":
 		s.leader().deliver(s.leader().addMember)
 	case command == "drain":

@@ -13,6 +13,7 @@ type link struct {
 	was, delay   time.Duration // the delay changes evenly from one to the other
 	since, until moment        // the time of that change
 	loss         float64
+	blocked      bool // a firewall drops the connections that are dialed in this direction; Raft then uses the other
 	lastArrival  moment
 }
 
@@ -53,7 +54,13 @@ func (w *world) transit(from, to uint64) time.Duration {
 	return took
 }
 
-func (w *world) roundTrip(a, b uint64) time.Duration { return w.transit(a, b) + w.transit(b, a) }
+// roundTrip is for a connection that a has dialed.
+func (w *world) roundTrip(a, b uint64) time.Duration {
+	if l := w.links[[2]uint64{a, b}]; l != nil && l.blocked {
+		return time.Hour
+	}
+	return w.transit(a, b) + w.transit(b, a)
+}
 
 // arrival draws when a Raft message arrives. It returns false if its connection times out first.
 func (w *world) arrival(from, to uint64) (moment, bool) {

@@ -10,12 +10,13 @@ import (
 
 const (
 	askInterval    = 400 * time.Millisecond
+	pingTimeout    = time.Second     // client rule §3.4
 	searchAfter    = 2 * time.Second // client rule §2.13
-	connectTimeout = 2 * time.Second
+	connectTimeout = 2 * time.Second // for two round trips: TCP and TLS
 )
 
 // A resident is a client at a node's site, and so shares that node's links. It lists all nodes, and keeps asking for free
-// keys. Package whole has the real client in its place.
+// keys. It polls all nodes at once, so it finds a leader sooner than the real client, which package whole has.
 type resident struct {
 	w       *world
 	site    uint64
@@ -52,16 +53,20 @@ func (r *resident) pingIsAnswered() bool {
 	if !r.at.runs() || slices.Contains(r.blocked, r.at) {
 		return false
 	}
-	return r.at.core.Role() == core.Leading && r.w.roundTrip(r.site, r.at.id) < searchAfter
+	return r.at.core.Role() == core.Leading && r.w.roundTrip(r.site, r.at.id) < pingTimeout
 }
 
 func (r *resident) ask(n *node) {
 	w := r.w
 	there, back := w.transit(r.site, n.id), w.transit(n.id, r.site)
-	if there+back > connectTimeout || slices.Contains(r.blocked, n) {
+	var connecting time.Duration
+	if n != r.at || r.heardAt != w.now {
+		connecting = w.roundTrip(r.site, n.id) + w.roundTrip(r.site, n.id)
+	}
+	if connecting > connectTimeout || slices.Contains(r.blocked, n) {
 		return
 	}
-	w.after(there, func() { n.deliver(func() { r.arrive(n, back) }) })
+	w.after(connecting+there, func() { n.deliver(func() { r.arrive(n, back) }) })
 }
 
 // arrive runs on the node, whose reply takes the time back.
