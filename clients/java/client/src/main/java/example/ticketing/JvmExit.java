@@ -1,7 +1,5 @@
 package example.ticketing;
 
-import static example.ticketing.Clock.SECOND;
-
 import java.util.Arrays;
 
 /**
@@ -10,13 +8,12 @@ import java.util.Arrays;
  *
  * <p>Nobody waits for trapped work. Its key is not released, because threads that it has started run until the halt.
  *
- * <p>The work is also trapped if it joins a task that calls System.exit. Nothing shows whose task a thread runs. So
- * that is assumed once the work has stayed in a wait without a timeout for a whole lease.
+ * <p>Work that joins a task which calls System.exit is not detected. It looks like slow work while an unrelated thread
+ * exits, and that must be waited for.
  */
 final class JvmExit {
   private final Thread worker;
   private final Lease lease;
-  private long giveUpAt = Long.MAX_VALUE; // when work that may be joining an exiting task counts as trapped
   private boolean trapped;
 
   JvmExit(Thread worker, Lease lease) {
@@ -29,9 +26,7 @@ final class JvmExit {
     if (trapped || !hasBegun()) {
       return trapped;
     }
-    long leaseFromNow = Clock.now() + lease.options.leaseSeconds * SECOND;
-    giveUpAt = mayJoinExitingTask() ? Math.min(giveUpAt, leaseFromNow) : Long.MAX_VALUE;
-    trapped = callsExit(worker.getStackTrace()) || Clock.now() >= giveUpAt;
+    trapped = callsExit(worker.getStackTrace());
     if (trapped) {
       warn("the leader's work for \"" + lease.keys + "\" does not return after System.exit, so its key stays locked"
           + " until the lease expires");
@@ -39,15 +34,6 @@ final class JvmExit {
     return trapped;
   }
 
-  private boolean mayJoinExitingTask() {
-    if (worker.getState() != Thread.State.WAITING) {
-      return false;
-    }
-    return Thread.getAllStackTraces().entrySet().stream()
-        .anyMatch(thread -> !thread.getKey().getName().equals("main") && callsExit(thread.getValue()));
-  }
-
-  /** The handler of a signal such as SIGTERM does not count: it bypasses Runtime.exit. */
   private static boolean callsExit(StackTraceElement[] stack) {
     return Arrays.stream(stack)
         .anyMatch(frame -> frame.getClassName().equals("java.lang.Runtime") && frame.getMethodName().equals("exit"));

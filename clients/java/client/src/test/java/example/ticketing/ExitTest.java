@@ -1,17 +1,21 @@
 package example.ticketing;
 
 import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import example.ticketing.ExitingProgram.Caller;
 import example.ticketing.ExitingProgram.Form;
 import java.io.IOException;
 import java.nio.file.Path;
+import java.time.Duration;
 import org.junit.jupiter.api.AfterEach;
 import org.junit.jupiter.api.Test;
 
 /** Work that calls System.exit lets the JVM exit. Its key stays locked, because its threads run until the halt. */
 class ExitTest extends Rig {
+  private static final int SHORT_LEASE = 6; // seconds
+
   private Process program;
 
   @AfterEach
@@ -53,19 +57,10 @@ class ExitTest extends Rig {
   }
 
   @Test
-  void inATaskThatTheWorkJoins() throws Exception {
-    start(Form.CANDIDATE, Caller.TASK, 6);
-    program.getOutputStream().close();
-    assertEquals(3, program.waitFor());
-    try (Candidate next = other.candidate("k", ticket -> { })) {
-      Server.until(next::isLeader);
-    }
-  }
-
-  @Test
   void exitOfAnotherThreadWaitsForTheWorkAndReleases() throws Exception {
-    start(Form.CANDIDATE, Caller.BYSTANDER, 250);
+    start(Form.CANDIDATE, Caller.BYSTANDER, SHORT_LEASE);
     awaitLine("still waits for its work");
+    assertKeyOutlastsItsLease();
     program.getOutputStream().close();
     assertEquals(3, program.waitFor());
     assertEquals(0, holders());
@@ -80,6 +75,11 @@ class ExitTest extends Rig {
 
   private void awaitLine(String text) {
     assertTrue(program.inputReader().lines().anyMatch(line -> line.contains(text)), "no line has: " + text);
+  }
+
+  private void assertKeyOutlastsItsLease() {
+    Options waiting = LONG.waitUpTo(Duration.ofSeconds(SHORT_LEASE + 3));
+    assertThrows(WaitTimeoutException.class, () -> other.hold("k", waiting, ticket -> { }));
   }
 
   private void assertExitsWithoutRelease(int code) throws IOException, InterruptedException {

@@ -15,7 +15,7 @@ final class ExitingProgram {
   enum Form { CANDIDATE, HOLD, INTERRUPTED_LEAD, CLOSED_LEAD }
 
   /** Who calls System.exit. For a BYSTANDER, the work goes on until the end of stdin. */
-  enum Caller { WORK, STOPPED_WORK, TASK, BYSTANDER }
+  enum Caller { WORK, STOPPED_WORK, BYSTANDER }
 
   private final TicketingClient client;
   private final Caller caller;
@@ -73,7 +73,6 @@ final class ExitingProgram {
     new Thread(this::echo).start();
     switch (caller) {
       case WORK -> System.exit(3);
-      case TASK -> CompletableFuture.runAsync(() -> System.exit(3)).join();
       case STOPPED_WORK -> {
         try {
           System.out.println("working");
