@@ -19,8 +19,6 @@ final class Candidacy {
   private final Event elected = new Event(); // set once the worker was started
   private final Event termOver = new Event();
   private volatile Ticket ticket;
-  private volatile JvmExit exit;
-  private volatile boolean trapped; // the work will never return; see JvmExit
   // Written by the worker; read only after termOver is set.
   private Throwable failure;
   private boolean lostEarly; // the lock was lost before the work was done
@@ -67,7 +65,6 @@ final class Candidacy {
 
   private void lead(Ticket granted) throws InterruptedException {
     ticket = granted;
-    exit = new JvmExit(worker, granted.lease);
     try {
       worker.start();
     } catch (OutOfMemoryError noThread) {
@@ -84,7 +81,7 @@ final class Candidacy {
       termOver.awaitUninterruptibly(); // the lease is extended meanwhile (§9.1)
       throw e;
     }
-    if (trapped) {
+    if (ticket.lease.trapped) {
       throw ticket.notHeld(); // only handleLoss can have noticed it
     }
   }
@@ -101,9 +98,8 @@ final class Candidacy {
   /** Watches interrupted work until the term is over. Ends the term, without a release, if the work is trapped. */
   private void watchExit() {
     while (worker.isAlive() && !termOver.isReleasable()) {
-      boolean isTrapped = exit.poll();
-      if (isTrapped) {
-        trapped = true;
+      JvmExit.checkWork(worker, ticket);
+      if (ticket.lease.trapped) {
         termOver.set();
       }
       try {

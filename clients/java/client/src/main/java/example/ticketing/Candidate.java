@@ -168,11 +168,10 @@ public final class Candidate implements AutoCloseable {
       if (stopped || ticket.isLost()) {
         tell();
       }
-      JvmExit exit = new JvmExit(worker, ticket.lease);
       while (worker.isAlive()) {
         checkOverrun();
-        boolean trapped = exit.poll();
-        if (trapped) {
+        JvmExit.checkWork(worker, ticket);
+        if (ticket.lease.trapped) {
           ended.set(); // a shutdown hook may return; this thread stays here, so the key is not released
         } else {
           checkStop();

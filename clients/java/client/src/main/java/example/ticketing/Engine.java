@@ -130,15 +130,24 @@ final class Engine {
     while (get(this::hasWork) && Clock.now() < deadline) {
       Threads.backOffUninterruptibly(5 * MILLISECOND);
     }
-    run(() -> {
-      state = State.CLOSED;
-      List.copyOf(leases).forEach(Lease::handleClose);
-      failAll(call -> true);
-      List.copyOf(sessions).forEach(session -> session.close(CLOSED, true));
-      connector.stop();
-      timer.shutdownNow();
-    });
-    threads.join(Clock.now() + SECOND); // a servlet container reports threads that outlive their application
+    run(this::finishClose);
+    if (get(this::isClosed)) {
+      threads.join(Clock.now() + SECOND); // a servlet container reports threads that outlive their application
+    }
+  }
+
+  /** Ends the leases and connections. For trapped work the client stays CLOSING, and renews until the JVM halts. */
+  private void finishClose() {
+    if (leases.stream().anyMatch(lease -> lease.trapped)) {
+      leases.stream().filter(lease -> !lease.trapped).toList().forEach(Lease::handleClose);
+      return;
+    }
+    state = State.CLOSED;
+    List.copyOf(leases).forEach(Lease::handleClose);
+    failAll(call -> true);
+    List.copyOf(sessions).forEach(session -> session.close(CLOSED, true));
+    connector.stop();
+    timer.shutdownNow();
   }
 
   /** Like submit, for code that holds the lock. */

@@ -6,32 +6,24 @@ import java.util.Arrays;
  * Detects work that the JVM's exit has <em>trapped</em>. System.exit never returns, and waits for the shutdown hooks.
  * So if the work calls it, a hook that waits for the work would hang for good, while the lease is renewed.
  *
- * <p>Nobody waits for trapped work. Its key is not released, because threads that it has started run until the halt.
+ * <p>Nobody waits for trapped work. Threads that it has started run until the halt, so its key is not released, and
+ * its lease is renewed even after the client's close.
  *
  * <p>Work that joins a task which calls System.exit is not detected. It looks like slow work while an unrelated thread
  * exits, and that must be waited for.
  */
 final class JvmExit {
-  private final Thread worker;
-  private final Lease lease;
-  private boolean trapped;
+  private JvmExit() {}
 
-  JvmExit(Thread worker, Lease lease) {
-    this.worker = worker;
-    this.lease = lease;
-  }
-
-  /** Looks at work that was told to stop. Returns whether it is trapped, and logs that once. */
-  synchronized boolean poll() {
-    if (trapped || !hasBegun()) {
-      return trapped;
-    }
-    trapped = callsExit(worker.getStackTrace());
-    if (trapped) {
+  /** Looks at work that was told to stop. If it is trapped, marks its lease, and logs that once. */
+  static synchronized void checkWork(Thread worker, Ticket ticket) {
+    Lease lease = ticket.lease;
+    if (!lease.trapped && hasBegun() && callsExit(worker.getStackTrace())) {
+      lease.trapped = true;
+      ticket.resign();
       warn("the leader's work for \"" + lease.keys + "\" does not return after System.exit, so its key stays locked"
           + " until the lease expires");
     }
-    return trapped;
   }
 
   private static boolean callsExit(StackTraceElement[] stack) {

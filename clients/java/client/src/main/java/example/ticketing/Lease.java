@@ -33,6 +33,8 @@ final class Lease {
   final Event ready = new Event();
   /** Whether only the acquiring thread can release the lock. Renewals then stop if that thread dies. */
   volatile boolean threadBound;
+  /** Whether the work has called System.exit, and nobody waits for it any more; see JvmExit. */
+  volatile boolean trapped;
 
   private final Engine engine;
   private final boolean leads; // whether the lock was taken by lead

@@ -57,6 +57,16 @@ class ExitTest extends Rig {
   }
 
   @Test
+  void aSlowHookOverlapsNoSuccessorOfACandidate() throws Exception {
+    assertKeyIsKeptUntilTheHalt(Form.CANDIDATE);
+  }
+
+  @Test
+  void aSlowHookOverlapsNoSuccessorOfLead() throws Exception {
+    assertKeyIsKeptUntilTheHalt(Form.INTERRUPTED_LEAD);
+  }
+
+  @Test
   void exitOfAnotherThreadWaitsForTheWorkAndReleases() throws Exception {
     start(Form.CANDIDATE, Caller.BYSTANDER, SHORT_LEASE);
     awaitLine("still waits for its work");
@@ -77,13 +87,22 @@ class ExitTest extends Rig {
     assertTrue(program.inputReader().lines().anyMatch(line -> line.contains(text)), "no line has: " + text);
   }
 
+  private void assertKeyIsKeptUntilTheHalt(Form form) throws IOException, InterruptedException {
+    start(form, Caller.WORK, SHORT_LEASE);
+    awaitLine("held after close: work false, other false");
+    assertKeyOutlastsItsLease();
+    program.getOutputStream().close();
+    assertEquals(3, program.waitFor());
+    Server.until(() -> holders() == 0);
+  }
+
   private void assertKeyOutlastsItsLease() {
     Options waiting = LONG.waitUpTo(Duration.ofSeconds(SHORT_LEASE + 3));
     assertThrows(WaitTimeoutException.class, () -> other.hold("k", waiting, ticket -> { }));
   }
 
   private void assertExitsWithoutRelease(int code) throws IOException, InterruptedException {
-    assertTrue(program.inputReader().lines().anyMatch("closed"::equals));
+    awaitLine("held after close");
     program.outputWriter().write("the work's thread runs\n");
     program.outputWriter().flush();
     awaitLine("the work's thread runs");

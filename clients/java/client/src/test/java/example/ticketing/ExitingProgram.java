@@ -8,7 +8,7 @@ import java.util.concurrent.CountDownLatch;
 
 /**
  * The program of ExitTest. Its work starts a thread that echoes stdin, and then the JVM exits with code 3. One shutdown
- * hook ends the job and prints "closed". A second, slow one returns only at the end of stdin.
+ * hook ends the job and closes the client. A second, slow one returns only at the end of stdin.
  */
 final class ExitingProgram {
   /** How the work is run, and how the hook ends it. */
@@ -23,6 +23,8 @@ final class ExitingProgram {
   private final Event jobEnded = new Event();
   private final CompletableFuture<Candidate> candidate = new CompletableFuture<>();
   private final Thread main = Thread.currentThread();
+  private volatile Ticket workTicket;
+  private volatile Ticket otherTicket; // a renewed lock that has nothing to do with the work
 
   private ExitingProgram(TicketingClient client, Caller caller) {
     this.client = client;
@@ -39,6 +41,7 @@ final class ExitingProgram {
     Runtime.getRuntime().addShutdownHook(new Thread(() -> close(form)));
     Runtime.getRuntime().addShutdownHook(new Thread(inputEnded::awaitUninterruptibly));
     try {
+      otherTicket = client.acquire("other", Duration.ZERO, options.autoExtend());
       switch (form) {
         case CANDIDATE -> {
           candidate.complete(client.candidate("k", options, this::work));
@@ -66,10 +69,11 @@ final class ExitingProgram {
       default -> { }
     }
     client.close();
-    System.out.println("closed");
+    System.out.println("held after close: work " + workTicket.isHeld() + ", other " + otherTicket.isHeld());
   }
 
   private void work(Ticket ticket) throws InterruptedException {
+    workTicket = ticket;
     new Thread(this::echo).start();
     switch (caller) {
       case WORK -> System.exit(3);
