@@ -114,6 +114,23 @@ with Client(address) as client, client.candidate(key, lambda ticket: None) as ca
 assert calls == [False]
 """)
 
+    def test_stop_on_signals_changes_no_more_in_a_child_than_it_must(self) -> None:
+        self.succeeds("""
+def in_child(check):
+    if os.fork() == 0:
+        os._exit(0 if check() else 1)
+    return os.wait()[1] == 0
+def own_handler_is_inherited():
+    signal.signal(signal.SIGTERM, print)
+    return in_child(lambda: signal.getsignal(signal.SIGTERM) is print)
+signal.signal(signal.SIGINT, signal.SIG_IGN)
+with Client(address) as client, client.candidate(key, lambda ticket: None) as candidate:
+    candidate.stop_on_signals()
+    assert in_child(lambda: signal.getsignal(signal.SIGINT) == signal.SIG_IGN)
+    assert in_child(own_handler_is_inherited)  # no candidate runs there
+assert own_handler_is_inherited()
+""")
+
     def test_stop_on_signals_under_asyncio_when_another_thread_receives_them(self) -> None:
         self.succeeds("""
 signal.signal(signal.SIGINT, signal.default_int_handler)
