@@ -120,3 +120,7 @@ test("a failure is logged even if a listener of the signal exits", async () => {
 test("work that closes its own candidate is logged, even if nothing else keeps the process alive", async () => {
   assert.match(await stderrOf("closes", "await candidate.close();"), /"closes" still waits for its work/);
 });
+
+test("work that returns after a stop is not logged", async () => {
+  assert.equal(await stderrOf("returns", "candidate.stop();"), "");
+});
