@@ -53,6 +53,18 @@ func TestFailoverThroughAPlannedRestart(t *testing.T) {
 	s.AwaitMetric("ticketing_keys", 0)
 }
 
+// No holder has renewed since the crash, so the server answers each release with "not held".
+func TestFailoverLosesNoLeaseInThePauseAfterACrash(t *testing.T) {
+	t.Parallel()
+	s := start(t, []string{"MAX_HOLD=1h", "STATE_DIR=" + t.TempDir()})
+	job := rehearse(t, s, "--lease=250s")
+	job.AwaitStderr(rehearsalReady)
+	s.Kill()
+	s.Restart().AwaitMetric("ticketing_waiters", 6)
+	job.Signal(syscall.SIGINT)
+	exitsSaying(t, job, exitNoSession, "no lease was lost", "verified: ")
+}
+
 func TestFailoverFindsARestartThatForgets(t *testing.T) {
 	t.Parallel()
 	s := start(t, []string{"MAX_HOLD=1h"})

@@ -82,7 +82,7 @@ func (r *Rehearsal) holdOnce(h *holder, wait time.Duration, granted func()) erro
 	if current == nil {
 		return err
 	}
-	r.handleRelease(current, err)
+	r.handleRelease(h, err)
 	return nil
 }
 
@@ -112,15 +112,20 @@ func (r *Rehearsal) endHold(current *hold) {
 }
 
 // handleRelease accounts for the error of a Hold whose key was granted.
-func (r *Rehearsal) handleRelease(current *hold, err error) {
+//
+// "Not held" means that the server had forgotten the lock, and no renewal had shown it. That is a loss only if the server
+// grants keys: after a crash, a single node protects the locks that it has forgotten by granting none.
+func (r *Rehearsal) handleRelease(h *holder, err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+	current := h.hold
 	if err == nil || current.state != released {
 		return
 	}
 	notHeld := errors.Is(err, client.ErrNotHeld)
+	served := h.probe == nil
 	switch {
-	case notHeld && current.isValidAt(time.Now()): // the server had forgotten the lock, and no renewal had shown it
+	case notHeld && served && current.isValidAt(time.Now()):
 		r.countLoss(current, err)
 	case !notHeld && r.phase == releasing:
 		r.result.Unreleased++
