@@ -90,6 +90,9 @@ func Start(ctx context.Context, cfg Config) (*Rehearsal, error) {
 	r.phase, r.began = measuring, time.Now()
 	r.result.Started = r.began
 	r.lag = lag{tickDue: r.began.Add(tick)}
+	for _, h := range r.holders {
+		h.hold.recordDeadline(r.began) // the monitor has not followed the renewals so far
+	}
 	r.spreadRenewals(r.began)
 	if cfg.Rate > 0 {
 		r.running.Go(r.pace)

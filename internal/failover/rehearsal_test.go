@@ -91,6 +91,20 @@ func TestDistantServerIsNoOutage(t *testing.T) {
 	})
 }
 
+// The first holders renew several times before the last have their keys.
+func TestSlowStartCostsNoLease(t *testing.T) {
+	simulate(t, func(r *rig) {
+		r.cfg.Lease = 6 * time.Second
+		dial := r.cfg.Client.DialContext
+		r.cfg.Client.DialContext = func(ctx context.Context, network, addr string) (net.Conn, error) {
+			time.Sleep(1500 * time.Millisecond)
+			return dial(ctx, network, addr)
+		}
+		result := r.stop(r.start(), 0, allHeld)
+		r.near("the least lease left", result.LeastLeaseLeft, 3.7, 0.5)
+	})
+}
+
 func TestEndInAnOutage(t *testing.T) {
 	for _, after := range []time.Duration{0, 5 * time.Second} {
 		simulate(t, func(r *rig) {
