@@ -86,7 +86,7 @@ func (r *Rehearsal) inspectHolds(now time.Time) (least time.Duration) {
 			current.recordDeadline(now)
 		}
 		runsOut := renewalDue && current.confirmed != now && current.ticket.AtMaxHold()
-		if !runsOut {
+		if !runsOut || r.unserved() > 0 { // in an outage, a hold at MAX_HOLD stands for one that cannot renew
 			least = min(least, left)
 		}
 		retakeDue := !current.retakeAt.IsZero() && now.After(current.retakeAt)

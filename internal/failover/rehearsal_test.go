@@ -131,6 +131,16 @@ func TestMaxHoldIsNoLoss(t *testing.T) {
 	}
 }
 
+func TestMaxHoldDoesNotHideALongOutage(t *testing.T) {
+	simulate(t, func(r *rig) {
+		r.server.MaxHold(r.cfg.Lease)
+		rehearsal := r.start()
+		r.pause(40 * time.Second)
+		result := r.stop(rehearsal, 1, allHeld, verified, "least lease left: 0 s")
+		r.near("the advised lease", result.AdvisedLease, 67, 1)
+	})
+}
+
 // Without probes, only the holder itself gets the key again. The first lease is long over by then, and the loss has
 // rewritten the ticket's deadline.
 func TestForgottenLockIsGrantedToItsHolder(t *testing.T) {
