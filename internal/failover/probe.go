@@ -2,6 +2,7 @@ package failover
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"math/rand/v2"
@@ -123,6 +124,9 @@ func (r *Rehearsal) runProbe(h *holder) {
 		}
 		r.mu.Lock()
 		h.probe.err = err
+		if errors.Is(err, client.ErrBusy) {
+			r.result.Busy++
+		}
 		r.mu.Unlock()
 	}
 }

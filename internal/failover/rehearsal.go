@@ -167,11 +167,15 @@ func explainStart(err error, holding, all int) error {
 	case errors.Is(err, client.ErrDenied):
 		return fmt.Errorf("%w; a user of ACCESS_FILE needs one of its prefixes as --key-prefix", err)
 	case errors.Is(err, client.ErrBusy):
-		return fmt.Errorf("%w; the test needs up to %d keys, so check MAX_KEYS and the prefix's quota", err, 2*all)
+		return fmt.Errorf("%w; %s", err, keysAdvice(all))
 	case 0 < holding && holding < all:
 		return fmt.Errorf("only %d of %d clients were served, so check MAX_CONNECTIONS and the firewall's limit per address: %w", holding, all, err)
 	}
 	return err
+}
+
+func keysAdvice(clients int) string {
+	return fmt.Sprintf("the test needs up to %d keys, so check MAX_KEYS and the prefix's quota", 2*clients)
 }
 
 // Stop ends the rehearsal, releases the keys, and returns the result. Call it once.

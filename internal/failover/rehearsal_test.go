@@ -20,7 +20,7 @@ func TestQuietRun(t *testing.T) {
 	simulate(t, func(r *rig) {
 		rehearsal := r.start()
 		r.pause(200 * time.Millisecond) // too short for an outage
-		result := r.stop(rehearsal, 0, allHeld, verified, "!"+advice, "!CPU", "!released")
+		result := r.stop(rehearsal, 0, allHeld, verified, "!"+advice, "!CPU", "!busy", "!released")
 		r.near("the least lease left", result.LeastLeaseLeft, 19.4, 0.3)
 		r.near("the rate", float64(result.Grants)/result.Seconds, r.cfg.Rate, 1)
 		r.near("the number of connections", float64(len(r.server.Conns())), clients, 0)
@@ -102,6 +102,23 @@ func TestSlowStartCostsNoLease(t *testing.T) {
 		}
 		result := r.stop(r.start(), 0, allHeld)
 		r.near("the least lease left", result.LeastLeaseLeft, 3.7, 0.5)
+	})
+}
+
+func TestFullServerIsNamed(t *testing.T) {
+	simulate(t, func(r *rig) {
+		var full atomic.Bool
+		r.server.Otherwise(scripted.Choose(func(f scripted.Frame) scripted.Order {
+			if f.Op == codec.OpAcquire && full.Load() {
+				return scripted.Busy()
+			}
+			return scripted.Honest()
+		}))
+		rehearsal := r.start()
+		full.Store(true)
+		time.Sleep(time.Second)
+		full.Store(false)
+		r.stop(rehearsal, 1, allHeld, "as busy", "up to 20 keys")
 	})
 }
 

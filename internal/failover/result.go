@@ -17,6 +17,7 @@ type Result struct {
 	Outages   []Outage `json:"outages"`
 	InService bool     `json:"in_service"` // all clients were served at the end
 	Grants    int      `json:"grants"`     // of short locks
+	Busy      int      `json:"busy"`       // short locks that failed as busy, and were tried again
 
 	LeasesLost     int     `json:"leases_lost"`
 	FirstLoss      string  `json:"first_loss,omitempty"` // the reason that the client gave

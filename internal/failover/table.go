@@ -123,6 +123,9 @@ func (r *Result) findings() (lines []string) {
 		add("this host was short of CPU, or the test was paused, for %s (at most %s at once); that can lengthen outages and cost leases",
 			secondsText(r.Lag), secondsText(r.LongestLag))
 	}
+	if r.Busy > 0 {
+		add("the server refused %s as busy, which lengthens outages; %s", count(r.Busy, "short lock"), keysAdvice(r.Setup.Clients))
+	}
 	if r.AtMaxHold > 0 {
 		add("%s reached the server's MAX_HOLD, which does not count as a lost lease", count(r.AtMaxHold, "hold"))
 	}
