@@ -48,6 +48,31 @@ func TestPauseOfKnownLength(t *testing.T) {
 	}
 }
 
+func TestFaultBeforeTheRenewalsAreSpread(t *testing.T) {
+	simulate(t, func(r *rig) {
+		rehearsal, err := Start(r.Context(), r.cfg)
+		if err != nil {
+			r.Fatal(err)
+		}
+		r.pause(time.Second)
+		r.stop(rehearsal, 1, allHeld, "real jobs may have had less lease left")
+	})
+}
+
+// Virtual time cannot pause the test itself.
+func TestOwnLagMakesNoProbeSlow(t *testing.T) {
+	p := &probe{began: time.Now()}
+	r := &Rehearsal{probes: probes{slowAfter: minSlowAfter}, lag: lag{tickDue: p.began.Add(tick)}}
+	now := p.began.Add(time.Minute)
+	for _, want := range []bool{false, false, true} { // one tick has passed before the pause
+		if got := r.isSlow(p, now); got != want {
+			t.Errorf("slow after %v: %v, want %v", now.Sub(p.began), got, want)
+		}
+		r.lag.handleTick(now)
+		now = now.Add(tick)
+	}
+}
+
 func TestOutageLongerThanTheLease(t *testing.T) {
 	simulate(t, func(r *rig) {
 		rehearsal := r.start()
@@ -180,6 +205,19 @@ func TestForgottenLocksBelongToTheirOutage(t *testing.T) {
 		time.Sleep(5 * time.Second) // half of the holders learn it from a renewal, and the others from their release
 		result := r.stop(rehearsal, 1, twoHolders, "!"+advice)
 		r.near("the outage's losses", float64(result.Outages[0].LeasesLost), clients, 0)
+	})
+}
+
+// The next renewal and the next regular probe are both more than 8 s away.
+func TestForgottenLockShowsRightAfterTheOutage(t *testing.T) {
+	simulate(t, func(r *rig) {
+		r.cfg.Clients, r.cfg.Rate = 1, 0.1
+		rehearsal := r.start()
+		r.net.Kill(serverHost)
+		r.startServer()
+		time.Sleep(2 * time.Second)
+		result := r.stop(rehearsal, 1)
+		r.near("the wrong grants, after the outage and at the end", float64(result.ViolationCounts[twoHolders]), 2, 0)
 	})
 }
 
