@@ -84,7 +84,7 @@ func (s *Shard) takeKeyPermit(now lease.Instant, key []byte) Outcome {
 }
 
 // takeAdoptionPermit is takeKeyPermit for a pre-crash hold that its client reclaims (pause.go). Waiters may have
-// used up Budgets.Keys, so it may exceed that budget, up to twice the limit.
+// used up Budgets.Keys, so it may exceed that budget, up to twice the limit. Its result for success is Granted.
 func (s *Shard) takeAdoptionPermit(now lease.Instant, key []byte) Outcome {
 	if s.budgets.Keys.Used() >= 2*s.budgets.Keys.Limit() {
 		return NotHeld
