@@ -53,6 +53,23 @@ func (c *Core) tickProof() {
 	}
 }
 
+// StalledFor returns how long this leader has been unable to confirm turns, because it waits for a proof or a commit,
+// or is suspended. It returns 0 in any other role. now is as in Ready.
+func (c *Core) StalledFor(now time.Duration) time.Duration {
+	if c.role != Leading {
+		return 0
+	}
+	stalled := c.unprovenFor
+	if oldest := c.turns.firstEntry(); oldest != nil {
+		stalled = max(stalled, now-oldest.began)
+	}
+	if c.isSuspended() {
+		ticks := max(c.disk.stalledTicks, c.disk.lagTicks)
+		stalled = max(stalled, time.Duration(ticks)*TickMillis*time.Millisecond)
+	}
+	return stalled
+}
+
 func (c *Core) hasResigned() bool { return c.isLeader && c.resignedTerm == c.term }
 
 // markIfDistant adjusts an outgoing message.
