@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"ticketing.example/internal/credentials"
+	"ticketing.example/internal/health/vitals"
 	"ticketing.example/internal/stranded"
 )
 
@@ -51,6 +52,9 @@ type Config struct {
 	requestTimeout, diskCheckTimeout time.Duration // test overrides; 0 means the constant of the same name
 
 	Stranded *stranded.Detector // shared with this node's server; may be nil
+
+	// Vitals describes the rest of this process, for the status of all members. It must not block, and may be nil.
+	Vitals func() vitals.Process
 }
 
 // Peer is a node's name and the address at which the other nodes reach it.

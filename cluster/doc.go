@@ -16,5 +16,6 @@
 //  7. writer.go, transfer.go: slow disks, and leadership transfers.
 //  8. seed.go, recover.go, superseded.go: a new cluster from old data.
 //  9. status.go, ready.go, health.go, meter.go, operators.go, tunnel.go: what the admin and HTTP ports use.
-//  10. raftlog.go: the log messages of package raft.
+//  10. vitals.go, sampler.go, linkfault.go, datawatch.go: what a node reports for `ticketing health`.
+//  11. raftlog.go: the log messages of package raft.
 package cluster

@@ -3,6 +3,7 @@ package replica
 import (
 	"time"
 
+	"ticketing.example/internal/health/vitals"
 	"ticketing.example/internal/histogram"
 )
 
@@ -64,6 +65,9 @@ type Member struct {
 	Unfit    string    `json:"unfit,omitempty"`    // why its settings keep it from serving clients
 
 	ReloadError string `json:"reload_error,omitempty"` // why its last reload of secrets and certificates failed
+
+	// Vitals is the member's report for `ticketing health`; nil while it does not answer.
+	Vitals *vitals.Report `json:"vitals,omitempty"`
 }
 
 // Settings are those that should be equal on all members.

@@ -164,6 +164,22 @@ func closeRaw(fd int) { _ = unix.Close(fd) }
 
 // retransmits reports whether TCP is retransmitting on the socket, or its state cannot be read.
 func retransmits(fd int) bool {
-	info, err := unix.GetsockoptTCPInfo(fd, unix.IPPROTO_TCP, unix.TCP_INFO)
-	return err != nil || info.Retransmits > 0
+	info, ok := tcpInfo(fd)
+	return !ok || info.Retransmits > 0
+}
+
+func readCounters(fd int) (c tcpCounters, ok bool) {
+	info, ok := tcpInfo(fd)
+	return tcpCounters{
+		sent: info.Data_segs_out, lost: info.Total_retrans - info.Dsack_dups, received: info.Data_segs_in,
+		sinceReceived: time.Duration(info.Last_data_recv) * time.Millisecond,
+	}, ok
+}
+
+// tcpInfo reads TCP_INFO with a raw system call, as an idle node must. Fields that the kernel lacks stay 0.
+func tcpInfo(fd int) (info unix.TCPInfo, ok bool) {
+	size := uint32(unix.SizeofTCPInfo)
+	_, _, errno := unix.RawSyscall6(unix.SYS_GETSOCKOPT, uintptr(fd), unix.IPPROTO_TCP, unix.TCP_INFO,
+		uintptr(unsafe.Pointer(&info)), uintptr(unsafe.Pointer(&size)), 0)
+	return info, errno == 0
 }

@@ -28,3 +28,4 @@ func writeRaw(int, []byte) (int, syscall.Errno)                 { return 0, sysc
 func duplicate(uintptr) (int, error)                            { return -1, errors.ErrUnsupported }
 func closeRaw(int)                                              {}
 func retransmits(int) bool                                      { return false }
+func readCounters(int) (tcpCounters, bool)                      { return tcpCounters{}, false }

@@ -32,7 +32,8 @@ type PeerConn struct {
 	in             []byte // received bytes that are not parsed yet
 	readBudget     int    // bytes that the current call of receive may still read
 
-	closed atomic.Bool
+	counted tcpCounters // the last reading of Mesh.countTraffic
+	closed  atomic.Bool
 }
 
 const (

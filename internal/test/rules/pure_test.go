@@ -19,6 +19,8 @@ var pure = map[string][]string{
 	"cluster/state":               {},
 	"cluster/replica":             {},
 	"internal/apply/plan":         {},
+	"internal/health":             {},
+	"internal/health/vitals":      {},
 	"internal/histogram":          {},
 	"internal/invariants":         {},
 	"internal/queue":              {},

@@ -1,0 +1,61 @@
+package cluster
+
+import (
+	"errors"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+)
+
+// dataWatch notices that the files of a running node were deleted or replaced. Writes to a deleted log succeed, so
+// nothing else fails before the next snapshot or start. It only reads, so that an idle node writes nothing.
+//
+// It maps each of dataKinds to its directory, as it was when it first had such a file.
+type dataWatch map[string]fs.FileInfo
+
+// dataKinds name both the subdirectories of the data directory and the extensions of their files.
+var dataKinds = []string{"wal", "snap"}
+
+// isGone reports whether a kind of file that dir has had is missing.
+func (w dataWatch) isGone(dir string) (gone bool, err error) {
+	for _, kind := range dataKinds {
+		now, err := statIfUsed(dir, kind)
+		switch {
+		case err != nil && !errors.Is(err, fs.ErrNotExist):
+			return false, err
+		case w[kind] == nil:
+			w[kind] = now
+		case now == nil || !os.SameFile(w[kind], now):
+			return true, nil
+		}
+	}
+	return false, nil
+}
+
+// statIfUsed describes the subdirectory for a kind of file. The error is fs.ErrNotExist if there is no such file.
+func statIfUsed(dir, kind string) (fs.FileInfo, error) {
+	path := filepath.Join(dir, kind)
+	files, err := os.ReadDir(path)
+	if err != nil {
+		return nil, err
+	}
+	if !slices.ContainsFunc(files, func(f fs.DirEntry) bool { return filepath.Ext(f.Name()) == "."+kind }) {
+		return nil, fs.ErrNotExist
+	}
+	return os.Stat(path)
+}
+
+// checkData updates n.dataGone, and logs a change. An error, such as a lack of descriptors, proves nothing.
+func (n *Node) checkData(w dataWatch) {
+	gone, err := w.isGone(n.cfg.Dir)
+	if err != nil || gone == n.dataGone.Load() {
+		return
+	}
+	n.dataGone.Store(gone)
+	if gone {
+		n.log.Error("the data on disk is gone: replace this member before it stops", "dir", n.cfg.Dir)
+	} else {
+		n.log.Info("the data on disk is back", "dir", n.cfg.Dir)
+	}
+}

@@ -1,0 +1,111 @@
+package cluster
+
+import (
+	"slices"
+	"time"
+
+	"ticketing.example/cluster/core"
+	"ticketing.example/internal/health/vitals"
+)
+
+// A node puts a report on itself and its links into each answer to a member's hello. Package internal/health judges
+// the reports. No decision of the cluster depends on them.
+
+const (
+	// A message is a sign of life if it came signOfLifeAfter later than a member's last answer, since a member that
+	// has died was still sending just after that answer. It counts for signOfLifeFor.
+	signOfLifeAfter = 2 * helloInterval
+	signOfLifeFor   = 3 * time.Second
+
+	// raftHangsAfter is how long the Raft goroutine may take no sample.
+	raftHangsAfter = 5 * time.Second
+)
+
+// ownVitals returns this node's report. It waits for no other goroutine.
+func (n *Node) ownVitals() *vitals.Report {
+	v, recent := n.view.Load(), n.sampler.read()
+	leader, _ := v.member(v.Lead)
+	r := &vitals.Report{
+		Term: v.Term, Leader: leader.Name, Serving: v.Role == core.Leading, NotReady: n.whyNotReady(),
+		DataGone: n.dataGone.Load(), Stranded: n.cfg.Stranded.HasStranded(time.Now()),
+		Typical: recent.typical, Links: map[string]vitals.Link{},
+	}
+	if n.cfg.Vitals != nil {
+		r.Process = n.cfg.Vitals()
+	}
+	if r.Serving {
+		r.StalledSeconds = roundedSeconds(recent.stalled)
+	}
+	if !recent.at.IsZero() && time.Since(recent.at) > raftHangsAfter {
+		r.Serving = false
+		r.NotReady = "its Raft loop does not respond"
+	}
+	for _, m := range v.Members {
+		if m.ID != 0 && m.ID != n.id {
+			r.Links[m.Name] = n.describeLink(m.ID, recent.links[m.ID])
+		}
+	}
+	return r
+}
+
+func (n *Node) describeLink(id uint64, traffic linkTraffic) vitals.Link {
+	h := n.peers.Load().of(id)
+	isSignOfLife := func(at time.Time) bool {
+		return at.After(h.answeredAt.Add(signOfLifeAfter)) && time.Since(at) < signOfLifeFor
+	}
+	link := vitals.Link{
+		NeverAnswered: h.answeredAt.IsZero(), Disconnected: h.SupportsPeerConn && !n.isConnected(id),
+		SendsRaft: isSignOfLife(traffic.ReceivedAt), SendsHellos: isSignOfLife(h.traitsAt),
+	}
+	if !link.NeverAnswered {
+		link.SilentSeconds = roundedSeconds(time.Since(h.answeredAt))
+	}
+	if len(h.roundTrips) == keptRoundTrips { // the first ones include a new connection
+		link.RoundTripSeconds = roundedSeconds(slices.Min(h.roundTrips))
+	}
+	if traffic.Lost > 0 {
+		link.Loss = float64(traffic.Lost) / float64(max(traffic.Sent, traffic.Lost))
+		link.LossySeconds = traffic.lossySamples
+	}
+	failure := n.lastFailure(id)
+	link.Fault, link.Error = failure.fault, failure.text
+	if _, drops := n.dropsLarge.Load(id); drops && link.Fault == "" {
+		link.Fault = vitals.OnlySmall
+	}
+	return link
+}
+
+// vitalsOf returns a member's report, or nil if that member does not answer.
+func (n *Node) vitalsOf(name string) *vitals.Report {
+	if name == n.cfg.Node {
+		return n.ownVitals()
+	}
+	v := n.view.Load()
+	m, _ := v.named(name)
+	h := n.peers.Load().of(m.ID)
+	switch {
+	case time.Since(h.answeredAt) > unreachableAfter:
+		return nil
+	case h.Vitals != nil:
+		return h.Vitals
+	}
+	return h.partialVitals(v)
+}
+
+// partialVitals returns what the answer of a release up to 0.9.0 tells: the voters that it has no connection to.
+// Its other links are unknown, because a connection stays open to a frozen member.
+func (a *helloAnswer) partialVitals(v *view) *vitals.Report {
+	r := &vitals.Report{Partial: true, Links: map[string]vitals.Link{}}
+	if len(a.Connected) == 0 { // release 0.1.0 lists none, and no release does for a node that was removed
+		return r
+	}
+	for _, m := range v.Members {
+		if m.ID != a.ID && slices.Contains(v.Voters, m.ID) && !slices.Contains(a.Connected, m.ID) {
+			r.Links[m.Name] = vitals.Link{Disconnected: true}
+		}
+	}
+	return r
+}
+
+// roundedSeconds drops fractions of a millisecond, which keeps a hello short.
+func roundedSeconds(d time.Duration) float64 { return float64(d.Milliseconds()) / 1000 }

@@ -1,0 +1,104 @@
+package cluster
+
+import (
+	"context"
+	"errors"
+	"net"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"os/exec"
+	"syscall"
+	"testing"
+	"time"
+
+	"ticketing.example/cluster/internal/transport"
+	"ticketing.example/cluster/state"
+	"ticketing.example/internal/health/vitals"
+	"ticketing.example/internal/test/servertest"
+)
+
+func TestDataWatch(t *testing.T) {
+	for change, want := range map[string]bool{
+		"touch wal/2.wal snap/2.snap; rm wal/1.wal snap/1.snap": false,
+
+		"rm -r wal snap":            true,
+		"rm wal/1.wal":              true,
+		"rm snap/1.snap":            true,
+		"mv wal old; cp -r old wal": true,
+	} {
+		dir, watch := t.TempDir(), dataWatch{}
+		for _, step := range []string{"mkdir wal snap; touch wal/1.wal wal/0.tmp", "touch snap/1.snap", change} {
+			cmd := exec.Command("sh", "-ec", step)
+			cmd.Dir = dir
+			if err := cmd.Run(); err != nil {
+				t.Fatal(err)
+			}
+			if gone, err := watch.isGone(dir); err != nil || gone != (want && step == change) {
+				t.Errorf("after %q: gone is %v: %v", step, gone, err)
+			}
+		}
+	}
+}
+
+// The fault lasts for the first 20 s.
+func TestSamplerIgnoresSpikesAndForgets(t *testing.T) {
+	var s sampler
+	for second := 1; second <= 60; second++ {
+		next := sample{at: time.Unix(int64(second), 0)}
+		if second <= 20 {
+			next.cpuWait = time.Second
+			next.traffic = map[uint64]transport.Traffic{2: {Sent: 20, Lost: 3}}
+		}
+		s.add(next)
+		faulty := max(0, min(second, 20, 50-second))
+		got := s.read()
+		if isTypical := got.typical.CPUWaitSeconds == 1; isTypical != (faulty >= 15) {
+			t.Errorf("second %d: %+v", second, got.typical)
+		}
+		if want := (linkTraffic{transport.Traffic{Sent: 20 * faulty, Lost: 3 * faulty}, faulty}); got.links[2] != want {
+			t.Errorf("second %d: %+v, want %+v", second, got.links[2], want)
+		}
+	}
+}
+
+func TestFaultOf(t *testing.T) {
+	for err, want := range map[error]vitals.Fault{
+		&net.OpError{Op: "dial", Err: syscall.ECONNREFUSED}:           vitals.Refused,
+		&net.OpError{Op: "dial", Err: syscall.EHOSTUNREACH}:           vitals.Unreachable,
+		&net.OpError{Op: "dial", Err: os.ErrDeadlineExceeded}:         vitals.Unreachable,
+		&net.OpError{Op: "dial", Err: &net.DNSError{IsTimeout: true}}: vitals.Failed,
+		&net.OpError{Op: "read", Err: syscall.ETIMEDOUT}:              vitals.TimedOut,
+		errors.New("tls: bad certificate"):                            vitals.Failed,
+		nil:                                                           vitals.OtherNode,
+	} {
+		if got := faultOf(err); got != want {
+			t.Errorf("%v: %s, want %s", err, got, want)
+		}
+	}
+}
+
+func TestOnlyRepeatedSmallAnswersShowABlackHole(t *testing.T) {
+	n, peer := byHand(t), httptest.NewServer(http.NotFoundHandler())
+	defer peer.Close()
+	timeOut := func() vitals.Fault {
+		n.links.diagnose(state.Member{ID: 2, Peer: peer.Listener.Addr().String()}, 0, context.DeadlineExceeded)
+		return n.lastFailure(2).fault
+	}
+	for range minSmallAnswers - 1 {
+		if fault := timeOut(); fault != vitals.TimedOut {
+			t.Errorf("an early failure is %s", fault)
+		}
+	}
+	if !servertest.Until(func() bool { return timeOut() == vitals.OnlySmall }) {
+		t.Error("the black hole is not found")
+	}
+	peer.Close()
+	if fault := timeOut(); fault != vitals.TimedOut {
+		t.Errorf("without an answer to the probe, the failure is %s", fault)
+	}
+	n.noteAnswer("n2", &helloAnswer{hello: hello{ID: 2}})
+	if fault := n.lastFailure(2).fault; fault != "" {
+		t.Errorf("%s outlives an answer", fault)
+	}
+}

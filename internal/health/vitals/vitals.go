@@ -1,0 +1,97 @@
+// Package vitals defines what a node reports about itself for package health. Members exchange these reports in their
+// hellos, so the status of any member has those of all that answer it. A report has measurements, and no verdict.
+package vitals
+
+import "time"
+
+// Window is the period that the rates and typical values of a report cover.
+const Window = 30 * time.Second
+
+// Report describes a node at present.
+type Report struct {
+	Process
+
+	// Partial means that the report was derived from the little that a release up to 0.9.0 tells.
+	Partial bool `json:"partial,omitempty"`
+
+	// The remaining fields are unset on a single node.
+	Term     uint64 `json:"term,omitempty"`
+	Leader   string `json:"leader,omitempty"`    // empty if the node knows none
+	Serving  bool   `json:"serving,omitempty"`   // the node leads and executes requests
+	NotReady string `json:"not_ready,omitempty"` // why it cannot take part in a quorum
+	DataGone bool   `json:"data_gone,omitempty"` // its log or snapshots were deleted or replaced while it ran
+	Stranded bool   `json:"stranded,omitempty"`  // clients come back to it after a redirect to the leader
+
+	// StalledSeconds is how long this leader has been unable to confirm requests.
+	StalledSeconds float64 `json:"stalled_seconds,omitempty"`
+
+	Typical Typical         `json:"typical,omitzero"`
+	Links   map[string]Link `json:"links,omitempty"` // by the other member's name; a missing link is unknown
+}
+
+// Process is the part of a report that does not concern replication.
+type Process struct {
+	Version            string     `json:"version,omitempty"`
+	Stopping           bool       `json:"stopping,omitempty"`
+	HungLoop           bool       `json:"hung_loop,omitempty"`
+	HungFiles          []HungFile `json:"hung_files,omitempty"`
+	StateDiskFull      bool       `json:"state_disk_full,omitempty"`
+	CertificateExpired bool       `json:"certificate_expired,omitempty"` // the one that clients see
+
+	// Closed has the limits that admit nothing now, and Refused those that have refused a client within Window. Both
+	// use the reasons of the metric ticketing_refusals_total, and AcceptErrors.
+	Closed  []string `json:"closed,omitempty"`
+	Refused []string `json:"refused,omitempty"`
+
+	FullQuotas []string `json:"full_quotas,omitempty"` // the names of the first few
+}
+
+// AcceptErrors stands in Process.Refused for connections that could not be accepted.
+const AcceptErrors = "accept_errors"
+
+// HungFile is an access to a file or directory that has not returned.
+type HungFile struct {
+	Path    string  `json:"path"`
+	Effect  string  `json:"effect"` // what follows for the node, as a clause
+	Seconds float64 `json:"seconds"`
+}
+
+// Typical has the values that a node has reached for half of Window, so that a spike does not count.
+type Typical struct {
+	CPUWaitSeconds float64 `json:"cpu_wait_seconds,omitempty"`
+	WriteSeconds   float64 `json:"write_seconds,omitempty"`
+	CommitSeconds  float64 `json:"commit_seconds,omitempty"`
+}
+
+// Link describes how a node reaches another member. The zero value is a perfect link.
+type Link struct {
+	SilentSeconds    float64 `json:"silent_seconds,omitempty"` // time since the last answer to a hello
+	NeverAnswered    bool    `json:"never_answered,omitempty"`
+	Disconnected     bool    `json:"disconnected,omitempty"` // there is no connection for Raft
+	RoundTripSeconds float64 `json:"round_trip_seconds,omitempty"`
+
+	Fault Fault  `json:"fault,omitempty"` // empty if hellos succeed and large packets pass
+	Error string `json:"error,omitempty"` // set only with Failed
+
+	// A member that has stopped answering may still show that it runs.
+	SendsRaft   bool `json:"sends_raft,omitempty"`
+	SendsHellos bool `json:"sends_hellos,omitempty"`
+
+	// Loss is the fraction of the Raft connection's packets that the kernel had to send again within Window.
+	// LossySeconds counts the seconds in which it did.
+	Loss         float64 `json:"loss,omitempty"`
+	LossySeconds int     `json:"lossy_seconds,omitempty"`
+}
+
+// Fault is why a link fails.
+type Fault string
+
+// The values of a Fault.
+const (
+	Refused     Fault = "refused"     // the host refuses the connection
+	Unreachable Fault = "unreachable" // the host does not answer the dial
+	TimedOut    Fault = "timed_out"   // the connection is established, but the answer does not come in time
+	OnlySmall   Fault = "only_small"  // a hello or another large request times out, while one of a few bytes is answered at once
+	OtherNode   Fault = "other_node"  // the node that answers has another data directory than the member
+	Failed      Fault = "failed"      // any other error, as of TLS or DNS
+)
