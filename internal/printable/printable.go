@@ -1,5 +1,5 @@
 // Package printable escapes client-chosen text, such as keys and names, so that it cannot inject terminal
-// control sequences or bidirectional overrides. It never drops a character.
+// control sequences or bidirectional overrides. It never drops a character. It also formats durations for operators.
 package printable
 
 import (

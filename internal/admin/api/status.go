@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"ticketing.example/cluster/replica"
+	"ticketing.example/internal/health/vitals"
 )
 
 // Build identifies the running binary.
@@ -48,6 +49,10 @@ type Status struct {
 	Cluster *replica.Status `json:"cluster,omitempty"`
 	// V3 is nil unless the node serves version 3 of the wire protocol.
 	V3 *V3 `json:"v3,omitempty"`
+	// Vitals is the report of a single node. In a cluster, each member has its own.
+	Vitals *vitals.Report `json:"vitals,omitempty"`
+	// Health is the verdict on the node or its whole cluster; nil from versions up to 0.9.0.
+	Health *Health `json:"health,omitempty"`
 }
 
 // V3 is what a client of protocol 3 needs to connect to a node.

@@ -1,0 +1,183 @@
+package health
+
+import (
+	"fmt"
+	"strings"
+
+	"ticketing.example/internal/admin/api"
+	"ticketing.example/internal/printable"
+)
+
+// This file has the rules about the cluster as a whole.
+
+// findLeader returns the leader of the latest term, which the node that was asked may be cut off from.
+func (j *judge) findLeader() *member {
+	c := j.status.Cluster
+	term, name := c.Term, c.Leader
+	for _, m := range j.members {
+		r := &m.report
+		knowsMore := r.Term == term && name == ""
+		if r.Leader != "" && (r.Term > term || knowsMore) {
+			term, name = r.Term, r.Leader
+		}
+	}
+	leader := j.named(name)
+	if leader == nil {
+		return nil
+	}
+	// A suspended follower does not notice that its leader has stepped down. Term 0 means that the leader reports none.
+	hasSteppedDown := leader.report.Term >= max(term, 1) && leader.report.Leader != name
+	isLost := name != c.Leader && j.isDown(leader) // the report that names it is outdated
+	if hasSteppedDown || isLost {
+		return nil
+	}
+	return leader
+}
+
+// isRaftSilent reports whether the status lacks Raft's part, which tells who votes.
+func (j *judge) isRaftSilent() bool { return len(j.members) > 0 && len(j.voters()) == 0 }
+
+func (j *judge) checkCertificates() {
+	for _, warning := range j.status.Cluster.CertificateWarnings {
+		names, _, _ := strings.Cut(warning, ": ")
+		j.add(certificateDue, api.Warning, j.named(names), "%s", warning)
+	}
+}
+
+func (j *judge) checkCluster() {
+	c := j.status.Cluster
+	for _, mismatch := range c.Mismatches {
+		if !strings.Contains(mismatch, "; ") { // some come with their cure
+			mismatch += "; give all members the same"
+		}
+		j.add(settingsMismatch, api.Warning, nil, "settings mismatch: %s", mismatch)
+	}
+	if len(j.members) == 0 && j.status.ReloadError != "" {
+		j.addReloadFailure(&member{}, j.status.ReloadError)
+	}
+	if c.PauseSeconds > 0 {
+		j.add(paused, api.Critical, nil, "no key is granted for %s, because clients may hold locks from before the recovery; "+
+			"`ticketing resume` cancels the pause", printable.Seconds(c.PauseSeconds))
+	}
+	for _, m := range j.members {
+		if m.ID == "" && !j.isRaftSilent() {
+			j.add(notJoined, api.Warning, m, "%s was added, but has not joined: start it with CLUSTER_JOIN=true, or remove it", m)
+		}
+	}
+	j.checkReleases()
+	if j.leader == nil {
+		j.explainNoLeader()
+	} else {
+		j.checkLeader()
+	}
+}
+
+// checkReleases says what is unknown about older members. An older node passes on no member's report.
+func (j *judge) checkReleases() {
+	older := filter(j.members, func(m *member) bool { return m.report.Partial })
+	self := j.named(j.status.Cluster.Node)
+	if self == nil || len(older) == 0 {
+		return
+	}
+	if self.report.Partial {
+		j.add(olderRelease, api.Notice, nil, "unknown whether data is gone, packets are lost or links between other members are cut, "+
+			"because %s runs an older release", self)
+	} else {
+		j.add(olderRelease, api.Notice, nil, "unknown whether data is gone, packets are lost or a file hangs on %s, "+
+			"because an older release does not report that", list(older))
+	}
+	reportsDisk := func(m *member) bool { return m.Health != nil && m.Health.WritingSeconds != nil }
+	var names []string
+	for _, m := range older {
+		if !reportsDisk(m) {
+			names = append(names, m.Name)
+		}
+	}
+	if len(names) > 0 && reportsDisk(self) {
+		j.add(olderRelease, api.Notice, nil, "unknown whether the disk hangs, because an older release does not report that: %s", strings.Join(names, ", "))
+	}
+}
+
+func (j *judge) explainNoLeader() {
+	c := j.status.Cluster
+	switch {
+	case c.QuorumLost:
+		advice := "quorum lost: start the missing nodes or repair the network; if their data is gone for good, run `ticketing cluster recover`"
+		if len(c.CertificateWarnings) > 0 {
+			advice += "; but first correct the certificates above, because the other nodes may be serving without this one"
+		}
+		j.add(quorumLost, api.Critical, nil, "%s", advice)
+	case len(j.members) == 0:
+		j.add(noCluster, api.Critical, nil, "no cluster yet: a new one bootstraps once every node of CLUSTER_PEERS is reachable, "+
+			"and a joining node needs a running member; see the log")
+	case j.isRaftSilent():
+		j.add(notReady, api.Warning, j.named(c.Node), "the Raft loop of %s does not respond: check its disk and its log", c.Node)
+	case j.whyNoQuorum() != "":
+		j.add(noLeader, api.Critical, nil, "no leader is known, because %s", j.whyNoQuorum())
+	default:
+		j.add(noLeader, api.Critical, nil, "no leader is known: an election takes a second or two; if this lasts, see the members' logs")
+	}
+}
+
+// whyNoQuorum returns "" if enough voters run and can write.
+func (j *judge) whyNoQuorum() string {
+	voters := j.voters()
+	working := filter(voters, func(m *member) bool { return !m.diskHangs() && !j.has(m, memberDown) })
+	if len(working) >= j.quorum() {
+		return ""
+	}
+	return fmt.Sprintf("a quorum needs %d of %d voters, and only %d can be reached and can write: repair the others", j.quorum(), len(voters), len(working))
+}
+
+func (j *judge) quorum() int { return len(j.voters())/2 + 1 }
+
+func (j *judge) checkLeader() {
+	m := j.leader
+	r := &m.report
+	switch {
+	case r.StalledSeconds >= stalledSeconds:
+		j.add(leaderStalled, api.Critical, m, "the leader %s has confirmed nothing for %s, because no quorum writes and answers in time: "+
+			"repair the members' disks or the network", m, age(r.StalledSeconds))
+	case m.answers && j.whyNoQuorum() != "": // a silent leader may reach members that this node does not
+		j.add(leaderStalled, api.Critical, m, "the leader %s can confirm nothing, because %s", m, j.whyNoQuorum())
+	case r.Leader == m.Name && !r.Serving:
+		j.add(leaderStalled, api.Critical, m, "%s was elected, but does not serve yet: if this lasts, see its log", m)
+	}
+}
+
+// checkReadiness runs last, because it leaves out another member's symptom whose cause is known.
+func (j *judge) checkReadiness() {
+	c := j.status.Cluster
+	if c == nil || j.leader == nil {
+		return
+	}
+	self := j.named(c.Node)
+	if c.NotReady != "" && c.Leader != "" {
+		severity := api.Warning
+		if self != nil && !self.Voter {
+			severity = api.Notice // as on the other members, a learner is no warning
+		}
+		j.add(notReady, severity, self, "not ready: %s", c.NotReady)
+	}
+	for _, m := range j.voters() {
+		why := m.whyNotReady()
+		if why != "" && !j.has(m, notReady, diskHung, mtuBlackHole, packetLoss, undialable, memberDown, linkCut, noContact) {
+			j.add(notReady, api.Warning, m, "%s is not ready (%s): wait for it, and see its log if this lasts", m, why)
+		}
+	}
+}
+
+// whyNotReady returns "" for a member that keeps up, or does not answer.
+func (m *member) whyNotReady() string {
+	switch {
+	case m.report.NotReady != "":
+		return strings.ReplaceAll(m.report.NotReady, "this node", m.Name)
+	case !m.report.Partial || m.Health == nil:
+		return ""
+	case m.Health.Behind > maxEntriesBehind:
+		return fmt.Sprintf("it is %d entries behind", m.Health.Behind)
+	case m.missed:
+		return "it answers, but not to the leader's Raft messages, as when a disk hangs"
+	}
+	return ""
+}

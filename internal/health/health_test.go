@@ -1,0 +1,111 @@
+package health
+
+import (
+	"flag"
+	"fmt"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strconv"
+	"strings"
+	"testing"
+
+	"ticketing.example/internal/admin/api"
+)
+
+var update = flag.Bool("update", false, "write the present verdicts into testdata")
+
+func read(t *testing.T, path string) string {
+	t.Helper()
+	text, err := os.ReadFile(path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return string(text)
+}
+
+// A story in testdata has a title, lines that change a world, "--", and the verdict.
+func TestStories(t *testing.T) {
+	files, _ := filepath.Glob("testdata/*.txt")
+	var verdicts strings.Builder
+	for _, file := range files {
+		var updated []string
+		for story := range strings.SplitSeq(strings.TrimSpace(read(t, file)), "\n\n") {
+			given, want, _ := strings.Cut(story, "\n--\n")
+			w := newWorld(t)
+			for _, line := range strings.Split(given, "\n")[1:] {
+				w.apply(line)
+			}
+			got := render(w.judge())
+			if got != want && !*update {
+				t.Errorf("%s:\n%s\n-- but the verdict is:\n%s", file, story, got)
+			}
+			verdicts.WriteString(got)
+			updated = append(updated, given+"\n--\n"+got+"\n")
+		}
+		if *update {
+			if err := os.WriteFile(file, []byte(strings.Join(updated, "\n")), 0o644); err != nil {
+				t.Fatal(err)
+			}
+		}
+	}
+	for _, c := range codes {
+		if !strings.Contains(verdicts.String(), " "+c.name+" [") {
+			t.Errorf("no story has a finding %q", c.name)
+		}
+	}
+}
+
+func render(h *api.Health) string {
+	lines := []string{fmt.Sprintf("%s, %d may stop: %s", h.Verdict, h.MayStop, h.Summary)}
+	for _, f := range h.Findings {
+		lines = append(lines, fmt.Sprintf("  %s %s [%s] %s", f.Severity, f.Code, strings.TrimSpace(f.Member+" "+f.Peer), f.Text))
+	}
+	return strings.Join(lines, "\n")
+}
+
+func TestManualListsTheCodes(t *testing.T) {
+	_, table, _ := strings.Cut(read(t, "../../docs/reference/health.md"), "## Findings")
+	for _, c := range codes {
+		if !strings.Contains(table, "\n| `"+c.name+"` |") {
+			t.Errorf("the table lacks %s", c.name)
+		}
+	}
+}
+
+// Each limit of these alerts is a threshold of the judge.
+func TestAlertsHaveTheSameThresholds(t *testing.T) {
+	rules := read(t, "../../deploy/prometheus/alerts.yml")
+	for alert, want := range map[string][]float64{
+		"LoopHangs":      {hungLoopSeconds},
+		"DiskStalls":     {sustained.Seconds(), sustained.Seconds()},
+		"MemberSilent":   {sustained.Seconds(), sustained.Seconds()},
+		"SlowDisk":       {slowWriteSeconds},
+		"SlowCommits":    {slowCommitSeconds},
+		"ShortOfCPU":     {longCPUWaitSeconds},
+		"DiskNearlyFull": {lowDiskBytes, lowDiskFraction},
+		"MemberBehind":   {maxEntriesBehind},
+	} {
+		expr := regexp.MustCompile(`alert: Ticketing` + alert + `\n +expr: .*`).FindString(rules)
+		var got []float64
+		for _, comparison := range regexp.MustCompile(`[<>]=? ([\d.e]+)`).FindAllStringSubmatch(expr, -1) {
+			limit, err := strconv.ParseFloat(comparison[1], 64)
+			if err != nil {
+				t.Fatal(err)
+			}
+			got = append(got, limit)
+		}
+		if fmt.Sprint(got) != fmt.Sprint(want) {
+			t.Errorf("Ticketing%s compares with %v, and thresholds.go has %v", alert, got, want)
+		}
+	}
+}
+
+func TestADeadMemberNeedsNoWitness(t *testing.T) {
+	w := newWorld(t)
+	w.apply("cluster 5")
+	w.apply("n1,n2,n3,n4 > n5 silent_seconds=60")
+	if names := Witnesses(w.statusOf("n1")); names != nil {
+		t.Errorf("%v are asked, but know no more", names)
+	}
+}

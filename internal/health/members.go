@@ -1,0 +1,155 @@
+package health
+
+import (
+	"cmp"
+	"slices"
+
+	"ticketing.example/cluster/replica"
+	"ticketing.example/internal/admin/api"
+	"ticketing.example/internal/health/vitals"
+)
+
+// member is the latest that any status tells about one node.
+type member struct {
+	replica.Member
+	answers bool          // it answers a node whose status is known
+	report  vitals.Report // zero unless it answers
+	missed  bool          // the leader hears no Raft message from it
+}
+
+func (m *member) name() string {
+	if m == nil {
+		return ""
+	}
+	return m.Name
+}
+
+// String names the member in a sentence.
+func (m *member) String() string { return cmp.Or(m.Name, "this node") }
+
+// Answers reports whether a member answers the node whose status lists it.
+func Answers(m *replica.Member) bool {
+	return m.Health != nil && m.Health.SilentSeconds < silentSeconds
+}
+
+// Role returns a member's role. A silent voter may be down, or may lead behind a network partition.
+func Role(m *replica.Member, leader string) string {
+	switch {
+	case m.Name == leader:
+		return "leader"
+	case m.ID == "": // added, but not joined yet
+		return "awaited"
+	case !m.Voter:
+		return "learner"
+	case !Answers(m):
+		return "unknown"
+	}
+	return "follower"
+}
+
+// Witnesses returns the members whose own status would add to that of a member: those of an older release, and those
+// that reach a member which it does not. Usually there are none.
+func Witnesses(status *api.Status) (names []string) {
+	members := membersOf(status, nil)
+	for _, m := range members {
+		if !m.answers || m.Name == status.Cluster.Node {
+			continue
+		}
+		seesMore := slices.ContainsFunc(members, func(other *member) bool {
+			l, known := linkOf(m, other)
+			return !other.answers && known && !l.isSilent()
+		})
+		if m.report.Partial || seesMore {
+			names = append(names, m.Name)
+		}
+	}
+	return names
+}
+
+func membersOf(status *api.Status, others []*api.Status) (members []*member) {
+	if status.Cluster == nil {
+		return []*member{{Member: replica.Member{ReloadError: status.ReloadError}, answers: true, report: ownReport(status, status.Vitals)}}
+	}
+	for _, row := range status.Cluster.Members {
+		m := &member{Member: row}
+		m.learn(status, row)
+		for _, other := range others {
+			if other == nil || other.Cluster == nil {
+				continue
+			}
+			for _, theirs := range other.Cluster.Members {
+				if row.ID != "" && theirs.ID == row.ID {
+					m.learn(other, theirs)
+				}
+			}
+		}
+		members = append(members, m)
+	}
+	return members
+}
+
+// learn takes a member's row in a status if it is the member's own, or the first in which the member answers.
+func (m *member) learn(from *api.Status, row replica.Member) {
+	if row.Active != nil && !*row.Active {
+		m.missed = true
+	}
+	switch {
+	case row.Name == from.Cluster.Node:
+		m.report = ownReport(from, row.Vitals)
+	case m.answers || !Answers(&row):
+		return
+	case row.Vitals != nil:
+		m.report = *row.Vitals
+	default:
+		m.report = vitals.Report{Partial: true}
+	}
+	m.answers = true
+	m.Health = row.Health
+	m.ReloadError = row.ReloadError
+}
+
+// ownReport returns a node's report on itself. A release up to 0.9.0 has none, so it is derived from the status.
+func ownReport(s *api.Status, reported *vitals.Report) vitals.Report {
+	if reported != nil {
+		return *reported
+	}
+	r := vitals.Report{Partial: true, Process: LimitsOf(s)}
+	r.Version = s.Version
+	r.Stopping = s.Draining
+	r.HungLoop = slices.ContainsFunc(s.Loops, func(l api.LoopStatus) bool { return l.AgeSeconds > hungLoopSeconds })
+	c := s.Cluster
+	if c == nil {
+		return r
+	}
+	r.Term, r.Leader = c.Term, c.Leader
+	r.Serving, r.NotReady = c.Serving, c.NotReady
+	r.Links = map[string]vitals.Link{}
+	for _, m := range c.Members {
+		switch {
+		case m.Name == c.Node || m.ID == "":
+		case m.Health == nil:
+			r.Links[m.Name] = vitals.Link{NeverAnswered: true}
+		default:
+			leads := m.Name == c.Leader
+			follows := m.Active != nil && *m.Active
+			r.Links[m.Name] = vitals.Link{SilentSeconds: m.Health.SilentSeconds, RoundTripSeconds: m.Health.RoundTripSeconds, SendsRaft: leads || follows}
+		}
+	}
+	return r
+}
+
+func (j *judge) named(name string) *member {
+	i := slices.IndexFunc(j.members, func(m *member) bool { return m.Name == name })
+	if i < 0 {
+		return nil
+	}
+	return j.members[i]
+}
+
+func (j *judge) voters() []*member { return filter(j.members, func(m *member) bool { return m.Voter }) }
+
+func filter[T any](all []T, keep func(T) bool) []T {
+	return slices.DeleteFunc(slices.Clone(all), func(one T) bool { return !keep(one) })
+}
+
+func every[T any](all []T, holds func(T) bool) bool { return len(filter(all, holds)) == len(all) }

@@ -1,0 +1,44 @@
+package health
+
+import "ticketing.example/internal/health/vitals"
+
+// These are all thresholds of the verdict. A test holds deploy/prometheus/alerts.yml to those that it shares.
+//
+// A node classifies some states itself, because it also acts on them or logs them: a disk, file or event loop that
+// hangs, a certificate that is due, and readiness. The judge takes those as reported.
+const (
+	// silentSeconds is how long a member may leave hellos unanswered, which come twice a second.
+	silentSeconds = 2
+	// settledSeconds is the silence after which all members have noticed it, so that their reports show the cause.
+	settledSeconds = 4
+	// lossySilentSeconds is the longest silence that packet loss explains.
+	lossySilentSeconds = 15
+
+	// A link is lossy if it loses maxLoss of its packets, in at least lossySeconds different seconds. The second
+	// condition ignores one burst, as of a snapshot, and the 3 s in which a cut connection retransmits.
+	maxLoss      = 0.02
+	lossySeconds = 6
+	// someLossSeconds is enough to tell which end of a lossy link loses packets on its other links too.
+	someLossSeconds = 2
+
+	slowRoundTripSeconds = 0.1
+	maxRoundTripSeconds  = 0.45 // beyond it, a leader cannot prove its leadership
+
+	slowCommitSeconds  = 0.1
+	slowWriteSeconds   = 0.1
+	longCPUWaitSeconds = 0.02
+
+	// stalledSeconds is how long a leader may confirm nothing. By then it has given up, if that could help.
+	stalledSeconds = 3
+
+	lowDiskBytes    = 1e9
+	lowDiskFraction = 0.05
+	fullDiskBytes   = 32 << 20 // the next log file does not fit
+
+	// These two apply to older releases, which report less.
+	hungLoopSeconds  = 10
+	maxEntriesBehind = 20000
+
+	// sustained is how long a figure must be high to become a typical one, and so a warning.
+	sustained = vitals.Window / 2
+)

@@ -1,0 +1,66 @@
+package health
+
+import (
+	"math/bits"
+
+	"ticketing.example/cluster/state"
+)
+
+// mayStop returns how many voters, whichever they are, may stop while the rest can still elect a leader that serves.
+//
+// The rest must include a quorum of sound voters that all reach each other. One voter that reaches a quorum is not
+// enough: another may have the longer log, and refuse it the vote.
+func (j *judge) mayStop() int {
+	voters := j.voters()
+	if j.leader == nil || j.has(j.leader, leaderStalled) || len(voters) > state.MaxMembers {
+		return 0
+	}
+	// A set of voters is a bit mask of their indexes.
+	var mayServe uint
+	partners := make([]uint, len(voters))
+	for i, m := range voters {
+		if m.mayServe() {
+			mayServe |= 1 << i
+		}
+		for k, other := range voters {
+			if m.isSound() && other.isSound() && areLinked(m, other) {
+				partners[i] |= 1 << k
+			}
+		}
+	}
+	quorum, largestFailing := j.quorum(), 0
+	elects := make([]bool, 1<<len(voters))
+	for set := range uint(len(elects)) {
+		allLinked, subsetElects := true, false
+		for rest := set; rest != 0; rest &= rest - 1 {
+			i := bits.TrailingZeros(rest)
+			allLinked = allLinked && set&^partners[i] == 0
+			subsetElects = subsetElects || elects[set&^(1<<i)]
+		}
+		isQuorum := allLinked && bits.OnesCount(set) >= quorum && set&mayServe != 0
+		elects[set] = isQuorum || subsetElects
+		if !elects[set] {
+			largestFailing = max(largestFailing, bits.OnesCount(set))
+		}
+	}
+	return max(0, len(voters)-largestFailing-1)
+}
+
+// isSound reports whether a quorum can rely on a voter.
+func (m *member) isSound() bool {
+	exitsSoon := m.report.Stopping || m.report.DataGone || isDiskFull(m.Health)
+	keepsUp := !m.diskHangs() && m.whyNotReady() == ""
+	return m.answers && keepsUp && !exitsSoon
+}
+
+// mayServe reports whether a voter would serve clients as the leader.
+func (m *member) mayServe() bool {
+	return m.Unfit == "" && !m.report.HungLoop && !m.report.CertificateExpired
+}
+
+// areLinked reports whether two members reach each other, as far as they tell.
+func areLinked(a, b *member) bool {
+	l, _ := linkOf(a, b)
+	works := func(l link) bool { return !l.isBroken() && !l.isTooSlow() }
+	return works(l) && works(l.reverse())
+}
