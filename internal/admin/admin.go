@@ -125,6 +125,7 @@ type Server struct {
 	listing         chan struct{} // a semaphore that admits one /keys listing at a time
 	timeouts
 	sampler    sampler
+	observer   observer
 	history    *history.Recorder            // may be nil
 	blocked    atomic.Pointer[[]blockedKey] // the latest result of watchBlocked; nil before its first check
 	lastGaveUp uint64                       // acquires that had timed out or disconnected by that check; owned by watchBlocked

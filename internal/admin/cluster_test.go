@@ -357,15 +357,16 @@ func (a textAddr) String() string  { return string(a) }
 func TestPageOfAClusterInABrowser(t *testing.T) {
 	path := chromium(t)
 	f := &fakeCluster{status: busyCluster()}
+	f.status.Members[1].Active = new(false)
 	url, _ := listen(t, newClusterServer(t, f))
 	dom := browse(t, path, url, "--dump-dom")
 	for what, pattern := range map[string]string{
 		"the section":  `<section id="cluster" class="wide" aria-labelledby="cluster-title">`,
 		"the node":     `ticketing · this is n1`,
-		"the leader":   `<td class="key">n1</td><td data-label="">leader</td><td data-label="">healthy</td>`,
+		"the leader":   `<td class="key">n1</td><td data-label="">leader</td><td class="ill" data-label="">confirms nothing</td>`,
 		"its disk":     `data-label="disk write">0.7 ms</td><td class="number" data-label="disk free">7.5 GB \(75 %\)</td>`,
-		"a follower":   `<td class="key">n2</td><td data-label="">unknown</td><td class="ill" data-label="">unreachable for 1 min 1 s</td><td class="number" data-label="entries behind">1,002</td>`,
-		"a learner":    `<td class="key">n3</td><td data-label="">learner</td><td class="ill" data-label="">has not answered yet</td>`,
+		"a follower":   `<td class="key">n2</td><td data-label="">unknown</td><td class="ill" data-label="">unreachable</td><td class="number" data-label="entries behind">1,002</td>`,
+		"a learner":    `<td class="key">n3</td><td data-label="">learner</td><td class="ill" data-label="">unreachable</td>`,
 		"the next one": `<p id="transfer" class="tools" hidden="">`,
 		"that it goes": `class="state refusing" role="status">limit reached<`,
 	} {
@@ -383,11 +384,12 @@ func TestPageWithoutALeaderInABrowser(t *testing.T) {
 	path := chromium(t)
 	f := &fakeCluster{status: busyCluster()}
 	f.status.Leader, f.status.Serving = "", false
+	f.status.Members[1].Active = nil
 	url, _ := listen(t, newClusterServer(t, f))
 	dom := browse(t, path, url, "--dump-dom")
 	for _, want := range []string{
 		`class="state leaderless" role="status">no leader<`, `<title>no leader – Ticketing</title>`,
-		`n1 knows no leader, so no key can be granted or released here. 1 of 2 nodes can be reached, and 2 are needed`,
+		`class="level-critical">CRITICAL: n1 reaches no other member`, `a quorum needs 2 of 2 voters, and only 1 can be reached`,
 	} {
 		if !strings.Contains(dom, want) {
 			t.Errorf("the page lacks %s", want)

@@ -51,7 +51,7 @@ func (leakingSource) Connections(context.Context) (all []loop.LiveConnection, er
 
 func TestConnectionLeakInABrowser(t *testing.T) {
 	url, _ := listen(t, newServer(t, leakingSource{sourceWith(loop.Gauge{Name: "connections", Used: 1024, Limit: 1024})}))
-	pageShows(t, url, `>limit reached<`, `role="alert">Connections: the limit is reached \(1,024 of 1,024\)`, `<div id="most" class="most">`,
+	pageShows(t, url, `>limit reached<`, `level-warning">this node refuses new clients at MAX_CONNECTIONS`, `<div id="most" class="most">`,
 		`id="top-names"><tr><td>&lt;b&gt;leak<.*>824<.*>\(no name\)<.*>200<`, `id="top-hosts".*"><tr><td>10\.0\.0\.200</td><td class="number">824<`)
 }
 
@@ -63,7 +63,7 @@ func TestOnlyRecentRefusalsAreInTheBannerInABrowser(t *testing.T) {
 			return loop.Snapshot{Ready: true, Started: started, MaxWaiters: 1, Refused: 10 + refused.Add(perPoll)}
 		}
 		url, _ := listen(t, newServer(t, source))
-		if shown := strings.Contains(pageShows(t, url), `role="alert">Connections were just refused`); shown != (perPoll > 0) {
+		if shown := strings.Contains(pageShows(t, url), `level-warning">this node has just refused new clients`); shown != (perPoll > 0) {
 			t.Errorf("%d refusals per poll: in the banner: %v", perPoll, shown)
 		}
 	}
@@ -77,7 +77,7 @@ func TestPageUnderAPrefixInABrowser(t *testing.T) {
 	}
 	proxy := httptest.NewServer(http.StripPrefix("/locks", httputil.NewSingleHostReverseProxy(node)))
 	defer proxy.Close()
-	shown := pageShows(t, proxy.URL+"/locks/#deploy", `class="state ready" role="status">ready<`, `<title>Ticketing<`, `No key is held`, `is free now`)
+	shown := pageShows(t, proxy.URL+"/locks/#deploy", `class="state ready" role="status">ready<`, `>OK: the node serves<`, `<title>Ticketing<`, `No key is held`, `is free now`)
 	if strings.Contains(shown, `href="/`) {
 		t.Error("a link leaves the prefix")
 	}
@@ -89,7 +89,7 @@ func TestSlowClusterInABrowser(t *testing.T) {
 	status.Members[1].Health = &replica.Health{RoundTripSeconds: 0.15}
 	status.Members[2].Health = &replica.Health{WriteSeconds: 0.2, CPUWaitSeconds: new(0.07)}
 	url, _ := listen(t, newClusterServer(t, &fakeCluster{status: status}))
-	pageShows(t, url, `commit time 152 ms`, `class="notice error">Commits are slow`,
+	pageShows(t, url, `commit time 152 ms`, `level-notice">slow commits`,
 		`>n2<.*>slow network<.*"round trip">150 ms<.*>n3<.*>short of CPU<.*"CPU wait">70 ms<`)
 }
 
@@ -100,7 +100,7 @@ func TestBadDisksInABrowser(t *testing.T) {
 	status.Members[1].Health = &replica.Health{DiskFault: "snapshot_hung", WritingSeconds: new(0.0), SnapshotSeconds: new(62.0)}
 	status.Members[2].Health = &replica.Health{}
 	url, _ := listen(t, newClusterServer(t, &fakeCluster{status: status}))
-	pageShows(t, url, `>not ready: bad disk<`, `role="alert">n1: disk hangs\. n2: snapshot hangs\.`, `class="notice">Unknown whether [^<]*: n3<`,
+	pageShows(t, url, `>not ready<`, `>the disk of n1 hangs.*>a snapshot of n2 hangs`, `level-notice">unknown whether [^<]*: n3<`,
 		`>n1<.*>disk hangs<.*"disk write">hung for 1 min 1 s<.*>n2<.*"disk write">snapshot hung for 1 min 2 s<`)
 }
 

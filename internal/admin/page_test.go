@@ -96,7 +96,7 @@ func TestPageInABrowser(t *testing.T) {
 	for what, pattern := range map[string]string{
 		"the linked key":    `<p id="one-holder">Held by reports at 10\.0\.0\.7:1 for `,
 		"state":             `<p id="state" class="state refusing" role="status">limit reached</p>`,
-		"the banner":        `role="alert">Total waiters: the limit is reached \(14,800 of 16,384\), so acquires get busy`,
+		"the banner":        `level-warning">this node refuses acquires at MAX_TOTAL_WAITERS`,
 		"uptime":            `v1\.2\.3 · up 1 h 3[0-9] min`,
 		"a rate":            `data-rate="granted">.*?<div class="value">[0-9.,]+</div><div class="total">[2-9],[0-9]+ total`,
 		"a resting rate":    `data-rate="expiries">.*?<div class="value">0</div><div class="total">120 total`,
@@ -167,7 +167,7 @@ func TestCertificateWarningInABrowser(t *testing.T) {
 	path, s := chromium(t), newServer(t, newFake())
 	s.certificateWarnings = func() []string { return []string{"it expires <soon>"} }
 	url, _ := listen(t, s)
-	if dom := browse(t, path, url, "--dump-dom"); !strings.Contains(dom, `role="alert">it expires &lt;soon&gt;</p>`) {
+	if dom := browse(t, path, url, "--dump-dom"); !strings.Contains(dom, `level-warning">it expires &lt;soon&gt;</li>`) {
 		t.Errorf("the page lacks the warning:\n%s", dom)
 	}
 }

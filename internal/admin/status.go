@@ -9,10 +9,13 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"time"
 
 	"ticketing.example/cluster/replica"
 	"ticketing.example/internal/admin/api"
+	"ticketing.example/internal/health"
+	"ticketing.example/internal/health/vitals"
 	"ticketing.example/internal/quota"
 	"ticketing.example/loop"
 	"ticketing.example/shard"
@@ -23,7 +26,7 @@ const (
 	defaultQueues = 10                // default of /status?queues=N, the number of longest queues listed
 	maxQueues     = 100
 
-	quotasTimeout = time.Second // limits the query to the leader: /status must work without one
+	askTimeout = time.Second // limits all queries to other members together: /status must work without them
 )
 
 // handleStatus serves GET /status, a JSON summary of the node's limits, counters and longest queues.
@@ -38,30 +41,63 @@ func (s *Server) handleStatus(w http.ResponseWriter, r *http.Request) {
 		queues = n
 	}
 	snap := s.snapshot(r.Context(), queues)
+	s.Observe(&snap, time.Now())
 	status := makeStatus(&snap, s.build, queues, time.Now())
 	status.ReloadError = s.reloadError()
 	if s.certificateWarnings != nil {
 		status.CertificateWarnings = s.certificateWarnings()
 	}
-	if s.cluster != nil {
-		part := s.cluster.Status()
-		part.Hashes = nil
-		status.Cluster = &part
-		status.PausedUntil = cmp.Or(status.PausedUntil, followerPause(&part))
-		if !part.Serving && len(status.Quotas) > 0 {
-			status.Quotas = s.quotasOfLeader(r)
-		}
+	if s.cluster == nil {
+		status.Vitals = &vitals.Report{Process: s.Vitals()}
+		status.Health = health.Judge(status)
+	} else {
+		s.addCluster(r, status)
 	}
 	writeJSON(w, http.StatusOK, status)
 }
 
-// quotasOfLeader fetches the quota usage, which only the leader counts. It returns nil if no leader answers.
-func (s *Server) quotasOfLeader(r *http.Request) []api.Gauge {
-	if isFromNode(r) {
+// addCluster completes the status of a member. One that is asked as a witness asks no further member.
+func (s *Server) addCluster(r *http.Request, status *api.Status) {
+	part := s.cluster.Status()
+	part.Hashes = nil
+	status.Cluster = &part
+	status.PausedUntil = cmp.Or(status.PausedUntil, followerPause(&part))
+	needsQuotas := !part.Serving && len(status.Quotas) > 0
+	if needsQuotas {
+		status.Quotas = nil
+	}
+	isWitness := isFromNode(r) && r.URL.Query().Get("of") != "leader"
+	if isWitness {
+		status.Health = health.Judge(status)
+		return
+	}
+	ctx, cancel := context.WithTimeout(r.Context(), askTimeout)
+	defer cancel()
+	var queries sync.WaitGroup
+	witnesses := health.Witnesses(status)
+	others := make([]*api.Status, len(witnesses))
+	for i, name := range witnesses {
+		queries.Go(func() { others[i] = s.statusOf(ctx, name) })
+	}
+	if needsQuotas && !isFromNode(r) {
+		status.Quotas = s.quotasOfLeader(ctx)
+	}
+	queries.Wait()
+	status.Health = health.Judge(status, others...)
+}
+
+// statusOf fetches another member's status. It returns nil if that fails.
+func (s *Server) statusOf(ctx context.Context, name string) *api.Status {
+	var status api.Status
+	code, body, err := s.cluster.AskMember(ctx, name, "/status?queues=0")
+	if err != nil || code != http.StatusOK || json.Unmarshal(body, &status) != nil {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(r.Context(), quotasTimeout)
-	defer cancel()
+	return &status
+}
+
+// quotasOfLeader fetches the quota usage, which only the leader counts. It returns nil if no leader answers.
+func (s *Server) quotasOfLeader(ctx context.Context) []api.Gauge {
 	var leader api.Status
 	code, body, err := s.cluster.AskLeader(ctx, http.MethodGet, "/status?queues=0", nil)
 	if err != nil || code != http.StatusOK || json.Unmarshal(body, &leader) != nil || leader.Cluster == nil || !leader.Cluster.Serving {

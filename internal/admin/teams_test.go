@@ -87,7 +87,7 @@ func TestPrivatePageOfTeamsInABrowser(t *testing.T) {
 	dom := browse(t, path, typist.URL+"/#billing/a", "--dump-dom")
 	for _, pattern := range []string{
 		`<form id="login" class="tools" hidden`,
-		` · A quota is full, so acquires get busy: holds of billing/<`,
+		`>a quota is full, so acquires get busy \(holds of billing/\)`,
 		`Reserved by reports at [^,]*, which waits for billing/b,`,
 		`<p id="one-user">User <span class="badge">billing</span>`,
 		`data-label="user"><span class="badge">billing</span></td><td class="soft" data-label="by">reports`,

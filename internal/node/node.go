@@ -18,6 +18,7 @@ import (
 	"ticketing.example/internal/admin/api"
 	"ticketing.example/internal/credentials"
 	"ticketing.example/internal/gateway"
+	"ticketing.example/internal/health/vitals"
 	"ticketing.example/internal/history"
 	"ticketing.example/internal/statedir"
 	"ticketing.example/internal/stranded"
@@ -67,6 +68,7 @@ type node struct {
 	log     *slog.Logger
 	systemd notifier
 	server  *loop.Server
+	admin   *admin.Server // also without an admin port, because it has the vitals
 	member  *cluster.Node // nil: a single node
 	state   *statedir.Dir // nil without STATE_DIR, and in a cluster
 	hung    atomic.Bool   // an event loop does not respond
@@ -127,6 +129,7 @@ func (n *node) run(ctx context.Context, stop <-chan os.Signal) error {
 	if cfg.Cluster != nil {
 		member := n.memberConfig()
 		member.CertificateWarnings = n.certificateWarnings
+		member.Vitals = func() vitals.Process { return n.admin.Vitals() } // n.admin is set before the member runs
 		member.Stranded = stranded.New(time.Now())
 		if err := n.certificates.shareWith(&member); err != nil {
 			return err
@@ -180,11 +183,8 @@ func (c *Config) WarnIfAdminIsOpen() {
 	}
 }
 
-// startAdmin serves the admin endpoint until stop is called.
+// startAdmin sets n.admin, and serves it on ln until stop is called. ln may be nil.
 func (n *node) startAdmin(ctx context.Context, ln net.Listener, state *statedir.Dir) (stop func(), err error) {
-	if ln == nil {
-		return func() {}, nil
-	}
 	cfg := admin.Config{Source: n.server, Build: n.Build, Logger: n.log, Token: n.AdminToken, Hosts: n.AdminHosts, Processors: n.Server.Processors}
 	cfg.TokenForReads, cfg.ReadToken = n.AdminPrivate, n.ReadToken
 	cfg.OldSecretRequests = n.oldSecrets.requests.Load
@@ -200,6 +200,10 @@ func (n *node) startAdmin(ctx context.Context, ln net.Listener, state *statedir.
 	endpoint, err := admin.New(cfg)
 	if err != nil {
 		return nil, err
+	}
+	n.admin = endpoint
+	if ln == nil {
+		return func() {}, nil
 	}
 	if n.member != nil {
 		n.member.AnswerOperators(endpoint.ForNodes())

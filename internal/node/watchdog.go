@@ -13,7 +13,7 @@ const (
 	hungAfterProbes = 5
 )
 
-// watchLoops maintains n.hung until ctx is done. While a loop is hung, the node transfers leadership whenever
+// watchLoops maintains n.hung and the vitals until ctx is done. While a loop is hung, the node transfers leadership whenever
 // it has it: Raft's heartbeats do not depend on the loops, so the other members would not notice.
 func (n *node) watchLoops(ctx context.Context) {
 	published, missed := map[int]time.Time{}, map[int]int{} // keyed by loop index
@@ -27,6 +27,7 @@ func (n *node) watchLoops(ctx context.Context) {
 		if snap.Stopped {
 			return
 		}
+		n.admin.Observe(&snap, time.Now())
 		var hung []int
 		for i := range snap.Loops {
 			if at := snap.Loops[i].At; !at.Equal(published[i]) {

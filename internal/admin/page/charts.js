@@ -29,7 +29,7 @@ let hasHistory = false;
 
 function sampleOf(status) {
   const at = Date.parse(status.started) + status.uptime_seconds * 1000; // uses the server's clock, like the history
-  const sample = { at, started: status.started, ...status.totals, refused: status.totals.refusals.connections };
+  const sample = { at, started: status.started, ...status.totals };
   for (const g of status.gauges) sample[g.name] = isUnknown(g.name) ? null : g.used;
   return sample;
 }
@@ -129,8 +129,6 @@ function drawCharts(totals) {
     );
   }
 }
-
-export const hasRefusedConnections = () => rateOf("refused") > 0;
 
 export const hasSamples = () => samples.length > 0;
 

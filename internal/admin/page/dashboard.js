@@ -6,6 +6,7 @@ import { hasSamples, loadChartHistory, pollMillis, showCharts, stepMillis } from
 import { showCluster } from "./cluster.js";
 import { revealConnections, showConnections } from "./connections.js";
 import { openKey, openLinked, showOne } from "./detail.js";
+import { healthOf, showHealth } from "./health.js";
 import { showTop } from "./history.js";
 import { searchKeys } from "./keys.js";
 import { showLimits } from "./limits.js";
@@ -23,14 +24,14 @@ function maybeRefreshHistory() {
 
 // status is this node's /status. work is that of the node with the locks, which in a cluster is the leader.
 function show(status, work) {
-  const reached = work.gauges.filter((g) => !g.open);
+  const health = healthOf(status);
   setSource(status, work);
-  showBanner(status, reached);
-  showCluster(status.cluster);
+  showBanner(status, health);
+  showCluster(status.cluster, health.members);
   showCharts(work);
   maybeRefreshHistory();
-  showLimits(work, reached);
-  if (reached.some((g) => g.name === "connections")) revealConnections();
+  showLimits(work);
+  if (work.gauges.some((g) => g.name === "connections" && !g.open)) revealConnections();
 }
 
 let timer = 0;
@@ -51,6 +52,7 @@ async function poll() {
       return setState("starting", token ? "the admin token is wrong" : "this node requires the admin token");
     if (!answer.ok) throw new Error(answer.statusText);
     const status = await answer.json();
+    showHealth(healthOf(status)); // at once, because a faulty leader delays the next request
     const follows = status.cluster && !status.cluster.serving && status.cluster.leader;
     const leader = follows ? await load("/status?of=leader") : status;
     byId("own-figures").hidden = !leader.error;

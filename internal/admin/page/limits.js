@@ -1,6 +1,5 @@
 // The usage of limits, quotas and event loops, and the work that was refused.
 
-import { hasRefusedConnections } from "./charts.js";
 import { isUnknown } from "./source.js";
 import { byId, fillTable, keyText, make, number, setText, whole } from "./text.js";
 
@@ -75,38 +74,11 @@ function showRefusals(refusals) {
   fillTable("refusals", rows, "");
 }
 
-/** Says what a reached limit does. @param {{name: string, used: number, limit: number}} g */
-function limitText(g) {
-  const effect =
-    {
-      connections: "new clients are refused. The section Connections shows who has most",
-      releases_in_flight: "releases are delayed",
-      waiters_per_key: "acquires of that key get busy",
-    }[g.name] ?? "acquires get busy";
-  return `${gaugeNames[g.name] ?? g.name}: the limit is reached (${whole.format(g.used)} of ${whole.format(g.limit)}), so ${effect}`;
-}
-
-/** @param {object} work a status @param {object[]} reached its gauges that refuse work */
-export function showLimits(work, reached) {
+/** @param {object} work a status */
+export function showLimits(work) {
   const fullness = (q) => (q.limit > 0 ? q.used / q.limit : -1); // a limit of 0 is always reached, on purpose
   quotas = (work.quotas ?? []).sort((a, b) => fullness(b) - fullness(a));
   showQuotas();
-  const names = quotas.filter((q) => !q.open && q.limit > 0).map((q) => keyText(q.name));
-  const full =
-    names.slice(0, quotasShown).join(", ") +
-    (names.length > quotasShown ? ` and ${whole.format(names.length - quotasShown)} more` : "");
-
-  // A user's max_connections has no gauge, so only the refusals show it.
-  const refusedBelowLimit = hasRefusedConnections() && !reached.some((g) => g.name === "connections");
-  const refusing = [
-    ...reached.map(limitText),
-    refusedBelowLimit &&
-      "Connections were just refused at a user's max_connections, or at MAX_CONNECTIONS: the log says which",
-    full && `A quota is full, so acquires get busy: ${full}`,
-    work.state_error && `Longer leases are refused: ${work.state_error}`,
-  ];
-  setText(byId("refusing"), refusing.filter(Boolean).join(" · "));
-  byId("refusing").hidden = !refusing.some(Boolean);
   showGauges("limits", work.gauges);
   byId("loops-part").hidden = work.loops.length < 2;
   fillTable(
