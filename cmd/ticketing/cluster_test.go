@@ -151,6 +151,14 @@ n1      leader    10.0.0.1:5290  10.0.0.1:5225  now          0               0.7
 n2      follower  10.0.0.2:5290  10.0.0.2:5225  now          1002            -           0.0 GB, 0 %   -           -
 n3      learner   10.0.0.3:5290  10.0.0.3:5225  1m1s ago     0               -           -             -           -
 n4      awaited   10.0.0.4:5290  10.0.0.4:5225  never        -               -           -             -           -
+
+n2 has only 0 KB of disk left (0 %), and exits when it runs out: free up space in the file system of its CLUSTER_DATA_DIR
+
+n3 has not answered for 61 s: start it, or replace it
+
+n4 was added, but has not joined: start it with CLUSTER_JOIN=true, or remove it
+
+unknown whether data is gone, packets are lost or links between other members are cut, because n1 runs an older release
 `
 	addr := serveMember(t, leader)
 	if stdout, stderr, code := runCommand(t, []string{"ADMIN_ADDR=" + addr}, "cluster", "status"); stdout != want || stderr != "" || code != 0 {
@@ -189,8 +197,8 @@ func TestClusterStatusNamesMembersThatDoNotReportTheirDisk(t *testing.T) {
 	if err != nil || !strings.Contains(out.String(), "an older release does not report that: n2\n") {
 		t.Errorf("%v\n%s", err, &out)
 	}
-	if names := withoutDiskReport(&replica.Status{Node: "n2", Members: members}); names != nil {
-		t.Errorf("an older node passes on no report, but %v are called older", names)
+	if text := strings.Join(clusterWarnings(&replica.Status{Node: "n2", Members: members}), "\n"); strings.Contains(text, "whether the disk hangs") {
+		t.Errorf("an older node passes on no report, but others are called older: %s", text)
 	}
 }
 
@@ -353,7 +361,7 @@ func TestClusterOfSomethingElse(t *testing.T) {
 
 func TestClusterStatusNamesWhatIsSlowOrUnknown(t *testing.T) {
 	for factor, warned := range map[float64]bool{1: false, 1.01: true} {
-		leader := &replica.Health{RoundTripSeconds: 0.15, CommitSeconds: factor * slowCommitSeconds, CPUWaitSeconds: new(factor * longCPUWaitSeconds)}
+		leader := &replica.Health{RoundTripSeconds: 0.15, CommitSeconds: factor * 0.1, CPUWaitSeconds: new(factor * 0.02)}
 		var out strings.Builder
 		err := writeCluster(&out, &replica.Status{Node: "n2", Leader: "n1", Members: []replica.Member{
 			{Name: "n1", ID: "1", Voter: true, Health: leader},

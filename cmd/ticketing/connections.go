@@ -13,6 +13,7 @@ import (
 	"strconv"
 
 	"ticketing.example/internal/admin/api"
+	"ticketing.example/internal/printable"
 	"ticketing.example/internal/setting"
 )
 
@@ -54,7 +55,7 @@ func (c *connectionsCmd) Run(ctx context.Context, p *process) error {
 				if one.OldSecret {
 					secret = "old"
 				}
-				row(holderName(one.ClientName, &one.Client), cmp.Or(one.User, "-"), seconds(one.AgeSeconds), one.Awaits, secret)
+				row(holderName(one.ClientName, &one.Client), cmp.Or(one.User, "-"), printable.Seconds(one.AgeSeconds), one.Awaits, secret)
 			}
 		})
 	}

@@ -24,6 +24,11 @@ const (
 	exitLeaseExpired  = 15  // ticketing lock: the lease expired while its command still ran; also used by bench failover
 	exitDenied        = 16  // the user may not use the key
 	exitSignal        = 128 // plus the number of the terminating signal
+
+	// ticketing health exits as monitoring plugins do.
+	exitHealthWarning  = 1
+	exitHealthCritical = 2
+	exitHealthUnknown  = 3
 )
 
 // exitError attaches an exit code to an error.

@@ -14,6 +14,7 @@ import (
 	"strings"
 
 	"ticketing.example/internal/admin/api"
+	"ticketing.example/internal/printable"
 	"ticketing.example/internal/setting"
 )
 
@@ -71,7 +72,7 @@ func writeMatching(out io.Writer, found *api.Matching) {
 	tableWithUsers(out, func(row func(cells ...any)) {
 		row("KEYS", "HELD", "LEFT", userCell("USER"), "HOLDER", "TOKEN")
 		for _, k := range found.First {
-			row(cmp.Or(strings.Join(k.Set, " "), label(&k)), seconds(k.HeldSeconds), seconds(k.LeftSeconds), userCell(k.User),
+			row(cmp.Or(strings.Join(k.Set, " "), label(&k)), printable.Seconds(k.HeldSeconds), printable.Seconds(k.LeftSeconds), userCell(k.User),
 				holderName(k.Name, k.Holder)+formatTags(&k), k.Token)
 		}
 	})

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"ticketing.example/internal/admin/api"
+	"ticketing.example/internal/printable"
 	"ticketing.example/internal/setting"
 )
 
@@ -163,9 +164,9 @@ func writeEvents(out io.Writer, all *api.Events) {
 		for _, e := range slices.Concat(all.InProgress, all.Events) {
 			granted, held := "-", "-"
 			if !e.Granted.IsZero() {
-				granted, held = e.Granted.Local().Format(time.DateTime), seconds(e.HeldSeconds)
+				granted, held = e.Granted.Local().Format(time.DateTime), printable.Seconds(e.HeldSeconds)
 			}
-			ended, waited := e.Time.Local().Format(time.DateTime), seconds(e.WaitedSeconds)
+			ended, waited := e.Time.Local().Format(time.DateTime), printable.Seconds(e.WaitedSeconds)
 			if e.Ended == "" && e.Granted.IsZero() {
 				ended, e.Ended = "-", "waiting"
 			} else if e.Ended == "" {
@@ -186,7 +187,7 @@ func writeTop(out io.Writer, top *api.Top) {
 	table(out, func(row func(cells ...any)) {
 		row("KEY", "TOTAL WAIT", "TIMEOUTS", "WAITING NOW")
 		for _, k := range top.Keys {
-			row(k.Key, seconds(k.WaitedSeconds), k.Timeouts, k.Waiting)
+			row(k.Key, printable.Seconds(k.WaitedSeconds), k.Timeouts, k.Waiting)
 		}
 	})
 }

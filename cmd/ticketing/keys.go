@@ -15,6 +15,7 @@ import (
 
 	"ticketing.example/internal/admin/api"
 	"ticketing.example/internal/credentials"
+	"ticketing.example/internal/printable"
 	"ticketing.example/internal/setting"
 )
 
@@ -130,7 +131,7 @@ func (c *freeKeyCmd) Run(ctx context.Context, p *process) error {
 		user = "\nuser: " + oneLine(held.User)
 	}
 	_, err = fmt.Fprintf(p.stdout, "%s is free: %s; it was held by %s, token %d, for %s%s\n",
-		what, next, holderName(held.Name, held.Holder), held.Token, seconds(held.HeldSeconds), user)
+		what, next, holderName(held.Name, held.Holder), held.Token, printable.Seconds(held.HeldSeconds), user)
 	return err
 }
 
@@ -170,7 +171,7 @@ func writeKeys(out io.Writer, keys *api.Keys) error {
 			row("KEY", "HELD", "LEFT", "WAITERS", "LONGEST WAIT", userCell("USER"), "HOLDER", "OWNER", "TOKEN")
 			for i := range keys.Keys {
 				k := &keys.Keys[i]
-				row(label(k), seconds(k.HeldSeconds), seconds(k.LeftSeconds), formatWaiters(k), seconds(k.LongestWaitSeconds),
+				row(label(k), printable.Seconds(k.HeldSeconds), printable.Seconds(k.LeftSeconds), formatWaiters(k), printable.Seconds(k.LongestWaitSeconds),
 					userCell(userOf(k.User, k.Holder)), formatHolders(k), formatOwner(k), k.Token)
 			}
 		})
@@ -208,13 +209,13 @@ func writeKey(out io.Writer, k *api.Key, sharedHolds []api.Key, others int) erro
 				if s.Holders = 0; s.Mode == k.Mode {
 					s.Mode = api.Mode{}
 				}
-				row(s.Token, formatOwner(&s), seconds(s.HeldSeconds), seconds(s.LeftSeconds), userCell(userOf(s.User, s.Holder)), formatHolders(&s))
+				row(s.Token, formatOwner(&s), printable.Seconds(s.HeldSeconds), printable.Seconds(s.LeftSeconds), userCell(userOf(s.User, s.Holder)), formatHolders(&s))
 			}
 		})
 	} else {
 		table(&text, func(row func(cells ...any)) {
 			row("TOKEN", "OWNER", "HELD", "LEFT", "WAITERS", "LONGEST WAIT")
-			row(k.Token, formatOwner(k), seconds(k.HeldSeconds), seconds(k.LeftSeconds), formatWaiters(k), seconds(k.LongestWaitSeconds))
+			row(k.Token, formatOwner(k), printable.Seconds(k.HeldSeconds), printable.Seconds(k.LeftSeconds), formatWaiters(k), printable.Seconds(k.LongestWaitSeconds))
 		})
 	}
 	if len(k.Queue) > 0 {
@@ -223,7 +224,7 @@ func writeKey(out io.Writer, k *api.Key, sharedHolds []api.Key, others int) erro
 			for i := range k.Queue {
 				w := &k.Queue[i]
 				row(i+1, userCell(userOf(w.User, w.Client)), holderName(w.Name, w.Client)+formatTags(&api.Key{Mode: w.Mode}),
-					w.Owner, seconds(w.WaitedSeconds), seconds(w.LeftSeconds))
+					w.Owner, printable.Seconds(w.WaitedSeconds), printable.Seconds(w.LeftSeconds))
 			}
 		})
 	}
@@ -320,13 +321,4 @@ func holderName(name string, c *api.Client) string {
 		name += ", last"
 	}
 	return oneLine(name + " at " + c.Address)
-}
-
-// seconds formats a number of seconds as a rounded duration.
-func seconds(s float64) string {
-	d := time.Duration(s * float64(time.Second))
-	if d < time.Minute {
-		return d.Round(100 * time.Millisecond).String()
-	}
-	return d.Round(time.Second).String()
 }

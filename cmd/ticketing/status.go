@@ -22,11 +22,7 @@ type statusCmd struct {
 
 // Run prints the status that the node's admin endpoint reports.
 func (c *statusCmd) Run(ctx context.Context, p *process) error {
-	body, err := api.Do(ctx, string(c.AdminAddr), c.readToken(), http.MethodGet, "/status", nil)
-	var status api.Status
-	if err == nil && (json.Unmarshal(body, &status) != nil || status.GoVersion == "") {
-		err = errNotTicketingNode
-	}
+	status, body, err := fetchStatus(ctx, string(c.AdminAddr), c.readToken(), "/status")
 	if err != nil {
 		return &exitError{exitNoSession, fmt.Errorf("status of %s: %w", c.AdminAddr, withAdminAddrHint(err))}
 	}
@@ -34,7 +30,19 @@ func (c *statusCmd) Run(ctx context.Context, p *process) error {
 		err = writeJSON(p.stdout, body)
 		return err
 	}
-	return writeStatus(p.stdout, &status)
+	return writeStatus(p.stdout, status)
+}
+
+func fetchStatus(ctx context.Context, addr string, token []byte, path string) (status *api.Status, body []byte, err error) {
+	body, err = api.Do(ctx, addr, token, http.MethodGet, path, nil)
+	if err != nil {
+		return nil, nil, err
+	}
+	status = &api.Status{}
+	if json.Unmarshal(body, status) != nil || status.GoVersion == "" {
+		return nil, nil, errNotTicketingNode
+	}
+	return status, body, nil
 }
 
 func writeStatus(out io.Writer, s *api.Status) error {
@@ -42,22 +50,8 @@ func writeStatus(out io.Writer, s *api.Status) error {
 	uptime := time.Duration(s.UptimeSeconds * float64(time.Second)).Round(time.Second)
 	headline := fmt.Sprintf("ticketing %s (commit %s, %s), %s, up %v", s.Version, s.Commit, s.GoVersion, statusWord(s), uptime)
 	fmt.Fprintln(&text, oneLine(headline))
-	now := s.Started.Add(time.Duration(s.UptimeSeconds * float64(time.Second))) // the server's clock
-	if pause := api.DescribePause(s.PausedUntil, now); pause != "" && s.Cluster == nil {
-		fmt.Fprintln(&text, pause)
-	}
-	warnings := s.CertificateWarnings
-	if s.Cluster != nil {
-		warnings = clusterWarnings(s.Cluster)
-	}
-	for _, line := range warnings {
-		fmt.Fprintln(&text, oneLine(line))
-	}
-	if s.ReloadError != "" && (s.Cluster == nil || len(s.Cluster.Members) == 0) {
-		fmt.Fprintln(&text, oneLine(reloadWarning("this node", s.ReloadError)))
-	}
-	if s.StateError != "" {
-		fmt.Fprintln(&text, oneLine("the disk fails, so longer leases are refused: "+s.StateError))
+	for _, f := range verdictOf(s).Findings {
+		fmt.Fprintln(&text, oneLine(f.Text))
 	}
 	if s.V3 != nil {
 		fmt.Fprintln(&text, oneLine(fmt.Sprintf("protocol 3 on %s: slot %d, fingerprint %s", s.V3.Addr, s.V3.Slot, s.V3.Fingerprint)))

@@ -17,6 +17,7 @@ func TestStatusTables(t *testing.T) {
 	err := writeStatus(&out, &api.Status{
 		Version: "v1.2.3\x1b[31m", Commit: "abc", GoVersion: "go1.26", UptimeSeconds: 3661.4, Ready: true,
 		Gauges: []api.Gauge{{Name: "connections", Used: 7, Limit: 10, Open: true}, {Name: "keys", Used: 9, Limit: 9}},
+		Health: &api.Health{Findings: []api.Finding{{Text: "a finding\n"}}},
 		Totals: api.Totals{Granted: 3, Expiries: 1},
 		Loops:  []api.LoopStatus{{Connections: 7, Keys: 9, Waiters: 5, AgeSeconds: 0.25}},
 		Queues: []api.QueueStatus{{Label: "long\u202e\x1b[2J", Waiters: 5}, {Label: "short", Waiters: 1}},
@@ -25,6 +26,7 @@ func TestStatusTables(t *testing.T) {
 		t.Fatal(err)
 	}
 	want := `ticketing v1.2.3\x1b[31m (commit abc, go1.26), serving, up 1h1m1s
+a finding\n
 
 LIMIT        USED  OF  ADMISSION
 connections  7     10  open

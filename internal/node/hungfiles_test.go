@@ -251,6 +251,7 @@ func TestHungHistoryLog(t *testing.T) {
 	}
 	servertest.Run(t, 0, "acquire", "expires", "--lease=1s", "--addr="+s.Client)
 	s.Logs(0, "file="+file)
+	s.awaitStatus(file+" has hung for", true)
 	s.Signal(syscall.SIGTERM)
 	s.Exits(0)
 }

@@ -135,6 +135,10 @@ func TestHungLoop(t *testing.T) {
 			logOnLoop(t, n.ClientAddr())
 			probes(503)
 			c.AwaitLeader() // among the other two
+			c.Until("another member names the loop", func() bool {
+				out, _ := servertest.Output(t, "health", "--admin-addr="+c.Nodes[1].AdminAddr())
+				return strings.Contains(out, "an event loop of n1 hangs")
+			})
 			elect()
 			c.AwaitLeader()
 			servertest.Run(t, 0, "acquire", "free", "--addr="+others)

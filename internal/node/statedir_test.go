@@ -91,6 +91,7 @@ func TestFullStateDir(t *testing.T) {
 	delete(held, "a")
 	s.wantLocks(free, nil)
 	s.AwaitMetric("ticketing_state_disk_full", 1)
+	s.awaitStatus("the disk of STATE_DIR is full", true)
 	s.AwaitMetric("ticketing_state_failing", 0)
 
 	fill()

@@ -1,0 +1,169 @@
+package main
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"ticketing.example/internal/admin/api"
+	"ticketing.example/internal/health"
+)
+
+type healthCmd struct {
+	nodesFlags
+	JSON bool `name:"json" help:"Print JSON."`
+}
+
+// healthTimeout bounds all requests together, so that the command exits within 5 s.
+const healthTimeout = 4 * time.Second
+
+// Help implements kong.HelpProvider.
+func (c *healthCmd) Help() string {
+	return "Any member answers for its whole cluster. Exit codes: 0 healthy; 1 it serves, but needs attention; 2 it does not serve; 3 unknown."
+}
+
+// Run prints the verdict, and exits with its code.
+func (c *healthCmd) Run(ctx context.Context, p *process) error {
+	statuses, failures := c.query(ctx)
+	var verdict *api.Health
+	if len(statuses) == 0 {
+		verdict = health.Failure(errors.New(strings.Join(failures, "; ")))
+	} else {
+		verdict = bestVerdict(statuses)
+	}
+	if err := c.write(p.stdout, verdict); err != nil {
+		return err
+	}
+	if len(statuses) > 0 {
+		for _, failure := range failures {
+			p.printError(errors.New(failure))
+		}
+	}
+	switch verdict.Verdict {
+	case api.OK:
+		return nil
+	case api.Warning:
+		return silentExit(exitHealthWarning)
+	case api.Critical:
+		return silentExit(exitHealthCritical)
+	}
+	return silentExit(exitHealthUnknown)
+}
+
+// withHealthExitCode makes any failure of the command health exit as unknown, a wrong flag included. The usual codes
+// 1 and 2 would read as verdicts.
+func withHealthExitCode(args []string, err error) error {
+	command := slices.IndexFunc(args, func(arg string) bool { return !strings.HasPrefix(arg, "-") })
+	if err == nil || command < 0 || args[command] != "health" {
+		return err
+	}
+	return &exitError{exitHealthUnknown, err} // exitCode prefers the silentExit of a verdict
+}
+
+// query asks all nodes at once, and returns the statuses in their order.
+func (c *healthCmd) query(ctx context.Context) (statuses []*api.Status, failures []string) {
+	ctx, cancel := context.WithTimeoutCause(ctx, healthTimeout, fmt.Errorf("no answer within %v", healthTimeout))
+	defer cancel()
+	addrs, token := c.AdminAddr.List(), c.readToken()
+	answers, errs := make([][]*api.Status, len(addrs)), make([]error, len(addrs))
+	var queries sync.WaitGroup
+	for i, addr := range addrs {
+		queries.Go(func() { answers[i], errs[i] = fetchEvidence(ctx, addr, token) })
+	}
+	queries.Wait()
+	for i, err := range errs {
+		if err != nil {
+			failures = append(failures, fmt.Sprintf("no status from %s: %v", addrs[i], withAdminAddrHint(err)))
+		}
+	}
+	return slices.Concat(answers...), failures
+}
+
+// fetchEvidence returns a node's status. A follower of a release up to 0.9.0 knows neither its leader's limits nor its
+// links, so the leader's status follows, if it can be had.
+func fetchEvidence(ctx context.Context, addr string, token []byte) ([]*api.Status, error) {
+	status, _, err := fetchStatus(ctx, addr, token, "/status?queues=0")
+	if err != nil {
+		return nil, err
+	}
+	statuses := []*api.Status{status}
+	if status.Health == nil && status.Cluster != nil && !status.Cluster.Serving {
+		if leader, _, err := fetchStatus(ctx, addr, token, "/status?queues=0&of=leader"); err == nil {
+			statuses = append(statuses, leader)
+		}
+	}
+	return statuses, nil
+}
+
+// verdictOf returns a node's own verdict. A release up to 0.9.0 has none, and is judged here.
+func verdictOf(status *api.Status, others ...*api.Status) *api.Health {
+	if status.Health != nil {
+		return status.Health
+	}
+	return health.Judge(status, others...)
+}
+
+// bestVerdict returns the verdict of the first node that most members answer, because a node that is cut off cannot
+// speak for the rest. Among those, it prefers one that judges by itself.
+func bestVerdict(statuses []*api.Status) *api.Health {
+	judging := slices.DeleteFunc(slices.Clone(statuses), func(s *api.Status) bool { return s.Health == nil })
+	best := slices.MaxFunc(slices.Concat(judging, statuses), func(a, b *api.Status) int { return cmp.Compare(votersHeard(a), votersHeard(b)) })
+	return verdictOf(best, statuses...)
+}
+
+func votersHeard(s *api.Status) (n int) {
+	if s.Cluster == nil {
+		return 0
+	}
+	for _, m := range s.Cluster.Members {
+		if m.Voter && health.Answers(&m) {
+			n++
+		}
+	}
+	return n
+}
+
+func (c *healthCmd) write(out io.Writer, h *api.Health) error {
+	if !c.JSON {
+		return writeHealth(out, h)
+	}
+	document, err := json.MarshalIndent(h, "", "  ")
+	if err != nil {
+		return err
+	}
+	return writeJSON(out, append(document, '\n'))
+}
+
+func writeHealth(out io.Writer, h *api.Health) error {
+	var text bytes.Buffer
+	fmt.Fprintln(&text, oneLine(strings.ToUpper(string(h.Verdict))+": "+h.Summary))
+	for _, f := range h.Findings {
+		if f.Severity == api.Notice {
+			f.Text = "note: " + f.Text
+		}
+		fmt.Fprintln(&text, "  "+oneLine(f.Text))
+	}
+	switch {
+	case len(h.Members) == 0:
+	case h.Node == "":
+		fmt.Fprintf(&text, "\nsingle node, version %s\n", oneLine(h.Members[0].Version))
+	default:
+		table(&text, func(row func(cells ...any)) {
+			row("MEMBER", "ROLE", "VERSION", "STATE")
+			for _, m := range h.Members {
+				row(m.Name, m.Role, cmp.Or(m.Version, "unknown"), m.State)
+			}
+		})
+		fmt.Fprintf(&text, "\nvoters that may stop: %d of %d (as %s sees it)\n", h.MayStop, h.Voters, oneLine(h.Node))
+	}
+	_, err := out.Write(text.Bytes())
+	return err
+}
