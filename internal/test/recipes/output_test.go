@@ -89,9 +89,15 @@ func TestOutputOfARecovery(t *testing.T) {
 		return c.AwaitLeader() == n1
 	})
 	ignored := []string{`term \d+`, `\d+ \S+( \S+)? \S+ .B, \d+ %.*`} // the term; ENTRIES BEHIND and the later columns
-	examples(t, "operating/monitor.md", "Is the cluster healthy?")[0].await(t, n1.Server, ignored...)
+	examples(t, "operating/monitor.md", "The members' figures")[0].await(t, n1.Server, ignored...)
+	mayStop := manual.Blocks(t, "operating/upgrade.md", "Rolling restart", "sh")[0]
+	c.Until("a voter may stop", func() bool { return shell(n1.Server, mayStop).Run() == nil })
 
 	n3.Kill()
+	health := examples(t, "operating/monitor.md", "Is the cluster healthy?")[0]
+	health.output = strings.Replace(health.output, "\n", "\n...\n", 1) // a busy or full machine adds findings
+	health.await(t, n1.Server)
+	servertest.StartJob(t, shell(n1.Server, mayStop)).Exits(1)
 	status := examples(t, page, "Recover a cluster")[0]
 	status.await(t, n1.Server, ignored...)
 
