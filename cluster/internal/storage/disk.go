@@ -46,6 +46,7 @@ type Disk struct {
 
 	walMu  sync.Mutex // keeps SaveLocalSnapshot from racing with other calls of the WAL
 	walErr error      // the first error of such a call
+	filler filler     // writes only under walMu
 }
 
 // Contents is the data read from a data directory.
@@ -107,6 +108,7 @@ func Create(dir string, metadata []byte, log *slog.Logger) (*Disk, error) {
 	if err != nil {
 		return nil, d.Fault("create the log", err)
 	}
+	d.filler = newFiller(d.walDir(), log)
 	return d, nil
 }
 
@@ -134,6 +136,7 @@ func Open(dir string, log *slog.Logger) (*Disk, *Contents, error) {
 		d.Close()
 		return nil, nil, d.Fault("open the log", err)
 	}
+	d.filler = newFiller(d.walDir(), log)
 	return d, k, nil
 }
 
@@ -222,7 +225,13 @@ func (d *Disk) useWAL(f func() error) error {
 
 // Save appends to the WAL. It syncs unless only the commit index has changed.
 func (d *Disk) Save(hard *raftpb.HardState, entries []*raftpb.Entry) error {
-	if err := d.useWAL(func() error { return d.wal.Save(hard, entries) }); err != nil {
+	err := d.useWAL(func() error {
+		if err := d.filler.maybeFill(entries); err != nil {
+			return err
+		}
+		return d.wal.Save(hard, entries)
+	})
+	if err != nil {
 		return d.Fault("write the log", err)
 	}
 	return nil
@@ -331,7 +340,10 @@ func (d *Disk) purgeSegments(names []string) error {
 }
 
 // Close syncs the log and releases it.
-func (d *Disk) Close() error { return d.wal.Close() }
+func (d *Disk) Close() error {
+	d.filler.close()
+	return d.wal.Close()
+}
 
 // makeDirs creates a directory and its parents, durably.
 func makeDirs(dir string) error {

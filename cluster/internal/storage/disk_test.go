@@ -103,7 +103,6 @@ func only(t *testing.T, pattern string) string {
 // many entries are whole.
 func tear(t *testing.T, dir string) (whole int) {
 	t.Helper()
-	const sector = 512
 	spoil(t, only(t, dir+"/wal/*.wal"), bytes.Repeat([]byte{10}, 50), func(b []byte, _ int) []byte {
 		for _, at := range kindsOfRecords(b)[wal.EntryType] {
 			if _, size := decodeRecord(b[at:]); at+size <= sector {

@@ -2,5 +2,5 @@
 // It knows no peers and starts no goroutine. Package cluster calls it.
 //
 // Read disk.go and identity.go first. tail.go and reopen.go distinguish a crash from damage, check.go reads
-// without writing, and replace.go swaps in the data of a new cluster.
+// without writing, fill.go makes syncs cheaper, and replace.go swaps in the data of a new cluster.
 package storage
