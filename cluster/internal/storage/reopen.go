@@ -1,14 +1,18 @@
 package storage
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"path/filepath"
 	"strings"
 	"syscall"
 
 	"go.etcd.io/etcd/client/pkg/v3/fileutil"
+
+	"ticketing.example/internal/sys"
 )
 
 // When etcd opens a WAL, it truncates the last segment to its records and then extends it again. A crash between the
@@ -17,7 +21,8 @@ import (
 
 const reopenMarker = "reopening-"
 
-// beginReopen restores the segment's size after an interrupted start, checks the segment, and creates the marker.
+// beginReopen restores the segment's size after an interrupted start, checks the segment, clears the spare ones, and
+// creates the marker.
 func (d *Disk) beginReopen(t *tail) error {
 	marker := filepath.Join(d.dir, fmt.Sprintf("%s%s-%d", reopenMarker, filepath.Base(t.Name()), t.validEnd))
 	if fileutil.Exist(marker) {
@@ -28,6 +33,7 @@ func (d *Disk) beginReopen(t *tail) error {
 	if err := t.check(); err != nil {
 		return err
 	}
+	d.clearSpareSegments()
 	err := os.WriteFile(marker, nil, fileutil.PrivateFileMode)
 	if errors.Is(err, syscall.ENOSPC) {
 		return nil // the WAL is preallocated, so the node can still run on a full disk
@@ -50,4 +56,39 @@ func (d *Disk) endReopen() error {
 		}
 	}
 	return err
+}
+
+// clearSpareSegments zeroes the header that a crash during a cut has left in the next segment, before that got its name.
+// etcd would use the file as it is, and behind a shorter header, the rest of the old one would read as damage.
+//
+// A failure is only logged, because the log is intact, and the node must also start on a full disk.
+func (d *Disk) clearSpareSegments() {
+	for _, name := range []string{"0.tmp", "1.tmp"} {
+		err := clearHeader(filepath.Join(d.walDir(), name))
+		if err != nil && !errors.Is(err, os.ErrNotExist) {
+			d.log.Warn("could not clear a spare file of the log", "error", err)
+		}
+	}
+}
+
+// clearHeader keeps the file's blocks, because a full disk might not give them back.
+func clearHeader(path string) error {
+	const maxHeader = 16 << 10 // a checksum, the Identity and a hard state
+	f, err := fileutil.TryLockFile(path, os.O_RDWR, fileutil.PrivateFileMode)
+	if err != nil {
+		return err
+	}
+	defer f.Close()
+	if err := sys.DisableReadahead(f.File); err != nil { // as in filler.fill
+		return err
+	}
+	header, err := io.ReadAll(io.LimitReader(f, maxHeader))
+	used := len(bytes.TrimRight(header, "\x00"))
+	if err != nil || used == 0 {
+		return err
+	}
+	if _, err := f.WriteAt(make([]byte, used), 0); err != nil {
+		return err
+	}
+	return fileutil.Fsync(f.File)
 }

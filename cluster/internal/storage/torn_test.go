@@ -103,3 +103,15 @@ func tearInAllWays(t *testing.T, prepare, write func(*testLog)) {
 		}
 	}
 }
+
+// A crash during a cut leaves a header in the spare segment. The header of the next cut may be shorter.
+func TestCrashBeforeANewSegmentIsNamed(t *testing.T) {
+	useSegmentsOf(t, 2*block)
+	l := newTestLog(t, servertest.DataDir(t))
+	l.grow(2, 2*block)
+	must(t, l.Close())
+	must(t, os.Rename(l.segmentPath(), l.walDir()+"/0.tmp"))
+	l.reopen(l.last())
+	must(t, l.save(nil, text(10)))
+	l.restart()
+}
