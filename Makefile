@@ -83,7 +83,7 @@ bench: ## all benchmarks, BENCHTIME (1s) each
 
 compare: bin/compare ## compare with etcd, Redis and PostgreSQL; rewrites the manual's and the README's tables. QUICK=1: prints only
 	go build -C perf/compare -o ../../bin/etcd go.etcd.io/etcd/server/v3
-	PATH="$(CURDIR)/bin:$$PATH" bin/compare $(if $(QUICK),-quick) $(if $(BEFORE),-before $(BEFORE)) $(if $(ONLY),-only $(ONLY))
+	PATH="$(CURDIR)/bin:$$PATH" bin/compare $(if $(QUICK),-quick) $(if $(BEFORE),-before $(BEFORE)) $(if $(ONLY),-only $(ONLY)) $(if $(FS),-fs $(FS))
 
 bin/compare: build
 	go build -C perf/compare -o ../../$@ .

@@ -2,7 +2,9 @@ package main
 
 import (
 	"fmt"
+	"os"
 	"os/exec"
+	"path/filepath"
 	"syscall"
 	"time"
 
@@ -26,7 +28,42 @@ func measureCluster(o *options, out *figures) error {
 		out.cell(sh.String(), "leader CPU per pair, µs", all[0].of(serverCPU))
 		out.cell(sh.String(), "follower CPU, µs", all[0].of(followerCPU))
 	}
+	all, err := compete(o.longer(2), threeNodes(o.binary, shape{1, 1}.work()), library(bareLog).calledBy(1, 1))
+	if err != nil {
+		return fmt.Errorf("the floor: %w", err)
+	}
+	out.note("pairs/s of the floor, a bare log", all[1].of(rate))
+	out.note("pairs/s at 1×1 relative to the floor", all[0].relativeTo(all[1], rate))
 	return nil
+}
+
+// bareLog is the floor of a cluster with one caller. It has no network and no replica, and only syncs a record for each
+// grant and each release, to a block that is already written.
+func bareLog(r *rig) (func() (pairFunc, error), error) {
+	dir, _, err := r.nodeDir()
+	if err != nil {
+		return nil, err
+	}
+	log, err := os.Create(filepath.Join(dir, "log"))
+	if err != nil {
+		return nil, err
+	}
+	r.onClose(func() { log.Close() })
+	entry := make([]byte, 128)
+	commit := func() error {
+		if _, err := log.WriteAt(entry, 0); err != nil {
+			return err
+		}
+		return syscall.Fdatasync(int(log.Fd()))
+	}
+	pair := func(_ string, granted func()) error {
+		if err := commit(); err != nil {
+			return err
+		}
+		granted()
+		return commit()
+	}
+	return func() (pairFunc, error) { return pair, nil }, commit()
 }
 
 // measureClusterAgainstBefore compares three nodes with those of an earlier binary: the rate of Hold on an idle machine and

@@ -36,7 +36,7 @@ type failoverSystem struct {
 
 // measureFailover measures each system without held locks, and with nearly as many as Ticketing allows.
 func measureFailover(o *options, out *figures) error {
-	systems := []failoverSystem{{"Ticketing", startTicketingCluster}}
+	systems := []failoverSystem{{"Ticketing", ticketingClusterStarter(o.binary)}}
 	if o.isInstalled("etcd") {
 		systems = append(systems, failoverSystem{"etcd, default timeouts", etcdClusterStarter()},
 			failoverSystem{"etcd, our timeouts", etcdClusterStarter("--heartbeat-interval=50", "--election-timeout=500")})
@@ -158,13 +158,20 @@ func (v failoverCluster) firstGrant(prefix string) (time.Time, error) {
 	return time.Time{}, fmt.Errorf("no grant within %v %s the kill", servertest.Timeout, prefix)
 }
 
-func startTicketingCluster(r *rig) (failoverCluster, error) {
-	c, err := r.startCluster(r.binary)
-	if err != nil {
-		return failoverCluster{}, err
+func ticketingClusterStarter(binary string) func(*rig) (failoverCluster, error) {
+	return func(r *rig) (failoverCluster, error) {
+		c, err := r.startCluster(binary)
+		if err != nil {
+			return failoverCluster{}, err
+		}
+		return r.lockThrough(c.leader, slices.DeleteFunc(c.nodes, func(p *process) bool { return p == c.leader })...)
 	}
-	locks, err := r.connect(client.Config{}, slices.DeleteFunc(c.nodes, func(p *process) bool { return p == c.leader })...)
-	v := failoverCluster{leader: c.leader, leads: func() bool { return c.leader.gauge("cluster_leads") == 1 }}
+}
+
+// lockThrough returns the Ticketing cluster of leader, with a client that is given the addresses of nodes.
+func (r *rig) lockThrough(leader *process, nodes ...*process) (failoverCluster, error) {
+	locks, err := r.connect(client.Config{}, nodes...)
+	v := failoverCluster{leader: leader, leads: func() bool { return leader.gauge("cluster_leads") == 1 }}
 	v.lock = func(ctx context.Context, key string) error {
 		_, err := locks.Acquire(ctx, key, 0, client.Lease(heldLease))
 		return err

@@ -33,11 +33,15 @@ var parts = []struct {
 	{"memory", measureMemory},
 	{"before", measureAgainstBefore},
 	{"cluster-before", measureClusterAgainstBefore},
+	{"flushes", measureFlushes},
 	{"threads", measureThreads},
 	{"crowd", measureManyConnections},
 	{"history", measureHistory},
 	{"lateness", measureLateness},
 }
+
+// partsOnStorage are the parts with clusters on options.storage, which is named beside their figures.
+var partsOnStorage = []string{"libraries", "client", "cluster", "failover", "disks", "cluster-before"}
 
 // options holds the command line and the settings derived from it. A trial is one short measurement of one
 // server, and a pair is one acquire and its release.
@@ -45,8 +49,10 @@ type options struct {
 	binary   string
 	before   string // an earlier binary, or empty
 	quick    bool
-	servers  []string      // the servers whose pairs are measured; nil: all
-	shape    string        // the only connections×pipeline depth to measure; empty: all
+	servers  []string // the servers whose pairs are measured; nil: all
+	shape    string   // the only loads to measure, separated by commas; empty: all
+	fs       string   // the -fs flag
+	storage  *storage
 	warmup   time.Duration // unmeasured start of each trial
 	duration time.Duration // measured part of each trial
 	rounds   int           // trials of each server per start
@@ -70,6 +76,11 @@ func newOptions(binary string, quick bool) *options {
 func (o options) longer(times time.Duration) *options {
 	o.warmup, o.duration = times*o.warmup, times*o.duration
 	return &o
+}
+
+// includes reports whether the -shape flag selects a load.
+func (o *options) includes(id string) bool {
+	return o.shape == "" || slices.Contains(strings.Split(o.shape, ","), id)
 }
 
 // size chooses between the full size of a measurement and that of a quick run.
@@ -117,12 +128,14 @@ func run() error {
 	only := flag.String("only", "", "some parts, separated by commas: "+strings.Join(names, ", ")+"; prints only")
 	servers := flag.String("servers", "", "pairs of only these servers, such as ticketing-1,floor,redis-set-del; prints only")
 	before := flag.String("before", "", "an earlier binary to compare with; among the servers, before-1 and before-2")
-	shape := flag.String("shape", "", "only this shape, such as 16x64; prints only")
+	shape := flag.String("shape", "", "only these shapes, such as 1x1,16x64; in flushes also 1on1, 64on64, 64on1, start-up, failover; prints only")
+	fs := flag.String("fs", "", "the clusters' file system: ext4, xfs or ext4-no-journal on loop devices, or host; empty: one with a journal")
 	rounds := flag.Int("rounds", 0, "trials of each server; 0: as many as usual")
 	update := flag.Bool("update", false, "with -only: put those parts into the docs")
 	flag.Parse()
 	o := newOptions(*binary, *quick)
 	o.before, o.shape, o.rounds = *before, *shape, cmp.Or(*rounds, o.rounds)
+	o.fs = *fs
 	if *servers != "" {
 		*only, o.servers = "pairs", strings.Split(*servers, ",")
 	}
@@ -141,6 +154,11 @@ func run() error {
 		if !slices.Contains(names, name) {
 			return fmt.Errorf("-only: no part is called %q: must be one of %s", name, strings.Join(names, ", "))
 		}
+	}
+	var err error
+	o.storage, err = o.chooseStorage()
+	if err != nil {
+		return err
 	}
 	return measure(o, chosen, *docs)
 }
@@ -164,13 +182,19 @@ func measure(o *options, chosen []string, docs string) error {
 		for _, f := range all {
 			o.logf("  %v", f)
 		}
+		o.storage.closeIdle()
+		caption := ""
+		if slices.Contains(partsOnStorage, part.name) {
+			caption = o.storage.caption()
+			o.logf("  %s", strings.TrimSpace(caption))
+		}
 		if table := all.table(); docs != "" && table != "" {
-			err := publish(docs, part.name, table)
+			err := publish(docs, part.name, table+caption)
 			if err == nil && part.name == "libraries" { // only this part publishes the machine and versions: a run of another may find a different etcd
-				err = errors.Join(publish(docs, "machine", machine()), publishIn(filepath.Join(docs, "../../README.md"), "headlines", headlines(all)))
+				err = errors.Join(publish(docs, "machine", machine()), publishIn(filepath.Join(docs, "../../README.md"), "headlines", headlines(all)+caption))
 			}
 			if err == nil && part.name == "failover" {
-				err = publishIn(filepath.Join(docs, "../../README.md"), part.name, table)
+				err = publishIn(filepath.Join(docs, "../../README.md"), part.name, table+caption)
 			}
 			if err != nil {
 				return err

@@ -46,6 +46,12 @@ func shortOptions(t *testing.T) *options {
 	o := newOptions(servertest.Program(t), true)
 	o.warmup, o.duration, o.rounds = time.Millisecond, 5*time.Millisecond, 2
 	o.logf = t.Logf
+	var err error
+	o.storage, err = o.chooseStorage()
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(o.storage.closeIdle)
 	return o
 }
 
@@ -69,6 +75,11 @@ func TestCompare(t *testing.T) {
 			var all figures
 			o := shortOptions(t)
 			o.before = o.binary
+			if part.name == "flushes" { // all of it would start a hundred clusters
+				o.fs, o.shape, o.rounds = "xfs", "64on64,1x64,start-up,failover", 1
+				_, err := o.chooseStorage()
+				need.Require(t, err)
+			}
 			if err := part.measure(o, &all); err != nil {
 				t.Fatal(err)
 			}
@@ -174,7 +185,7 @@ func TestSignalLeavesNothingBehind(t *testing.T) {
 	}
 	for _, s := range []unix.Signal{unix.SIGINT, unix.SIGTERM} {
 		dir := servertest.DataDir(t)
-		cmd := exec.Command(self, "-ticketing", servertest.Program(t), "-only", "cluster", "-rounds", "1000")
+		cmd := exec.Command(self, "-ticketing", servertest.Program(t), "-only", "cluster", "-rounds", "1000", "-fs", "host")
 		cmd.Args[0], cmd.SysProcAttr = filepath.Join(dir, "compare"), &unix.SysProcAttr{Setpgid: true}
 		job := servertest.StartJob(t, cmd)
 		if !servertest.Until(func() bool {
@@ -191,6 +202,61 @@ func TestSignalLeavesNothingBehind(t *testing.T) {
 		if err := unix.Kill(-cmd.Process.Pid, 0); err != unix.ESRCH {
 			t.Errorf("after %v: a server is left in the process group: %v", s, err)
 		}
+	}
+}
+
+func TestSignalLeavesNoVolumeBehind(t *testing.T) {
+	self, err := os.Executable()
+	if err != nil {
+		t.Fatal(err)
+	}
+	_, err = newOptions("", true).volumesOf(servertest.Ext4)
+	need.Require(t, err)
+	for _, s := range []unix.Signal{unix.SIGINT, unix.SIGKILL} {
+		dir := t.TempDir()
+		cmd := exec.Command(self, "-ticketing", servertest.Program(t), "-only", "cluster", "-rounds", "1000", "-fs", "ext4", "-quick")
+		cmd.Args[0] = filepath.Join(dir, "compare")
+		job := servertest.StartJob(t, cmd)
+		if !servertest.Until(func() bool {
+			logs, _ := filepath.Glob(fmt.Sprintf("/proc/%d/fd/*/compare-data-*/*/wal", cmd.Process.Pid))
+			return len(logs) >= 3 && loopDevicesIn(dir) == 3
+		}) {
+			t.Fatal("three nodes have not started on three volumes")
+		}
+		job.Signal(s)
+		if !servertest.Until(func() bool { return loopDevicesIn(dir) == 0 }) { // a mount would keep its device
+			t.Errorf("after %v: %d loop devices are left", s, loopDevicesIn(dir))
+		}
+		if left, err := os.ReadDir(dir); err != nil || len(left) != 0 {
+			t.Errorf("after %v: left behind: %v, %v", s, left, err)
+		}
+	}
+}
+
+// loopDevicesIn counts the loop devices whose images are in dir.
+func loopDevicesIn(dir string) (count int) {
+	devices, _ := filepath.Glob("/sys/block/loop*/loop/backing_file")
+	for _, device := range devices {
+		image, _ := os.ReadFile(device)
+		if strings.HasPrefix(string(image), dir+"/") {
+			count++
+		}
+	}
+	return count
+}
+
+func TestFileSystemsAreNamed(t *testing.T) {
+	for _, fs := range fileSystems {
+		v, err := servertest.NewVolume(t.TempDir(), fs.FileSystem)
+		need.Require(t, err)
+		title, journalled := describeFileSystem(v.Dir)
+		v.Close()
+		if title != fs.Title || journalled != (fs.FileSystem != servertest.Ext4NoJournal) {
+			t.Errorf("%s is called %q; journalled is %v", fs.Title, title, journalled)
+		}
+	}
+	if _, err := (&options{fs: "zfs"}).chooseStorage(); err == nil || !strings.Contains(err.Error(), "must be ext4") {
+		t.Errorf("an unknown file system: %v", err)
 	}
 }
 

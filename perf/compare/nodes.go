@@ -15,8 +15,9 @@ import (
 
 // cluster is some nodes, each with a loopback address of its own and a log on the disk.
 type cluster struct {
-	nodes  []*process
-	leader *process
+	nodes   []*process
+	leader  *process
+	volumes []*servertest.Volume // by node; each is nil if the nodes share a file system
 }
 
 func (r *rig) startCluster(binary string, settings ...string) (*cluster, error) {
@@ -24,16 +25,17 @@ func (r *rig) startCluster(binary string, settings ...string) (*cluster, error) 
 }
 
 func (r *rig) startNodes(count int, binary string, settings ...string) (*cluster, error) {
-	dir, err := r.dataDir()
-	if err != nil {
-		return nil, err
-	}
 	network := servertest.FreeNetwork()
 	var members []*servertest.Member
+	c := &cluster{}
 	for i := range count {
+		dir, volume, err := r.nodeDir()
+		if err != nil {
+			return nil, err
+		}
+		c.volumes = append(c.volumes, volume)
 		members = append(members, new(servertest.NewMember(network, dir, i+1)))
 	}
-	c := &cluster{}
 	for _, m := range members {
 		own := append(m.Settings(servertest.Peers(members...)), "CLUSTER_NAME=compare")
 		p, err := r.launch("node "+m.Name, servertest.Command(binary, append(own, settings...)...))
@@ -63,33 +65,38 @@ func cpuOf(nodes []*process) (sum time.Duration) {
 	return sum
 }
 
-// threeNodes returns a contestant that runs w against the leader of a three-node cluster. After a change of
-// leader, the trial fails with errDisturbed, and the next one reconnects.
+// threeNodes returns a contestant that runs w against the leader of a three-node cluster.
 func threeNodes(binary string, w workload) contestant {
 	return func(r *rig) (load, error) {
 		c, err := r.startCluster(binary)
-		var g *generator
-		return func(warmup, d time.Duration) (t *trial, err error) {
-			if g == nil {
-				if err = c.findLeader(); err == nil {
-					g, err = newGenerator(c.leader, newTicketingProtocol(), w)
-				}
-				if err != nil {
-					return nil, err
-				}
-				r.onClose(g.close)
+		return c.generate(r, w), err
+	}
+}
+
+// generate returns a load of w on the leader. After a change of leader, the trial fails with errDisturbed, and the next
+// one reconnects.
+func (c *cluster) generate(r *rig, w workload) load {
+	var g *generator
+	return func(warmup, d time.Duration) (t *trial, err error) {
+		if g == nil {
+			if err = c.findLeader(); err == nil {
+				g, err = newGenerator(c.leader, newTicketingProtocol(), w)
 			}
-			pairs, followers := g.pairs, cpuOf(c.nodes)-c.leader.CPU()
-			if t, err = g.run(warmup, d); isLeadershipLost(err) {
-				g = nil
-				return nil, fmt.Errorf("%w: %w", errDisturbed, err)
-			} else if err != nil {
+			if err != nil {
 				return nil, err
 			}
-			followers = cpuOf(c.nodes) - c.leader.CPU() - followers // includes the warm-up, so scale it to the measured pairs
-			t.followersCPU = followers * time.Duration(t.pairs) / time.Duration(max(1, g.pairs-pairs))
-			return t, nil
-		}, err
+			r.onClose(g.close)
+		}
+		pairs, followers := g.pairs, cpuOf(c.nodes)-c.leader.CPU()
+		if t, err = g.run(warmup, d); isLeadershipLost(err) {
+			g = nil
+			return nil, fmt.Errorf("%w: %w", errDisturbed, err)
+		} else if err != nil {
+			return nil, err
+		}
+		followers = cpuOf(c.nodes) - c.leader.CPU() - followers // includes the warm-up, so scale it to the measured pairs
+		t.followersCPU = followers * time.Duration(t.pairs) / time.Duration(max(1, g.pairs-pairs))
+		return t, nil
 	}
 }
 

@@ -45,16 +45,16 @@ func pairOf(lock, unlock func(ctx context.Context, key string) error) pairFunc {
 
 // startEtcd starts members with their logs on the disk, and a client of all.
 func (r *rig) startEtcd(count int, flags ...string) ([]*process, *clientv3.Client, error) {
-	dir, err := r.dataDir()
-	if err != nil {
-		return nil, nil, err
-	}
 	var endpoints, members []string
 	var started []*process
 	for i := range count {
 		members = append(members, fmt.Sprintf("n%d=http://%s", i, servertest.FreeAddr()))
 	}
 	for _, member := range members {
+		dir, _, err := r.nodeDir()
+		if err != nil {
+			return nil, nil, err
+		}
 		name, peer, _ := strings.Cut(member, "=")
 		addr := servertest.FreeAddr()
 		cmd := exec.Command("etcd", "--name", name, "--data-dir", filepath.Join(dir, name),

@@ -13,6 +13,9 @@ type shape struct{ connections, depth int }
 
 func (s shape) String() string { return fmt.Sprintf("%d×%d", s.connections, s.depth) }
 
+// id names the shape for the -shape flag.
+func (s shape) id() string { return fmt.Sprintf("%dx%d", s.connections, s.depth) }
+
 // work returns a workload of uncontended pairs, with a lease of 250 s. A pair is one acquire and its release.
 func (s shape) work() workload {
 	return workload{connections: s.connections, depth: s.depth, lease: 250}
@@ -22,9 +25,7 @@ var pipelined = shape{16, 64}
 
 // shapes returns the default shapes, filtered by the -shape flag.
 func (o *options) shapes() []shape {
-	return slices.DeleteFunc([]shape{{1, 1}, {64, 1}, {16, 16}, pipelined}, func(s shape) bool {
-		return o.shape != "" && o.shape != fmt.Sprintf("%dx%d", s.connections, s.depth)
-	})
+	return slices.DeleteFunc([]shape{{1, 1}, {64, 1}, {16, 16}, pipelined}, func(s shape) bool { return !o.includes(s.id()) })
 }
 
 func compareSubjects(o *options, w workload, subjects ...subject) ([]series, error) {

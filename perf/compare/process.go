@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
-	"path/filepath"
 	"time"
 
 	"ticketing.example/internal/test/servertest"
@@ -38,8 +37,8 @@ func (r *rig) startProcess(name string, start func() (*servertest.Process, error
 	return p, nil
 }
 
-// dataDir creates a temporary directory next to this program, because /tmp may not be on a real disk.
-func (r *rig) dataDir() (string, error) { return r.tempDir(filepath.Dir(os.Args[0]), "compare-data-") }
+// dataDir creates a temporary directory on the machine's own disk.
+func (r *rig) dataDir() (string, error) { return r.tempDir(dataParent(), "compare-data-") }
 
 func (r *rig) tempDir(parent, prefix string) (dir string, err error) {
 	err = r.create(func() (_ func(), err error) {

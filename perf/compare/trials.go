@@ -21,7 +21,8 @@ type trial struct {
 	pairs        int64         // acquire-release pairs; with contended keys, grants that change the holder
 	latency      *histogram    // acquire latency
 
-	unfairness float64 // most grants of any connection divided by the fewest; only with contended keys
+	unfairness float64    // most grants of any connection divided by the fewest; only with contended keys
+	disks      []diskWork // by node; only in the part flushes
 }
 
 // A metric extracts one value from a trial. Times are in µs.
@@ -32,6 +33,7 @@ func serverCPU(t *trial) float64   { return t.perPair(t.cpu) }
 func followerCPU(t *trial) float64 { return t.perPair(t.followersCPU / 2) } // a cluster has two followers
 func totalCPU(t *trial) float64    { return t.perPair(t.cpu + t.followersCPU) }
 func p50(t *trial) float64         { return quantile(t.latency, .5) }
+func p99(t *trial) float64         { return quantile(t.latency, .99) }
 
 func (t *trial) perPair(d time.Duration) float64 { return micros(int64(d)) / float64(t.pairs) }
 
