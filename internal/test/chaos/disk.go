@@ -5,8 +5,11 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 
 	"golang.org/x/sys/unix"
+
+	"ticketing.example/internal/sys"
 )
 
 // diskKind is the kind of file system that holds a node's data.
@@ -17,7 +20,7 @@ const (
 	plain diskKind = iota
 	// memory is a small file system in memory, which can be filled.
 	memory
-	// image is a small ext4 file system in a file. It can be filled, and it can fail:
+	// image is a small ext4 file system with a journal, in a file. It can be filled, and it can fail:
 	// the kernel then drops unsynced writes, as in a power loss.
 	image
 )
@@ -53,7 +56,7 @@ func (n *node) prepare() error {
 	case image:
 		for _, step := range [][]string{
 			{"truncate", "--size", diskSize, n.imageFile()},
-			{"mkfs.ext4", "-q", "-F", n.imageFile()},
+			{"mkfs.ext4", "-q", "-F", "-b", "4096", "-J", "size=4", n.imageFile()},
 		} {
 			if err := runTool("", step[0], step[1:]...); err != nil {
 				return err
@@ -87,7 +90,30 @@ func (n *node) repair() error {
 	if err := unix.Unmount(n.Data, 0); err != nil {
 		return fmt.Errorf("the disk of %s: %w", n.Name, err)
 	}
-	return n.mountImage()
+	if err := n.mountImage(); err != nil {
+		return err
+	}
+	n.powerCuts++
+	if n.hasZeroFill() {
+		n.cutsInFill++
+	}
+	return nil
+}
+
+// hasZeroFill reports whether the node has a log with written blocks well beyond its records.
+func (n *node) hasZeroFill() bool {
+	const margin = 8 << 10
+	path, used, err := n.lastLog()
+	if err != nil {
+		return false
+	}
+	f, err := os.Open(path)
+	if err != nil {
+		return false
+	}
+	defer f.Close()
+	extents, _ := sys.Extents(f)
+	return slices.ContainsFunc(extents, func(e sys.Extent) bool { return !e.Preallocated && e.End > int64(used)+margin })
 }
 
 // fill uses up all free space on the node's disk. The returned function frees it again.

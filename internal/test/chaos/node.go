@@ -25,6 +25,8 @@ type node struct {
 	stderr    *os.File // for the next process; nil means the log file
 	corrupted bool     // the node's data is old or damaged, so it may exit by itself
 
+	powerCuts, cutsInFill int // see Report
+
 	mu      sync.Mutex
 	process *servertest.Process // nil while the node is not running
 	paused  bool

@@ -21,6 +21,8 @@ type Report struct {
 	Calls      int
 	Outcomes   map[string]int
 	Faults     map[string]int
+	PowerCuts  int           // how often a disk lost its unsynced writes
+	CutsInFill int           // how often its log then ended in blocks that the node had filled with zeros
 	Elections  int           // leader changes that were observed
 	Term       uint64        // the last leader's term
 	Compared   int           // indexes at which states were compared
@@ -39,6 +41,7 @@ func (r *Report) String() string {
 	fmt.Fprintf(&b, "seed        %d\n", r.Seed)
 	fmt.Fprintf(&b, "calls       %d: %s\n", r.Calls, counts(r.Outcomes))
 	fmt.Fprintf(&b, "faults      %s\n", counts(r.Faults))
+	fmt.Fprintf(&b, "power cuts  %d of a disk, %d of them with zeros written ahead of the log\n", r.PowerCuts, r.CutsInFill)
 	fmt.Fprintf(&b, "leaders     %d, the last in term %d\n", r.Elections, r.Term)
 	fmt.Fprintf(&b, "states      compared at %d indexes\n", r.Compared)
 	fmt.Fprintf(&b, "recovery    %v at most, after all faults were healed\n", r.Recovery.Round(time.Millisecond))

@@ -318,6 +318,8 @@ func (r *run) check() {
 		r.nemesis.problem("no two nodes gave hashes of their states at one index")
 	}
 	for _, n := range r.cluster.nodes {
+		rep.PowerCuts += n.powerCuts
+		rep.CutsInFill += n.cutsInFill
 		for _, line := range crashes(n.logFile()) {
 			r.nemesis.problem("%s: %s", filepath.Base(n.logFile()), line)
 		}
