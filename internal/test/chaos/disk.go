@@ -132,7 +132,17 @@ func (n *node) fill() (end func() error, err error) {
 			return nil, err
 		}
 	}
-	return func() error { return os.Remove(path) }, f.Sync()
+	return func() error { return removeDurably(path) }, f.Sync()
+}
+
+// removeDurably keeps a later power cut from bringing the file back. The syncs of a node rarely commit the journal.
+func removeDurably(path string) error {
+	dir, err := os.Open(filepath.Dir(path))
+	if err != nil {
+		return err
+	}
+	defer dir.Close()
+	return errors.Join(os.Remove(path), dir.Sync())
 }
 
 // wipe empties the node's disk.

@@ -102,3 +102,21 @@ func TestPowerCut(t *testing.T) {
 		t.Errorf("kept is %q, %v", got, err)
 	}
 }
+
+func TestPowerCutDoesNotFillADiskAgain(t *testing.T) {
+	if !apart(t) {
+		return
+	}
+	disks(t, func(t *testing.T, n *node) {
+		if n.disk != image {
+			return
+		}
+		empty, err := n.fill()
+		if err == nil {
+			err = errors.Join(empty(), n.cutPower(), n.repair(), os.WriteFile(filepath.Join(n.Data, "x"), make([]byte, 1<<20), 0o600))
+		}
+		if err != nil {
+			t.Error(err)
+		}
+	})
+}
