@@ -141,6 +141,9 @@ func (w *worker) acquire(ctx context.Context, key string, wait, lease int) *clie
 
 func (w *worker) attempt(ctx context.Context, op history.Op) *client.Ticket {
 	op.Call = w.load.clock.now()
+	if deadline, ok := ctx.Deadline(); ok {
+		op.Deadline = w.load.clock.at(deadline)
+	}
 	t, err := w.call(ctx, &op)
 	op.Return = w.load.clock.now()
 	if err == nil {

@@ -17,7 +17,7 @@ func Answers(ops []Op) (all []Violation) {
 	for i := range ops {
 		o := &ops[i]
 		switch {
-		case o.Outcome == TimedOut && o.Return.Sub(o.Call) < o.wait():
+		case o.Outcome == TimedOut && o.Return < o.earliestTimeout():
 			all = append(all, newViolation(check, []*Op{o}, "a wait of %v timed out after %v", o.wait(), o.Return.Sub(o.Call)))
 		case o.Outcome == Released:
 			g := grants[o.Token]

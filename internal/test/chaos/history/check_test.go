@@ -197,3 +197,12 @@ func TestLateness(t *testing.T) {
 		t.Errorf("the first was decided by 200 and read at 300: %v", got)
 	}
 }
+
+func TestWaitMayTimeOutAtItsDeadline(t *testing.T) {
+	for deadline, want := range map[Instant]int{0: 1, 200: 0, 201: 1} {
+		found := Answers([]Op{{Kind: Acquire, Key: "a", Wait: 4, Outcome: TimedOut, Call: 100, Return: 200, Deadline: deadline}})
+		if len(found) != want {
+			t.Errorf("deadline %d: %v, want %d violations", deadline, found, want)
+		}
+	}
+}

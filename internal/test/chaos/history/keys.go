@@ -203,7 +203,7 @@ func (p *keyHistory) add(ops []*Op) {
 			}
 		case o.Outcome == TimedOut && seen && o.Return < firstIndeterminate:
 			// The key was held when the wait timed out.
-			p.put(held, 0, min(o.Call.Add(o.wait()), o.Return), o.Return)
+			p.put(held, 0, min(o.earliestTimeout(), o.Return), o.Return)
 		}
 	}
 	// A hold that ended unseen must have ended before the next grant.

@@ -62,23 +62,33 @@ func (o Outcome) String() string {
 
 // Op is one call of a client.
 type Op struct {
-	Worker  int
-	Kind    Kind
-	Key     string // a set has spaces between its keys
-	Limit   uint16 // an acquire's holder limit, as in the protocol; 0 means exclusive
-	Place   int    // an acquire's position in a pipelined write, from 1; 0 if sent alone
-	Token   uint64 // the token granted, released or extended; otherwise 0
-	Wait    uint8  // seconds
-	Lease   uint8  // seconds
-	Outcome Outcome
-	Call    Instant // read just before the call
-	Return  Instant // read just after the call
-	Ends    Instant // when a granted lease expires, in the client's view
-	Retried bool    // the release was resent, so NotHeld may mean that an earlier copy succeeded
-	Error   string
+	Worker   int
+	Kind     Kind
+	Key      string // a set has spaces between its keys
+	Limit    uint16 // an acquire's holder limit, as in the protocol; 0 means exclusive
+	Place    int    // an acquire's position in a pipelined write, from 1; 0 if sent alone
+	Token    uint64 // the token granted, released or extended; otherwise 0
+	Wait     uint8  // seconds
+	Lease    uint8  // seconds
+	Outcome  Outcome
+	Call     Instant // read just before the call
+	Return   Instant // read just after the call
+	Ends     Instant // when a granted lease expires, in the client's view
+	Deadline Instant // when an acquire's context expires; 0 means never
+	Retried  bool    // the release was resent, so NotHeld may mean that an earlier copy succeeded
+	Error    string
 }
 
 func (o *Op) lease() time.Duration { return time.Duration(o.Lease) * time.Second }
+
+// earliestTimeout returns when a wait may time out. The client shortens it to the deadline of its context.
+func (o *Op) earliestTimeout() Instant {
+	end := o.Call.Add(o.wait())
+	if o.Deadline == 0 {
+		return end
+	}
+	return max(o.Call, min(end, o.Deadline))
+}
 
 func (o *Op) wait() time.Duration { return time.Duration(o.Wait) * time.Second }
 
