@@ -182,7 +182,7 @@ func (f *filler) endOfRecords(segment *os.File, from, to int64) (int64, error) {
 			return 0, err
 		}
 		if !isZero(chunk) {
-			return to + int64(len(bytes.TrimRight(chunk, "\x00"))), nil
+			return to + int64(usedLength(chunk)), nil
 		}
 	}
 	return from, nil

@@ -1,7 +1,6 @@
 package storage
 
 import (
-	"bytes"
 	"errors"
 	"fmt"
 	"io"
@@ -83,7 +82,7 @@ func clearHeader(path string) error {
 		return err
 	}
 	header, err := io.ReadAll(io.LimitReader(f, maxHeader))
-	used := len(bytes.TrimRight(header, "\x00"))
+	used := usedLength(header)
 	if err != nil || used == 0 {
 		return err
 	}

@@ -112,7 +112,7 @@ func (t *tail) restoreSize() error {
 }
 
 func (t *tail) zeroTornWrite() error {
-	used := len(bytes.TrimRight(t.rest, "\x00"))
+	used := usedLength(t.rest)
 	if used == 0 {
 		return io.ErrUnexpectedEOF // nothing is torn here, so another segment must be truncated
 	}
@@ -147,7 +147,7 @@ func validPrefix(data []byte) (end int) {
 // Only that sequence, intact and wholly after the broken record, counts as proof. Later writes without it go
 // unnoticed: a write has no hard state if term, vote and commit index are unchanged, and a vote needs no entry.
 func hasLaterWrite(data []byte) bool {
-	used := len(bytes.TrimRight(data, "\x00"))
+	used := usedLength(data)
 	for at := 0; at < used; at += 8 { // records are aligned to 8 bytes
 		r, size := decodeRecord(data[at:])
 		entries, stateAfterEntry := false, false
@@ -197,4 +197,13 @@ func decodeRecord(data []byte) (*walpb.Record, int) {
 		return nil, 0
 	}
 	return &r, frame + int(size)
+}
+
+// usedLength returns the length of data without its trailing zeros. It skips them in blocks, because they can be most of a segment.
+func usedLength(data []byte) int {
+	const step = 4 << 10
+	for len(data) >= step && isZero(data[len(data)-step:]) {
+		data = data[:len(data)-step]
+	}
+	return len(bytes.TrimRight(data, "\x00"))
 }

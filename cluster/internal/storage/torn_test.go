@@ -115,3 +115,15 @@ func TestCrashBeforeANewSegmentIsNamed(t *testing.T) {
 	must(t, l.save(nil, text(10)))
 	l.restart()
 }
+
+func TestUsedLength(t *testing.T) {
+	for want := range 2*block + 10 {
+		data := make([]byte, 2*block+9)
+		if want > 0 {
+			data[want-1] = 1
+		}
+		if have := usedLength(data); have != want {
+			t.Fatalf("%d, want %d", have, want)
+		}
+	}
+}
