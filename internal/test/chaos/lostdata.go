@@ -9,6 +9,8 @@ import (
 	"path/filepath"
 	"strings"
 	"time"
+
+	"ticketing.example/internal/test/servertest"
 )
 
 // A corrupter kills a running node and damages its data. It returns a description of the damage.
@@ -19,6 +21,10 @@ type corrupter func(n *nemesis, one *node) (what string, err error)
 // run, the nemesis replaces it, as its error message advises.
 func dataLoss(corrupt corrupter) func(context.Context, *nemesis) (string, func() error, error) {
 	return func(ctx context.Context, n *nemesis) (string, func() error, error) {
+		if !servertest.Until(n.canLoseAVoter) {
+			n.problem("the cluster has no leader with %d voters", voters)
+			return "left out", nothingToHeal, nil
+		}
 		one := n.victim()
 		what, err := corrupt(n, one)
 		if err != nil {
@@ -37,6 +43,21 @@ func dataLoss(corrupt corrupter) func(context.Context, *nemesis) (string, func()
 			return nil
 		}, nil
 	}
+}
+
+// canLoseAVoter reports whether a quorum would remain. A node that has just been replaced is still a learner.
+func (n *nemesis) canLoseAVoter() bool {
+	leader := n.leader()
+	if leader == nil {
+		return false
+	}
+	count := 0
+	for _, m := range leader.Status().Members {
+		if m.Voter {
+			count++
+		}
+	}
+	return count >= voters
 }
 
 // lastLog returns the node's last WAL segment, and its length without trailing zeros.
