@@ -33,7 +33,7 @@ func (n *Node) trackAnswer(id uint64, a *helloAnswer, err error) {
 	}
 	answer := leadership.Answer{
 		Dialed: a.dialed, RoundTrip: a.roundTrip, Writing: a.Writing, Connections: len(a.Connected),
-		Answering: a.Answering, HidesLinks: a.Answering == nil, Stranded: a.Stranded,
+		Answering: a.Answering, Stranded: a.Stranded,
 	}
 	n.inbox.callSoon(func(*core.Core) { n.tracker.Answered(id, answer) })
 }

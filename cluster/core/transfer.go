@@ -62,7 +62,10 @@ func (c *Core) describe() *leadership.State {
 	}
 	for p := range c.Others() {
 		if !p.Learner {
-			s.Voters = append(s.Voters, leadership.Voter{ID: p.ID, Match: p.Match, Active: p.Active, Unfit: c.isUnfit(p.ID), History: c.tracker.Of(p.ID)})
+			s.Voters = append(s.Voters, leadership.Voter{
+				ID: p.ID, Match: p.Match, Active: p.Active, Unfit: c.isUnfit(p.ID),
+				History: c.tracker.Of(p.ID), HidesLinks: c.tracker.HidesLinks(p.ID),
+			})
 		}
 	}
 	return s

@@ -124,7 +124,6 @@ func (n *node) answerHello() (answer leadership.Answer) {
 			answer.Answering = append(answer.Answering, other.id)
 		}
 	}
-	answer.HidesLinks = answer.Answering == nil
 	answer.Stranded = n.stranded.HasStranded(n.w.now.time())
 	return answer
 }

@@ -12,6 +12,8 @@ type Voter struct {
 	Active bool   // it has sent a Raft message within the election timeout
 	Unfit  bool   // its settings are weaker than the majority's
 	History
+
+	HidesLinks bool // see Tracker.HidesLinks; such a member never reports its distance
 }
 
 // flaws is a set of reasons against a successor. A higher bit outweighs all lower ones.

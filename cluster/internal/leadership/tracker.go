@@ -26,7 +26,6 @@ type History struct {
 	DistantAt    Instant // its last report that it is near no quorum
 	BridgesSince Instant // more members have reached it than this node since then; otherwise Never
 	Stranded     bool    // by its last answer, clients reach it and not the leader
-	HidesLinks   bool    // its last answer listed no links, as up to release 0.9.0, which never reports its distance
 	AnswersLate  bool    // its last answer took longer than maxRoundTrip
 	Hangs        bool    // it has answered the last hello, and reported a hung write
 	Connections  int     // the other voters that it is connected to
@@ -38,8 +37,7 @@ type Answer struct {
 	RoundTrip   time.Duration
 	Writing     time.Duration // age of its write in flight; a median would stay high on an idle node
 	Connections int
-	Answering   []uint64 // the members that answer its own hellos
-	HidesLinks  bool     // Answering is absent
+	Answering   []uint64 // the members that answer its own hellos; nil if it does not say
 	Stranded    bool
 }
 
@@ -60,6 +58,7 @@ type Tracker struct {
 	reachedAt Instant
 	members   map[uint64]History
 	answering map[uint64][]uint64 // Answer.Answering of the members that have answered the last hello
+	hiding    map[uint64]bool     // for HidesLinks
 }
 
 // Advance moves the clock.
@@ -74,6 +73,9 @@ func (t *Tracker) ReachedAt() Instant { return t.reachedAt }
 // Of returns a member's history.
 func (t *Tracker) Of(id uint64) History { return t.members[id] }
 
+// HidesLinks reports whether a member's last answer listed no links, as up to release 0.9.0.
+func (t *Tracker) HidesLinks(id uint64) bool { return t.hiding[id] }
+
 // Reached records that a member's hello has arrived.
 func (t *Tracker) Reached() { t.reachedAt = t.Now() }
 
@@ -81,12 +83,13 @@ func (t *Tracker) Reached() { t.reachedAt = t.Now() }
 func (t *Tracker) Answered(id uint64, a Answer) {
 	if t.answering == nil {
 		t.answering = map[uint64][]uint64{}
+		t.hiding = map[uint64]bool{}
 	}
 	t.answering[id] = a.Answering
+	t.hiding[id] = a.Answering == nil
 	h := t.members[id]
 	h.AnswersSince, h.Connections, h.Hangs = cmp.Or(h.AnswersSince, t.Now()), a.Connections, a.Writing >= HungWrite
 	h.AnswersLate = a.RoundTrip > maxRoundTrip
-	h.HidesLinks = a.HidesLinks
 	h.Stranded = a.Stranded
 	if t.isReachedByMore(id) {
 		h.BridgesSince = cmp.Or(h.BridgesSince, t.Now())
@@ -177,6 +180,7 @@ func (t *Tracker) Failed(d Decision) {
 // Forget drops a member that was removed.
 func (t *Tracker) Forget(id uint64) {
 	delete(t.members, id)
+	delete(t.hiding, id)
 	delete(t.answering, id)
 }
 
