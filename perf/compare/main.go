@@ -123,7 +123,7 @@ func run() error {
 	binary := flag.String("ticketing", "bin/ticketing", "the server's binary")
 	quick := flag.Bool("quick", false, "short trials; prints only")
 	docs := flag.String("docs", "docs/reference", "the directory of performance.md")
-	profiles := flag.String("profiles", "", "capture profiles of the server into this directory instead")
+	profiles := flag.String("profiles", "", "capture profiles of the server into this directory instead; with -shape, those of a cluster's leader")
 	loops := flag.Int("loops", defaultLoops(), "LOOPS of the server whose profiles are captured")
 	only := flag.String("only", "", "some parts, separated by commas: "+strings.Join(names, ", ")+"; prints only")
 	servers := flag.String("servers", "", "pairs of only these servers, such as ticketing-1,floor,redis-set-del; prints only")
@@ -139,7 +139,7 @@ func run() error {
 	if *servers != "" {
 		*only, o.servers = "pairs", strings.Split(*servers, ",")
 	}
-	if *profiles != "" {
+	if *profiles != "" && *shape == "" {
 		return o.withRig(func(r *rig) error { return profile(r, *loops, *profiles) })
 	}
 	// A partial run only prints, except -only with -update.
@@ -159,6 +159,9 @@ func run() error {
 	o.storage, err = o.chooseStorage()
 	if err != nil {
 		return err
+	}
+	if *profiles != "" {
+		return o.withRig(func(r *rig) error { return profileLeader(r, *profiles) })
 	}
 	return measure(o, chosen, *docs)
 }

@@ -245,6 +245,22 @@ func loopDevicesIn(dir string) (count int) {
 	return count
 }
 
+func TestLeaderIsProfiled(t *testing.T) {
+	o, dir := shortOptions(t), t.TempDir()
+	run := func(r *rig) error { return profileLeader(r, dir) }
+	o.shape = "2on2"
+	if err := o.withRig(run); err == nil || !strings.Contains(err.Error(), "must be one of 1on1") {
+		t.Errorf("an unknown shape: %v", err)
+	}
+	o.shape = "1on1"
+	if err := o.withRig(run); err != nil {
+		t.Fatal(err)
+	}
+	if files, err := os.ReadDir(dir); len(files) != len(profiles) {
+		t.Errorf("profiles: %v, %v", files, err)
+	}
+}
+
 func TestFileSystemsAreNamed(t *testing.T) {
 	for _, fs := range fileSystems {
 		v, err := servertest.NewVolume(t.TempDir(), fs.FileSystem)

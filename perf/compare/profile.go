@@ -24,9 +24,6 @@ var profiles = []struct{ name, path string }{
 // profile captures a server's profiles into dir, and prints the top of each. The load is 16 connections with 16
 // requests in flight on each.
 func profile(r *rig, loops int, dir string) error {
-	if err := os.MkdirAll(dir, 0o755); err != nil {
-		return err
-	}
 	s, sh := ticketing(loops), shape{16, 16}
 	p, err := s.start(r)
 	if err != nil {
@@ -37,6 +34,31 @@ func profile(r *rig, loops int, dir string) error {
 		return err
 	}
 	r.logf("%s, %v, %s s", s.title, sh, profileSeconds)
+	return profileUnderLoad(r, p, drive, dir)
+}
+
+// profileLeader is profile for the leader of three nodes, under the load that the -shape flag selects.
+func profileLeader(r *rig, dir string) error {
+	loads := r.clusterLoads()
+	if len(loads) != 1 {
+		return fmt.Errorf("-shape %q: must be one of 1on1, 64on64, 64on1, 1x64, 64x1, 16x64", r.shape)
+	}
+	c, err := r.startCluster(r.binary, "MAX_HOLD=24h")
+	if err != nil {
+		return err
+	}
+	drive, err := loads[0].connect(r, c)
+	if err != nil {
+		return err
+	}
+	r.logf("the leader, on %s, %s, %s s", r.storage.title, loads[0].title, profileSeconds)
+	return profileUnderLoad(r, c.leader, drive, dir)
+}
+
+func profileUnderLoad(r *rig, p *process, drive load, dir string) error {
+	if err := os.MkdirAll(dir, 0o755); err != nil {
+		return err
+	}
 	captured := make(chan error, len(profiles))
 	for _, kind := range profiles {
 		go func() { captured <- capture(p, kind.path, filepath.Join(dir, kind.name+".pprof")) }()
