@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"math/rand/v2"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"strings"
 	"syscall"
@@ -415,8 +416,20 @@ func TestLogGoesOnWithoutDescriptors(t *testing.T) {
 	}
 }
 
+// The test runs in a child process, because the limit would also fail the file that "go test" writes for its cache.
 func TestFailedWriteOfZerosIsFatal(t *testing.T) {
-	l := newTestLog(t, newVolume(t, servertest.Ext4).Dir)
+	const variable = "TEST_LOG_DIR"
+	dir := os.Getenv(variable)
+	if dir == "" {
+		child := exec.Command("/proc/self/exe", "-test.run=^"+t.Name()+"$")
+		child.Env = append(os.Environ(), variable+"="+newVolume(t, servertest.Ext4).Dir)
+		out, err := child.CombinedOutput()
+		if err != nil {
+			t.Errorf("%v:\n%s", err, out)
+		}
+		return
+	}
+	l := newTestLog(t, dir)
 	l.grow(1, block)
 	restore := limit(t, unix.RLIMIT_FSIZE, minFill/2) // the entry would fit
 	first := l.save(nil, text(minFillInterval))
