@@ -381,6 +381,17 @@ func TestFillKeepsTheLock(t *testing.T) {
 	}
 }
 
+// A fill must go through useWAL, whose lock keeps a snapshot's record from arriving between its read and its write.
+func TestNoFillAfterAFailure(t *testing.T) {
+	l := newTestLog(t, newVolume(t, servertest.Ext4).Dir)
+	l.walErr = syscall.EIO
+	err := l.save(nil, text(minFillInterval))
+	must(t, l.segment().Sync())
+	if !errors.Is(err, syscall.EIO) || l.isFilled() {
+		t.Errorf("saving: %v; filled is %v", err, l.isFilled())
+	}
+}
+
 // walMu does not hold up another log that has taken this one's path.
 func TestFillFollowsAMovedDirectory(t *testing.T) {
 	dir := newVolume(t, servertest.Ext4).Dir + "/data"

@@ -116,6 +116,26 @@ func TestCrashBeforeANewSegmentIsNamed(t *testing.T) {
 	l.restart()
 }
 
+func TestBothSpareSegmentsAreCleared(t *testing.T) {
+	l := newTestLog(t, servertest.DataDir(t))
+	must(t, l.Close())
+	for _, spare := range []string{l.walDir() + "/0.tmp", l.walDir() + "/1.tmp"} {
+		must(t, os.WriteFile(spare, text(block), 0o600)) // an Identity grows with each recovery
+		l.clearSpareSegments()
+		if left := usedLength(l.read(spare)); left != 0 {
+			t.Errorf("%d bytes are left in %s", left, spare)
+		}
+	}
+}
+
+// Without a journal, a power cut during a rename can leave both names.
+func TestSpareNameOfTheLastSegmentIsNotCleared(t *testing.T) {
+	l := newTestLog(t, servertest.DataDir(t))
+	l.grow(3, 100)
+	must(t, os.Link(l.segmentPath(), l.walDir()+"/1.tmp"))
+	l.restart()
+}
+
 func TestUsedLength(t *testing.T) {
 	for want := range 2*block + 10 {
 		data := make([]byte, 2*block+9)
