@@ -4,6 +4,8 @@ import (
 	"testing"
 
 	"go.etcd.io/raft/v3/raftpb"
+
+	"ticketing.example/cluster/internal/leadership"
 )
 
 // Otherwise the node would propose nothing when it leads again.
@@ -98,5 +100,15 @@ func TestUnfitLeaderWaitsForNoCheckOfAnEarlierEpoch(t *testing.T) {
 	w.runUntilIdle()
 	if w.tick(1); unfit.Role() != Follower {
 		t.Errorf("it is %v", unfit.Role())
+	}
+}
+
+func TestPolicyLearnsWhichMembersHideTheirLinks(t *testing.T) {
+	leader := newNet(t, 2).elect(1)
+	for _, answering := range [][]uint64{nil, {1}, nil} { // the member is upgraded, and downgraded again
+		leader.tracker.Answered(2, leadership.Answer{Answering: answering})
+		if hides := leader.describe().Voters[0].HidesLinks; hides != (answering == nil) {
+			t.Errorf("it lists %v, and HidesLinks is %v", answering, hides)
+		}
 	}
 }
