@@ -25,10 +25,9 @@ func (j *judge) findLeader() *member {
 	if leader == nil {
 		return nil
 	}
-	// A suspended follower does not notice that its leader has stepped down. Term 0 means that the leader reports none.
+	// A suspended follower does not notice that its leader has stepped down or died. Term 0 means that the leader reports none.
 	hasSteppedDown := leader.report.Term >= max(term, 1) && leader.report.Leader != name
-	isLost := name != c.Leader && j.isDown(leader) // the report that names it is outdated
-	if hasSteppedDown || isLost {
+	if hasSteppedDown || j.isDown(leader) {
 		return nil
 	}
 	return leader
