@@ -23,7 +23,7 @@ func (j *judge) mayStop() int {
 			mayServe |= 1 << i
 		}
 		for k, other := range voters {
-			if m.isSound() && other.isSound() && areLinked(m, other) {
+			if j.isSound(m) && j.isSound(other) && areLinked(m, other) {
 				partners[i] |= 1 << k
 			}
 		}
@@ -47,10 +47,22 @@ func (j *judge) mayStop() int {
 }
 
 // isSound reports whether a quorum can rely on a voter.
-func (m *member) isSound() bool {
+func (j *judge) isSound(m *member) bool {
 	exitsSoon := m.report.Stopping || m.report.DataGone || isDiskFull(m.Health)
 	keepsUp := !m.diskHangs() && m.whyNotReady() == ""
-	return m.answers && keepsUp && !exitsSoon
+	runs := m.answers && !j.mayHaveJustStopped(m)
+	return runs && keepsUp && !exitsSoon
+}
+
+// mayHaveJustStopped reports whether the node that was asked has just lost contact with m. The reports of the others,
+// and that of m, may be from before, and would make a stop look like one cut link.
+func (j *judge) mayHaveJustStopped(m *member) bool {
+	self := j.named(j.status.Cluster.Node)
+	if self == nil {
+		return false
+	}
+	l, _ := linkOf(self, m)
+	return l.isBroken() && !l.isSettled()
 }
 
 // mayServe reports whether a voter would serve clients as the leader.
