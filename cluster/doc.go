@@ -9,7 +9,7 @@
 //
 //  1. config.go, node.go, data.go, inbox.go, view.go: the Raft goroutine, and how other goroutines reach it.
 //  2. notifier.go, growth.go: how the server learns of leadership, and when a snapshot is due.
-//  3. listen.go, silentconns.go, hello.go, peers.go, links.go, peerconn.go, legacy.go: discovery and connections.
+//  3. listen.go, silentconns.go, hello.go, compress.go, peers.go, links.go, peerconn.go, legacy.go: discovery and connections.
 //  4. bootstrap.go, admit.go, members.go, diskcheck.go: bootstrap and membership.
 //  5. settings.go, gate.go, slots.go, notes.go: what members must agree on.
 //  6. refusal.go: how a follower notices that the leader's process has died.

@@ -148,3 +148,21 @@ func TestHealthFindsABlackHoleThatHellosPass(t *testing.T) {
 	repair()
 	awaitHealth(t, isHealthy, s.Nodes...)
 }
+
+// A cluster of release 0.9.0 works on such a path, so what hellos have gained since must not make their packets larger.
+func TestHellosWithoutTLSPassASmallMTU(t *testing.T) {
+	t.Parallel()
+	need.Tool(t, "nft")
+	if !servertest.Isolate(t) {
+		return
+	}
+	s := newSites(t, 3)
+	follower := s.after(s.StartAll())
+	follower.Kill()
+	s.dropPackets(follower, "meta length > 1280")
+	follower.Start()
+	s.Until("the follower is ready", func() bool {
+		status := follower.Status()
+		return status.Leader != "" && status.NotReady == ""
+	})
+}
