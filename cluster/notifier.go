@@ -24,7 +24,7 @@ type leadershipNotifier struct {
 	onError func(error)
 	epoch   uint64 // epoch of the last Lead call; 0 after Depose. Owned by run
 
-	queuedEpoch uint64        // epoch of the last queued Lead; 0 after a queued Depose. Owned by the Raft goroutine
+	queuedEpoch atomic.Uint64 // epoch of the last queued Lead; 0 after a queued Depose
 	servedEpoch atomic.Uint64 // epoch of the last successful Lead call; 0 before the first
 
 	mu    sync.Mutex
@@ -42,7 +42,7 @@ func (l *leadershipNotifier) add(n core.Notice, c *core.Core) {
 	switch n.Kind {
 	case core.NoticeLead:
 		s := inheritedState(c.Machine(), c.Clock())
-		l.queuedEpoch = n.Epoch
+		l.queuedEpoch.Store(n.Epoch)
 		f = func() error {
 			l.epoch = n.Epoch
 			err := l.server.Lead(n.Epoch, s)
@@ -52,7 +52,7 @@ func (l *leadershipNotifier) add(n core.Notice, c *core.Core) {
 			return err
 		}
 	case core.NoticeDepose:
-		l.queuedEpoch = 0
+		l.queuedEpoch.Store(0)
 		f = func() error {
 			l.epoch = 0
 			l.server.Depose(n.Epoch, replica.Deposed{Proposed: n.Proposed, Leader: n.Leader})
@@ -92,9 +92,10 @@ func inheritedState(m *state.Machine, now time.Duration) replica.State {
 	return s
 }
 
-// isServing reports whether the server has loaded the keys of the current epoch. It runs on the Raft goroutine.
+// isServing reports whether the server has loaded the keys of the current epoch.
 func (l *leadershipNotifier) isServing() bool {
-	return l.queuedEpoch != 0 && l.servedEpoch.Load() == l.queuedEpoch
+	queued := l.queuedEpoch.Load()
+	return queued != 0 && l.servedEpoch.Load() == queued
 }
 
 // deposeAfterFailure deposes the server of a failed node, after run has returned. It reports every turn as

@@ -30,7 +30,7 @@ func TestLeaderReportsServingOnceItHasTheLocks(t *testing.T) {
 	n := byHand(t)
 	n.leadsAlone(t)
 	serving := func() bool { return n.status(n.core).Serving }
-	if serving() {
+	if serving() || n.ownVitals().Serving {
 		t.Error("serving before the server has the locks")
 	}
 	go n.notifier.run(t.Context().Done())
@@ -42,11 +42,11 @@ func TestLeaderReportsServingOnceItHasTheLocks(t *testing.T) {
 	loading.Lock()
 	n.notifier.add(core.Notice{Kind: core.NoticeDepose, Epoch: 1}, n.core)
 	n.notifier.add(core.Notice{Kind: core.NoticeLead, Epoch: 2}, n.core)
-	if serving() {
+	if serving() || n.ownVitals().Serving {
 		t.Error("serving with the locks of the term before")
 	}
 	loading.Unlock()
-	if !servertest.Until(serving) {
+	if !servertest.Until(serving) || !n.ownVitals().Serving {
 		t.Error("not serving in the second term")
 	}
 }

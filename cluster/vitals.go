@@ -26,7 +26,7 @@ func (n *Node) ownVitals() *vitals.Report {
 	v, recent := n.view.Load(), n.sampler.read()
 	leader, _ := v.member(v.Lead)
 	r := &vitals.Report{
-		Term: v.Term, Leader: leader.Name, Serving: v.Role == core.Leading, NotReady: n.whyNotReady(),
+		Term: v.Term, Leader: leader.Name, Serving: v.Role == core.Leading && n.notifier.isServing(), NotReady: n.whyNotReady(),
 		DataGone: n.dataGone.Load(), Stranded: n.cfg.Stranded.HasStranded(time.Now()),
 		Typical: recent.typical, Links: map[string]vitals.Link{},
 	}
