@@ -102,3 +102,31 @@ func TestOnlyRepeatedSmallAnswersShowABlackHole(t *testing.T) {
 		t.Errorf("%s outlives an answer", fault)
 	}
 }
+
+func TestVitalsShowAStallAndAHungRaftLoop(t *testing.T) {
+	n := byHand(t)
+	n.leadsAlone(t)
+	go n.notifier.run(t.Context().Done())
+	if !servertest.Until(n.notifier.isServing) {
+		t.Fatal("not serving")
+	}
+	n.sampler.add(sample{at: time.Now().Add(-raftHangsAfter - time.Second)})
+	if r := n.ownVitals(); r.Serving || r.NotReady == "" {
+		t.Errorf("with an old sample: %+v", r)
+	}
+	n.sampler.add(sample{at: time.Now().Add(time.Hour), stalled: 4 * time.Second}) // stays recent on a slow machine
+	if r := n.ownVitals(); !r.Serving || r.StalledSeconds != 4 {
+		t.Errorf("with a recent sample: %+v", r)
+	}
+}
+
+// A closed connection shows a member's exit 2 s before its silence does.
+func TestVitalsShowAMissingConnectionAtOnce(t *testing.T) {
+	n := byHand(t)
+	for _, supported := range []bool{false, true} {
+		n.noteAnswer("n2", &helloAnswer{hello: hello{ID: 2, SupportsPeerConn: supported}})
+		if link := n.describeLink(2, linkTraffic{}); link.Disconnected != supported {
+			t.Errorf("SupportsPeerConn is %v: %+v", supported, link)
+		}
+	}
+}

@@ -12,6 +12,7 @@ import (
 	"net/http"
 	"regexp"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -27,6 +28,8 @@ type fakeCluster struct {
 	status  replica.Status
 	changes chan string
 	err     error
+
+	memberQueries atomic.Int32 // calls of AskMember
 }
 
 func (f *fakeCluster) Status() replica.Status { return f.status }
@@ -47,6 +50,7 @@ func (f *fakeCluster) AskLeader(context.Context, string, string, []byte) (int, [
 }
 
 func (f *fakeCluster) AskMember(context.Context, string, string) (int, []byte, error) {
+	f.memberQueries.Add(1)
 	return 0, nil, context.DeadlineExceeded
 }
 

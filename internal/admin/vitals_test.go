@@ -1,6 +1,8 @@
 package admin
 
 import (
+	"net/http"
+	"net/http/httptest"
 	"strings"
 	"testing"
 	"time"
@@ -37,5 +39,32 @@ func TestAStartingServerIsNotStopping(t *testing.T) {
 		if got := s.Vitals().Stopping; got != (i == 2) {
 			t.Errorf("step %d: stopping is %v", i, got)
 		}
+	}
+}
+
+func TestVitalsShowAnExpiredCertificate(t *testing.T) {
+	s, notAfter := newServer(t, newFake()), time.Unix(1e9, 0)
+	for late, want := range map[time.Duration]bool{0: false, time.Second: true} {
+		s.Observe(&loop.Snapshot{TLS: &loop.TLSSnapshot{NotAfter: notAfter}}, notAfter.Add(late))
+		if got := s.Vitals().CertificateExpired; got != want {
+			t.Errorf("%v after its last second: expired is %v", late, got)
+		}
+	}
+}
+
+// Otherwise two members could ask each other in a loop.
+func TestAWitnessAsksNoFurtherMember(t *testing.T) {
+	cluster := &fakeCluster{status: busyCluster()}
+	cluster.status.Members[1].Health.SilentSeconds = 0 // it answers without vitals, as an older release does
+	s := newClusterServer(t, cluster)
+	queriesOf := func(h http.Handler) int32 {
+		h.ServeHTTP(httptest.NewRecorder(), httptest.NewRequest(http.MethodGet, "/status", nil))
+		return cluster.memberQueries.Swap(0)
+	}
+	if got := queriesOf(s.Handler()); got != 1 {
+		t.Errorf("an operator's request causes %d queries", got)
+	}
+	if got := queriesOf(s.ForNodes()); got != 0 {
+		t.Errorf("a member's request causes %d queries", got)
 	}
 }
