@@ -236,7 +236,7 @@ func (j *judge) checkStranded() {
 	}
 	witnesses := filter(j.members, func(m *member) bool { return m != j.leader && m.report.Stranded })
 	if len(witnesses) > 0 {
-		j.add(clientsStranded, api.Warning, j.leader, "clients keep coming back to %s, so they may not reach the leader %s: run `ticketing cluster transfer`",
-			list(witnesses), j.leader)
+		j.add(clientsStranded, api.Warning, j.leader, "clients keep coming back to %s, so they may not reach the leader %s: "+
+			"if it still leads in 15 s, run `ticketing cluster transfer`", list(witnesses), j.leader)
 	}
 }
