@@ -16,7 +16,7 @@ var errRemoved = errors.New("this node was removed from the cluster; to add it a
 // noteRemoved records that this node's removal is committed. Any goroutine may call it.
 func (n *Node) noteRemoved() {
 	if n.removedAt.CompareAndSwap(nil, new(time.Now())) {
-		n.log.Info("this node is no longer a member, and exits once the others know that", "at_most", removal.MaxWait)
+		n.log.Info("this node is no longer a member, and exits once the others know that", "at_most", removal.MaxWait.String())
 	}
 }
 
