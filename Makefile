@@ -88,7 +88,7 @@ compare: bin/compare ## compare with etcd, Redis and PostgreSQL; rewrites the ma
 bin/compare: build
 	go build -C perf/compare -o ../../$@ .
 
-profile: bin/compare ## CPU, block, mutex and heap profiles of a server under load, into PROFILES (bin/profiles); LOOPS=1; SHAPE=64on64: of a leader
+profile: bin/compare ## CPU, block, mutex and heap profiles of a server under load, into PROFILES (bin/profiles); LOOPS=1 for a single node, or SHAPE=64on64 for a leader
 	bin/compare -profiles $(or $(PROFILES),bin/profiles) $(if $(LOOPS),-loops $(LOOPS)) $(if $(SHAPE),-shape $(SHAPE))
 
 compare-client: bin/compare ## the Go client compared with a bare socket, rueidis and PostgreSQL
