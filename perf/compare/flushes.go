@@ -163,12 +163,14 @@ func (c *cluster) diskWorkSince(before []diskWork) (work []diskWork, err error) 
 	return work, nil
 }
 
+var outages = []struct {
+	id string // for the -shape flag
+	of func(binary string, held int) contestant
+}{{"start-up", restarts}, {"failover", failovers}}
+
 func (fs fileSystem) measureOutages(o *options, out *figures) error {
 	millis := func(t *trial) float64 { return 1000 * t.wall.Seconds() }
-	for _, outage := range []struct {
-		id string
-		of func(binary string, held int) contestant
-	}{{"start-up", restarts}, {"failover", failovers}} {
+	for _, outage := range outages {
 		if !o.includes(outage.id) {
 			continue
 		}

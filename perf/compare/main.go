@@ -83,6 +83,43 @@ func (o *options) includes(id string) bool {
 	return o.shape == "" || slices.Contains(strings.Split(o.shape, ","), id)
 }
 
+// checkShapes refuses a load in the -shape flag that none of the chosen parts has.
+func (o *options) checkShapes(chosen []string) error {
+	if o.shape == "" {
+		return nil
+	}
+	var unfiltered options
+	var known []string
+	if slices.Contains(chosen, "pairs") || slices.Contains(chosen, "before") {
+		for _, sh := range unfiltered.shapes() {
+			known = append(known, sh.id())
+		}
+	}
+	if slices.Contains(chosen, "flushes") {
+		for _, l := range unfiltered.clusterLoads() {
+			known = append(known, l.id)
+		}
+		for _, outage := range outages {
+			known = append(known, outage.id)
+		}
+	}
+	if known == nil {
+		return errors.New("-shape: only the parts pairs, before and flushes have a choice of loads")
+	}
+	slices.Sort(known)
+	return checkNames("-shape", "load", strings.Split(o.shape, ","), slices.Compact(known))
+}
+
+// checkNames refuses the first of a flag's values that is not known.
+func checkNames(flagName, kind string, values, known []string) error {
+	for _, name := range values {
+		if !slices.Contains(known, name) {
+			return fmt.Errorf("%s: no %s is called %q: must be one of %s", flagName, kind, name, strings.Join(known, ", "))
+		}
+	}
+	return nil
+}
+
 // size chooses between the full size of a measurement and that of a quick run.
 func (o *options) size(full, quick int) int {
 	if o.quick {
@@ -128,11 +165,17 @@ func run() error {
 	only := flag.String("only", "", "some parts, separated by commas: "+strings.Join(names, ", ")+"; prints only")
 	servers := flag.String("servers", "", "pairs of only these servers, such as ticketing-1,floor,redis-set-del; prints only")
 	before := flag.String("before", "", "an earlier binary to compare with; among the servers, before-1 and before-2")
-	shape := flag.String("shape", "", "only these shapes, such as 1x1,16x64; in flushes also 1on1, 64on64, 64on1, start-up, failover; prints only")
+	shape := flag.String("shape", "", "only these loads, such as 1x1,16x64 in pairs and before, or 1on1,1x64,start-up in flushes; prints only")
 	fs := flag.String("fs", "", "the clusters' file system: ext4, xfs or ext4-no-journal on loop devices, or host; empty: one with a journal")
 	rounds := flag.Int("rounds", 0, "trials of each server; 0: as many as usual")
 	update := flag.Bool("update", false, "with -only: put those parts into the docs")
 	flag.Parse()
+	if flag.NArg() > 0 {
+		return fmt.Errorf("unexpected argument %q: there are only flags, and lists are separated by commas", flag.Arg(0))
+	}
+	if *rounds < 0 {
+		return fmt.Errorf("-rounds %d: must be 0 or more", *rounds)
+	}
 	o := newOptions(*binary, *quick)
 	o.before, o.shape, o.rounds = *before, *shape, cmp.Or(*rounds, o.rounds)
 	o.fs = *fs
@@ -150,10 +193,8 @@ func run() error {
 	if *only != "" {
 		chosen = strings.Split(*only, ",")
 	}
-	for _, name := range chosen {
-		if !slices.Contains(names, name) {
-			return fmt.Errorf("-only: no part is called %q: must be one of %s", name, strings.Join(names, ", "))
-		}
+	if err := checkNames("-only", "part", chosen, names); err != nil {
+		return err
 	}
 	var err error
 	o.storage, err = o.chooseStorage()
@@ -162,6 +203,9 @@ func run() error {
 	}
 	if *profiles != "" {
 		return o.withRig(func(r *rig) error { return profileLeader(r, *profiles) })
+	}
+	if err := o.checkShapes(chosen); err != nil {
+		return err
 	}
 	return measure(o, chosen, *docs)
 }

@@ -245,6 +245,33 @@ func loopDevicesIn(dir string) (count int) {
 	return count
 }
 
+func TestCommandLine(t *testing.T) {
+	self, err := os.Executable()
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, c := range []struct {
+		args, want string
+		status     int
+	}{
+		{"-servers floor -shape 1x1 -rounds 1", "1×1, µs", 0},
+		{"-only flush", `no part is called "flush"`, 1},
+		{"-only flushes -shape 1on1,start-up,1x1", `no load is called "1x1"`, 1},
+		{"-only pairs -shape 1on1", "must be one of 16x16, 16x64, 1x1, 64x1", 1},
+		{"-only cluster -shape 64x1", "only the parts pairs, before and flushes", 1},
+		{"-servers floor,flor", `no installed server is called "flor"`, 1},
+		{"-servers floor -rounds -1", "must be 0 or more", 1},
+		{"-only flushes xfs", `unexpected argument "xfs"`, 1},
+	} {
+		cmd := exec.Command(self, strings.Fields("-quick -fs host "+c.args)...)
+		cmd.Args[0] = filepath.Join(t.TempDir(), "compare")
+		out, err := cmd.CombinedOutput()
+		if cmd.ProcessState.ExitCode() != c.status || !strings.Contains(string(out), c.want) {
+			t.Errorf("%s: %v, want status %d and %q:\n%s", c.args, err, c.status, c.want, out)
+		}
+	}
+}
+
 func TestLeaderIsProfiled(t *testing.T) {
 	o, dir := shortOptions(t), t.TempDir()
 	run := func(r *rig) error { return profileLeader(r, dir) }

@@ -41,6 +41,13 @@ func measurePairs(o *options, out *figures) error {
 	subjects := o.installed(ticketing(1), bareLoop, redisSetDel, redisLua, memcached)
 	if o.servers != nil {
 		subjects = append(subjects, ticketing(2, "LOOP_THREADS=2"), ticketing(8), ticketingBinary(o.before, 1), ticketingBinary(o.before, 2))
+		var known []string
+		for _, s := range subjects {
+			known = append(known, s.id)
+		}
+		if err := checkNames("-servers", "installed server", o.servers, known); err != nil {
+			return err
+		}
 		subjects = slices.DeleteFunc(subjects, func(s subject) bool { return !slices.Contains(o.servers, s.id) })
 	}
 	index := func(id string) int { return slices.IndexFunc(subjects, func(s subject) bool { return s.id == id }) }
