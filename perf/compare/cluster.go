@@ -70,6 +70,7 @@ func bareLog(r *rig) (func() (pairFunc, error), error) {
 // beside two busy processes, and the CPU time without load.
 func measureClusterAgainstBefore(o *options, out *figures) error {
 	if o.before == "" {
+		o.logf("  left out: it needs -before")
 		return nil
 	}
 	for _, machine := range []struct {

@@ -49,6 +49,10 @@ func measureFlushes(o *options, out *figures) error {
 		o.logf("  left out: it needs -before")
 		return nil
 	}
+	if o.fs == "host" {
+		o.logf("  left out: it needs a device for each node, so -fs must be ext4, xfs, ext4-no-journal or empty")
+		return nil
+	}
 	for _, fs := range fileSystems {
 		if o.fs != "" && o.fs != fs.id {
 			continue

@@ -217,6 +217,7 @@ func measure(o *options, chosen []string, docs string) error {
 		files.Cur = files.Max
 		_ = unix.Setrlimit(unix.RLIMIT_NOFILE, &files) // for the other servers too
 	}
+	measured := false
 	for _, part := range parts {
 		if !slices.Contains(chosen, part.name) {
 			continue
@@ -230,6 +231,10 @@ func measure(o *options, chosen []string, docs string) error {
 			o.logf("  %v", f)
 		}
 		o.storage.closeIdle()
+		if len(all) == 0 {
+			continue
+		}
+		measured = true
 		caption := ""
 		if slices.Contains(partsOnStorage, part.name) {
 			caption = o.storage.caption()
@@ -247,6 +252,9 @@ func measure(o *options, chosen []string, docs string) error {
 				return err
 			}
 		}
+	}
+	if !measured {
+		return errors.New("nothing was measured")
 	}
 	return nil
 }

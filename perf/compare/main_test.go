@@ -262,6 +262,9 @@ func TestCommandLine(t *testing.T) {
 		{"-servers floor,flor", `no installed server is called "flor"`, 1},
 		{"-servers floor -rounds -1", "must be 0 or more", 1},
 		{"-only flushes xfs", `unexpected argument "xfs"`, 1},
+		{"-only flushes -before old", "it needs a device for each node", 1},
+		{"-only before", "it needs -before", 1},
+		{"-only cluster-before", "it needs -before\ncompare: nothing was measured", 1},
 	} {
 		cmd := exec.Command(self, strings.Fields("-quick -fs host "+c.args)...)
 		cmd.Args[0] = filepath.Join(t.TempDir(), "compare")

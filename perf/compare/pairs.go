@@ -127,6 +127,7 @@ func measureHandOvers(o *options, out *figures) error {
 // measureAgainstBefore checks for CPU and memory regressions relative to the binary given with -before.
 func measureAgainstBefore(o *options, out *figures) error {
 	if o.before == "" {
+		o.logf("  left out: it needs -before")
 		return nil
 	}
 	now, before := ticketing(1), ticketingBinary(o.before, 1)
