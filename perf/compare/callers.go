@@ -56,7 +56,8 @@ func callers(server *process, count, keys int, newPair func() (pairFunc, error))
 		t := &trial{cpu: -cpu(), pairs: -p.pairs.Load(), latency: newHistogram()} // the end readings are added below
 		time.Sleep(d)
 		servertest.Until(func() bool { return p.pairs.Load()+t.pairs > 0 || p.over.Load() }) // a busy machine needs longer
-		t.wall, t.cpu, t.pairs = time.Since(began), t.cpu+cpu(), t.pairs+p.pairs.Load()
+		finished := p.pairs.Load()
+		t.wall, t.cpu, t.pairs = time.Since(began), t.cpu+cpu(), t.pairs+finished
 		p.over.Store(true)
 		select {
 		case err := <-failed:
@@ -66,6 +67,7 @@ func callers(server *process, count, keys int, newPair func() (pairFunc, error))
 		case <-time.After(servertest.Timeout):
 			return nil, fmt.Errorf("a caller still waits %v after its trial", servertest.Timeout)
 		}
+		t.latePairs = p.pairs.Load() - finished
 		for i := range all {
 			t.latency.Merge(all[i].latency)
 		}

@@ -114,7 +114,7 @@ func flushesPerCommit(t *trial) (most float64) {
 // bytesPerPair is that of the node that writes most. It includes snapshots and the journal.
 func bytesPerPair(t *trial) (most float64) {
 	for _, d := range t.disks {
-		most = max(most, float64(d.bytes)/float64(t.pairs))
+		most = max(most, float64(d.bytes)/float64(t.pairs+t.latePairs))
 	}
 	return most
 }
@@ -125,7 +125,7 @@ func pairsPerCommit(t *trial) float64 {
 	for _, d := range t.disks {
 		commits = max(commits, d.commits)
 	}
-	return float64(t.pairs) / float64(commits)
+	return float64(t.pairs+t.latePairs) / float64(commits)
 }
 
 // counted returns a contestant whose trials include the work of each node's device.

@@ -275,6 +275,24 @@ func TestCommandLine(t *testing.T) {
 	}
 }
 
+func TestDiskWorkIsThatOfOneTrial(t *testing.T) {
+	o := shortOptions(t)
+	volumes, err := o.volumesOf(servertest.Ext4)
+	need.Require(t, err)
+	defer volumes.closeIdle()
+	o.storage, o.shape, o.rounds = volumes, "64on1", 4
+	all, err := compete(o, o.clusterLoads()[0].counted(o.binary))
+	if err != nil {
+		t.Fatal(err)
+	}
+	for name, m := range map[string]metric{"pairs": pairsPerCommit, "flushes": flushesPerCommit} {
+		got := all[0].of(m).Median
+		if got < .5 || got > 2 {
+			t.Errorf("%.2f %s per commit, want about 1", got, name)
+		}
+	}
+}
+
 func TestLeaderIsProfiled(t *testing.T) {
 	o, dir := shortOptions(t), t.TempDir()
 	run := func(r *rig) error { return profileLeader(r, dir) }

@@ -22,6 +22,7 @@ type trial struct {
 	latency      *histogram    // acquire latency
 
 	unfairness float64    // most grants of any connection divided by the fewest; only with contended keys
+	latePairs  int64      // pairs that callers finish after the trial, whose work is in disks too
 	disks      []diskWork // by node; only in the part flushes
 }
 
