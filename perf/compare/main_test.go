@@ -309,6 +309,34 @@ func TestLeaderIsProfiled(t *testing.T) {
 	}
 }
 
+func TestDefaultStorageHasAJournal(t *testing.T) {
+	o := shortOptions(t)
+	_, err := o.volumesOf(servertest.Ext4)
+	need.Require(t, err)
+	err = o.withRig(func(r *rig) error {
+		dir, _, err := r.nodeDir()
+		title, journalled := describeFileSystem(dir)
+		if !journalled || !strings.Contains(o.storage.caption(), title) {
+			t.Errorf("a node is on %s; the caption is %q", title, o.storage.caption())
+		}
+		return err
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+func TestFlushesRunTheEarlierBinary(t *testing.T) {
+	o := shortOptions(t)
+	o.fs, o.shape, o.before = "ext4", "1on1", filepath.Join(t.TempDir(), "missing")
+	_, err := o.chooseStorage()
+	need.Require(t, err)
+	err = measureFlushes(o, new(figures))
+	if err == nil || !strings.Contains(err.Error(), o.before) {
+		t.Errorf("without the earlier binary: %v", err)
+	}
+}
+
 func TestFileSystemsAreNamed(t *testing.T) {
 	for _, fs := range fileSystems {
 		v, err := servertest.NewVolume(t.TempDir(), fs.FileSystem)
