@@ -6,6 +6,7 @@ import (
 	"flag"
 	"fmt"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"runtime"
 	"slices"
@@ -175,6 +176,11 @@ func run() error {
 	}
 	if *rounds < 0 {
 		return fmt.Errorf("-rounds %d: must be 0 or more", *rounds)
+	}
+	if *before != "" {
+		if _, err := exec.LookPath(*before); err != nil {
+			return fmt.Errorf("-before: must be a program's path, such as ./ticketing-0.9.0: %w", err)
+		}
 	}
 	o := newOptions(*binary, *quick)
 	o.before, o.shape, o.rounds = *before, *shape, cmp.Or(*rounds, o.rounds)

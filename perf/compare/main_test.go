@@ -262,7 +262,8 @@ func TestCommandLine(t *testing.T) {
 		{"-servers floor,flor", `no installed server is called "flor"`, 1},
 		{"-servers floor -rounds -1", "must be 0 or more", 1},
 		{"-only flushes xfs", `unexpected argument "xfs"`, 1},
-		{"-only flushes -before old", "it needs a device for each node", 1},
+		{"-only flushes -before true", "it needs a device for each node", 1},
+		{"-only flushes -before no-such-program", "-before: must be a program's path", 1},
 		{"-only before", "it needs -before", 1},
 		{"-only cluster-before", "it needs -before\ncompare: nothing was measured", 1},
 	} {
