@@ -89,7 +89,7 @@ bin/compare: build
 	go build -C perf/compare -o ../../$@ .
 
 profile: bin/compare ## CPU, block, mutex and heap profiles of a server under load, into PROFILES (bin/profiles); LOOPS=1 for a single node, or SHAPE=64on64 for a leader
-	bin/compare -profiles $(or $(PROFILES),bin/profiles) $(if $(LOOPS),-loops $(LOOPS)) $(if $(SHAPE),-shape $(SHAPE))
+	bin/compare -profiles $(or $(PROFILES),bin/profiles) $(if $(LOOPS),-loops $(LOOPS)) $(if $(SHAPE),-shape $(SHAPE)) $(if $(FS),-fs $(FS))
 
 compare-client: bin/compare ## the Go client compared with a bare socket, rueidis and PostgreSQL
 	bin/compare -only client
