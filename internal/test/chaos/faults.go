@@ -34,6 +34,7 @@ var faults = []fault{
 	{name: "replaced", inject: replaceNode},
 	{name: "transfer", inject: transfer},
 	{name: "two leaders", inject: twoLeaders},
+	{name: "deaf leader", inject: deafLeader},
 	{name: "members", inject: changeMembers},
 	{name: "slow disks", inject: slowDisks},
 	{name: "one slow disk", inject: oneSlowDisk},

@@ -35,7 +35,7 @@ var mistakes = []mistake{
 		Edits: []edit{{"loop/leadership.go",
 			"answer.outcome = shard.MaybeDone\n",
 			"answer.outcome = shard.Undone\n"}},
-		Only: []string{"one-way partition", "cut one way", "loss", "pause"},
+		Only: []string{"deaf leader"}, Quiet: true,
 	},
 	{
 		Name: "a new leader begins with tokens of before",

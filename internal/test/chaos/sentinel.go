@@ -37,6 +37,17 @@ func connect(ctx context.Context, n *node) (*sentinel, error) {
 	return &sentinel{conn: conn}, nil
 }
 
+// acquireAt sends one acquire without a wait to the given node, and returns the reply.
+func acquireAt(ctx context.Context, at *node, key string) (codec.Reply, error) {
+	s, err := connect(ctx, at)
+	if err != nil {
+		return codec.Reply{}, err
+	}
+	defer s.conn.Close()
+	s.conn.Write(codec.AppendAcquire(nil, 1, 0, 3, []byte(key)))
+	return s.read()
+}
+
 // newSentinel acquires key at node n, and then queues a second acquire behind that hold.
 func newSentinel(ctx context.Context, n *node, key string) (*sentinel, error) {
 	s, err := connect(ctx, n)

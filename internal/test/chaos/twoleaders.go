@@ -70,13 +70,7 @@ func (n *nemesis) successor(ctx context.Context, old *node) *node {
 
 // grantedAt acquires a key at the given node and returns the token.
 func grantedAt(ctx context.Context, at *node, key string) (uint64, error) {
-	s, err := connect(ctx, at)
-	if err != nil {
-		return 0, err
-	}
-	defer s.conn.Close()
-	s.conn.Write(codec.AppendAcquire(nil, 1, 0, 3, []byte(key)))
-	reply, err := s.read()
+	reply, err := acquireAt(ctx, at, key)
 	if err == nil && reply.Op != 'A' { // A: granted
 		err = fmt.Errorf("it says %c%s", reply.Op, reply.Text)
 	}
