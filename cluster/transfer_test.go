@@ -1,13 +1,16 @@
 package cluster
 
 import (
+	"errors"
 	"log/slog"
 	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
 
+	"ticketing.example/cluster/core"
 	"ticketing.example/cluster/internal/leadership"
+	"ticketing.example/cluster/replica"
 	"ticketing.example/cluster/state"
 	"ticketing.example/internal/test/need"
 	"ticketing.example/internal/test/servertest"
@@ -47,27 +50,38 @@ func TestLeaderStaysIfNoNodeAdmitsConnections(t *testing.T) {
 func TestRequestedTransferPrefersAMemberThatAdmitsConnections(t *testing.T) {
 	t.Parallel()
 	for _, pick := range []func(a, b uint64) uint64{func(a, b uint64) uint64 { return min(a, b) }, func(a, b uint64) uint64 { return max(a, b) }} {
-		r := newRig(t, 3)
-		leader := r.connected()
-		var followers []*running
-		for _, n := range r.nodes {
-			if n != leader {
-				followers = append(followers, n)
-			}
-		}
-		closed := pick(followers[0].id, followers[1].id)
-		for _, n := range followers {
-			if n.id == closed {
-				n.ln.Close()
-			}
-		}
-		if err := leader.Transfer(t.Context(), ""); err != nil {
-			t.Skipf("no successor was chosen, as on a machine that is too busy: %v", err)
-		}
-		if r.leader().id == closed {
-			t.Error("the new leader admits no connection")
+		servertest.Conclusive(t, func() bool { return transferBesideAClosedPort(t, pick) })
+	}
+}
+
+// transferBesideAClosedPort closes the peer port of the follower that pick chooses by ID, and requests a transfer.
+// It returns false for a failure that a stall can cause.
+func transferBesideAClosedPort(t *testing.T, pick func(a, b uint64) uint64) bool {
+	r := newRig(t, 3)
+	leader := r.connected()
+	var followers []*running
+	for _, n := range r.nodes {
+		if n != leader {
+			followers = append(followers, n)
 		}
 	}
+	closed := pick(followers[0].id, followers[1].id)
+	for _, n := range followers {
+		if n.id == closed {
+			n.ln.Close()
+		}
+	}
+	err := leader.Transfer(t.Context(), "")
+	switch {
+	case errors.Is(err, ErrRefused), errors.Is(err, core.ErrIgnored), errors.Is(err, replica.ErrNotLeader):
+		t.Log(err)
+		return false
+	case err != nil:
+		t.Error(err)
+	case r.leader().id == closed:
+		t.Error("the new leader admits no connection")
+	}
+	return true
 }
 
 func TestTransferSaysWhyTheNamedMemberCannotLead(t *testing.T) {
