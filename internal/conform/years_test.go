@@ -16,7 +16,8 @@ import (
 
 const (
 	certificateLife = 20 * time.Second
-	renewalLead     = 12 * time.Second // the server has 10 s to take the renewed certificate
+	takeOverTime    = 10 * time.Second // what the server may need to take a renewed certificate
+	renewalLead     = takeOverTime + 2*time.Second
 
 	// With these, a leader's notice is 3 s. The usual notice of 0.5 s would be too short for its work.
 	yearsMaxHold         = 30 * time.Second
@@ -86,6 +87,9 @@ func liveThroughYears(t *testing.T, candidates ...*run) error {
 	for _, life := range []time.Duration{certificateLife, certificateLife, time.Hour} {
 		time.Sleep(time.Until(expiry.Add(-renewalLead)))
 		renew(expiry.Add(life))
+		if left := time.Until(expiry); left < takeOverTime {
+			return fmt.Errorf("the certificates had only %v left at their renewal: %w", left, errDeadline)
+		}
 		time.Sleep(time.Until(expiry.Add(time.Second)))
 		if ctx.Err() != nil {
 			return context.Cause(ctx)

@@ -135,6 +135,7 @@ func TestReloadRequestWaitsForASlowFile(t *testing.T) {
 func TestADueCertificateWarnsAlthoughItsFileHangs(t *testing.T) {
 	need.Slow(t)
 	t.Parallel()
+	servertest.Program(t) // a build can outlast the certificate
 	// The certificate becomes due after the first check, and expires at the second.
 	now := time.Now()
 	own := servertest.NewCA(t).IssueFor("short", now, now.Add(5*time.Second), servertest.Host)

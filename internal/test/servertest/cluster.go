@@ -96,6 +96,7 @@ type Node struct {
 
 // NewCluster creates a cluster whose nodes are not started yet.
 func NewCluster(t testing.TB, nodes int, settings ...string) *Cluster {
+	Program(t) // a build can take minutes, so it must precede the caller's deadlines and short certificates
 	c := &Cluster{t: t, network: FreeNetwork(), dir: DataDir(t), Settings: settings}
 	var first []*Member
 	for range nodes {
