@@ -13,6 +13,7 @@ import (
 	"sync"
 	"time"
 
+	"ticketing.example/cluster/replica"
 	"ticketing.example/internal/admin/api"
 	"ticketing.example/internal/health"
 )
@@ -114,9 +115,28 @@ func verdictOf(status *api.Status, others ...*api.Status) *api.Health {
 // bestVerdict returns the verdict of the first node that most members answer, because a node that is cut off cannot
 // speak for the rest. Among those, it prefers one that judges by itself.
 func bestVerdict(statuses []*api.Status) *api.Health {
+	members := slices.DeleteFunc(slices.Clone(statuses), func(s *api.Status) bool { return wasRemoved(s.Cluster, statuses) })
+	if len(members) > 0 {
+		statuses = members
+	}
 	judging := slices.DeleteFunc(slices.Clone(statuses), func(s *api.Status) bool { return s.Health == nil })
 	best := slices.MaxFunc(slices.Concat(judging, statuses), func(a, b *api.Status) int { return cmp.Compare(votersHeard(a), votersHeard(b)) })
 	return verdictOf(best, statuses...)
+}
+
+// wasRemoved reports whether node is no member according to a status that names a leader and is at least as new.
+// A removed node may run for some seconds. It still counts its own vote, so it would seem to reach most voters.
+func wasRemoved(node *replica.Status, others []*api.Status) bool {
+	if node == nil {
+		return false
+	}
+	own := slices.IndexFunc(node.Members, func(m replica.Member) bool { return m.Name == node.Node })
+	isNode := func(m replica.Member) bool { return own >= 0 && m.ID == node.Members[own].ID }
+	return slices.ContainsFunc(others, func(other *api.Status) bool {
+		c := other.Cluster
+		isCurrent := c != nil && c.Leader != "" && c.Applied >= node.Applied
+		return isCurrent && !slices.ContainsFunc(c.Members, isNode)
+	})
 }
 
 func votersHeard(s *api.Status) (n int) {

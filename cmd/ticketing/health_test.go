@@ -1,6 +1,7 @@
 package main
 
 import (
+	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
@@ -51,6 +52,43 @@ func TestHealthPrefersTheMemberThatKnowsMost(t *testing.T) {
 	first, second := statusOf(3, &api.Health{Node: "n3"}), statusOf(3, &api.Health{Node: "n4"})
 	if got := bestVerdict([]*api.Status{cutOff, older, first, second}); got != first.Health {
 		t.Errorf("the verdict is %+v", got)
+	}
+}
+
+func TestHealthIgnoresARemovedNode(t *testing.T) {
+	// statusOf returns the status of n1, which has the first ID. All its members answer.
+	statusOf := func(applied uint64, leader string, ids ...string) *api.Status {
+		c := &replica.Status{Node: "n1", Applied: applied, Leader: leader}
+		for i, id := range ids {
+			c.Members = append(c.Members, replica.Member{Name: fmt.Sprint("n", i+1), ID: id, Voter: true, Health: &replica.Health{}})
+		}
+		return &api.Status{Health: &api.Health{}, Cluster: c}
+	}
+	node := statusOf(10, "n2", "a", "b", "c")
+	for name, test := range map[string]struct {
+		other     *api.Status
+		isIgnored bool
+	}{
+		"removed":                       {statusOf(11, "n1", "b", "c"), true},
+		"replaced under its name":       {statusOf(14, "n2", "d", "b", "c"), true},
+		"only behind":                   {statusOf(11, "n1", "b", "a", "c"), false},
+		"added, and the other is late":  {statusOf(9, "n1", "b", "c"), false},
+		"the other predates a recovery": {statusOf(99, "", "x", "y"), false},
+		"the other is a single node":    {&api.Status{Health: &api.Health{}}, false},
+	} {
+		isIgnored := bestVerdict([]*api.Status{node, test.other}) != node.Health
+		if isIgnored != test.isIgnored {
+			t.Errorf("%s: ignored is %v", name, isIgnored)
+		}
+	}
+
+	aware, member := statusOf(11, "n1", "b", "c"), statusOf(11, "n1", "b", "c")
+	aware.Cluster.Node = "n3" // it has applied its own removal
+	if bestVerdict([]*api.Status{aware, member}) != member.Health {
+		t.Error("a node that knows of its removal speaks for the members")
+	}
+	if bestVerdict([]*api.Status{aware}) != aware.Health {
+		t.Error("the only status was ignored")
 	}
 }
 
