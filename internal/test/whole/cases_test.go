@@ -395,3 +395,25 @@ func TestProbesOfOneTeamHardlyDelayAnother(t *testing.T) {
 		all.Wait()
 	})
 }
+
+// The key becomes free just before the wait ends, and its grant is committed just after.
+func TestHTTPGrantCommitsAfterItsWait(t *testing.T) {
+	script(t, func(m *mix) { m.nodes, m.stateDir, m.http, m.leases = 3, false, true, []time.Duration{sec} }, func(w *world) {
+		const key, wait = "shared/late", 5 * sec
+		ctx := context.Background()
+		held, err := w.newCaller("holder", otherUser).Acquire(ctx, key, wait)
+		if err != nil {
+			w.wrong("%v", err)
+			return
+		}
+		w.leastSync.Store(int64(100 * ms))
+		time.AfterFunc(wait-50*ms, func() { held.Release(ctx) })
+		asked := w.now()
+		reply, err := w.members[0].post(ctx, otherUser, "acquire", request{Keys: []string{key}, Lease: 30, Wait: int(wait / sec)})
+		if reply.Code != "indeterminate" {
+			w.wrong("the late grant gives %q: %v", reply.Code, err)
+		}
+		w.judgeHTTPWait(job{claim: w.newClaim("http", key), wait: wait}, asked, reply.Code, err)
+		w.newCaller("next", otherUser).begin(key, 0, client.Wait(sec))()
+	})
+}

@@ -154,7 +154,12 @@ func (w *world) mayBeBusy(j job) bool {
 
 // judgeHTTPWait checks an HTTP acquire that has failed. Nothing repeats it, so any fault excuses that.
 func (w *world) judgeHTTPWait(j job, asked history.Instant, code string, err error) {
+	// A grant that is committed after the wait is released again (client rules §2.8). A missing reply shows later.
+	const replyGrace = 250 * ms
+	overdue := w.now().Sub(asked) - j.wait
+	mayBeLateGrant := j.wait > 0 && 0 <= overdue && overdue < replyGrace
 	switch {
+	case code == "indeterminate" && !j.free && mayBeLateGrant:
 	case code == "busy" && w.mayBeBusy(j):
 	case code == "timeout" && !j.free && w.now() >= asked.Add(j.wait):
 	default:
