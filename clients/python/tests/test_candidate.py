@@ -114,6 +114,22 @@ with Client(address) as client, client.candidate(key, lambda ticket: None) as ca
 assert calls == [False]
 """)
 
+    def test_ctrl_c_spares_the_children_of_a_step(self) -> None:
+        self.succeeds("""
+import multiprocessing
+fork = multiprocessing.get_context("fork")
+def exit_code_of_child(handler):
+    signal.signal(signal.SIGINT, handler)
+    with Client(address) as client, client.candidate(key, lambda ticket: None) as candidate:
+        candidate.stop_on_signals()
+        child = fork.Process(target=signal.raise_signal, args=[signal.SIGINT])
+        child.start()
+        child.join()
+        return child.exitcode
+assert exit_code_of_child(signal.default_int_handler) == 0  # a Pool would wait for a dead child for ever
+assert exit_code_of_child(lambda *_: sys.exit(7)) == 7  # the program's own handler decides
+""")
+
     def test_stop_on_signals_changes_no_more_in_a_child_than_it_must(self) -> None:
         self.succeeds("""
 def in_child(check):

@@ -1,7 +1,8 @@
-"""Implements `stop_on_signals`: SIGTERM and SIGINT stop candidates, and forked children get the default handlers.
+"""Implements `stop_on_signals`: SIGTERM and SIGINT stop candidates, and forked children can be terminated.
 
 A child inherits its parent's handlers, whether ours or a web server's. They only ask something to stop that does not
 run in the child. So it would survive ``Process.terminate``, and a ``Pool`` would wait for it for ever.
+A ``Pool`` also hangs if its children die unasked. So they survive Ctrl-C, which the terminal sends to all processes.
 
 Python discards a signal that reaches a child before its fork hooks have run. So both are blocked during a fork.
 """
@@ -60,6 +61,19 @@ def _action_of_program(number: int) -> _Action:
     return action.previous if isinstance(action, _Handler) else action
 
 
+def _action_of_child(number: int) -> _Action:
+    action = _action_of_program(number)
+    if not _stops or action == signal.SIG_IGN:
+        return action
+    if number == signal.SIGTERM:
+        return signal.SIG_DFL
+    return _ignore if _ends_program(action) else action
+
+
+def _ignore(number: int, frame: FrameType | None) -> None:
+    """Do nothing. Unlike SIG_IGN, this does not pass on to the programs that the child executes."""
+
+
 def _ends_program(action: _Action) -> bool:
     """Whether the action is a default of the system, of Python, or of asyncio.run. None means a handler in C."""
     if isinstance(action, functools.partial):
@@ -84,10 +98,8 @@ def _unblock() -> None:
 
 def _reset_child() -> None:
     try:
-        for number, default in _DEFAULTS.items():
-            action = _action_of_program(number)
-            if _stops and action != signal.SIG_IGN:
-                action = default
+        for number in _DEFAULTS:
+            action = _action_of_child(number)
             if action not in (None, signal.getsignal(number)):
                 signal.signal(number, action)
     finally:
