@@ -150,6 +150,10 @@ final class Engine {
     timer.shutdownNow();
   }
 
+  List<Lease> leases() {
+    return List.copyOf(leases);
+  }
+
   /** Like submit, for code that holds the lock. */
   void enqueue(Call call) {
     route(call);

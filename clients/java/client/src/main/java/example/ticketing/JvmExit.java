@@ -7,7 +7,8 @@ import java.util.Arrays;
  * So if the work calls it, a hook that waits for the work would hang for good, while the lease is renewed.
  *
  * <p>Nobody waits for trapped work. Threads that it has started run until the halt, so its key is not released, and
- * its lease is renewed even after the client's close.
+ * its lease is renewed even after the client's close. The same goes for the locks that it runs under: those that the
+ * work has taken, and those around its call of lead.
  *
  * <p>Work that joins a task which calls System.exit is not detected. It looks like slow work while an unrelated thread
  * exits, and that must be waited for.
@@ -19,7 +20,7 @@ final class JvmExit {
   static synchronized void checkWork(Thread worker, Ticket ticket) {
     Lease lease = ticket.lease;
     if (!lease.trapped && hasBegun() && callsExit(worker.getStackTrace())) {
-      lease.trapped = true;
+      lease.trap(worker);
       ticket.resign();
       warn("the leader's work for \"" + lease.keys + "\" does not return after System.exit, so its key stays locked"
           + " until the lease expires");

@@ -162,7 +162,7 @@ final class Lease {
     refresh();
     tickedAt = now;
     if (renews && renewal == null && now >= renewAt) {
-      if (threadBound && !thread.isAlive()) {
+      if (threadBound && !trapped && !thread.isAlive()) {
         lose("thread " + thread.getName() + " exited without unlocking");
         return;
       }
@@ -241,6 +241,20 @@ final class Lease {
     if (state.protectsWork() && (renews || renewalsRequested && lossNotifier != null)) {
       lose(Engine.CLOSED);
     }
+  }
+
+  /** Marks this lease as trapped, and those of its work and of its caller. Call it without the lock. */
+  void trap(Thread worker) {
+    engine.run(() -> {
+      for (Lease other : engine.leases()) {
+        other.trapped |= other.belongsTo(worker) || other.belongsTo(thread);
+      }
+      trapped = true;
+    });
+  }
+
+  boolean belongsTo(Thread holder) {
+    return holder == thread || holder == nestingThread;
   }
 
   void lose(String why) {

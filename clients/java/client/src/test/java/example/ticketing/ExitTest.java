@@ -58,12 +58,12 @@ class ExitTest extends Rig {
 
   @Test
   void aSlowHookOverlapsNoSuccessorOfACandidate() throws Exception {
-    assertKeyIsKeptUntilTheHalt(Form.CANDIDATE);
+    assertKeyIsKeptUntilTheHalt(Form.CANDIDATE, "inner");
   }
 
   @Test
   void aSlowHookOverlapsNoSuccessorOfLead() throws Exception {
-    assertKeyIsKeptUntilTheHalt(Form.INTERRUPTED_LEAD);
+    assertKeyIsKeptUntilTheHalt(Form.INTERRUPTED_LEAD, "outer", "inner");
   }
 
   @Test
@@ -87,10 +87,13 @@ class ExitTest extends Rig {
     assertTrue(program.inputReader().lines().anyMatch(line -> line.contains(text)), "no line has: " + text);
   }
 
-  private void assertKeyIsKeptUntilTheHalt(Form form) throws IOException, InterruptedException {
+  private void assertKeyIsKeptUntilTheHalt(Form form, String... nestedKeys) throws IOException, InterruptedException {
     start(form, Caller.WORK, SHORT_LEASE);
     awaitLine("held after close: work false, other false");
     assertKeyOutlastsItsLease();
+    for (String key : nestedKeys) {
+      assertEquals(1, other.inspect(key).holders(), key);
+    }
     program.getOutputStream().close();
     assertEquals(3, program.waitFor());
     Server.until(() -> holders() == 0);

@@ -5,6 +5,8 @@ import java.io.UncheckedIOException;
 import java.time.Duration;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CountDownLatch;
+import java.util.concurrent.ExecutionException;
+import java.util.concurrent.FutureTask;
 
 /**
  * The program of ExitTest. Its work starts a thread that echoes stdin, and then the JVM exits with code 3. One shutdown
@@ -32,23 +34,26 @@ final class ExitingProgram {
   }
 
   /** The arguments are the server's address, a Form, a Caller, and the lease in seconds. */
-  public static void main(String[] args) {
+  public static void main(String[] args) throws ExecutionException {
     Options options = Options.defaults().lease(Duration.ofSeconds(Long.parseLong(args[3])));
     new ExitingProgram(TicketingClient.create(args[0]), Caller.valueOf(args[2])).run(Form.valueOf(args[1]), options);
   }
 
-  private void run(Form form, Options options) {
+  private void run(Form form, Options options) throws ExecutionException {
     Runtime.getRuntime().addShutdownHook(new Thread(() -> close(form)));
     Runtime.getRuntime().addShutdownHook(new Thread(inputEnded::awaitUninterruptibly));
     try {
-      otherTicket = client.acquire("other", Duration.ZERO, options.autoExtend());
+      var acquireOther = new FutureTask<>(() -> client.acquire("other", Duration.ZERO, options.autoExtend()));
+      new Thread(acquireOther).start();
+      otherTicket = acquireOther.get();
+      Work<RuntimeException> nested = ticket -> client.hold("inner", options, inner -> work(ticket));
       switch (form) {
         case CANDIDATE -> {
-          candidate.complete(client.candidate("k", options, this::work));
+          candidate.complete(client.candidate("k", options, nested));
           candidate.join().await();
         }
         case HOLD -> client.hold("k", options, this::work);
-        default -> client.lead("k", options, this::work);
+        default -> client.hold("outer", options, outer -> client.lead("k", options, nested));
       }
     } catch (InterruptedException | NotHeldException ended) {
       jobEnded.set();
