@@ -134,9 +134,7 @@ func (c *lockCmd) Run(ctx context.Context, p *process) error {
 		return startFailure(argv[0], report.Failure)
 	case report.LeaseExpired:
 		explainLoss(p, t)
-		if !report.Abandoned {
-			t.Release(releasing) // the next client need not wait for the rest of the lease
-		}
+		t.Release(releasing) // the next client need not wait for the rest of the lease
 		return silentExit(exitLeaseExpired)
 	}
 	status := commandStatus(report.Status)

@@ -24,8 +24,8 @@
 // few users may create one, and it would take CMD out of its systemd unit's cgroup.
 //
 // The invariant cannot hold for processes of another user, as after sudo, which neither may signal. They are named,
-// and the key stays locked for them as long as it can. When the lock ends, they are abandoned: both supervisors exit
-// without a release.
+// and the key stays locked for them as long as it can. They are waited for even after the lock has ended: otherwise
+// a loop around ticketing lock would start a second job, and the job's other keys would expire.
 //
 // On a terminal, each of the two also forks a lock-witness, which detects Ctrl-C (keyboard.go, witness.go).
 //

@@ -90,9 +90,9 @@ func (g *Guard) Close() {
 	g.conn.Close()
 }
 
-// Run has the guard run CMD, and returns when CMD and all its descendants have exited or are abandoned.
-// leaseExpiry returns the current expiry, and is polled. Run relays the signals from caught to CMD, and subscribes
-// caught to the non-terminating signals too.
+// Run has the guard run CMD, and returns when CMD and all its descendants have exited. leaseExpiry returns
+// the current expiry, and is polled. Run relays the signals from caught to CMD, and subscribes caught to the
+// non-terminating signals too.
 func (g *Guard) Run(job Job, leaseExpiry func() time.Time, caught chan os.Signal) (Report, error) {
 	signals.Add(caught, nonTerminating)
 	expiry := bootTimeOf(leaseExpiry())
@@ -150,7 +150,8 @@ func (g *Guard) Run(job Job, leaseExpiry func() time.Time, caught chan os.Signal
 				return killed, nil
 			}
 		case <-alarm.fired:
-			return g.handleExpiry(&job), nil
+			g.handleExpiry(job.Key)
+			return Report{LeaseExpired: true}, nil
 		}
 	}
 }
@@ -183,14 +184,18 @@ func (g *Guard) handleGuardKilled(key string) (done bool) {
 	return true
 }
 
-// handleExpiry ends a job whose guard has not reported in time.
-func (g *Guard) handleExpiry(job *Job) Report {
+// handleExpiry ends a job whose guard has not reported in time. It waits for the processes that it may not kill.
+func (g *Guard) handleExpiry(key string) {
 	unkillable := g.killAll()
-	if len(unkillable) > 0 {
-		return job.abandon(g.warn, unkillable)
+	if len(unkillable) == 0 {
+		g.warn(fmt.Errorf("the lease of %q is expiring and %s does not answer: it is killed, and CMD with it", key, guardName))
+		return
 	}
-	g.warn(fmt.Errorf("the lease of %q is expiring and %s does not answer: it is killed, and CMD with it", job.Key, guardName))
-	return Report{LeaseExpired: true}
+	g.warn(outlivedWarning(key, unkillable))
+	for len(unkillable) > 0 {
+		time.Sleep(maxKillInterval)
+		unkillable = g.killAll()
+	}
 }
 
 // killAll kills the guard and all its descendants, which this process adopts once the guard has exited. It returns

@@ -26,13 +26,12 @@ type Report struct {
 	Status       syscall.WaitStatus
 	LeaseExpired bool // the lease expired, or was about to, while CMD still ran
 	Interrupted  bool // Ctrl-C was typed while CMD had the foreground
-	Abandoned    bool // processes that cannot be killed still run, so the keys must not be released; implies LeaseExpired
 }
 
-// abandon names the processes that outlive the lock, and returns the Report for that.
-func (j *Job) abandon(warn func(error), unkillable []string) Report {
-	warn(fmt.Errorf("the lock on %q is ending, and processes of another user still run: %s", j.Key, strings.Join(unkillable, ", ")))
-	return Report{LeaseExpired: true, Abandoned: true}
+// outlivedWarning names the processes that outlive the lock, because they cannot be killed.
+func outlivedWarning(key string, names []string) error {
+	return fmt.Errorf("the lock on %q is ending, and processes of another user still run: %s; waiting until they exit",
+		key, strings.Join(names, ", "))
 }
 
 // startMessage is the first message from ticketing lock to the guard process.

@@ -37,7 +37,7 @@ func IsMain() bool { return filepath.Base(os.Args[0]) == guardName }
 // Main is the entry point of the guard process. It receives a Job from ticketing lock, supervises CMD, and
 // sends back a Report. Normally ticketing lock then releases the keys and kills the guard. If ticketing lock
 // is killed instead, Main releases them by passing each command line of Job.Release to run, unless CMD has
-// succeeded and Job.Keep is set, or processes were abandoned.
+// succeeded and Job.Keep is set.
 //
 // args has only the file descriptor of the socket to ticketing lock. The lock's key is left out so that
 // "pkill -f KEY" does not match the guard.
@@ -79,8 +79,7 @@ func Main(ctx context.Context, args []string, warn func(error), run func(context
 	}
 	out.Encode(report)                                             // fails if ticketing lock was killed, which closes updates
 	succeeded := report == Report{Interrupted: report.Interrupted} // exit status 0, and the lease has not expired
-	staysLocked := report.Abandoned || succeeded && job.Keep
-	if !awaitLockKilled(updates, job.Expiry) || staysLocked {
+	if !awaitLockKilled(updates, job.Expiry) || succeeded && job.Keep {
 		return nil
 	}
 	for _, args := range job.Release {
@@ -105,7 +104,7 @@ func awaitLockKilled(updates <-chan updateMessage, expiry time.Duration) bool {
 	}
 }
 
-// watchCommand runs CMD, and returns when CMD and all its descendants have exited or are abandoned.
+// watchCommand runs CMD, and returns when CMD and all its descendants have exited.
 func watchCommand(job *startMessage, warn func(error), direct <-chan os.Signal, updates <-chan updateMessage) (Report, error) {
 	if err := adoptOrphans(); err != nil {
 		return Report{}, err

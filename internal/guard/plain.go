@@ -88,7 +88,9 @@ func (g *Guard) Run(job Job, leaseExpiry func() time.Time, caught chan os.Signal
 				err := cmd.Process.Kill()
 				if errors.Is(err, syscall.EPERM) {
 					name := fmt.Sprintf("%s[%d]", filepath.Base(job.Path), cmd.Process.Pid)
-					return job.abandon(g.warn, []string{name}), nil
+					g.warn(outlivedWarning(job.Key, []string{name}))
+					<-exited
+					return Report{LeaseExpired: true}, nil
 				}
 				if !report.LeaseExpired {
 					report.LeaseExpired = true

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"time"
 
 	"ticketing.example/internal/test/need"
 	"ticketing.example/internal/test/servertest"
@@ -22,11 +23,11 @@ const (
 	foreignDaemon  = "exec " + asOtherUser + "sh -c 'setsid cat <&3 >/dev/null 2>&1 & echo ready'"
 
 	saysWaiting = "cannot kill processes of another user: "
-	saysGivenUp = "processes of another user still run: "
+	saysEnding  = "processes of another user still run: "
 )
 
-// lockForeign runs script under a lock on k. Closing input ends the other user's process.
-func lockForeign(t *testing.T, s *servertest.Server, lease, script string) (r *servertest.Job, input *os.File) {
+// lockForeign runs script under a lock on the keys k and other. Closing input ends the other user's process.
+func lockForeign(t *testing.T, s *servertest.Server, script string) (r *servertest.Job, input *os.File) {
 	t.Helper()
 	need.Tool(t, "setpriv")
 	if out, err := exec.Command("sh", "-c", withoutKill+asOtherUser+"true").CombinedOutput(); err != nil {
@@ -37,7 +38,7 @@ func lockForeign(t *testing.T, s *servertest.Server, lease, script string) (r *s
 		t.Fatal(err)
 	}
 	defer read.Close()
-	cmd := exec.Command("sh", "-c", "exec "+withoutKill+`ticketing lock k --lease="$0" --linger=0s --grace=1s -- sh -c "$1"`, lease, script)
+	cmd := exec.Command("sh", "-c", "exec "+withoutKill+`ticketing lock k --also=other --lease=250s --linger=0s --grace=1s -- sh -c "$0"`, script)
 	cmd.Env, cmd.ExtraFiles = servertest.ClientCommand(s, nil).Env, []*os.File{read}
 	r = servertest.StartJob(t, cmd)
 	t.Cleanup(func() { input.Close() })
@@ -61,7 +62,7 @@ func TestLockWaitsForWhatItCannotKill(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			s := servertest.Start(t)
-			r, input := lockForeign(t, s, "250s", c.script)
+			r, input := lockForeign(t, s, c.script)
 			c.happens(t, r)
 			r.AwaitStderr(saysWaiting)
 			if !s.Holds("k") {
@@ -76,47 +77,36 @@ func TestLockWaitsForWhatItCannotKill(t *testing.T) {
 	}
 }
 
-// When the lock ends, ticketing lock and its guard name what still runs, and exit without a release.
-func TestLockEndsDespiteWhatItCannotKill(t *testing.T) {
+// If ticketing lock exited when the lock ends, a loop around it would start a second job, and its other keys would expire.
+func TestLockOutlivesWhatItCannotKill(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {
-		script, maxHold string
-		happens         func(*testing.T, *servertest.Job)
-		code            int
+		script  string
+		happens func(*testing.T, *servertest.Job)
 	}{
-		"a daemon":                 {"sleep 600 & " + foreignDaemon, "24s", func(*testing.T, *servertest.Job) {}, exitLeaseExpired},
-		"the command":              {foreignCommand, "0s", func(*testing.T, *servertest.Job) {}, exitLeaseExpired},
-		"ticketing lock is killed": {foreignCommand, "1h", killLock, -1},
-		"the guard is killed":      {foreignCommand, "0s", killGuard, exitLeaseExpired},
-		"the guard is stopped":     {foreignCommand, "0s", func(t *testing.T, r *servertest.Job) { servertest.Pause(t, guardOf(t, r)) }, exitLeaseExpired},
+		"a command":            {foreignCommand, func(*testing.T, *servertest.Job) {}},
+		"a daemon":             {"sleep 600 & " + foreignDaemon, func(_ *testing.T, r *servertest.Job) { r.AwaitStderr(saysWaiting) }},
+		"the guard is killed":  {foreignCommand, killGuard},
+		"the guard is stopped": {foreignDaemon, func(t *testing.T, r *servertest.Job) { servertest.Pause(t, guardOf(t, r)) }},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			s := servertest.Start(t, "MAX_HOLD="+c.maxHold)
-			r, _ := lockForeign(t, s, "20s", c.script)
+			s := servertest.Start(t, "MAX_HOLD=1h")
+			r, input := lockForeign(t, s, c.script)
 			c.happens(t, r)
-			_, stderr := r.Exits(c.code)
-			if !regexp.MustCompile(saysGivenUp + `cat\[\d+\]\n`).MatchString(stderr) {
-				t.Errorf("stderr %q", stderr)
+			servertest.Run(t, 0, "keys", "free", "k", "--admin-addr="+s.Admin)
+			r.AwaitStderr(saysEnding)
+			time.Sleep(2 * time.Second) // a wrong exit would have happened by now
+			if isGone(r.Cmd.Process.Pid) || !s.Holds("other") {
+				t.Error("ticketing lock has exited or released its other key while the process runs")
 			}
-			expired := func() bool {
-				return strings.Contains(servertest.Run(t, 0, "history", "k", "--admin-addr="+s.Admin), "expired")
-			}
-			if !servertest.Until(expired) {
-				t.Error("the key was not left to expire")
+			input.Close()
+			_, stderr := r.Exits(exitLeaseExpired)
+			named := regexp.MustCompile(saysEnding+`cat\[\d+\];`).FindAllString(stderr, -1)
+			if len(named) != 1 || s.Holds("other") {
+				t.Errorf("the other key is held: %v; stderr %q", s.Holds("other"), stderr)
 			}
 		})
-	}
-}
-
-func TestFreeingTheKeyEndsTheWaitForADaemon(t *testing.T) {
-	t.Parallel()
-	s := servertest.Start(t, "MAX_HOLD=1h")
-	r, _ := lockForeign(t, s, "250s", foreignDaemon)
-	r.AwaitStderr(saysWaiting)
-	servertest.Run(t, 0, "keys", "free", "k", "--admin-addr="+s.Admin)
-	if _, stderr := r.Exits(exitLeaseExpired); !strings.Contains(stderr, saysGivenUp) {
-		t.Errorf("stderr %q", stderr)
 	}
 }
 

@@ -25,8 +25,7 @@ import (
 //	   └─────────────────────────────────────────────────────────────────┘
 //
 // If Job.Grace is no longer than Job.KillMargin, a CMD that still runs gets only SIGKILL. In any state, the
-// watcher returns as soon as the guard has no descendants left. Those that it may not kill are abandoned just
-// before the lease expires.
+// watcher returns as soon as the guard has no descendants left.
 type watcher struct {
 	warn    func(error)
 	job     *startMessage
@@ -40,7 +39,6 @@ type watcher struct {
 	state           watchState
 	nextStepAt      time.Duration // when step is due; all instants here are bootTime readings
 	killInterval    time.Duration // delay before the next SIGKILL in watchKilling
-	killingSince    time.Duration // when watchKilling began
 	namedUnkillable bool          // a warning has named the processes that cannot be killed
 	filter          signalFilter
 	exited          bool          // CMD has exited; its descendants may still run
@@ -128,10 +126,6 @@ func (w *watcher) run() Report {
 		case <-w.alarm.fired:
 			if bootTime() >= w.nextStepAt {
 				w.step()
-			}
-			if unkillable := w.toAbandon(); len(unkillable) > 0 {
-				w.tty.takeBack()
-				return w.job.abandon(w.warn, unkillable)
 			}
 		}
 	}
@@ -244,21 +238,6 @@ func (w *watcher) nameUnkillable(names []string) {
 	}
 }
 
-// abandonAt is when the guard stops waiting for what it may not kill: after SIGKILL has had time to end the rest, and
-// before the alarm of ticketing lock.
-func (w *watcher) abandonAt() time.Duration {
-	return max(w.killingSince, w.job.Expiry-w.job.KillMargin) + w.job.KillMargin/2
-}
-
-// toAbandon returns the names of the processes that cannot be killed, once it is abandonAt.
-func (w *watcher) toAbandon() []string {
-	if w.state != watchKilling || bootTime() < w.abandonAt() {
-		return nil
-	}
-	_, unkillable, _ := descendantNames(nil)
-	return unkillable
-}
-
 // terminate sends SIGTERM to all descendants, continues those that are stopped, and schedules SIGKILL.
 func (w *watcher) terminate(killAt time.Duration) error {
 	w.state = watchTerminating
@@ -270,17 +249,13 @@ func (w *watcher) terminate(killAt time.Duration) error {
 
 func (w *watcher) kill() error {
 	if w.state != watchKilling {
-		w.state, w.killInterval, w.killingSince = watchKilling, minKillInterval, bootTime()
+		w.state, w.killInterval = watchKilling, minKillInterval
 	}
 	err := w.signalAll(syscall.SIGKILL)
 	now := bootTime()
-	next := now + w.killInterval
-	if now < w.abandonAt() {
-		next = min(next, w.abandonAt())
-	}
-	w.wakeAt(next)
+	w.wakeAt(now + w.killInterval)
 	w.killInterval = min(2*w.killInterval, maxKillInterval)
-	if !w.namedUnkillable && now < w.job.Expiry-w.job.KillMargin { // later, they are named when they are abandoned
+	if !w.namedUnkillable && now < w.job.Expiry-w.job.KillMargin { // later, ticketing lock names them
 		_, unkillable, _ := descendantNames(nil)
 		w.nameUnkillable(unkillable)
 	}
