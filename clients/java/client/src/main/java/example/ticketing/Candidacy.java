@@ -99,7 +99,7 @@ final class Candidacy {
   private void watchExit() {
     while (worker.isAlive() && !termOver.isReleasable()) {
       JvmExit.checkWork(worker, ticket);
-      if (ticket.lease.trapped) {
+      if (ticket.lease.trapped && JvmExit.mayHalt()) {
         termOver.set();
       }
       try {

@@ -56,7 +56,8 @@ public final class Candidate implements AutoCloseable {
 
   /**
    * Waits until the candidate has ended: it was stopped, its work has returned, and its key is released. In the work
-   * itself, it returns at once. If the work has called System.exit, it returns after a stop, and the lease expires.
+   * itself, it returns at once. If the work has called System.exit, it returns after a stop, once the JVM has no child
+   * processes, and the lease expires.
    */
   public void await() throws InterruptedException {
     if (!isCalledByWork()) {
@@ -171,10 +172,10 @@ public final class Candidate implements AutoCloseable {
       while (worker.isAlive()) {
         checkOverrun();
         JvmExit.checkWork(worker, ticket);
-        if (ticket.lease.trapped) {
-          ended.set(); // a shutdown hook may return; this thread stays here, so the key is not released
-        } else {
+        if (!ticket.lease.trapped) {
           checkStop();
+        } else if (!ended.isReleasable() && JvmExit.mayHalt()) {
+          ended.set(); // a shutdown hook may return; this thread stays here, so the key is not released
         }
         try {
           TimeUnit.NANOSECONDS.timedJoin(worker, OVERRUN_POLL);

@@ -1,6 +1,9 @@
 package example.ticketing;
 
 import java.util.Arrays;
+import java.util.LinkedHashSet;
+import java.util.List;
+import java.util.Set;
 
 /**
  * Detects work that the JVM's exit has <em>trapped</em>. System.exit never returns, and waits for the shutdown hooks.
@@ -8,12 +11,16 @@ import java.util.Arrays;
  *
  * <p>Nobody waits for trapped work. Threads that it has started run until the halt, so its key is not released, and
  * its lease is renewed even after the client's close. The same goes for the locks that it runs under: those that the
- * work has taken, and those around its call of lead.
+ * work has taken, and those around its call of lead. Child processes would outlive the halt, so they are waited for.
  *
  * <p>Work that joins a task which calls System.exit is not detected. It looks like slow work while an unrelated thread
  * exits, and that must be waited for.
  */
 final class JvmExit {
+  /** The live descendants. They are remembered, because one whose parent has exited is no longer listed. */
+  private static final Set<ProcessHandle> CHILDREN = new LinkedHashSet<>();
+  private static boolean childrenLogged;
+
   private JvmExit() {}
 
   /** Looks at work that was told to stop. If it is trapped, marks its lease, and logs that once. */
@@ -25,6 +32,31 @@ final class JvmExit {
       warn("the leader's work for \"" + lease.keys + "\" does not return after System.exit, so its key stays locked"
           + " until the lease expires");
     }
+  }
+
+  /** Whether no child process would outlive the JVM. Any may be the trapped work's. Logs them once. */
+  static synchronized boolean mayHalt() {
+    try {
+      ProcessHandle jvm = ProcessHandle.current();
+      if (jvm.pid() == 1) {
+        return true; // a container ends with its process 1, and the zombies that it adopts would count as alive
+      }
+      jvm.descendants().forEach(CHILDREN::add);
+    } catch (RuntimeException unknown) { // as when no file descriptor is left
+      return false;
+    }
+    CHILDREN.removeIf(child -> !child.isAlive());
+    if (!CHILDREN.isEmpty() && !childrenLogged) {
+      childrenLogged = true;
+      List<String> names = CHILDREN.stream().map(JvmExit::describe).toList();
+      warn("the JVM exits once its child processes have exited, because they may be the leader's work: "
+          + String.join(", ", names));
+    }
+    return CHILDREN.isEmpty();
+  }
+
+  private static String describe(ProcessHandle process) {
+    return process.info().command().orElse("") + "[" + process.pid() + "]";
   }
 
   private static boolean callsExit(StackTraceElement[] stack) {

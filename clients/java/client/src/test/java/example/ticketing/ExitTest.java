@@ -20,6 +20,7 @@ class ExitTest extends Rig {
 
   @AfterEach
   void kill() {
+    program.descendants().forEach(ProcessHandle::destroyForcibly);
     program.destroyForcibly();
   }
 
@@ -67,6 +68,16 @@ class ExitTest extends Rig {
   }
 
   @Test
+  void aChildProcessOverlapsNoSuccessorOfACandidate() throws Exception {
+    assertExitAwaitsTheChild(Form.CANDIDATE);
+  }
+
+  @Test
+  void aChildProcessOverlapsNoSuccessorOfLead() throws Exception {
+    assertExitAwaitsTheChild(Form.INTERRUPTED_LEAD);
+  }
+
+  @Test
   void exitOfAnotherThreadWaitsForTheWorkAndReleases() throws Exception {
     start(Form.CANDIDATE, Caller.BYSTANDER, SHORT_LEASE);
     awaitLine("still waits for its work");
@@ -97,6 +108,18 @@ class ExitTest extends Rig {
     program.getOutputStream().close();
     assertEquals(3, program.waitFor());
     Server.until(() -> holders() == 0);
+  }
+
+  private void assertExitAwaitsTheChild(Form form) throws IOException, InterruptedException {
+    start(form, Caller.WORK_WITH_CHILD, SHORT_LEASE);
+    program.getOutputStream().close();
+    awaitLine("System.exit");
+    assertKeyOutlastsItsLease();
+    ProcessHandle child = program.children().findAny().orElseThrow();
+    awaitLine("ticketing: the JVM exits once its child processes have exited");
+    child.children().forEach(ProcessHandle::destroy);
+    assertTrue(program.inputReader().lines().noneMatch(line -> line.contains("child processes")), "a second warning");
+    assertEquals(3, program.waitFor());
   }
 
   private void assertKeyOutlastsItsLease() {

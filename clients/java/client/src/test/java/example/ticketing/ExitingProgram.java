@@ -17,7 +17,7 @@ final class ExitingProgram {
   enum Form { CANDIDATE, HOLD, INTERRUPTED_LEAD, CLOSED_LEAD }
 
   /** Who calls System.exit. For a BYSTANDER, the work goes on until the end of stdin. */
-  enum Caller { WORK, STOPPED_WORK, BYSTANDER }
+  enum Caller { WORK, WORK_WITH_CHILD, STOPPED_WORK, BYSTANDER }
 
   private final TicketingClient client;
   private final Caller caller;
@@ -82,6 +82,10 @@ final class ExitingProgram {
     new Thread(this::echo).start();
     switch (caller) {
       case WORK -> System.exit(3);
+      case WORK_WITH_CHILD -> {
+        startChild();
+        System.exit(3);
+      }
       case STOPPED_WORK -> {
         try {
           System.out.println("working");
@@ -94,6 +98,15 @@ final class ExitingProgram {
         new Thread(() -> System.exit(3)).start();
         inputEnded.awaitUninterruptibly();
       }
+    }
+  }
+
+  /** Returns once the child has a child of its own. */
+  private static void startChild() {
+    try {
+      new ProcessBuilder("sh", "-c", "sleep 120 & echo; wait").start().getInputStream().read();
+    } catch (IOException e) {
+      throw new UncheckedIOException(e);
     }
   }
 
