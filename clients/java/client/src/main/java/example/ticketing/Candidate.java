@@ -25,6 +25,7 @@ public final class Candidate implements AutoCloseable {
   private final Options options;
   private final Work<?> work;
   private final Consumer<Candidate> onEnd;
+  private final Thread creator = Thread.currentThread();
   private final Thread campaigner = Threads.create("candidate", this::campaign); // only stop interrupts it
   private final Event ended = new Event();
   private volatile boolean stopped;
@@ -175,6 +176,7 @@ public final class Candidate implements AutoCloseable {
         if (!ticket.lease.trapped) {
           checkStop();
         } else if (!ended.isReleasable() && JvmExit.mayHalt()) {
+          ticket.lease.trap(creator); // it may hold locks around its call of await
           ended.set(); // a shutdown hook may return; this thread stays here, so the key is not released
         }
         try {

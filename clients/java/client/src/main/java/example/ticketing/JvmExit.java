@@ -11,7 +11,8 @@ import java.util.Set;
  *
  * <p>Nobody waits for trapped work. Threads that it has started run until the halt, so its key is not released, and
  * its lease is renewed even after the client's close. The same goes for the locks that it runs under: those that the
- * work has taken, and those around its call of lead. Child processes would outlive the halt, so they are waited for.
+ * work has taken, and those around its call of lead or candidate. Child processes would outlive the halt, so they are
+ * waited for.
  *
  * <p>Work that joins a task which calls System.exit is not detected. It looks like slow work while an unrelated thread
  * exits, and that must be waited for.

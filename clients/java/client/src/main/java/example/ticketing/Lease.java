@@ -243,11 +243,11 @@ final class Lease {
     }
   }
 
-  /** Marks this lease as trapped, and those of its work and of its caller. Call it without the lock. */
-  void trap(Thread worker) {
+  /** Marks this lease as trapped, and those of its own thread and of holder. Call it without the lock. */
+  void trap(Thread holder) {
     engine.run(() -> {
       for (Lease other : engine.leases()) {
-        other.trapped |= other.belongsTo(worker) || other.belongsTo(thread);
+        other.trapped |= other.belongsTo(holder) || other.belongsTo(thread);
       }
       trapped = true;
     });

@@ -192,7 +192,7 @@ public final class Ticket implements AutoCloseable {
   /** Runs one release, keep or expireAfter at a time, on the lease's current state. */
   private void change(Consumer<State> action) {
     if (lease.trapped && engine.get(() -> lease.belongsTo(Thread.currentThread()))) {
-      return; // lead has returned to this thread, but the threads of its work still run
+      return; // lead or await has returned to this thread, but the threads of its work still run
     }
     changeLock.lock();
     engine.activeCallers.incrementAndGet();

@@ -59,7 +59,7 @@ class ExitTest extends Rig {
 
   @Test
   void aSlowHookOverlapsNoSuccessorOfACandidate() throws Exception {
-    assertKeyIsKeptUntilTheHalt(Form.CANDIDATE, "inner");
+    assertKeyIsKeptUntilTheHalt(Form.CANDIDATE, "outer", "inner");
   }
 
   @Test

@@ -48,10 +48,10 @@ final class ExitingProgram {
       otherTicket = acquireOther.get();
       Work<RuntimeException> nested = ticket -> client.hold("inner", options, inner -> work(ticket));
       switch (form) {
-        case CANDIDATE -> {
+        case CANDIDATE -> client.hold("outer", options, outer -> {
           candidate.complete(client.candidate("k", options, nested));
           candidate.join().await();
-        }
+        });
         case HOLD -> client.hold("k", options, this::work);
         default -> client.hold("outer", options, outer -> client.lead("k", options, nested));
       }
