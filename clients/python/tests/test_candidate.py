@@ -130,6 +130,14 @@ assert exit_code_of_child(signal.default_int_handler) == 0  # a Pool would wait 
 assert exit_code_of_child(lambda *_: sys.exit(7)) == 7  # the program's own handler decides
 """)
 
+    def test_ctrl_c_ends_a_program_that_a_child_executes(self) -> None:
+        self.succeeds("""
+signal.signal(signal.SIGINT, signal.default_int_handler)
+with Client(address) as client, client.candidate(key, lambda ticket: None) as candidate:
+    candidate.stop_on_signals()
+    assert os.spawnlp(os.P_WAIT, "sh", "sh", "-c", "kill -INT $$") == -signal.SIGINT  # spawnlp forks
+""")
+
     def test_stop_on_signals_changes_no_more_in_a_child_than_it_must(self) -> None:
         self.succeeds("""
 def in_child(check):
