@@ -115,6 +115,7 @@ public final class Candidate implements AutoCloseable {
   private long lead() throws InterruptedException {
     Event over = new Event();
     Term current = new Term(Wait.toLead(engine, key, options.onLost(over::set)).run(), over);
+    current.ticket.lease.caller = creator;
     term = current;
     boolean merelyLost;
     try {
@@ -176,7 +177,6 @@ public final class Candidate implements AutoCloseable {
         if (!ticket.lease.trapped) {
           checkStop();
         } else if (!ended.isReleasable() && JvmExit.mayHalt()) {
-          ticket.lease.trap(creator); // it may hold locks around its call of await
           ended.set(); // a shutdown hook may return; this thread stays here, so the key is not released
         }
         try {

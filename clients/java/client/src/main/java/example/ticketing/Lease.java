@@ -35,6 +35,8 @@ final class Lease {
   volatile boolean threadBound;
   /** Whether the work has called System.exit, and nobody waits for it any more; see JvmExit. */
   volatile boolean trapped;
+  /** The thread that has asked for the lock, and may hold others around it. For a candidate, this is its creator. */
+  volatile Thread caller = Thread.currentThread();
 
   private final Engine engine;
   private final boolean leads; // whether the lock was taken by lead
@@ -243,14 +245,22 @@ final class Lease {
     }
   }
 
-  /** Marks this lease as trapped, and those of its own thread and of holder. Call it without the lock. */
-  void trap(Thread holder) {
+  /** Marks this lease as trapped, and all others that worker may run under. Call it without the lock. */
+  void trap(Thread worker) {
     engine.run(() -> {
-      for (Lease other : engine.leases()) {
-        other.trapped |= other.belongsTo(holder) || other.belongsTo(thread);
-      }
+      trapLeasesOf(worker);
+      trapLeasesOf(caller);
       trapped = true;
     });
+  }
+
+  private void trapLeasesOf(Thread holder) {
+    for (Lease other : engine.leases()) {
+      if (!other.trapped && other.belongsTo(holder)) {
+        other.trapped = true;
+        trapLeasesOf(other.caller); // holder may itself be the work of a leader
+      }
+    }
   }
 
   boolean belongsTo(Thread holder) {

@@ -68,6 +68,19 @@ class ExitTest extends Rig {
   }
 
   @Test
+  void aSlowHookOverlapsNoSuccessorOfNestedLeads() throws Exception {
+    assertKeyIsKeptUntilTheHalt(Form.NESTED_LEAD, "outer", "middle", "inner");
+  }
+
+  @Test
+  void aLockAroundACandidateSurvivesTheCloseWhileAChildRuns() throws Exception {
+    start(Form.STOPPED_CANDIDATE, Caller.WORK_WITH_CHILD, SHORT_LEASE);
+    awaitLine("held after close");
+    assertKeyOutlastsItsLease();
+    assertEquals(1, other.inspect("outer").holders());
+  }
+
+  @Test
   void aChildProcessOverlapsNoSuccessorOfACandidate() throws Exception {
     assertExitAwaitsTheChild(Form.CANDIDATE);
   }

@@ -14,7 +14,7 @@ import java.util.concurrent.FutureTask;
  */
 final class ExitingProgram {
   /** How the work is run, and how the hook ends it. */
-  enum Form { CANDIDATE, HOLD, INTERRUPTED_LEAD, CLOSED_LEAD }
+  enum Form { CANDIDATE, STOPPED_CANDIDATE, HOLD, INTERRUPTED_LEAD, NESTED_LEAD, CLOSED_LEAD }
 
   /** Who calls System.exit. For a BYSTANDER, the work goes on until the end of stdin. */
   enum Caller { WORK, WORK_WITH_CHILD, STOPPED_WORK, BYSTANDER }
@@ -48,11 +48,13 @@ final class ExitingProgram {
       otherTicket = acquireOther.get();
       Work<RuntimeException> nested = ticket -> client.hold("inner", options, inner -> work(ticket));
       switch (form) {
-        case CANDIDATE -> client.hold("outer", options, outer -> {
+        case CANDIDATE, STOPPED_CANDIDATE -> client.hold("outer", options, outer -> {
           candidate.complete(client.candidate("k", options, nested));
           candidate.join().await();
         });
         case HOLD -> client.hold("k", options, this::work);
+        case NESTED_LEAD -> client.hold("outer", options,
+            outer -> client.lead("middle", options, middle -> client.lead("k", options, nested)));
         default -> client.hold("outer", options, outer -> client.lead("k", options, nested));
       }
     } catch (InterruptedException | NotHeldException ended) {
@@ -63,7 +65,13 @@ final class ExitingProgram {
   private void close(Form form) {
     switch (form) {
       case CANDIDATE -> candidate.join().close();
-      case INTERRUPTED_LEAD -> {
+      case STOPPED_CANDIDATE -> {
+        candidate.join().stop();
+        while (!workTicket.lease.trapped) {
+          Threads.backOffUninterruptibly(10 * Clock.MILLISECOND);
+        }
+      }
+      case INTERRUPTED_LEAD, NESTED_LEAD -> {
         main.interrupt();
         jobEnded.awaitUninterruptibly();
       }
