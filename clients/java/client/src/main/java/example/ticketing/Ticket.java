@@ -74,7 +74,7 @@ public final class Ticket implements AutoCloseable {
    */
   public void expireAfter(Duration time) {
     long until = Clock.now() + Options.holdNanos("time", time);
-    change(state -> {
+    change(until, state -> {
       if (state != State.HELD) {
         throw notHeld();
       }
@@ -88,7 +88,7 @@ public final class Ticket implements AutoCloseable {
    */
   public void keepFor(Duration time) {
     long until = Clock.now() + Options.holdNanos("keep", time);
-    changeUnlessEnded(state -> {
+    changeUnlessEnded(until, state -> {
       if (state == State.DOUBTFUL_RELEASE) {
         throw notHeld();
       }
@@ -103,7 +103,7 @@ public final class Ticket implements AutoCloseable {
    * @throws NotHeldException if the lock was lost
    */
   public void release() {
-    changeUnlessEnded(this::sendRelease);
+    changeUnlessEnded(0, this::sendRelease);
   }
 
   /**
@@ -178,7 +178,7 @@ public final class Ticket implements AutoCloseable {
   /** Keeps or releases the lock after the work (§9.3). Renewals stop whatever the server answers. */
   void endWork(boolean appliesKeep) {
     long until = lease.arrivedAt + lease.options.keepNanos;
-    change(state -> {
+    change(appliesKeep ? until : 0, state -> {
       inJob = false;
       engine.run(lease::stopTracking);
       if (appliesKeep && state.protectsWork() && until > Clock.now()) {
@@ -189,9 +189,13 @@ public final class Ticket implements AutoCloseable {
     });
   }
 
-  /** Runs one release, keep or expireAfter at a time, on the lease's current state. */
-  private void change(Consumer<State> action) {
-    if (lease.trapped && engine.get(() -> lease.belongsTo(Thread.currentThread()))) {
+  /**
+   * Runs one release, keep or expireAfter at a time, on the lease's current state. The action leaves the key locked up
+   * to the instant until, which is 0 for a release.
+   */
+  private void change(long until, Consumer<State> action) {
+    boolean shortens = until <= lease.expires();
+    if (shortens && lease.trapped && engine.get(() -> lease.belongsTo(Thread.currentThread()))) {
       return; // lead or await has returned to this thread, but the threads of its work still run
     }
     changeLock.lock();
@@ -204,9 +208,9 @@ public final class Ticket implements AutoCloseable {
     }
   }
 
-  private void changeUnlessEnded(Consumer<State> action) {
+  private void changeUnlessEnded(long until, Consumer<State> action) {
     try {
-      change(state -> {
+      change(until, state -> {
         if (state != State.KEPT && state != State.RELEASED) {
           action.accept(state);
         }

@@ -91,6 +91,13 @@ class ExitTest extends Rig {
   }
 
   @Test
+  void aJobOfTheCandidatesCreatorStillKeepsItsKey() throws Exception {
+    start(Form.CANDIDATE_AND_KEEP, Caller.WORK, 250);
+    assertExitsWithoutRelease(3);
+    assertTrue(other.inspect("daily").kept());
+  }
+
+  @Test
   void exitOfAnotherThreadWaitsForTheWorkAndReleases() throws Exception {
     start(Form.CANDIDATE, Caller.BYSTANDER, SHORT_LEASE);
     awaitLine("still waits for its work");

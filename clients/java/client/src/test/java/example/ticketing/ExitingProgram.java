@@ -14,7 +14,7 @@ import java.util.concurrent.FutureTask;
  */
 final class ExitingProgram {
   /** How the work is run, and how the hook ends it. */
-  enum Form { CANDIDATE, STOPPED_CANDIDATE, HOLD, INTERRUPTED_LEAD, NESTED_LEAD, CLOSED_LEAD }
+  enum Form { CANDIDATE, STOPPED_CANDIDATE, CANDIDATE_AND_KEEP, HOLD, INTERRUPTED_LEAD, NESTED_LEAD, CLOSED_LEAD }
 
   /** Who calls System.exit. For a BYSTANDER, the work goes on until the end of stdin. */
   enum Caller { WORK, WORK_WITH_CHILD, STOPPED_WORK, BYSTANDER }
@@ -52,6 +52,13 @@ final class ExitingProgram {
           candidate.complete(client.candidate("k", options, nested));
           candidate.join().await();
         });
+        case CANDIDATE_AND_KEEP -> {
+          client.hold("daily", options.keep(Duration.ofMinutes(30)), daily -> {
+            candidate.complete(client.candidate("k", options, this::work));
+            candidate.join().await();
+          });
+          jobEnded.set();
+        }
         case HOLD -> client.hold("k", options, this::work);
         case NESTED_LEAD -> client.hold("outer", options,
             outer -> client.lead("middle", options, middle -> client.lead("k", options, nested)));
@@ -70,6 +77,10 @@ final class ExitingProgram {
         while (!workTicket.lease.trapped) {
           Threads.backOffUninterruptibly(10 * Clock.MILLISECOND);
         }
+      }
+      case CANDIDATE_AND_KEEP -> {
+        candidate.join().close();
+        jobEnded.awaitUninterruptibly();
       }
       case INTERRUPTED_LEAD, NESTED_LEAD -> {
         main.interrupt();
