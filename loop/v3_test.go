@@ -187,3 +187,25 @@ func TestV3LossOfLeadership(t *testing.T) {
 		p.do(acquire3(5, 0, set), "S 5 0")
 	})
 }
+
+// With a constant nonce, a recorded proof could be replayed.
+func TestV3NonceDiffersBetweenConnections(t *testing.T) {
+	secrets, _ := auth.NewSecrets([]byte("the first secret"))
+	srv := startServer(t, func(c *Config) { servingV3(c); c.Secrets = secrets })
+	seen := map[string]bool{}
+	for range 8 {
+		conn, err := net.Dial("tcp", srv.V3().Addr.String())
+		if err != nil {
+			t.Fatal(err)
+		}
+		_ = conn.SetDeadline(time.Now().Add(replyTimeout))
+		hello := make([]byte, auth.V3HelloSize)
+		_, err = io.ReadFull(conn, hello)
+		conn.Close()
+		nonce := string(hello[auth.V3HelloSize-auth.V3NonceSize:])
+		if err != nil || seen[nonce] {
+			t.Fatalf("nonce %x after %d others: %v", nonce, len(seen), err)
+		}
+		seen[nonce] = true
+	}
+}
