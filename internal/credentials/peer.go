@@ -28,21 +28,24 @@ const changeCACure = "put the old files back, or give all nodes the new CA and c
 // So if a member refuses the CA of one pair, the node tries the other. No refusal is final, because that member may be
 // set up wrongly, and a TLS alert does not prove who has sent it.
 //
+// A pair without one of the PeerNames is treated like one from an unknown CA.
+//
 // While a read of the files hangs, their last contents stand for them.
 type PeerTLS struct {
 	cert, key pemFile
 	files     *inflight.Call[pairFiles]
 	pool      *x509.CertPool
 	cas       []*x509.Certificate // those of pool
+	names     PeerNames
 
 	accepted atomic.Pointer[tls.Certificate] // the last pair that pool has accepted, or nil
 	kept     atomic.Bool                     // the last read has chosen accepted over the files
 	refused  atomic.Bool                     // a member has refused accepted, so usable files come first
 }
 
-// LoadPeerTLS reads the files.
-func LoadPeerTLS(certFile, keyFile, caFile string) (*PeerTLS, error) {
-	p := &PeerTLS{cert: pemFile{nodeCert, certFile}, key: pemFile{nodeKey, keyFile}}
+// LoadPeerTLS reads the files. names are the PeerNames.
+func LoadPeerTLS(certFile, keyFile, caFile string, names ...string) (*PeerTLS, error) {
+	p := &PeerTLS{cert: pemFile{nodeCert, certFile}, key: pemFile{nodeKey, keyFile}, names: names}
 	first := readPair(p.cert, p.key)
 	p.files = inflight.NewCall(first, func() pairFiles { return readPair(p.cert, p.key) })
 	pair, err := first.parse()
@@ -75,6 +78,9 @@ func (p *PeerTLS) Config() *tls.Config {
 		MinVersion: tls.VersionTLS12, RootCAs: p.pool, ClientCAs: p.pool, ClientAuth: tls.RequireAndVerifyClientCert,
 		GetCertificate:       func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return current() },
 		GetClientCertificate: func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return current() },
+		// Unlike VerifyPeerCertificate, this also runs for a resumed session. The dialing end checks too, because Raft
+		// uses each connection in both directions.
+		VerifyConnection: func(s tls.ConnectionState) error { return p.names.check(s.PeerCertificates[0]) },
 	}
 }
 
@@ -109,14 +115,28 @@ func (p *PeerTLS) choose(now time.Time) (choice peerChoice) {
 }
 
 // NoteFailure switches between the kept pair and the files if err, from a request to a member, says that the member
-// does not know the CA of the one in use.
+// does not know the CA of the one in use, or may miss a name in it.
 func (p *PeerTLS) NoteFailure(err error) {
-	const unknownCA = tls.AlertError(48) // RFC 8446 §6.2. A received alert has a private type, but the same text.
-	op, ok := errors.AsType[*net.OpError](err)
-	if ok && op.Op == "remote error" && op.Err.Error() == unknownCA.Error() {
+	if isAlert(err, alertUnknownCA) || len(p.names) > 0 && IsBadCertificateAlert(err) {
 		p.refused.Store(p.kept.Load())
 	}
 }
+
+// TLS alerts, from RFC 8446 §6.2.
+const (
+	alertBadCertificate tls.AlertError = 42
+	alertUnknownCA      tls.AlertError = 48
+)
+
+// isAlert compares texts, because a received alert has a private type.
+func isAlert(err error, alert tls.AlertError) bool {
+	op, ok := errors.AsType[*net.OpError](err)
+	return ok && op.Op == "remote error" && op.Err.Error() == alert.Error()
+}
+
+// IsBadCertificateAlert reports whether a member has refused this node's certificate for another reason than its CA
+// or its dates. That is all that TLS tells of the member's PeerNameError.
+func IsBadCertificateAlert(err error) bool { return isAlert(err, alertBadCertificate) }
 
 // InUse reads the files, and returns the certificates that a handshake would present.
 func (p *PeerTLS) InUse(now time.Time) []*x509.Certificate {
@@ -125,7 +145,7 @@ func (p *PeerTLS) InUse(now time.Time) []*x509.Certificate {
 	if last == nil || len(onDisk) > 0 && onDisk[0].Equal(last.Leaf) && !p.kept.Load() {
 		return onDisk
 	}
-	filesFail := p.kept.Load() || !p.refused.Load() && verifyPeer(onDisk, p.pool, now) != nil
+	filesFail := p.kept.Load() || !p.refused.Load() && p.verifyChain(onDisk, now) != nil
 	if filesFail && p.verify(last, now) == nil {
 		return parseAll(last.Certificate)
 	}
@@ -173,7 +193,14 @@ func isOutOfDate(err error) bool {
 }
 
 func (p *PeerTLS) verify(pair *tls.Certificate, now time.Time) error {
-	return verifyPeer(parseAll(pair.Certificate), p.pool, now)
+	return p.verifyChain(parseAll(pair.Certificate), now)
+}
+
+func (p *PeerTLS) verifyChain(presented []*x509.Certificate, now time.Time) error {
+	if err := verifyPeer(presented, p.pool, now); err != nil {
+		return err
+	}
+	return p.names.check(presented[0])
 }
 
 // verifyPeer verifies a chain as other members do: as a server's, and as a client's.

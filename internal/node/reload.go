@@ -176,6 +176,6 @@ func (n *node) requestReload(ctx context.Context) error {
 // them, but a bad renewal would otherwise go unnoticed until the next handshake.
 func (n *node) checkPeerCertificate() error {
 	file := func(path string) setting.Text { return setting.Text{Given: path != "", Value: path} }
-	files := credentials.NodeTLS{Cert: file(n.Cluster.CertFile), Key: file(n.Cluster.KeyFile), CA: file(n.Cluster.CAFile)}
+	files := credentials.NodeTLS{Cert: file(n.Cluster.CertFile), Key: file(n.Cluster.KeyFile), CA: file(n.Cluster.CAFile), Names: n.PeerNames}
 	return files.Check()
 }
