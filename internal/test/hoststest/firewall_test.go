@@ -3,6 +3,7 @@ package hoststest
 import (
 	"testing"
 
+	"ticketing.example/internal/test/manual"
 	"ticketing.example/internal/test/need"
 )
 
@@ -51,4 +52,31 @@ func TestANewAddressIsNoFirewall(t *testing.T) {
 	s.run(prepare+" n3=10.0.0.6", "systemctl disable --now ticketing on the old one first")
 	s.run(apply+" --dry-run", "^n3: restart", "!firewall")
 	s.run(apply, allServe, "!firewall")
+}
+
+func TestPingNamesABrokenFollower(t *testing.T) {
+	need.Tool(t, "nft")
+	s := newSite(t, 1, 2, 3)
+	const ping = "ticketing ping --addr=10.0.0.1:5225,10.0.0.2:5225,10.0.0.3:5225 --secret-file=prod/secrets --tls-ca=prod/clients-ca.crt"
+	s.run(prepare+three+"; "+apply, allServe)
+	s.hosts[1].eventually("ticketing cluster transfer n1")
+	s.eventually(ping)
+
+	s.hosts[3].run(`nft 'table inet own { chain input { type filter hook input priority filter; tcp dport 5225 drop; }; }'`)
+	pingUntil := func(pattern string) string {
+		s.eventually("ssh root@10.0.0.1 ticketing cluster transfer n1; " + ping + " >found || true; grep -E '" + pattern + "' found")
+		return s.run("cat found")
+	}
+	manual.Compare(t, manual.Blocks(t, "reference/cli.md", "Ping", "text")[0], pingUntil("1 of 3"))
+	s.hosts[3].run("nft delete table inet own; cp /etc/ticketing/ticketing.env good.env")
+
+	restartWith := func(edit string) {
+		s.hosts[3].run("sed '" + edit + "' good.env >/etc/ticketing/ticketing.env; systemctl restart ticketing")
+	}
+	restartWith("/^LISTEN_ADDR/d")
+	pingUntil("^  10.0.0.3:5225  connection refused: .*LISTEN_ADDR")
+	restartWith("s/n3-server/n3/")
+	pingUntil("^  10.0.0.3:5225  the server.s certificate is not accepted")
+	restartWith("s,^CLUSTER_DATA_DIR=.*,STATE_DIR=,; /^CLUSTER_/d")
+	pingUntil("^  10.0.0.3:5225  it reports a held key as free")
 }

@@ -1,0 +1,221 @@
+package ping
+
+import (
+	"bytes"
+	"crypto/tls"
+	"crypto/x509"
+	"fmt"
+	"net"
+	"os"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"ticketing.example/client"
+	"ticketing.example/internal/test/need"
+	"ticketing.example/internal/test/servertest"
+)
+
+func at(addrs ...string) Config { return Config{Client: client.Config{Addrs: addrs}, Lease: Lease} }
+
+// finds compares the verdict, followed by the cause of each address.
+func finds(t *testing.T, cfg Config, want string) *Result {
+	t.Helper()
+	result := Run(t.Context(), cfg)
+	got := string(result.Verdict) + ":"
+	for _, a := range result.Addresses {
+		got += " " + map[bool]string{true: "ok"}[a.OK] + string(a.Cause)
+	}
+	result.WriteTable(t.Output())
+	if got != want {
+		t.Errorf("%q, want %q", got, want)
+	}
+	return result
+}
+
+func relay(t *testing.T, route func(n int) servertest.Route) string {
+	ln := servertest.Listen(t)
+	servertest.Relay(t, ln, route)
+	return ln.Addr().String()
+}
+
+func TestSingleNodes(t *testing.T) {
+	t.Parallel()
+	one, other, down := servertest.Start(t), servertest.Start(t), servertest.FreeAddr()
+	finds(t, at(one.Client), "ok: ok")
+	finds(t, at(down, one.Client), "warning: connection ok")
+	finds(t, at(down), "critical: connection")
+	if r := Run(t.Context(), at(one.Client, other.Client)); r.Verdict != "critical" || len(r.with(causeIndependent)) != 1 {
+		t.Errorf("two servers: %+v", r)
+	}
+	if keys := one.Metrics()["ticketing_keys"] + other.Metrics()["ticketing_keys"]; keys != 0 {
+		t.Errorf("%v keys are left", keys)
+	}
+}
+
+func TestAPauseAfterACrashIsNoProof(t *testing.T) {
+	t.Parallel()
+	crashed := servertest.Start(t, "STATE_DIR="+servertest.StateDir(t))
+	servertest.Run(t, 0, "acquire", "k", "--lease=250s", "--addr="+crashed.Client)
+	crashed.Kill()
+	crashed = crashed.Restart()
+	finds(t, at(crashed.Client), "critical: unavailable")
+	finds(t, at(crashed.Client, servertest.Start(t).Client), "warning: unavailable ok")
+}
+
+// The second address leads to the same server, but only once the lock has expired.
+func TestAnExpiredLockIsNoProof(t *testing.T) {
+	t.Parallel()
+	s := servertest.Start(t)
+	late := relay(t, func(int) servertest.Route {
+		return servertest.Route{Addr: s.Client, Drops: func(data []byte, toServer bool) bool {
+			if toServer && bytes.Contains(data, []byte("ping:")) {
+				time.Sleep(1100 * time.Millisecond)
+			}
+			return false
+		}}
+	})
+	cfg := at(s.Client, late)
+	cfg.Lease = time.Second
+	if r := Run(t.Context(), cfg); r.Independent || r.Released || r.Addresses[1].Cause != causeUnverified {
+		t.Errorf("%+v, %+v", r, *r.Addresses[1])
+	}
+}
+
+func TestCredentials(t *testing.T) {
+	t.Parallel()
+	const secret = "the-secret-of-the-billing-team"
+	dir, ca := t.TempDir(), servertest.NewCA(t)
+	os.WriteFile(dir+"/secret", []byte(secret), 0o600)
+	os.WriteFile(dir+"/access.toml", []byte("[users.billing]\nsecret_file = 'secret'\nprefixes = ['billing/']\n"), 0o600)
+	cert := ca.Issue("server")
+	s := servertest.Start(t, "ACCESS_FILE="+dir+"/access.toml", "TLS_CERT_FILE="+cert.CertFile, "TLS_KEY_FILE="+cert.KeyFile)
+	trusting, foreign := &tls.Config{RootCAs: ca.Pool}, &tls.Config{RootCAs: servertest.NewCA(t).Pool}
+	for _, c := range []struct {
+		tls                  *tls.Config
+		secret, prefix, want string
+	}{
+		{trusting, secret, "billing/" + strings.Repeat("k", MaxKeyPrefix-8), "ok: ok"},
+		{trusting, "\ufeff" + secret, "billing/", "ok: ok"},
+		{trusting, secret, "", "critical: permission"},
+		{trusting, "wrong", "billing/", "critical: secret"},
+		{trusting, "", "billing/", "critical: secret"},
+		{foreign, secret, "billing/", "critical: certificate"},
+		{nil, "", "billing/", "critical: certificate"},
+	} {
+		cfg := at(s.Client)
+		cfg.Client.TLS, cfg.Client.Secret, cfg.KeyPrefix = c.tls, []byte(c.secret), c.prefix
+		finds(t, cfg, c.want)
+	}
+}
+
+func TestFailovers(t *testing.T) {
+	need.Slow(t)
+	t.Parallel()
+	c := servertest.NewCluster(t, 3)
+	leader := c.StartAll()
+	followerAndLeader := func() Config { return at(c.Follower(leader).ClientAddr(), leader.ClientAddr()) }
+	finds(t, at(c.ClientAddrs()...), "ok: ok ok ok")
+	leader.Kill()
+	finds(t, followerAndLeader(), "warning: ok connection")
+	leader.Start()
+	leader = c.AwaitLeader()
+	servertest.Pause(t, leader.Pid())
+	finds(t, followerAndLeader(), "warning: ok connection")
+}
+
+// A follower would take a client ID that returns for a stranded client.
+func TestNoClientReturnsToAFollower(t *testing.T) {
+	need.Slow(t)
+	t.Parallel()
+	unreachable := servertest.FreeAddr()
+	notice := []byte("L" + unreachable)
+	c := servertest.NewCluster(t, 2, "CLUSTER_ADVERTISE_CLIENT="+unreachable)
+	follower := c.Follower(c.StartAll())
+	var mu sync.Mutex
+	hellos := map[string]int{}
+	watched := relay(t, func(int) servertest.Route {
+		return servertest.Route{Addr: follower.ClientAddr(), Drops: func(data []byte, toServer bool) bool {
+			mu.Lock()
+			defer mu.Unlock()
+			// During a cut, a follower waits for the hello before it names the leader. Keep-alives replace that notice.
+			copy(data, bytes.ReplaceAll(data, notice, bytes.Repeat([]byte("\n"), len(notice))))
+			if before, _, isHello := bytes.Cut(data, []byte("watched")); toServer && isHello {
+				hellos[string(before)]++
+			}
+			return false
+		}}
+	})
+	cfg := at(watched)
+	cfg.Client.Name = "watched"
+	finds(t, cfg, "critical: redirect")
+	mu.Lock()
+	defer mu.Unlock()
+	if len(hellos) < 2 {
+		t.Errorf("%d client IDs", len(hellos))
+	}
+	for hello, times := range hellos {
+		if times > 1 {
+			t.Errorf("%q came %d times", hello, times)
+		}
+	}
+}
+
+func TestBehindABalancer(t *testing.T) {
+	need.Slow(t)
+	t.Parallel()
+	c := servertest.NewCluster(t, 3)
+	balancer := relay(t, func(n int) servertest.Route { return servertest.Route{Addr: c.ClientAddrs()[n%3]} })
+	c.Settings = []string{"CLUSTER_ADVERTISE_CLIENT=" + balancer}
+	c.StartAll()
+	if !finds(t, at(balancer), "ok: ok").Released {
+		t.Error("the key is left")
+	}
+}
+
+func TestEachIPAddressOfAName(t *testing.T) {
+	need.Slow(t)
+	t.Parallel()
+	if !servertest.Isolate(t) {
+		return
+	}
+	dns, err := servertest.StartDNS(t.TempDir())
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer dns.Close()
+	c, ca := servertest.NewCluster(t, 3), servertest.NewCA(t)
+	for i, n := range c.Nodes {
+		cert := ca.Sign(&x509.Certificate{
+			DNSNames: []string{[]string{"locks.test", "locks.test", "other.test"}[i]}, IPAddresses: []net.IP{net.ParseIP(n.Host)},
+			NotBefore: time.Now().Add(-time.Minute), NotAfter: time.Now().Add(time.Hour),
+		})
+		n.Start("TLS_CERT_FILE="+cert.CertFile, "TLS_KEY_FILE="+cert.KeyFile)
+	}
+	c.AwaitLeader()
+	c.Run("transfer", "n3") // a redirect to it is verified against its IP address
+	dns.Point("locks.test", c.Nodes[0].Host, c.Nodes[1].Host, c.Nodes[2].Host)
+	cfg := at("locks.test:5225", "missing.test:5225")
+	cfg.Client.TLS = &tls.Config{RootCAs: ca.Pool}
+	finds(t, cfg, "warning: ok ok certificate dns")
+}
+
+func TestANameNeedsOnlyOneAddressFamily(t *testing.T) {
+	for causes, want := range map[[3]Cause]string{
+		{noFailure, causeConnection, causeConnection}:       "ok 1",
+		{causeConnection, noFailure, noFailure}:             "ok 2",
+		{noFailure, noFailure, causeConnection}:             "warning 3",
+		{noFailure, causeCertificate, causeCertificate}:     "warning 3",
+		{causeConnection, causeConnection, causeConnection}: "warning 3",
+	} {
+		r := Result{Locked: true, Addresses: []*Address{{Addr: "10.0.0.9:1", OK: true}}}
+		for i, ip := range []string{"10.0.0.1", "fd00::1", "fd00::2"} {
+			r.Addresses = append(r.Addresses, &Address{Addr: "name:1", IP: ip, OK: causes[i] == noFailure, Cause: causes[i]})
+		}
+		r.judge()
+		if got := fmt.Sprintf("%s %d", r.Verdict, len(r.Addresses)-1); got != want {
+			t.Errorf("%q: %s, want %s", causes, got, want)
+		}
+	}
+}
