@@ -149,3 +149,12 @@ func TestFailoverWritesItsFilesWithoutStdout(t *testing.T) {
 		t.Errorf("%v, %q", err, page)
 	}
 }
+
+func TestFailoverChecksEachAddress(t *testing.T) {
+	t.Parallel()
+	one, other, down := start(t, []string{"MAX_HOLD=1h"}).Client, start(t, []string{"MAX_HOLD=1h"}).Client, servertest.FreeAddr()
+	exitsSaying(t, rehearse(t, nil, "--addr="+one+","+other, "--duration=1ms", "--json=-"), exitViolations,
+		"FAILED: the servers are independent", `"independent servers": 1`)
+	exitsSaying(t, rehearse(t, nil, "--addr="+down+","+one, "--duration=1ms", "--json=-"), 0,
+		"cannot use 1 of 2 addresses", "WARNING: all locks held", down+" was unusable at the start", `"unusable_addrs"`)
+}

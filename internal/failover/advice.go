@@ -34,6 +34,9 @@ func (r *Result) adviseLease() float64 {
 func (r *Result) longestOutage() (longest float64) {
 	var joined Outage
 	for _, o := range r.Outages {
+		if o.Unserved > 0 { // it never ended, so no lease is known to outlast it
+			continue
+		}
 		if o.Lag > o.Seconds/2 { // it says more about this host than about the servers
 			continue
 		}

@@ -16,7 +16,9 @@ func (r *Result) WriteReport(to io.Writer) error {
 	for _, o := range r.Outages {
 		longest = max(longest, o.Seconds)
 	}
+	verdict, good := r.verdict()
 	return report.Write(to, page, map[string]any{
+		"Verdict": verdict, "Good": good,
 		"Command": "ticketing bench failover", "Started": r.Started.Format("2006-01-02 15:04:05 MST"), "Setup": r.describe(),
 		"Result": r, "Longest": secondsText(longest), "LeaseLeft": leaseText(r.LeastLeaseLeft, r.Setup.Lease),
 		"Violations": r.violationLines(), "Findings": r.findings(), "Method": r.method(),

@@ -4,6 +4,8 @@ import (
 	"encoding/json"
 	"io"
 	"time"
+
+	"ticketing.example/internal/ping"
 )
 
 // Result is the outcome of a rehearsal, and defines its JSON file. Durations are in seconds.
@@ -13,6 +15,8 @@ type Result struct {
 	Seconds   float64   `json:"seconds"`
 	Setup     Setup     `json:"setup"`
 	SlowAfter float64   `json:"slow_after_seconds"` // a short lock that takes so long is an outage
+
+	UnusableAddrs []*ping.Address `json:"unusable_addrs,omitempty"` // at the start
 
 	Outages   []Outage `json:"outages"`
 	InService bool     `json:"in_service"` // all clients were served at the end
@@ -68,6 +72,17 @@ func newResult(cfg Config) Result {
 			Clients: cfg.Clients, Lease: cfg.Lease.Seconds(), Rate: cfg.Rate, KeyPrefix: cfg.KeyPrefix,
 		},
 		Outages: []Outage{}, LeastLeaseLeft: cfg.Lease.Seconds(), ViolationCounts: map[string]int{},
+	}
+}
+
+func (r *Result) addPing(found *ping.Result) {
+	if found == nil {
+		return
+	}
+	r.UnusableAddrs = found.Unusable()
+	if found.Independent {
+		r.ViolationCounts[independentServers]++
+		r.Violations = append(r.Violations, Violation{independentServers, "the addresses do not share their locks"})
 	}
 }
 

@@ -17,6 +17,7 @@ func TestAdvisedLease(t *testing.T) {
 		"just covered":        {usual, []Outage{{Seconds: 16, LeastLeaseLeft: 4}}, 0},
 		"survived by luck":    {usual, []Outage{{Seconds: 16.1, LeastLeaseLeft: 4}}, 31},
 		"a reboot":            {usual, []Outage{{Seconds: 90}}, 141},
+		"never ended":         {usual, []Outage{{Seconds: 90, Unserved: 1}}, 0},
 		"never shorter":       {Setup{Lease: 200}, []Outage{{Seconds: 90}}, 0},
 		"the least lease":     {Setup{Lease: 2}, []Outage{{Seconds: 2}}, 10},
 		"the least with TLS":  {Setup{Lease: 2, TLS: true}, []Outage{{Seconds: 2}}, 30},
@@ -49,18 +50,26 @@ func TestLongTimelineKeepsItsWorstValues(t *testing.T) {
 	}
 }
 
+func TestAnOutageTooLongForAnyLease(t *testing.T) {
+	simulate(t, func(r *rig) {
+		rehearsal := r.start()
+		r.pause(200 * time.Second)
+		r.stop(rehearsal, 1, "no lease is sure to survive")
+	})
+}
+
 func TestPage(t *testing.T) {
 	simulate(t, func(r *rig) {
 		rehearsal := r.start()
 		r.net.Kill(serverHost)
 		time.Sleep(200 * time.Second)
-		result := r.stop(rehearsal, 1, "no lease is sure to survive")
+		result := r.stop(rehearsal, 1, "FAILED: ", " leases lost\n")
 		result.FirstLoss = "<script>alert"
 		var page strings.Builder
 		if err := result.WriteReport(&page); err != nil {
 			r.Fatal(err)
 		}
-		for text, want := range map[string]int{"<svg": 3, `<rect class="outage"`: 3, "NO SERVICE": 1, "&lt;script&gt;alert": 1, "NaN": 0} {
+		for text, want := range map[string]int{"<svg": 3, `<rect class="outage"`: 3, "NO SERVICE": 1, "&lt;script&gt;alert": 1, "NaN": 0, "<h2>FAILED: ": 1, `class="good"`: 0, "survive": 0} {
 			r.near("the count of "+text, float64(strings.Count(page.String(), text)), float64(want), 0)
 		}
 	})

@@ -21,7 +21,8 @@ var columns = []string{"began", "first grant after", "all served after", "leases
 // WriteTable writes the result as text.
 func (r *Result) WriteTable(to io.Writer) error {
 	var b bytes.Buffer
-	fmt.Fprintf(&b, "%s\n\n", r.describe())
+	verdict, _ := r.verdict()
+	fmt.Fprintf(&b, "%s\n%s\n\n", verdict, r.describe())
 	if len(r.Outages) > 0 {
 		table := tabwriter.NewWriter(&b, 0, 0, 2, ' ', 0)
 		fmt.Fprintln(table, strings.ToUpper(strings.Join(columns, "\t")))
@@ -35,6 +36,23 @@ func (r *Result) WriteTable(to io.Writer) error {
 	r.writeViolations(&b)
 	_, err := to.Write(b.Bytes())
 	return err
+}
+
+// verdict returns the gravest finding, and whether there is none.
+func (r *Result) verdict() (text string, good bool) {
+	switch {
+	case r.ViolationCounts[independentServers] > 0:
+		return "FAILED: the servers are independent, so a key can have two holders", false
+	case r.Violated() > 0:
+		return "FAILED: the server broke its guarantees", false
+	case r.LeasesLost > 0:
+		return "FAILED: " + count(r.LeasesLost, "lease") + " lost", false
+	case !r.InService:
+		return "FAILED: the test ended during an outage", false
+	case len(r.UnusableAddrs) > 0:
+		return "WARNING: all locks held, but not every address was usable at the start", false
+	}
+	return "PASSED: all locks held", true
 }
 
 func (r *Result) writeViolations(b *bytes.Buffer) {
@@ -113,6 +131,9 @@ func (r *Result) findings() (lines []string) {
 	if !r.InService {
 		last := r.Outages[len(r.Outages)-1]
 		add("NO SERVICE at the end for %d of %s: %s", last.Unserved, count(r.Setup.Clients, "client"), printable.Line(last.Reason))
+	}
+	for _, a := range r.UnusableAddrs {
+		add("%v was unusable at the start: %s", a, a.Error)
 	}
 	if r.AdvisedLease > codec.MaxLease {
 		add("no lease is sure to survive an outage of %s: it needs %g s, and the longest is %d s", secondsText(r.longestOutage()), r.AdvisedLease, codec.MaxLease)

@@ -13,10 +13,13 @@ const (
 	tokenNotRising = "token not rising"
 )
 
+// independentServers is the violation that package ping finds.
+const independentServers = "independent servers"
+
 // keptViolations is the number of violations of each kind that are stored. All are counted.
 const keptViolations = 5
 
-// Violation is a grant that a correct server cannot have made.
+// Violation is a reply that a correct server or cluster cannot have sent.
 type Violation struct {
 	Kind string `json:"kind"`
 	Text string `json:"text"`
