@@ -8,7 +8,7 @@ import (
 )
 
 // clientCommands are the commands whose flags the guide has in one table.
-var clientCommands = []string{"lock", "acquire", "release", "inspect", "status"}
+var clientCommands = []string{"lock", "acquire", "release", "inspect", "ping", "status"}
 
 // The table of client flags in the guide is made from the flags themselves.
 func TestClientTableIsCurrent(t *testing.T) {
