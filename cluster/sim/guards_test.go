@@ -42,6 +42,11 @@ var availabilityGuards = []guard{
 		omission{policyGo, "v.bridgesFor(now) >= minBridged", "false"}},
 }
 
+var changeGuards = []guard{
+	{"pre-votes tell the commit index", "no node leads",
+		omission{"core/core.go", "c.learnCommit(m)", ""}},
+}
+
 var diskGuards = []guard{
 	{"an acknowledgement waits for the sync", "acknowledges entry",
 		omission{durableGo, "if !c.backlog.Hold(m) {", "if m.GetTo() != c.id || !c.backlog.Hold(m) {"}},
@@ -81,6 +86,7 @@ var diskGuards = []guard{
 func TestGuardsAreNeeded(t *testing.T) {
 	need.Slow(t)
 	wantNeeded(t, "TestAvailability", availabilityGuards)
+	wantNeeded(t, "TestOneChange", changeGuards)
 	wantNeeded(t, "TestBadDisks", diskGuards)
 }
 
