@@ -44,7 +44,7 @@ var availabilityGuards = []guard{
 
 var changeGuards = []guard{
 	{"pre-votes tell the commit index", "no node leads",
-		omission{"core/core.go", "c.learnCommit(m)", ""}},
+		omission{"core/step.go", "c.learnCommit(m)", ""}},
 }
 
 var diskGuards = []guard{
@@ -53,7 +53,7 @@ var diskGuards = []guard{
 	{"the leader's own one waits too", "which is on",
 		omission{durableGo, "if !c.backlog.Hold(m) {", "if m.GetTo() == c.id && !isGrantedVote(m) || !c.backlog.Hold(m) {"}},
 	{"a candidate waits for its own vote", "MsgApp of term",
-		omission{"core/core.go", "if c.holdsVote(m) {", "if false {"}},
+		omission{"core/step.go", "if c.holdsVote(m) {", "if false {"}},
 	{"a request for votes waits for its log", "campaigns with entry",
 		omission{durableGo, "return caughtUp || !c.backlog.Hold(m)", "return true"}},
 	{"a change waits, or a node falls two behind", "campaigns two changes", applyAtOnce},
