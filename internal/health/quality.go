@@ -11,6 +11,7 @@ import (
 // This file has the rules about links that work, but are lossy or slow.
 
 func (l link) isLossy() bool     { return l.Loss >= maxLoss && l.LossySeconds >= lossySeconds }
+func (l link) isTooLossy() bool  { return l.isLossy() && l.Loss >= heavyLoss }
 func (l link) hasSomeLoss() bool { return l.LossySeconds >= someLossSeconds }
 func (l link) isSlow() bool      { return !l.isSilent() && l.RoundTripSeconds > slowRoundTripSeconds }
 func (l link) isTooSlow() bool   { return l.RoundTripSeconds > maxRoundTripSeconds }

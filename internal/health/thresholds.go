@@ -18,6 +18,8 @@ const (
 	// condition ignores one burst, as of a snapshot, and the 3 s in which a cut connection retransmits.
 	maxLoss      = 0.02
 	lossySeconds = 6
+	// heavyLoss is the loss from which connections keep breaking, so that no quorum can rely on the link.
+	heavyLoss = 0.1
 	// someLossSeconds is enough to tell which end of a lossy link loses packets on its other links too.
 	someLossSeconds = 2
 

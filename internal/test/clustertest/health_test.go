@@ -132,7 +132,7 @@ func TestHealthNamesFaultsOfTheNetwork(t *testing.T) {
 
 	leader = s.AwaitLeader()
 	s.dropPackets(leader, "numgen random mod 100 < 15")
-	awaitHealth(t, finds("packet_loss", leader, 1), s.Nodes...)
+	awaitHealth(t, finds("packet_loss", leader, 0), s.Nodes...)
 }
 
 func TestHealthFindsABlackHoleThatHellosPass(t *testing.T) {
