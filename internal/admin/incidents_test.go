@@ -85,11 +85,11 @@ func TestPageUnderAPrefixInABrowser(t *testing.T) {
 
 func TestSlowClusterInABrowser(t *testing.T) {
 	status := busyCluster()
-	status.Members[0].Health.CommitSeconds = 0.152
+	status.Members[0].Health.CommitSeconds = 0.252
 	status.Members[1].Health = &replica.Health{RoundTripSeconds: 0.15}
 	status.Members[2].Health = &replica.Health{WriteSeconds: 0.2, CPUWaitSeconds: new(0.07)}
 	url, _ := listen(t, newClusterServer(t, &fakeCluster{status: status}))
-	pageShows(t, url, `commit time 152 ms`, `level-notice">slow commits`,
+	pageShows(t, url, `commit time 252 ms`, `level-notice">slow commits`,
 		`>n2<.*>slow network<.*"round trip">150 ms<.*>n3<.*>short of CPU<.*"CPU wait">70 ms<`)
 }
 

@@ -71,3 +71,18 @@ func (j *judge) checkRoundTrips() {
 			m, list(peers), printable.Millis(l.RoundTripSeconds))
 	}
 }
+
+// quorumRoundTrip returns the seconds that the network alone adds to a commit of m, or 0 if m reaches no quorum.
+func (j *judge) quorumRoundTrip(m *member) float64 {
+	trips := []float64{0} // to itself
+	for _, voter := range j.voters() {
+		if l, known := linkOf(m, voter); known && !l.isBroken() {
+			trips = append(trips, l.RoundTripSeconds)
+		}
+	}
+	if len(trips) < j.quorum() {
+		return 0
+	}
+	slices.Sort(trips)
+	return trips[j.quorum()-1]
+}

@@ -26,7 +26,11 @@ const (
 	slowRoundTripSeconds = 0.1
 	maxRoundTripSeconds  = 0.45 // beyond it, a leader cannot prove its leadership
 
-	slowCommitSeconds  = 0.1
+	// A commit is slow if it takes slowCommitSeconds longer than the round trip to a quorum. Members may be far apart
+	// on purpose, but no further than plannedRoundTripSeconds.
+	slowCommitSeconds       = 0.1
+	plannedRoundTripSeconds = 0.3
+
 	slowWriteSeconds   = 0.1
 	longCPUWaitSeconds = 0.02
 

@@ -39,7 +39,8 @@ func TestAFollowerShowsWhatIsSlow(t *testing.T) {
 	}
 	c.Until("the follower knows the leader", func() bool { return says("follows") })
 	servertest.Run(t, 0, "bench", "--addr="+follower.ClientAddr(), "--ops=5", "--rate=10", "--warmup=0s")
-	c.Until("it reports the leader's commits", func() bool { return says("slow commits") })
+	c.Until("it reports the leader's commits", func() bool { return says("commit time: ") })
+	c.Until("it reports the distance", func() bool { return says("a round trip from") })
 	metrics := leader.Metrics()
 	for what, seconds := range map[string]float64{
 		"a commit":     metrics["ticketing_cluster_commit_seconds_sum"] / max(1, metrics["ticketing_cluster_commit_seconds_count"]),
