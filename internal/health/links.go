@@ -3,7 +3,6 @@ package health
 import (
 	"cmp"
 	"slices"
-	"strings"
 
 	"ticketing.example/internal/admin/api"
 	"ticketing.example/internal/health/vitals"
@@ -92,7 +91,7 @@ func (j *judge) isExplained(l link) bool {
 		atOneEnd := f.concerns(l.from) || f.concerns(l.to)
 		switch f.code {
 		case certificateDue:
-			return strings.Contains(f.text, "peer certificate expired") && strings.Contains(l.Error, "expired")
+			return isExpiryOf(f.text, l)
 		case memberDown:
 			return atOneEnd
 		case mtuBlackHole, undialable:

@@ -45,6 +45,9 @@ func TestHungPeerCertificates(t *testing.T) {
 	_, quoted, _ := strings.Cut(manual.Page(t, "operating/certificates.md"), "has hung for 12s")
 	advice, _, _ := strings.Cut(quoted, "\n")
 	awaitWarning(t, c, c.Nodes[1], `has hung for \d+s`+regexp.QuoteMeta(advice)+`\n`)
+	if out, _ := servertest.Output(t, "health", "--admin-addr="+c.Nodes[0].AdminAddr()); strings.Count(out, files[0]) != 1 {
+		t.Errorf("the file is not named once:\n%s", out)
+	}
 
 	// All files hang, and every connection needs a new handshake.
 	ends = append(ends, hangFiles(t, c.Nodes[1], files[1]), hangFiles(t, c.Nodes[2], files[2]))
