@@ -90,15 +90,23 @@ func (n *Node) errRival(a *helloAnswer) error {
 // otherClusters describes the superseded or rival nodes that answer at members' addresses.
 func (n *Node) otherClusters(t *peerTable, v *view) (all []string) {
 	for _, m := range v.Members {
-		switch h := t.named(m.Name); {
-		case time.Since(h.answeredAt) >= unreachableAfter:
-		case slices.Contains(t.supersedes, h.ID): // version 0.2.0 does not stop by itself
-			all = append(all, fmt.Sprintf("CLUSTER_DATA_DIR: %s runs with data from before the recovery, and may grant the same keys; "+
-				"stop it, and start it with an empty directory", m.Name))
-		case n.isRival(&h.helloAnswer):
-			all = append(all, fmt.Sprintf("CLUSTER_DATA_DIR: %s belongs to another cluster of this name, and both grant the same keys; "+
-				"choose the cluster to keep, and restart the nodes of the other with empty directories and CLUSTER_JOIN=true", m.Name))
+		if other := n.otherClusterAt(t, m.Name); other != "" {
+			all = append(all, other)
 		}
 	}
 	return all
+}
+
+// otherClusterAt describes the node at a member's address if it is superseded or a rival, and returns "" otherwise.
+func (n *Node) otherClusterAt(t *peerTable, name string) string {
+	switch h := t.named(name); {
+	case time.Since(h.answeredAt) >= unreachableAfter:
+	case slices.Contains(t.supersedes, h.ID): // version 0.2.0 does not stop by itself
+		return fmt.Sprintf("CLUSTER_DATA_DIR: %s runs with data from before the recovery, and may grant the same keys; "+
+			"stop it, and start it with an empty directory", name)
+	case n.isRival(&h.helloAnswer):
+		return fmt.Sprintf("CLUSTER_DATA_DIR: %s belongs to another cluster of this name, and both grant the same keys; "+
+			"choose the cluster to keep, and restart the nodes of the other with empty directories and CLUSTER_JOIN=true", name)
+	}
+	return ""
 }

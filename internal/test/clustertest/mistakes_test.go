@@ -80,6 +80,7 @@ func TestRecoveryOnTwoNodes(t *testing.T) {
 	for i, n := range c.Nodes {
 		n.AwaitMetric("ticketing_cluster_settings_mismatches", 1)
 		shows(t, n.Server, "cluster status", c.Nodes[1-i].Name+" belongs to another cluster")
+		awaitHealth(t, finds("second_cluster", c.Nodes[1-i], 0), n)
 	}
 }
 
