@@ -17,6 +17,11 @@ const (
 	signOfLifeAfter = 2 * helloInterval
 	signOfLifeFor   = 3 * time.Second
 
+	// When a member returns after absentAfter or longer, the reports of the others may still describe its absence for
+	// justBackFor: each must first greet it, and then be greeted by this node.
+	absentAfter = 3 * time.Second
+	justBackFor = 3 * time.Second
+
 	// raftHangsAfter is how long the Raft goroutine may take no sample.
 	raftHangsAfter = 5 * time.Second
 )
@@ -73,6 +78,11 @@ func (n *Node) describeLink(id uint64, traffic linkTraffic) vitals.Link {
 		link.Fault = vitals.OnlySmall
 	}
 	return link
+}
+
+func (n *Node) isJustBack(name string) bool {
+	m, _ := n.view.Load().named(name)
+	return name != n.cfg.Node && time.Since(n.peers.Load().of(m.ID).backAt) < justBackFor
 }
 
 // vitalsOf returns a member's report, or nil if that member does not answer.

@@ -130,3 +130,18 @@ func TestVitalsShowAMissingConnectionAtOnce(t *testing.T) {
 		}
 	}
 }
+
+func TestAMemberIsBackOnlyAfterAnAbsence(t *testing.T) {
+	var h peerInfo
+	now := time.Now()
+	for _, step := range []struct {
+		gap    time.Duration
+		isBack bool
+	}{{0, true}, {helloInterval, false}, {absentAfter, false}, {absentAfter + 1, true}} {
+		now = now.Add(step.gap)
+		h.noteContact(now)
+		if h.backAt.Equal(now) != step.isBack {
+			t.Errorf("%+v: back at %v, now is %v", step, h.backAt, now)
+		}
+	}
+}

@@ -35,11 +35,24 @@ func (l link) hasExited() bool { return l.Disconnected && l.Fault == vitals.Refu
 
 // isSettled reports whether a link has been broken for long enough to name a cause.
 func (l link) isSettled() bool {
+	if l.mayBeOutdated() {
+		return false
+	}
 	if l.NeverAnswered {
 		return l.Fault != ""
 	}
 	return l.SilentSeconds >= settledSeconds || l.Fault == vitals.OnlySmall
 }
+
+// mayBeOutdated reports whether a link's fault may be from before a restart of one end. A stopped node accepts no
+// connection, so it does not explain a timeout on one.
+func (l link) mayBeOutdated() bool {
+	hasConnected := l.Fault == vitals.TimedOut || l.Fault == vitals.OnlySmall
+	return (l.from.JustBack || l.to.JustBack) && !hasConnected
+}
+
+// isUntried reports whether the first hello is still in flight. An older release does not tell.
+func (l link) isUntried() bool { return l.NeverAnswered && l.Fault == "" && !l.from.report.Partial }
 
 func failsWith(faults ...vitals.Fault) func(link) bool {
 	return func(l link) bool { return slices.Contains(faults, l.Fault) }
@@ -62,7 +75,7 @@ func (j *judge) linksTo(m *member) []link { return j.links(func(l link) bool { r
 // isDown reports whether a member neither answers any other, nor sends to it.
 func (j *judge) isDown(m *member) bool {
 	in := j.linksTo(m)
-	if m.Name == j.status.Cluster.Node || len(in) == 0 {
+	if m.Name == j.status.Cluster.Node || m.JustBack || every(in, link.isUntried) {
 		return false
 	}
 	return every(in, func(l link) bool { return l.isBroken() && !l.showsLife() && l.Fault != vitals.OnlySmall })
@@ -176,6 +189,9 @@ func silence(in []link) string {
 }
 
 func adviceIfDown(in []link) string {
+	if !slices.ContainsFunc(in, link.isSettled) {
+		return ": start it, unless it is restarting"
+	}
 	for _, l := range filter(in, link.isSettled) {
 		switch l.Fault {
 		case vitals.Unreachable:
@@ -214,7 +230,8 @@ func (j *judge) addBrokenLink(l link) {
 	add := func(format string, args ...any) { j.addLink(linkCut, api.Warning, l.to, l.from, format, args...) }
 	switch {
 	case !l.isSettled():
-		j.addLink(noContact, api.Warning, l.to, l.from, "%s has no contact with %s: if that lasts, check both nodes and the network between them", l.from, l.to)
+		j.addLink(noContact, api.Warning, l.to, l.from, "%s has no contact with %s, as is usual just after a stop or start: "+
+			"ask again in a few seconds, and see their logs if this lasts", l.from, l.to)
 	case l.Fault == vitals.OnlySmall:
 		add("large packets between %s and %s are lost, while small ones pass (an MTU black hole): lower their MTU, or repair that link", l.from, l.to)
 	case l.Fault == vitals.Failed:
