@@ -99,7 +99,8 @@ func (c *clusterRecoverCmd) Run(ctx context.Context, p *process) error {
 func describeSeed(holds int, counter uint64, pause time.Duration) string {
 	text := fmt.Sprintf("Locks carried over: %d. Tokens continue above %d.\n", holds, counter)
 	if pause > 0 {
-		text += fmt.Sprintf("No key is granted for %v after the start, because clients may hold other locks. `ticketing resume` cancels the pause.\n", pause)
+		text += fmt.Sprintf("No key is granted for %v after the start, because clients may hold other locks. "+
+			"Wait for the pause to end; only if no client still works under a lock, `ticketing resume` cancels the pause.\n", pause)
 	}
 	return text
 }

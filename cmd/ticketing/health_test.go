@@ -37,7 +37,7 @@ func TestHealthOfASingleNode(t *testing.T) {
 
 	s.Kill()
 	s = s.Restart()
-	want(exitHealthCritical, "`ticketing resume` cancels the pause", token)
+	want(exitHealthCritical, "wait for the pause to end; only if no client still works under a lock, `ticketing resume` cancels the pause", token)
 }
 
 func TestHealthPrefersTheMemberThatKnowsMost(t *testing.T) {
