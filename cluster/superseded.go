@@ -84,7 +84,7 @@ func (n *Node) isRival(a *helloAnswer) bool {
 func (n *Node) errRival(a *helloAnswer) error {
 	return fmt.Errorf("the data in %s is of another cluster than the one that node %s runs at %s, and both would grant the same keys; "+
 		"`ticketing cluster import` and `recover` are for one node only. Choose the cluster to keep, "+
-		"move the CLUSTER_DATA_DIR of the other one's nodes away, and start them again", n.cfg.Dir, a.Node, a.Peer)
+		"move the CLUSTER_DATA_DIR of the other one's nodes away, and start them again once no client still works under its locks", n.cfg.Dir, a.Node, a.Peer)
 }
 
 // otherClusters describes the superseded or rival nodes that answer at members' addresses.
@@ -103,10 +103,11 @@ func (n *Node) otherClusterAt(t *peerTable, name string) string {
 	case time.Since(h.answeredAt) >= unreachableAfter:
 	case slices.Contains(t.supersedes, h.ID): // version 0.2.0 does not stop by itself
 		return fmt.Sprintf("CLUSTER_DATA_DIR: %s runs with data from before the recovery, and may grant the same keys; "+
-			"stop it, and start it with an empty directory", name)
+			"stop it, and start it with an empty directory once no client still works under its locks", name)
 	case n.isRival(&h.helloAnswer):
 		return fmt.Sprintf("CLUSTER_DATA_DIR: %s belongs to another cluster of this name, and both grant the same keys; "+
-			"choose the cluster to keep, and restart the nodes of the other with empty directories and CLUSTER_JOIN=true", name)
+			"choose the cluster to keep, and restart the nodes of the other with empty directories and CLUSTER_JOIN=true "+
+			"once no client still works under its locks", name)
 	}
 	return ""
 }

@@ -105,7 +105,8 @@ func adviseOnRemoval(r *prepare.Result, removal plan.Removal) string {
 	case slices.ContainsFunc(r.Wanted().Nodes, func(n plan.Node) bool { return n.Name == removal.Name && n.Readded }):
 		return ", unless the host of " + removal.Name + " still has its data"
 	case slices.ContainsFunc(r.Nodes, func(f *prepare.Folder) bool { return slices.Contains(f.Hosts, host) }):
-		return ". Its replacement is on the same host: before you apply, run systemctl stop ticketing there, and empty its data directory"
+		return ". Its replacement is on the same host: before you apply, run systemctl stop ticketing there, and empty its data directory, " +
+			"but only if the other members serve, or you have recovered the cluster on another node"
 	}
 	return ". Afterwards, run systemctl disable --now ticketing there, and empty " + prepare.Etc + " and its data directory, unless a new node is on that host"
 }

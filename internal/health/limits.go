@@ -62,7 +62,7 @@ func (j *judge) checkLimits(m *member) {
 
 // checkQuotas warns only of refusals, because a team may use all of its quota.
 func (j *judge) checkQuotas(m *member) {
-	const cure = "release keys, or raise the quota in ACCESS_FILE"
+	const cure = "have the holders release keys, or raise the quota in ACCESS_FILE"
 	severity := api.Notice
 	if slices.Contains(m.report.Refused, "quota") {
 		severity = api.Warning

@@ -151,7 +151,8 @@ func (j *judge) checkInbound(m *member) {
 	}
 	switch {
 	case slices.ContainsFunc(in, failsWith(vitals.OtherNode)):
-		j.add(dataGone, api.Warning, m, "the node at the address of %s has empty or foreign data, and so no vote: start it with its own data, or replace it", m)
+		j.add(dataGone, api.Warning, m, "the node at the address of %s has empty or foreign data, and so no vote: "+
+			"start it with its own data, but never with an old copy, "+orReplace, m)
 		j.add(memberDown, api.Warning, m, "%s %s with its own data", m, silence(in))
 	case j.isDown(m):
 		j.add(memberDown, api.Warning, m, "%s %s%s", m, silence(in), adviceIfDown(in))
@@ -188,6 +189,9 @@ func silence(in []link) string {
 	return "is not connected"
 }
 
+// orReplace has its condition, because a replacement discards data that a quorum may need.
+const orReplace = "or replace it if its data is lost for good and the others serve"
+
 func adviceIfDown(in []link) string {
 	if !slices.ContainsFunc(in, link.isSettled) {
 		return ": start it, unless it is restarting"
@@ -195,14 +199,14 @@ func adviceIfDown(in []link) string {
 	for _, l := range filter(in, link.isSettled) {
 		switch l.Fault {
 		case vitals.Unreachable:
-			return ", and neither does its host: start it, repair the network, or replace it"
+			return ", and neither does its host: start it, repair the network, " + orReplace
 		case vitals.TimedOut:
-			return ", although its port accepts connections: its process is probably frozen, so resume or restart it"
+			return ", although its port accepts connections: its process is probably frozen, so send it SIGCONT, or restart it"
 		case vitals.Failed:
-			return " (" + l.Error + "): correct that, start it, or replace it"
+			return " (" + l.Error + "): correct that, start it, " + orReplace
 		}
 	}
-	return ": start it, or replace it"
+	return ": start it, " + orReplace
 }
 
 // adviceToStop applies to a leader that cannot tell its own network's fault from one of all members, and so stays.
@@ -253,6 +257,6 @@ func (j *judge) checkStranded() {
 	witnesses := filter(j.members, func(m *member) bool { return m != j.leader && m.report.Stranded })
 	if len(witnesses) > 0 {
 		j.add(clientsStranded, api.Warning, j.leader, "clients keep coming back to %s, so they may not reach the leader %s: "+
-			"if it still leads in 15 s, run `ticketing cluster transfer`", list(witnesses), j.leader)
+			"if it still leads in 15 s and all clients reach the other members, run `ticketing cluster transfer`", list(witnesses), j.leader)
 	}
 }

@@ -43,7 +43,8 @@ func (n *node) watchLoops(ctx context.Context) {
 			continue
 		}
 		if !n.hung.Swap(true) {
-			n.log.Error("an event loop is hung: save /debug/pprof/goroutine?debug=2 for a report, and restart this node", "loops", hung)
+			n.log.Error("an event loop is hung: save /debug/pprof/goroutine?debug=2 for a report, and restart this node "+
+				"on the condition that `ticketing health` gives", "loops", hung)
 		}
 		n.transferLeadership()
 	}
