@@ -100,3 +100,30 @@ func TestHealthEscapesWhatNodesSay(t *testing.T) {
 		t.Errorf("%v: %q", err, out.String())
 	}
 }
+
+func TestHealthOfIndependentServers(t *testing.T) {
+	t.Parallel()
+	single, other := servertest.Start(t).Admin, servertest.Start(t).Admin
+	pair := servertest.NewCluster(t, 2)
+	member, namesake := pair.StartAll().Admin, servertest.NewCluster(t, 1).StartAll().Admin
+	waiting := servertest.NewCluster(t, 2).Nodes[0].Start().Admin
+	renamed := servertest.NewCluster(t, 2, "CLUSTER_NAME=other").Nodes[0].Start().Admin
+	for _, c := range []struct {
+		addrs       []string
+		independent bool
+	}{
+		{[]string{single, other}, true},
+		{[]string{single, member}, true},
+		{[]string{member, renamed}, true},
+		{[]string{servertest.FreeAddr(), waiting, member, namesake}, true},
+		{[]string{single, "[::ffff:" + strings.Replace(single, ":", "]:", 1)}, false}, // the same address as IPv6
+		{[]string{pair.AdminAddrs(), waiting}, false},
+	} {
+		servertest.Conclusive(t, func() bool { // a stalled node does not answer in time
+			out, code := servertest.Output(t, "health", "--admin-addr="+strings.Join(c.addrs, ","))
+			t.Logf("%v: exit code %d\n%s", c, code, out)
+			reason := strings.Join(c.addrs[len(c.addrs)-2:], " and ") + " are independent"
+			return (code == exitHealthUnknown) == c.independent && strings.Contains(out, reason) == c.independent
+		})
+	}
+}
