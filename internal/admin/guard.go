@@ -3,7 +3,6 @@ package admin
 import (
 	"cmp"
 	"crypto/subtle"
-	"fmt"
 	"mime"
 	"net"
 	"net/http"
@@ -12,6 +11,8 @@ import (
 	"os"
 	"slices"
 	"strings"
+
+	"ticketing.example/internal/admin/api"
 )
 
 // This file decides which requests may read, and which may make changes. A browser on an operator's machine
@@ -89,8 +90,7 @@ func allowedHosts(given []string) (all []string) {
 }
 
 func refuseHost(w http.ResponseWriter, r *http.Request) {
-	http.Error(w, fmt.Sprintf("this endpoint does not answer to the name %q: use an IP address, or add the name to ADMIN_HOSTS", hostOf(r.Host)),
-		http.StatusMisdirectedRequest)
+	http.Error(w, api.DescribeRefusedHost(hostOf(r.Host)), http.StatusMisdirectedRequest)
 }
 
 // publicPaths need no token: health probes have none, and the dashboard's page contains no data.

@@ -76,6 +76,7 @@ var mistakes = map[string]mistake{
 	"no cluster yet":         {withPeers, "ticketing cluster status"},
 
 	"must name a node's admin endpoint": {"", stopped + "ticketing keys"},
+	"add the name to ADMIN_HOSTS":       {"", byDomainName},
 	"asking the server at":              {"", "unset ADMIN_ADDR; TICKETING_ADDR=lock1.invalid:5225 ticketing keys"},
 	"requires the admin token":          {"ADMIN_TOKEN_FILE=$DIR/secret ADMIN_REQUIRE_TOKEN=true", "ticketing keys"},
 }
@@ -84,6 +85,8 @@ var mistakes = map[string]mistake{
 const needsHosts = "no other member reaches its peer port"
 
 const (
+	byDomainName = `echo "$HOST lock.example.org" >$DIR/hosts
+unshare --mount sh -c 'mount --bind $DIR/hosts /etc/hosts && ticketing keys --admin-addr=lock.example.org:${ADMIN_ADDR##*:}'`
 	untilQueued = "until ticketing inspect k | grep -q 'waiters *1'; do sleep 0.1; done; "
 	restarted   = `while kill -0 $SERVER; do sleep 0.1; done
 STATE_DIR=$DIR/state LISTEN_ADDR=$TICKETING_ADDR MAX_CONNECTIONS=100 ticketing serve & trap "kill $!" EXIT; `
@@ -123,6 +126,7 @@ func TestTroubleshooting(t *testing.T) {
 	delete(messages, needsHosts)
 	need.Tool(t, "python3")
 	need.Tool(t, "nft")
+	need.Tool(t, "unshare")
 	if !servertest.Isolate(t) {
 		return
 	}
