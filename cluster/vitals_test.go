@@ -15,6 +15,7 @@ import (
 	"ticketing.example/cluster/internal/transport"
 	"ticketing.example/cluster/state"
 	"ticketing.example/internal/health/vitals"
+	"ticketing.example/internal/test/need"
 	"ticketing.example/internal/test/servertest"
 )
 
@@ -22,12 +23,14 @@ func TestDataWatch(t *testing.T) {
 	for change, want := range map[string]bool{
 		"touch wal/2.wal snap/2.snap; rm wal/1.wal snap/1.snap": false,
 
-		"rm -r wal snap":            true,
-		"rm wal/1.wal":              true,
-		"rm snap/1.snap":            true,
-		"mv wal old; cp -r old wal": true,
+		"rm -r wal snap":                             true,
+		"rm wal/1.wal":                               true,
+		"rm snap/1.snap":                             true,
+		"mv wal old; cp -r old wal":                  true,
+		"cp -r snap old; rm -r snap; cp -r old snap": true,
 	} {
 		dir, watch := t.TempDir(), dataWatch{}
+		t.Cleanup(watch.close)
 		for _, step := range []string{"mkdir wal snap; touch wal/1.wal wal/0.tmp", "touch snap/1.snap", change} {
 			cmd := exec.Command("sh", "-ec", step)
 			cmd.Dir = dir
@@ -37,6 +40,30 @@ func TestDataWatch(t *testing.T) {
 			if gone, err := watch.isGone(dir); err != nil || gone != (want && step == change) {
 				t.Errorf("after %q: gone is %v: %v", step, gone, err)
 			}
+		}
+	}
+}
+
+// On an overlay of two file systems, a directory gets a new inode number once the kernel has evicted it, as a remount does.
+func TestDataWatchOnAnOverlay(t *testing.T) {
+	if !servertest.Isolate(t) {
+		return
+	}
+	dir, watch := t.TempDir(), dataWatch{}
+	t.Cleanup(watch.close)
+	need.Require(t, syscall.Mount("tmpfs", dir, "tmpfs", 0, ""))
+	defer syscall.Unmount(dir, syscall.MNT_DETACH)
+	for _, step := range []string{
+		`mkdir lower upper work data; mount -t tmpfs tmpfs lower
+		mount -t overlay overlay -o lowerdir=lower,upperdir=upper,workdir=work,xino=off data
+		cd data; mkdir wal snap; touch wal/1.wal snap/1.snap`,
+		"mount --options-mode=ignore -o remount data",
+	} {
+		cmd := exec.Command("sh", "-ec", step)
+		cmd.Dir = dir
+		need.Require(t, cmd.Run())
+		if gone, err := watch.isGone(dir + "/data"); gone || err != nil {
+			t.Errorf("after %q: gone is %v: %v", step, gone, err)
 		}
 	}
 }
