@@ -46,7 +46,8 @@ func (j *judge) checkLoss() {
 			j.addLink(packetLoss, api.Warning, m, peers[0], "the link between %s and %s loses %.0f %% of its packets: check the network of %[1]s, then the path to %[2]s",
 				m, peers[0], 100*l.Loss)
 		case m == j.leader:
-			j.add(packetLoss, api.Warning, m, "%s loses up to %.0f %% of the packets on its links to %s: repair its network; until then, run `ticketing cluster transfer`",
+			j.add(packetLoss, api.Warning, m, "%s loses up to %.0f %% of the packets on its links to %s: repair its network; "+
+				"until then, run `ticketing cluster transfer` if the networks of the others are sound",
 				m, 100*l.Loss, list(peers))
 		default:
 			j.add(packetLoss, api.Warning, m, "%s loses up to %.0f %% of the packets on its links to %s: repair its network", m, 100*l.Loss, list(peers))
