@@ -73,6 +73,16 @@ func (j *judge) checkRoundTrips() {
 	}
 }
 
+// QuorumRoundTrip returns the seconds in which the member that made a status reaches a quorum, or 0 if it reaches none.
+func QuorumRoundTrip(status *api.Status) float64 {
+	j := &judge{status: status, members: membersOf(status, nil)}
+	self := j.named(status.Cluster.Node)
+	if self == nil {
+		return 0
+	}
+	return j.quorumRoundTrip(self)
+}
+
 // quorumRoundTrip returns the seconds that the network alone adds to a commit of m, or 0 if m reaches no quorum.
 func (j *judge) quorumRoundTrip(m *member) float64 {
 	trips := []float64{0} // to itself
