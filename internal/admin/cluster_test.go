@@ -93,7 +93,7 @@ func newClusterServer(t *testing.T, f *fakeCluster) *Server {
 	return s
 }
 
-// An operator may add a member long before it starts, and that must fire no alert.
+// An operator may add a member long before it starts, and that must wake nobody.
 func TestAnAwaitedMemberIsNotUnreachable(t *testing.T) {
 	status := busyCluster()
 	status.Members = append(status.Members, replica.Member{Name: "n4", Peer: "10.0.0.4:5290"})
