@@ -46,10 +46,12 @@ python)
 	tools=$root/bin/python-tools
 	# The tools do not run after the repository has moved, or with another version of Python.
 	if ! cmp -s tools.txt "$tools/tools.txt" || ! "$tools/bin/mypy" --version >/dev/null 2>&1; then
-		python3 -m venv --clear "$tools" && "$tools/bin/pip" install --quiet --disable-pip-version-check -r tools.txt &&
+		python3 -m venv --clear "$tools" &&
+			"$tools/bin/pip" install --quiet --disable-pip-version-check --no-deps --only-binary=:all: -r tools.txt &&
 			cp tools.txt "$tools" || skip "the Python client: pip cannot install the tools of clients/python/tools.txt"
 	fi
 	PATH=$tools/bin:$PATH
+	run locked pip check
 	run build python -m build --no-isolation --outdir "$temporary/dist"
 	run install pip install --no-deps --no-index --target "$temporary/installed" "$temporary"/dist/*.whl
 	export PYTHONPATH=$temporary/installed PYTHONDONTWRITEBYTECODE=1

@@ -12,10 +12,9 @@ import (
 )
 
 const (
-	pythonClient   = "../../../clients/python/src"
-	pythonPackages = `pytest==9.2.0 opentelemetry-sdk==1.46.2 'celery[redis]==5.7.0' kombu==5.7.0 redis==8.2.1 ` +
-		`django==5.2.20 asgiref==3.14.0 fastapi==0.168.5 starlette==1.11.2 uvicorn==0.58.0 boto3==1.45.8 ` +
-		`httpx==0.29.0 apscheduler==3.11.4 'psycopg[binary]==3.3.11' sqlalchemy==2.1.10 gunicorn==27.0.1`
+	pythonClient = "../../../clients/python/src"
+	// pipInstall installs only what it is given: no dependency, and no build backend.
+	pipInstall = "pip install --no-deps --only-binary=:all: --no-compile --disable-pip-version-check"
 )
 
 // pythonEnv is one virtual environment for all tests, because making one is slow. TestMain removes it.
@@ -25,7 +24,11 @@ var installPython = sync.OnceValue(func() (err error) {
 	if pythonEnv, err = os.MkdirTemp("", "python-"); err != nil {
 		return err
 	}
-	script := `python3 -m venv "$0" && "$0/bin/pip" install --no-compile --disable-pip-version-check ` + pythonPackages
+	const locked = "testdata/requirements.txt"
+	if _, err := os.Stat(locked); err != nil { // tells the go command that a cached result depends on the file
+		return err
+	}
+	script := `python3 -m venv "$0" && "$0"/bin/` + pipInstall + ` -r ` + locked + ` && "$0"/bin/pip check`
 	if out, err := exec.Command("sh", "-c", script, pythonEnv).CombinedOutput(); err != nil {
 		return fmt.Errorf("cannot install the Python packages: %w: %s", err, out)
 	}
