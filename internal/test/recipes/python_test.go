@@ -44,3 +44,14 @@ func linkPython(t *testing.T, dir string) {
 		t.Fatal(err)
 	}
 }
+
+// installApart installs one package outside that environment, and returns its directory.
+func installApart(t *testing.T, requirement string) string {
+	t.Helper()
+	dir := t.TempDir()
+	script := `"$0"/bin/` + pipInstall + ` --target "$1" "$2"`
+	if out, err := exec.Command("sh", "-c", script, pythonEnv, dir, requirement).CombinedOutput(); err != nil {
+		need.Missing(t, "cannot install %s: %v: %s", requirement, err, out)
+	}
+	return dir
+}

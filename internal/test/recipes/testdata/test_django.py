@@ -35,7 +35,7 @@ def load_balance(account):
 
 
 def save_balance(account, balance):
-    may_save.wait(60)
+    assert may_save.wait(60)
     with connection.cursor() as cursor:
         cursor.execute("UPDATE account SET balance = %s WHERE id = %s", [balance, account])
 
