@@ -7,16 +7,22 @@ import static org.junit.jupiter.api.Assertions.assertTrue;
 import example.ticketing.ExitingProgram.Caller;
 import example.ticketing.ExitingProgram.Form;
 import java.io.IOException;
+import java.nio.file.Files;
 import java.nio.file.Path;
 import java.time.Duration;
+import java.util.List;
+import java.util.spi.ToolProvider;
 import org.junit.jupiter.api.AfterEach;
 import org.junit.jupiter.api.Test;
+import org.junit.jupiter.api.io.TempDir;
 
 /** Work that calls System.exit lets the JVM exit. Its key stays locked, because its threads run until the halt. */
 class ExitTest extends Rig {
   private static final int SHORT_LEASE = 6; // seconds
 
   private Process program;
+  private String classPath = System.getProperty("java.class.path");
+  private boolean brokenLog;
 
   @AfterEach
   void kill() {
@@ -101,15 +107,34 @@ class ExitTest extends Rig {
   void exitOfAnotherThreadWaitsForTheWorkAndReleases() throws Exception {
     start(Form.CANDIDATE, Caller.BYSTANDER, SHORT_LEASE);
     awaitLine("still waits for its work");
-    assertKeyOutlastsItsLease();
-    program.getOutputStream().close();
-    assertEquals(3, program.waitFor());
-    assertEquals(0, holders());
+    assertExitAwaitsTheWork(3);
+  }
+
+  @Test
+  void sigtermWaitsForTheWorkAlthoughTheJarWasOverwritten(@TempDir Path dir) throws Exception {
+    Path jar = dir.resolve("app.jar");
+    classPath = jar.toString();
+    assertEquals(0, ToolProvider.findFirst("jar").orElseThrow().run(System.out, System.err,
+        "cfM", classPath, "-C", "target/classes", ".", "-C", "target/test-classes", "."));
+    start(Form.CANDIDATE, Caller.NOBODY, SHORT_LEASE);
+    awaitLine("working");
+    Files.writeString(jar, "another version"); // in place, as cp does
+    program.toHandle().destroy();
+    assertExitAwaitsTheWork(128 + 15);
+    assertEquals(List.of(), program.inputReader().lines().filter(line -> line.contains("Error")).toList());
+  }
+
+  @Test
+  void aBrokenLoggerNeitherReleasesTheKeyNorBlocksTheExit() throws Exception {
+    brokenLog = true;
+    start(Form.CANDIDATE, Caller.WORK, 250);
+    awaitLine("the logger has failed");
+    assertExitsWithoutRelease(3);
   }
 
   private void start(Form form, Caller caller, int leaseSeconds) throws IOException {
     String java = Path.of(System.getProperty("java.home"), "bin", "java").toString();
-    var builder = new ProcessBuilder(java, "-XX:TieredStopAtLevel=1", "-cp", System.getProperty("java.class.path"),
+    var builder = new ProcessBuilder(java, "-XX:TieredStopAtLevel=1", "-cp", classPath, "-DbrokenLog=" + brokenLog,
         ExitingProgram.class.getName(), server.address, form.name(), caller.name(), Integer.toString(leaseSeconds));
     program = builder.redirectErrorStream(true).start();
   }
@@ -128,6 +153,13 @@ class ExitTest extends Rig {
     program.getOutputStream().close();
     assertEquals(3, program.waitFor());
     Server.until(() -> holders() == 0);
+  }
+
+  private void assertExitAwaitsTheWork(int code) throws IOException, InterruptedException {
+    assertKeyOutlastsItsLease();
+    program.getOutputStream().close();
+    assertEquals(code, program.waitFor());
+    assertEquals(0, holders());
   }
 
   private void assertExitAwaitsTheChild(Form form) throws IOException, InterruptedException {

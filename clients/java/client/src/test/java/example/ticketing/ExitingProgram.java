@@ -7,6 +7,7 @@ import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CountDownLatch;
 import java.util.concurrent.ExecutionException;
 import java.util.concurrent.FutureTask;
+import java.util.logging.Logger;
 
 /**
  * The program of ExitTest. Its work starts a thread that echoes stdin, and then the JVM exits with code 3. One shutdown
@@ -16,8 +17,10 @@ final class ExitingProgram {
   /** How the work is run, and how the hook ends it. */
   enum Form { CANDIDATE, STOPPED_CANDIDATE, CANDIDATE_AND_KEEP, HOLD, INTERRUPTED_LEAD, NESTED_LEAD, CLOSED_LEAD }
 
-  /** Who calls System.exit. For a BYSTANDER, the work goes on until the end of stdin. */
-  enum Caller { WORK, WORK_WITH_CHILD, STOPPED_WORK, BYSTANDER }
+  /** Who calls System.exit. For a BYSTANDER and NOBODY, the work goes on until the end of stdin. */
+  enum Caller { WORK, WORK_WITH_CHILD, STOPPED_WORK, BYSTANDER, NOBODY }
+
+  private static final Logger LOGGER = Logger.getLogger("example.ticketing");
 
   private final TicketingClient client;
   private final Caller caller;
@@ -35,6 +38,11 @@ final class ExitingProgram {
 
   /** The arguments are the server's address, a Form, a Caller, and the lease in seconds. */
   public static void main(String[] args) throws ExecutionException {
+    if (Boolean.getBoolean("brokenLog")) {
+      LOGGER.setFilter(record -> {
+        throw new NoClassDefFoundError("a class of the logging library");
+      });
+    }
     Options options = Options.defaults().lease(Duration.ofSeconds(Long.parseLong(args[3])));
     new ExitingProgram(TicketingClient.create(args[0]), Caller.valueOf(args[2])).run(Form.valueOf(args[1]), options);
   }
@@ -112,6 +120,10 @@ final class ExitingProgram {
         } finally {
           System.exit(3);
         }
+      }
+      case NOBODY -> {
+        System.out.println("working");
+        inputEnded.awaitUninterruptibly();
       }
       default -> {
         new Thread(() -> System.exit(3)).start();
