@@ -113,9 +113,7 @@ class AsyncCandidate(BaseCandidate):
         await self._wait_for_any(steps, self._stopping, lost)
         steps.cancel()
         while not steps.done():
-            term.check_lease()
-            if self._stopped:
-                term.check_stop()
+            term.watch(self._stopped)
             await self._wait_for_any(steps, seconds=OVERRUN_POLL)
 
     async def _run_steps(self, ticket: AsyncTicket, term: LeaderTerm) -> None:
