@@ -67,6 +67,8 @@ python)
 	hold=$!
 	run ruff ruff check .
 	run scripts ruff check --isolated --select F,B,E9 --ignore B904 ../compare ../example
+	# The harnesses share names with the manual's examples, which their tests insert.
+	run harnesses ruff check --isolated --no-cache --select F,B,E9 --ignore F401,F821 "$root/internal/test/recipes/testdata"
 	run example mypy --config-file= --disable-error-code var-annotated --cache-dir "$root/bin/mypy-example" ../example
 	run format ruff format --check .
 	run mypy mypy --cache-dir "$root/bin/mypy"

@@ -2,32 +2,15 @@ package recipes
 
 import (
 	"io"
-	"os/exec"
-	"os/user"
 	"strings"
 	"testing"
 
-	"ticketing.example/internal/test/need"
 	"ticketing.example/internal/test/servertest"
 )
 
 func TestFenceInMariaDB(t *testing.T) {
 	t.Parallel()
-	need.Tool(t, "mariadbd")
-	need.Tool(t, "mariadb")
-	me, err := user.Current()
-	if err != nil {
-		t.Fatal(err)
-	}
-	socket := "--socket=" + servertest.SocketDir(t) + "/db"
-	servertest.StartJob(t, exec.Command("mariadbd", "--no-defaults", "--user="+me.Username, "--datadir="+t.TempDir(), socket,
-		"--skip-networking", "--skip-grant-tables", "--innodb-log-file-size=4M", "--innodb-lock-wait-timeout=600"))
-	session := func(args ...string) *exec.Cmd {
-		return exec.Command("mariadb", append([]string{"--no-defaults", socket, "--skip-column-names", "--unbuffered"}, args...)...)
-	}
-	if !servertest.Until(func() bool { return session("-e", "CREATE DATABASE bank").Run() == nil }) {
-		t.Fatal("MariaDB does not start")
-	}
+	session := startMariaDB(t).session
 	begin := func(sql string) *servertest.Job { return servertest.StartJob(t, session("bank", "-e", sql)) }
 	create, statements, _ := strings.Cut(section(t, "fencing.md", "Fencing in SQL", "mysql"), ";\n")
 	begin(create).Exits(0)

@@ -45,6 +45,15 @@ func linkPython(t *testing.T, dir string) {
 	}
 }
 
+// installForPython gives dir that environment and the client.
+func installForPython(t *testing.T, dir string) {
+	t.Helper()
+	if err := os.CopyFS(dir, os.DirFS(pythonClient)); err != nil {
+		t.Fatal(err)
+	}
+	linkPython(t, dir)
+}
+
 // installApart installs one package outside that environment, and returns its directory.
 func installApart(t *testing.T, requirement string) string {
 	t.Helper()

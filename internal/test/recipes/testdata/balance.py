@@ -3,8 +3,6 @@
 import psycopg
 
 database = psycopg.connect(autocommit=True)
-database.execute("CREATE TABLE account (id integer PRIMARY KEY, balance integer)")
-database.execute("INSERT INTO account VALUES (1, 0)")
 
 
 def reset_balance():

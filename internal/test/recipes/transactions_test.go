@@ -1,0 +1,199 @@
+package recipes
+
+import (
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"sync"
+	"testing"
+
+	"ticketing.example/internal/test/manual"
+	"ticketing.example/internal/test/need"
+	"ticketing.example/internal/test/servertest"
+)
+
+const (
+	bankPoolSize = 4
+	springTitle  = "Spring with JPA"
+)
+
+// depositService is an example of the manual inside its harness from testdata/deposits.
+//
+// Every request first runs a login query, and loads the account. Then POST /deposit/1 adds 1 as the example does, and
+// GET /balance/1 takes no lock. POST /enclosed/1 deposits inside a transaction, if the example is to refuse that.
+// The variable POOL_SIZE limits the connections. FENCE has the statements of fencing.md, of which the last returns a row.
+type depositService struct {
+	harness               string
+	page, title, language string
+	build                 func(t *testing.T, dir string)
+	run                   string // listens on $HOST and $PORT
+	refusesEnclosed       bool
+}
+
+var depositServices = map[string]depositService{
+	"Django": {
+		harness: "django_bank.py", page: "frameworks.md", title: "Django", language: "python", build: installForPython,
+		run: "env/bin/uvicorn --host=$HOST --port=$PORT --no-access-log django_bank:app", refusesEnclosed: true,
+	},
+	"SQLAlchemy": {
+		harness: "fastapi_bank.py", page: "frameworks.md", title: "FastAPI", language: "python", build: installForPython,
+		run: "env/bin/uvicorn --host=$HOST --port=$PORT --no-access-log fastapi_bank:app",
+	},
+	"Spring": {
+		harness: "Bank.java", page: "transactions.md", title: springTitle, language: "java", build: buildSpring,
+		run: `java -XX:TieredStopAtLevel=1 -XX:+UseSerialGC -cp "classes:$(cat classpath)" bank.Bank \
+			--server.address=$HOST --server.port=$PORT --spring.datasource.hikari.maximum-pool-size=$POOL_SIZE`,
+		refusesEnclosed: true,
+	},
+}
+
+// The databases keep their default isolation, so the examples must be right under MariaDB's snapshots too.
+func TestTransactions(t *testing.T) {
+	t.Parallel()
+	for name, service := range depositServices {
+		t.Run(name, func(t *testing.T) {
+			dir := t.TempDir()
+			s := servertest.Start(t, "MAX_HOLD=1h")
+			service.write(t, dir, s)
+			service.build(t, dir)
+			for database, startDatabase := range map[string]func(*testing.T) []string{"MariaDB": bankOnMariaDB, "PostgreSQL": bankOnPostgres} {
+				t.Run(database, func(t *testing.T) {
+					env := append(startDatabase(t), "TICKETING_ADDR="+s.Client)
+					banks := []bank{service.start(t, dir, env), service.start(t, dir, env)}
+					checkNoDepositIsLost(t, banks)
+					checkWaitersLeaveThePool(t, s, banks[0])
+					if service.refusesEnclosed {
+						banks[0].request(http.MethodPost, "/enclosed/1", http.StatusInternalServerError)
+					}
+				})
+			}
+		})
+	}
+}
+
+func checkNoDepositIsLost(t *testing.T, banks []bank) {
+	const callerCount, depositsEach = 4, 25
+	var callers sync.WaitGroup
+	for i := range callerCount {
+		callers.Go(func() {
+			for range depositsEach {
+				if !t.Failed() {
+					banks[i%len(banks)].deposit()
+				}
+			}
+		})
+	}
+	callers.Wait()
+	if got, want := banks[0].balance(), callerCount*depositsEach; got != want {
+		t.Errorf("balance %d after %d deposits", got, want)
+	}
+}
+
+// checkWaitersLeaveThePool also makes a stale read certain, because all waiters have loaded the same balance.
+func checkWaitersLeaveThePool(t *testing.T, s *servertest.Server, b bank) {
+	before := b.balance()
+	token := servertest.Run(t, 0, "acquire", "account-1", "--lease=250s", "--addr="+s.Client)
+	var callers sync.WaitGroup
+	defer callers.Wait()
+	for range bankPoolSize {
+		callers.Go(b.deposit)
+	}
+	s.AwaitMetric("ticketing_waiters", bankPoolSize)
+	b.balance() // with a full pool, this request or a waiter times out
+	servertest.Release(t, s, nil, "account-1", token)
+	callers.Wait()
+	if got := b.balance() - before; got != bankPoolSize {
+		t.Errorf("%d waiters have added %d", bankPoolSize, got)
+	}
+}
+
+// write puts the service's source into dir. Its example is the first block of the section.
+func (d depositService) write(t *testing.T, dir string, s *servertest.Server) {
+	writeHarness(t, dir, "deposits/"+d.harness, manual.Blocks(t, "guide/"+d.page, d.title, d.language)[0], s)
+}
+
+func (d depositService) start(t *testing.T, dir string, env []string) bank {
+	addr := servertest.FreeAddr()
+	host, port, _ := net.SplitHostPort(addr)
+	cmd := exec.Command("sh", "-c", "exec "+d.run)
+	cmd.Dir = dir
+	cmd.Env = slices.Concat(os.Environ(), env, []string{"HOST=" + host, "PORT=" + port, fmt.Sprint("POOL_SIZE=", bankPoolSize)})
+	servertest.StartJob(t, cmd)
+	listens := func() bool {
+		conn, err := net.Dial("tcp", addr)
+		if err == nil {
+			conn.Close()
+		}
+		return err == nil
+	}
+	for range 3 { // a framework starts slowly on a loaded machine
+		if servertest.Until(listens) {
+			return bank{t, addr}
+		}
+	}
+	t.Fatal("the service does not start")
+	return bank{}
+}
+
+func buildSpring(t *testing.T, dir string) {
+	need.Tool(t, "mvn")
+	need.Tool(t, "javac")
+	clone, err := filepath.Abs("../../..")
+	if err != nil {
+		t.Fatal(err)
+	}
+	writeFile(t, dir+"/pom.xml", readTestdata(t, "deposits/pom.xml"))
+	writeFile(t, dir+"/application.properties", section(t, "transactions.md", springTitle, "properties"))
+	cmd := exec.Command("sh", "-ec", `
+		MAVEN_OPTS="-XX:TieredStopAtLevel=1 $MAVEN_OPTS" mvn --batch-mode --quiet dependency:build-classpath checkstyle:check
+		javac -J-XX:TieredStopAtLevel=1 -encoding UTF-8 -parameters -d classes -cp "$(cat classpath)" \
+			-sourcepath "$CLONE/clients/java/client/src/main/java" Bank.java`)
+	cmd.Dir, cmd.Env = dir, append(os.Environ(), "CLONE="+clone)
+	if out, err := cmd.CombinedOutput(); err != nil {
+		t.Fatalf("%v\n%s", err, out)
+	}
+}
+
+// bank is one process of a deposit service.
+type bank struct {
+	t    *testing.T
+	addr string
+}
+
+func (b bank) deposit() { b.request(http.MethodPost, "/deposit/1", http.StatusOK) }
+
+func (b bank) balance() int {
+	balance, err := strconv.Atoi(b.request(http.MethodGet, "/balance/1", http.StatusOK))
+	if err != nil {
+		b.t.Error(err)
+	}
+	return balance
+}
+
+// request returns the body of the response. Any goroutine may call it.
+func (b bank) request(method, path string, status int) string {
+	request, err := http.NewRequest(method, "http://"+b.addr+path, nil)
+	if err != nil {
+		b.t.Error(err)
+		return ""
+	}
+	request.Close = true
+	client := http.Client{Timeout: servertest.Timeout}
+	response, err := client.Do(request)
+	if err != nil {
+		b.t.Error(err)
+		return ""
+	}
+	defer response.Body.Close()
+	body, err := io.ReadAll(response.Body)
+	if err != nil || response.StatusCode != status {
+		b.t.Errorf("%s %s: %s (%v), want %d", method, path, response.Status, err, status)
+	}
+	return string(body)
+}
