@@ -53,6 +53,8 @@ func TestClientsInstall(t *testing.T) {
 					cmd := exec.Command("sh", "-ec", script, built(t, c.artifact))
 					cmd.Dir = project
 					cmd.Env = append(os.Environ(), "REPOSITORY=file://"+root, "npm_config_audit=false",
+						// pip fetches the build backend. Older versions apply the first variable to it, and newer ones the second.
+						"PIP_CONSTRAINT="+root+"/clients/python/tools.txt", "PIP_BUILD_CONSTRAINT="+root+"/clients/python/tools.txt",
 						"NODE_ENV=production", "npm_config_ignore_scripts=true", "PATH="+global+":"+os.Getenv("PATH"),
 						"MAVEN_OPTS="+os.Getenv("MAVEN_OPTS")+" -Dmaven.repo.local="+project+"/maven") // not the user's
 					return output(t, cmd)
