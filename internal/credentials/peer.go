@@ -15,8 +15,8 @@ import (
 )
 
 // changeCACure is the advice for members that disagree on the CA.
-const changeCACure = "put the old files back, or give all nodes the new CA and certificates from it, and restart them together; " +
-	"see docs/operating/change-ca.md"
+const changeCACure = "put the old files back, or give all nodes the new CA and certificates from it, and restart them together " +
+	"if you accept that running jobs can lose their locks; see docs/operating/change-ca.md"
 
 // PeerTLS is a node's certificate for other members, and the CAs that it has read at startup.
 //
