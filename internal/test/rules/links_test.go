@@ -75,6 +75,31 @@ func TestLinks(t *testing.T) {
 	}
 }
 
+// The packages and the site carry the files that pages link to. A web server would not show a directory, and the go
+// command would take a Go file in bin/manual for a package.
+func TestLinksCanBeShipped(t *testing.T) {
+	out, err := exec.Command("git", "-C", root, "ls-files", "*.md").Output()
+	if err != nil {
+		need.Missing(t, "which files belong to the project only git can tell: %v", err)
+	}
+	for _, name := range strings.Fields(string(out)) {
+		text, err := os.ReadFile(filepath.Join(root, name))
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, m := range link.FindAllStringSubmatch(code.ReplaceAllString(string(text), ""), -1) {
+			path, _, _ := strings.Cut(m[1], "#")
+			file, err := os.Stat(filepath.Join(root, filepath.Dir(name), path))
+			if path == "" || err != nil { // a heading or another site; TestLinks reports a missing file
+				continue
+			}
+			if file.IsDir() || strings.HasSuffix(path, ".go") {
+				t.Errorf("%s links to %s: put its path between backticks instead", name, path)
+			}
+		}
+	}
+}
+
 // The manual's index links to each of its pages.
 func TestIndex(t *testing.T) {
 	index, err := os.ReadFile(filepath.Join(root, "docs/README.md"))
