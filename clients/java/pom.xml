@@ -87,6 +87,31 @@
           </archive>
         </configuration>
       </plugin>
+      <!-- An IDE shows the contracts from the sources jar. -->
+      <plugin>
+        <artifactId>maven-source-plugin</artifactId>
+        <version>3.3.1</version>
+        <executions>
+          <execution>
+            <goals><goal>jar-no-fork</goal></goals>
+          </execution>
+        </executions>
+      </plugin>
+      <plugin>
+        <artifactId>maven-javadoc-plugin</artifactId>
+        <version>3.12.0</version>
+        <configuration>
+          <show>public</show>
+          <use>false</use>
+          <legacyMode>true</legacyMode>
+          <notimestamp>true</notimestamp>
+          <detectOfflineLinks>false</detectOfflineLinks>
+          <doclint>all,-missing</doclint>
+          <doctitle>Ticketing for Java ${revision}</doctitle>
+          <windowtitle>Ticketing for Java</windowtitle>
+          <bottom>Ticketing has the MIT licence.</bottom>
+        </configuration>
+      </plugin>
       <plugin>
         <artifactId>maven-dependency-plugin</artifactId>
         <version>3.8.1</version>
