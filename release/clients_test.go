@@ -36,7 +36,7 @@ func TestClientsInstall(t *testing.T) {
 			"*.tgz", `npm install "$0"`,
 			`node -p 'require("./node_modules/ticketing-client/package.json").version' && node first.mjs`},
 		{"java", "java", "Main.java", []string{"mvn", "javac"},
-			"ticketing-client-*.jar", `cp "$0" . && jar -tf "$(echo "$0" | sed 's/-client-/-shedlock-/')" | grep -q TicketingLockProvider.class`,
+			"ticketing-client-*[0-9].jar", `cp "$0" . && jar -tf "$(echo "$0" | sed 's/-client-/-shedlock-/')" | grep -q TicketingLockProvider.class`,
 			`jar=$(find . -name 'ticketing-client-*[0-9].jar') && echo "$jar" | sed 's/.*-//; s/.jar$//' && java -cp "$jar" Main.java`},
 	} {
 		readme := source(t, "", "clients/"+c.name+"/README.md")

@@ -1,6 +1,6 @@
 #!/bin/sh
 # Builds what a release publishes into dist/: archives, packages, a container
-# image, the clients, a bill of materials, and the checksums of all of them.
+# image, the clients, the manual, a bill of materials, and the checksums of all of them.
 #
 # version.sh gives the version. The same commit and the same tools give the same files, byte for byte.
 set -eu
@@ -24,6 +24,20 @@ export GOFLAGS=-trimpath CGO_ENABLED=0
 SOURCE_DATE_EPOCH=$(git log -1 --format=%ct)
 export SOURCE_DATE_EPOCH
 umask 022
+
+# pack NAME: archives the directory of that name in $work.
+pack() {
+	tar -C "$work" --sort=name --owner=0 --group=0 --numeric-owner --mtime="@$SOURCE_DATE_EPOCH" -cf - "$1" | gzip -9n >"$dist/$1.tar.gz"
+}
+
+echo "manual"
+release/manual/pages.sh "$work/pages"
+if release/manual/site.sh "$work/ticketing_${version}_manual"; then
+	pack "ticketing_${version}_manual"
+else
+	[ $? = 127 ] || exit 1
+	.ci/skip "the manual as a site: a tool is not installed"
+fi
 
 echo "tools"
 go -C release build -o "$work/tools/" github.com/goreleaser/nfpm/v2/cmd/nfpm github.com/google/go-licenses/v2 \
@@ -59,8 +73,8 @@ for platform in $platforms; do
 	echo "archive for $platform"
 	name=ticketing_${version}_$platform
 	mkdir "$work/$name"
-	cp "$work/common/"* "$work/$platform/"* "$work/$name/"
-	tar -C "$work" --sort=name --owner=0 --group=0 --numeric-owner --mtime="@$SOURCE_DATE_EPOCH" -cf - "$name" | gzip -9n >"$dist/$name.tar.gz"
+	cp -R "$work/pages/"* "$work/common/"* "$work/$platform/"* "$work/$name/"
+	pack "$name"
 done
 
 for arch in amd64 arm64; do

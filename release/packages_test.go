@@ -105,6 +105,13 @@ func (m *machine) works() {
 	}
 }
 
+// hasManual checks the page that the unit names, and those of the alerts.
+func (m *machine) hasManual() {
+	m.t.Helper()
+	m.run("test", "-s", strings.TrimPrefix(m.run("systemctl", "show", "-P", "Documentation", "ticketing"), "file:"))
+	m.run("sh", "-ec", `cd /usr/share/doc/ticketing; grep -oE 'docs/[a-z/-]+[.]md' deploy/prometheus/alerts.yml | xargs setpriv --reuid=65534 head -c1`)
+}
+
 // newer makes a package of the next version of a .deb.
 func newer(t *testing.T, deb string) string {
 	t.Helper()
@@ -135,6 +142,7 @@ func TestDebianPackage(t *testing.T) {
 		t.Errorf("directories: %s", out)
 	}
 	m.run("man", "-w", "ticketing")
+	m.hasManual()
 	m.run("bash", "-c", "source /usr/share/bash-completion/completions/ticketing && complete -p ticketing")
 
 	m.run("sh", "-c", "echo MAX_KEYS=4711 >>/etc/ticketing/ticketing.env")
@@ -161,6 +169,7 @@ func TestDebianPackage(t *testing.T) {
 	m.run("dpkg", "-P", "ticketing")
 	m.fails("test", "-e", "/etc/ticketing")
 	m.fails("test", "-e", "/var/lib/ticketing")
+	m.fails("test", "-e", "/usr/share/doc/ticketing")
 }
 
 // cluster install gives the packaged service files that it can read. A file that it
@@ -194,13 +203,11 @@ func TestInstallFromArchive(t *testing.T) {
 	m := boot(t)
 	archive := built(t, "*_linux_"+debianArchitecture(t)+".tar.gz")
 	m.put(archive, "/tmp/archive.tar.gz")
-	for _, file := range []string{"ticketing.service", "ticketing.sysusers", "ticketing.env"} {
-		m.put("../deploy/systemd/"+file, "/tmp/"+file)
-	}
 	steps := strings.Join(codeBlocks(t, source(t, "", "docs/operating/install.md"), "## Archive", "sh"), "")
 	steps = strings.NewReplacer("sudo ", "", "ticketing_VERSION_linux_amd64.tar.gz", "archive.tar.gz",
 		"ticketing_VERSION_linux_amd64", strings.TrimSuffix(filepath.Base(archive), ".tar.gz")).Replace(steps)
 	m.run("sh", "-ec", "cd /tmp; PATH=$PATH:/usr/local/bin\n"+steps+"ticketing lock nightly --keep=1h -- true")
+	m.hasManual()
 }
 
 // In a container without systemd, the package has the program and starts nothing.
@@ -264,6 +271,7 @@ func TestRPMPackage(t *testing.T) {
 	m.run("rpm", "--force-debian", "--nodeps", "-i", "/tmp/ticketing.rpm")
 	m.enable()
 	m.works()
+	m.hasManual()
 	m.run("rpm", "--force-debian", "--nodeps", "-U", "--replacepkgs", "/tmp/ticketing.rpm")
 	m.works()
 	m.run("rpm", "--force-debian", "--nodeps", "-e", "ticketing")

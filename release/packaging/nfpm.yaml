@@ -55,6 +55,9 @@ contents:
     dst: /usr/share/zsh/site-functions/_ticketing
     packager: rpm
     file_info: {mode: 0644}
+  - src: dist/parts/pages
+    dst: /usr/share/doc/ticketing
+    type: tree
   - src: dist/parts/common/LICENSE
     dst: /usr/share/doc/ticketing/copyright
     file_info: {mode: 0644}

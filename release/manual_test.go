@@ -1,0 +1,115 @@
+package release
+
+import (
+	"archive/zip"
+	"html"
+	"io/fs"
+	"os/exec"
+	"path"
+	"regexp"
+	"strings"
+	"testing"
+)
+
+// Each page that the program or a file of the archive cites is in the archive, and so is each file that a page links to.
+func TestArchiveHasTheManual(t *testing.T) {
+	files := archive(t, "linux_amd64")
+	cited := regexp.MustCompile(`docs/(README|tutorial|(guide|operating|reference|internals)/[a-z0-9-]+)\.md`)
+	if len(cited.FindAll(files["ticketing"], -1)) == 0 {
+		t.Error("the program cites no page")
+	}
+	example := regexp.MustCompile("(?ms)^```.*?^```")
+	link := regexp.MustCompile(`\]\(([^):#\s]+)[)#]`)
+	for name, data := range files {
+		for _, page := range cited.FindAll(data, -1) {
+			if files[string(page)] == nil {
+				t.Errorf("%s cites %s", name, page)
+			}
+		}
+		if path.Ext(name) != ".md" {
+			continue
+		}
+		for _, m := range link.FindAllSubmatch(example.ReplaceAll(data, nil), -1) {
+			if files[path.Join(path.Dir(name), string(m[1]))] == nil {
+				t.Errorf("%s links to %s", name, m[1])
+			}
+		}
+	}
+}
+
+func site(t *testing.T) map[string][]byte {
+	t.Helper()
+	needTools(t, "mdbook", "python3", "npm", "mvn", "javac")
+	return archive(t, "manual")
+}
+
+// The site has each page, and its links lead to its own files and headings.
+func TestSiteLinks(t *testing.T) {
+	files := site(t)
+	for _, page := range strings.Fields(output(t, exec.Command("git", "-C", "..", "ls-files", "*.md"))) {
+		if files[strings.TrimSuffix(page, ".md")+".html"] == nil {
+			t.Errorf("the site lacks %s", page)
+		}
+	}
+	link := regexp.MustCompile(`<\w+ [^>]*?\b(?:href|src)="([^":]+)"`)
+	for name, data := range files {
+		if path.Ext(name) != ".html" {
+			continue
+		}
+		for _, m := range link.FindAllSubmatch(data, -1) {
+			file, anchor, _ := strings.Cut(html.UnescapeString(string(m[1])), "#")
+			file, _, _ = strings.Cut(file, "?")
+			target := data
+			if file != "" {
+				target = files[path.Join(path.Dir(name), file)]
+			}
+			isHeading := anchor != "" && !strings.HasPrefix(name, "api/") // the tools check their own anchors
+			if target == nil || isHeading && !strings.Contains(string(target), ` id="`+anchor+`"`) {
+				t.Errorf("%s: %s leads nowhere", name, m[1])
+			}
+		}
+	}
+}
+
+// release/manual/index.rst lists Python's names by hand. The other tools find the public names themselves.
+func TestAPIReferences(t *testing.T) {
+	files := site(t)
+	python := string(files["api/python/index.html"])
+	_, exported, _ := strings.Cut(source(t, "", "clients/python/src/ticketing/__init__.py"), "__all__")
+	for _, m := range regexp.MustCompile(`"(\w+)"`).FindAllStringSubmatch(exported, -1) {
+		if !strings.Contains(python, `id="ticketing.`+m[1]+`"`) {
+			t.Errorf("Python's reference lacks %s", m[1])
+		}
+	}
+	if !strings.Contains(python, `id="ticketing.Ticket.token"`) {
+		t.Error("Python's reference lacks what a class inherits")
+	}
+	for page, isPublic := range map[string]bool{
+		"typescript/classes/Client.html": true, "typescript/classes/Core.html": false,
+		"java/example/ticketing/TicketingClient.html": true, "java/example/ticketing/Engine.html": false,
+		"java/example/ticketing/shedlock/TicketingLockProvider.html": true,
+	} {
+		if _, exists := files["api/"+page]; exists != isPublic {
+			t.Errorf("%s exists: %v", page, exists)
+		}
+	}
+}
+
+func TestJarsForAnIDE(t *testing.T) {
+	needTools(t, "mvn", "javac")
+	for pattern, file := range map[string]string{
+		"ticketing-client-*-sources.jar":   "example/ticketing/Ticket.java",
+		"ticketing-client-*-javadoc.jar":   "example/ticketing/Ticket.html",
+		"ticketing-shedlock-*-sources.jar": "example/ticketing/shedlock/TicketingLockProvider.java",
+		"ticketing-shedlock-*-javadoc.jar": "example/ticketing/shedlock/TicketingLockProvider.html",
+	} {
+		jar, err := zip.OpenReader(built(t, pattern))
+		if err != nil {
+			t.Fatal(err)
+		}
+		if _, err := fs.Stat(jar, file); err != nil {
+			t.Errorf("%s: %v", pattern, err)
+		}
+		jar.Close()
+	}
+}
