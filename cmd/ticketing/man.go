@@ -28,6 +28,8 @@ func (manCmd) Run(p *process, ctx *kong.Context) error {
 	for _, command := range shownCommands(app.Node) {
 		page.command(command)
 	}
+	page.line(".SH", "SEE ALSO")
+	page.text(whereTheManualIs)
 	_, err := p.stdout.Write(page.Bytes())
 	return err
 }

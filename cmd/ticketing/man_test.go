@@ -30,6 +30,9 @@ func TestManualPage(t *testing.T) {
 		t.Fatalf("man: %v\n%s", err, &warnings)
 	}
 	shown := oneSpace(string(page))
+	if !strings.Contains(shown, "/usr/share/doc/ticketing") {
+		t.Error("the page does not say where the manual is")
+	}
 	parser, err := newParser(&cli{}, &process{})
 	if err != nil {
 		t.Fatal(err)
