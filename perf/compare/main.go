@@ -243,8 +243,10 @@ func measure(o *options, chosen []string, docs string) error {
 		measured = true
 		caption := ""
 		if slices.Contains(partsOnStorage, part.name) {
-			caption = o.storage.caption()
-			o.logf("  %s", strings.TrimSpace(caption))
+			o.logf("  %s", strings.TrimSpace(o.storage.caption()))
+			if o.storage.title != usualStorage {
+				caption = o.storage.caption()
+			}
 		}
 		if table := all.table(); docs != "" && table != "" {
 			err := publish(docs, part.name, table+caption)

@@ -93,6 +93,9 @@ func describeFileSystem(dir string) (title string, journalled bool) {
 	return fmt.Sprintf("a file system other than ext4 and XFS (type %#x)", fs.Type), false
 }
 
+// usualStorage is the title that the method in performance.md names, so that the tables need not repeat it.
+const usualStorage = "ext4 with a journal, on a loop device with direct I/O for each node"
+
 // caption names the file system below a table.
 func (s *storage) caption() string { return "\nA cluster's logs are on " + s.title + ".\n" }
 
