@@ -61,8 +61,10 @@ func createBank(t *testing.T, session *exec.Cmd, createFence string) {
 		CREATE TABLE login (id bigint PRIMARY KEY);
 		CREATE TABLE account (id bigint PRIMARY KEY, balance bigint, version bigint);
 		INSERT INTO login VALUES (1);
-		INSERT INTO account VALUES (1, 0, 0);
-	` + createFence)
+		INSERT INTO account VALUES (1, 0, 0), (2, 0, 0);
+	` + createFence + `;
+		INSERT INTO fence VALUES ('account-2', 9223372036854775807); -- every token is stale
+	`)
 	if out, err := session.CombinedOutput(); err != nil {
 		t.Fatalf("%v\n%s", err, out)
 	}

@@ -68,6 +68,7 @@ func TestTransactions(t *testing.T) {
 					banks := []bank{service.start(t, dir, env), service.start(t, dir, env)}
 					checkNoDepositIsLost(t, banks)
 					checkWaitersLeaveThePool(t, s, banks[0])
+					checkStaleTokenFails(t, s, banks[0])
 					if service.refusesEnclosed {
 						banks[0].request(http.MethodPost, "/enclosed/1", http.StatusInternalServerError)
 					}
@@ -111,6 +112,16 @@ func checkWaitersLeaveThePool(t *testing.T, s *servertest.Server, b bank) {
 	if got := b.balance() - before; got != bankPoolSize {
 		t.Errorf("%d waiters have added %d", bankPoolSize, got)
 	}
+}
+
+// checkStaleTokenFails deposits into an account whose fence has seen a later holder.
+func checkStaleTokenFails(t *testing.T, s *servertest.Server, b bank) {
+	b.request(http.MethodPost, "/deposit/2", http.StatusInternalServerError)
+	if got := b.request(http.MethodGet, "/balance/2", http.StatusOK); got != "0" {
+		t.Errorf("balance %s after a deposit with a stale token", got)
+	}
+	token := servertest.Run(t, 0, "acquire", "account-2", "--wait=0", "--lease=250s", "--addr="+s.Client)
+	servertest.Release(t, s, nil, "account-2", token)
 }
 
 // write puts the service's source into dir. Its example is the first block of the section.

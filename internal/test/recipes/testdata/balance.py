@@ -10,4 +10,4 @@ def reset_balance():
 
 
 def committed_balance():
-    return database.execute("SELECT balance FROM account").fetchone()[0]
+    return database.execute("SELECT balance FROM account WHERE id = 1").fetchone()[0]
