@@ -48,6 +48,9 @@ var (
 // explainSilence describes a try that has had no outcome in time.
 func (t *try) explainSilence() *failure {
 	within := fmt.Sprintf(" within %g s: ", stepTimeout.Seconds())
+	if t.redirect != "" && !t.resolved { // an address of the list was resolved before the try
+		return t.blameRedirect(&failure{cause: causeDNS, text: "no DNS answer" + within + "check this host's name servers"})
+	}
 	if t.connected {
 		return t.blameRedirect(&failure{cause: causeConnection, text: "no answer" + within + "check that it is not stuck, and whether it needs --tls-ca"})
 	}

@@ -201,6 +201,25 @@ func TestEachIPAddressOfAName(t *testing.T) {
 	finds(t, cfg, "warning: ok ok certificate dns")
 }
 
+func TestSlowDNSForTheLeader(t *testing.T) {
+	need.Slow(t)
+	t.Parallel()
+	if !servertest.Isolate(t) {
+		return
+	}
+	dns, err := servertest.StartDNS(t.TempDir())
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer dns.Close()
+	c := servertest.NewCluster(t, 2, "CLUSTER_ADVERTISE_CLIENT=leader.test:5225")
+	follower := c.Follower(c.StartAll())
+	dns.Delay(time.Minute)
+	if got := finds(t, at(follower.ClientAddr()), "critical: redirect").Addresses[0].Error; !strings.Contains(got, "DNS") {
+		t.Errorf("the error does not name the cause: %s", got)
+	}
+}
+
 func TestANameNeedsOnlyOneAddressFamily(t *testing.T) {
 	for causes, want := range map[[3]Cause]string{
 		{noFailure, causeConnection, causeConnection}:       "ok 1",
