@@ -2,6 +2,7 @@ package ping
 
 import (
 	"bytes"
+	"context"
 	"crypto/tls"
 	"crypto/x509"
 	"fmt"
@@ -80,6 +81,38 @@ func TestAnExpiredLockIsNoProof(t *testing.T) {
 	cfg.Lease = time.Second
 	if r := Run(t.Context(), cfg); r.Independent || r.Released || r.Addresses[1].Cause != causeUnverified {
 		t.Errorf("%+v, %+v", r, *r.Addresses[1])
+	}
+}
+
+// The first connection takes the lock. The second, which would inspect it, cancels the check.
+func TestACanceledCheckReleasesItsLock(t *testing.T) {
+	t.Parallel()
+	s := servertest.Start(t)
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	watched := relay(t, func(n int) servertest.Route {
+		return servertest.Route{Addr: s.Client, Drops: func(data []byte, toServer bool) bool {
+			if n == 1 {
+				cancel()
+			}
+			return n == 1
+		}}
+	})
+	if r := Run(ctx, at(watched)); r.Locked && !r.Released {
+		t.Errorf("%+v", r)
+	}
+}
+
+// The first acquire is so slow that the second address has its turn meanwhile.
+func TestOnlyOneLockIsTaken(t *testing.T) {
+	t.Parallel()
+	s := servertest.Start(t)
+	slow := func() string {
+		return relay(t, func(int) servertest.Route { return servertest.Route{Addr: s.Client, Delay: headStart} })
+	}
+	Run(t.Context(), at(slow(), slow()))
+	if grants := s.Metrics()[`ticketing_acquires_total{result="granted"}`]; grants > 1 {
+		t.Errorf("%v grants", grants)
 	}
 }
 
