@@ -172,3 +172,19 @@ func TestAMemberIsBackOnlyAfterAnAbsence(t *testing.T) {
 		}
 	}
 }
+
+func TestStatusNamesAMemberThatIsJustBack(t *testing.T) {
+	n := byHand(t)
+	n.found(t, state.Member{Name: "n2", ID: 2}, state.Member{Name: "n3", ID: 3})
+	n.updatePeers(func(t *peerTable) {
+		t.edit(2).backAt = time.Now().Add(time.Hour) // stays recent on a slow machine
+		t.edit(3).backAt = time.Now().Add(-justBackFor)
+	})
+	justBack := map[string]bool{}
+	for _, m := range n.Status().Members {
+		justBack[m.Name] = m.JustBack
+	}
+	if !justBack["n2"] || justBack["n1"] || justBack["n3"] {
+		t.Errorf("just back: %v, want only n2", justBack)
+	}
+}
