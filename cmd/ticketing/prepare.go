@@ -106,7 +106,8 @@ func adviseOnRemoval(r *prepare.Result, removal plan.Removal) string {
 		return ", unless the host of " + removal.Name + " still has its data"
 	case slices.ContainsFunc(r.Nodes, func(f *prepare.Folder) bool { return slices.Contains(f.Hosts, host) }):
 		return ". Its replacement is on the same host: before you apply, run systemctl stop ticketing there, and empty its data directory, " +
-			"but only if the other members serve, or you have recovered the cluster on another node"
+			"but only if the other members serve, or you have recovered the cluster on another node; " +
+			"without a recovery, empty no second member before this one is replaced, or the quorum can be lost"
 	}
 	return ". Afterwards, run systemctl disable --now ticketing there, and empty " + prepare.Etc + " and its data directory, unless a new node is on that host"
 }
