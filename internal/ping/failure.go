@@ -88,7 +88,7 @@ func (t *try) explainConnection(err error) *failure {
 	}
 	switch {
 	case isWrongSecret(err):
-		return &failure{cause: causeSecret, text: "it refuses the secret", final: true}
+		return &failure{cause: causeSecret, text: "it refuses the secret: compare this host's with the node's", final: true}
 	case !t.connected:
 		return &failure{cause: causeConnection, text: text + ": check that it runs, its firewall and LISTEN_ADDR", final: true}
 	}
