@@ -9,7 +9,7 @@ import (
 var (
 	findingsDesc        = desc("health_findings", "Warnings and critical findings of `ticketing health`, as this node sees them.", "code")
 	mayStopDesc         = desc("health_may_stop", "Voters that may stop, as this member sees it.")
-	quorumRoundTripDesc = desc("health_quorum_round_trip_seconds", "Round trip from this member to its nearest quorum; 0 if it reaches none.")
+	quorumRoundTripDesc = desc("health_quorum_round_trip_seconds", "Round trip from this member to its nearest quorum, to the millisecond; also 0 if it reaches none.")
 )
 
 // health sends the verdict on a status. It asks no witness, so that a scrape never waits for another node.
