@@ -12,10 +12,12 @@ import (
 
 	"ticketing.example/client"
 	"ticketing.example/client/scripted"
+	"ticketing.example/internal/test/need"
 )
 
 // The conformance kit has the rules that are quick in real time. Here, days pass, and no goroutine may be left.
 func TestClient_11_CandidatesLeadForDays(t *testing.T) {
+	need.Slow(t)
 	var log strings.Builder
 	logged := func(cfg *client.Config) {
 		cfg.Logger = slog.New(slog.NewTextHandler(&log, &slog.HandlerOptions{Level: slog.LevelError}))

@@ -12,6 +12,7 @@ import (
 	"ticketing.example/client"
 	"ticketing.example/cluster"
 	"ticketing.example/cluster/replica"
+	"ticketing.example/internal/test/need"
 	"ticketing.example/internal/test/servertest"
 	"ticketing.example/loop"
 )
@@ -127,6 +128,7 @@ func acquire(t *testing.T, c *client.Client, key string) *client.Ticket {
 // are handed on, lost and taken up again: every grant that was answered is held,
 // under that token, and nothing is that was said not to have been done.
 func TestServedThroughLeads(t *testing.T) {
+	need.Slow(t)
 	sites := startSites(t, 3, 2)
 	leader(t, sites)
 	var (

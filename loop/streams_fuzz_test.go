@@ -8,6 +8,7 @@ import (
 
 	"ticketing.example/auth"
 	"ticketing.example/internal/socket"
+	"ticketing.example/internal/test/need"
 )
 
 // programServers are what programs run on.
@@ -64,6 +65,7 @@ func startProgramServers(f *testing.F) (servers []*Server) {
 
 // FuzzStreams feeds a whole server with interleaved byte streams.
 func FuzzStreams(f *testing.F) {
+	need.Slow(f)
 	if socket.Portable {
 		f.Skip("it asks the kernel what the server has read")
 	}

@@ -9,6 +9,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"ticketing.example/cluster/internal/backlog"
+	"ticketing.example/internal/test/need"
 	"ticketing.example/internal/test/seed"
 )
 
@@ -173,6 +174,7 @@ type diskCases struct {
 }
 
 func TestBadDisks(t *testing.T) {
+	need.Slow(t)
 	loads := []mistakes{
 		{badDisks: true, operator: true},
 		{badDisks: true, operator: true, snapshots: true, mixed: true},

@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"ticketing.example/internal/test/need"
 	"ticketing.example/internal/test/seed"
 )
 
@@ -32,6 +33,7 @@ type trial struct {
 }
 
 func TestAvailability(t *testing.T) {
+	need.Slow(t)
 	seeds, excused := seed.All(t, schedules()), map[string]int{}
 	for _, number := range seeds {
 		tr := runTrial(number)

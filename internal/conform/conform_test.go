@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"ticketing.example/internal/conform"
+	"ticketing.example/internal/test/need"
 )
 
 // check runs cases against a driver and fails the test for each that fails.
@@ -27,6 +28,7 @@ func check(t *testing.T, cases []conform.Case, driver ...string) {
 }
 
 func TestGoClient(t *testing.T) {
+	need.Slow(t)
 	t.Parallel()
 	check(t, conform.Cases(), conform.GoDriver(t))
 }

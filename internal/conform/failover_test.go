@@ -61,6 +61,7 @@ func (h *holders) enter(r *run, key string, ticket *call) {
 // TestLeaderIsKilled runs a driver in a cluster whose leader is killed. A key never has
 // two holders, and all callers go on.
 func TestLeaderIsKilled(t *testing.T) {
+	need.Slow(t)
 	t.Parallel()
 	const callers, keys = 12, 3
 	cluster := servertest.NewCluster(t, 3)

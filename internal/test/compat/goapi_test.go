@@ -15,6 +15,8 @@ import (
 	"golang.org/x/exp/apidiff"
 	"golang.org/x/tools/go/gcexportdata"
 	"golang.org/x/tools/go/packages"
+
+	"ticketing.example/internal/test/need"
 )
 
 // goBaseline has the export data of each package. Its comment is the module path.
@@ -25,6 +27,7 @@ const goBaseline = "testdata/go.zip"
 var fixedConstants = []string{"./client", "./codec", "./auth"}
 
 func TestSurfaceOfGo(t *testing.T) {
+	need.Slow(t)
 	today := loadModule(t)
 	if recording() {
 		writeModule(t, today)

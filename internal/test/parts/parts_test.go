@@ -28,6 +28,7 @@ func TestSample(t *testing.T) {
 }
 
 func TestParts(t *testing.T) {
+	need.Slow(t)
 	sample := func(outcome string) string {
 		return "TEST_STRICT= TEST_SAMPLE=" + outcome + " go test -json -vet=off -count=1 -run=TestSample ."
 	}
