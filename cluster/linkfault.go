@@ -46,7 +46,7 @@ type helloFailure struct {
 
 // lastFailure returns why the last hello to a member failed, or the zero value if it succeeded.
 func (n *Node) lastFailure(id uint64) helloFailure {
-	stored, _ := n.helloFailures.Load(id)
+	stored, _ := n.links.helloFailures.Load(id)
 	failure, _ := stored.(helloFailure)
 	if failure.at.Before(n.peers.Load().of(id).answeredAt) {
 		return helloFailure{}
@@ -72,7 +72,7 @@ func (l *links) diagnose(m state.Member, answeredBy uint64, err error) {
 			failure.fault = vitals.OnlySmall
 		}
 	}
-	l.node.helloFailures.Store(m.ID, failure)
+	l.helloFailures.Store(m.ID, failure)
 }
 
 // faultOf classifies the error of a failed hello. Without an error, the wrong node has answered.
@@ -106,7 +106,7 @@ func failureText(err error) string {
 	return strings.ToValidUTF8(text[:min(len(text), maxFailureText)], "")
 }
 
-// maybeSendLargeProbe updates Node.dropsLarge for a member that answers hellos.
+// maybeSendLargeProbe updates dropsLarge for a member that answers hellos.
 func (l *links) maybeSendLargeProbe(p *peer) {
 	if l.tls != nil || !l.answers(p) || time.Since(p.lastLargeProbe) < largeProbeInterval {
 		return
@@ -115,9 +115,9 @@ func (l *links) maybeSendLargeProbe(p *peer) {
 	m := p.member
 	go func() {
 		if l.passesOnlySmall(m.Peer) {
-			l.node.dropsLarge.Store(m.ID, true)
+			l.dropsLarge.Store(m.ID, true)
 		} else {
-			l.node.dropsLarge.Delete(m.ID)
+			l.dropsLarge.Delete(m.ID)
 		}
 	}()
 }

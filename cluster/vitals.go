@@ -74,7 +74,7 @@ func (n *Node) describeLink(id uint64, traffic linkTraffic) vitals.Link {
 	}
 	failure := n.lastFailure(id)
 	link.Fault, link.Error = failure.fault, failure.text
-	if _, drops := n.dropsLarge.Load(id); drops && link.Fault == "" {
+	if _, drops := n.links.dropsLarge.Load(id); drops && link.Fault == "" {
 		link.Fault = vitals.OnlySmall
 	}
 	return link
