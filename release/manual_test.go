@@ -4,8 +4,10 @@ import (
 	"archive/zip"
 	"html"
 	"io/fs"
+	"os"
 	"os/exec"
 	"path"
+	"path/filepath"
 	"regexp"
 	"strings"
 	"testing"
@@ -111,5 +113,44 @@ func TestJarsForAnIDE(t *testing.T) {
 			t.Errorf("%s: %v", pattern, err)
 		}
 		jar.Close()
+	}
+}
+
+// mdBook empties the directory that it renders into.
+func TestSiteSparesOtherFiles(t *testing.T) {
+	dir := t.TempDir()
+	file := filepath.Join(dir, ".htaccess")
+	if err := os.WriteFile(file, nil, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	if out, err := exec.Command("manual/site.sh", dir).CombinedOutput(); err == nil || !strings.Contains(string(out), "is not empty") {
+		t.Errorf("%v: %s", err, out)
+	}
+	if _, err := os.Stat(file); err != nil {
+		t.Error(err)
+	}
+}
+
+// pages.sh copies each page and what it links to, or fails.
+func TestPagesScript(t *testing.T) {
+	for _, c := range []struct {
+		change string
+		fails  bool
+	}{
+		{`echo "f[0](a's)" >>README.md`, false},
+		{"echo '[outside](../a.md)' >>README.md", true},
+		{"rm LICENSE", true},
+		{"rm -rf .git", true},
+	} {
+		dir := filepath.Join(t.TempDir(), "a clone")
+		output(t, exec.Command("sh", "-ec", `mkdir -p "$0/release/manual" && cp manual/pages.sh "$0/release/manual" && cd "$0"
+			echo '[licence](LICENSE)' >SECURITY.md && touch README.md LICENSE && git init -q && git add .
+			`+c.change, dir))
+		pages := filepath.Join(dir, "pages")
+		out, err := exec.Command(filepath.Join(dir, "release/manual/pages.sh"), pages).CombinedOutput()
+		copied := strings.Fields(output(t, exec.Command("ls", pages)))
+		if (err != nil) != c.fails || err == nil && strings.Join(copied, " ") != "LICENSE README.md SECURITY.md" {
+			t.Errorf("%s: %v, copied %v\n%s", c.change, err, copied, out)
+		}
 	}
 }

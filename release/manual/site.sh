@@ -1,9 +1,10 @@
-#!/bin/sh
+#!/usr/bin/env bash
 # site.sh DIR: renders the manual into DIR, with a search that works offline and the clients' API references.
 # It exits 127 if a tool is missing. Those that pip, npm and Maven can install are kept in bin/ and in Maven's cache.
-set -eu
-mkdir -p "$1"
-site=$(cd "$1" && pwd)
+set -euo pipefail
+mkdir -p "${1:?say into which directory}"
+site=$(realpath "$1")
+[ -z "$(ls -A "$site")" ] || { echo "$site is not empty, and mdBook would delete its files: name a new directory" >&2; exit 2; }
 cd "$(dirname "$0")/../.."
 tools=$PWD/bin/manual-tools
 version=$(cat release/VERSION)
@@ -61,7 +62,7 @@ cat >"$work/book/src/api/index.md" <<EOF
 | Java | [reference](java/index.html) | [guide](../clients/java/README.md) |
 | Go | run \`go doc -all $(sed -n 's/^module //p' go.mod)/client\` | [guide](../docs/guide/go.md) |
 EOF
-quietly mdbook build --dest-dir "$site" "$work/book" # this empties the directory first
+quietly mdbook build --dest-dir "$site" "$work/book"
 
 # A copy of the clients has nothing that an earlier build left behind.
 git ls-files -z clients/python clients/typescript clients/java | tar --null -T - -cf - | tar -C "$work" -xf -
