@@ -66,7 +66,7 @@ python)
 	run hold python -W error -m unittest tests.test_hold tests.test_jobs & # they wait most of the time
 	hold=$!
 	run ruff ruff check .
-	run scripts ruff check --isolated --select F,B,E9 --ignore B904 ../compare ../example
+	run scripts ruff check --isolated --select F,B,E9 --ignore B904 ../compare ../example "$root/release/manual"
 	# The harnesses share names with the manual's examples, which their tests insert.
 	run harnesses ruff check --isolated --no-cache --select F,B,E9 --ignore F401,F821 "$root/internal/test/recipes/testdata"
 	run example mypy --config-file= --disable-error-code var-annotated --cache-dir "$root/bin/mypy-example" ../example
