@@ -73,7 +73,8 @@ for platform in $platforms; do
 	echo "archive for $platform"
 	name=ticketing_${version}_$platform
 	mkdir "$work/$name"
-	cp -R "$work/pages/"* "$work/common/"* "$work/$platform/"* "$work/$name/"
+	cp -R "$work/pages/"* "$work/$name/"
+	cp "$work/common/"* "$work/$platform/"* "$work/$name/"
 	pack "$name"
 done
 
