@@ -95,24 +95,23 @@ func (c *candidate) wantSignalled(signalled bool) {
 	}
 }
 
-// log returns the first message that contains text, or "".
+// log returns the first message that contains text and names the candidate's key, or "". A driver's log can be that of its
+// whole process, so it may have a late message on another key of an earlier case.
 func (c *candidate) log(text string) string {
-	messages := c.status().Log
-	if i := slices.IndexFunc(messages, func(m string) bool { return strings.Contains(m, text) }); i >= 0 {
-		return messages[i]
+	for _, message := range c.status().Log {
+		words := strings.FieldsFunc(message, func(r rune) bool { return r < 'a' || r > 'z' })
+		if strings.Contains(message, text) && slices.Contains(words, "k") {
+			return message
+		}
 	}
 	return ""
 }
 
 func (c *candidate) awaitLog(text string) {
-	c.r.until("the log has "+text, func() bool {
+	c.r.until("the log has "+text+", and names the key", func() bool {
 		time.Sleep(20 * time.Millisecond)
 		return c.log(text) != ""
 	})
-	message := c.log(text)
-	if words := strings.FieldsFunc(message, func(r rune) bool { return r < 'a' || r > 'z' }); !slices.Contains(words, "k") {
-		c.r.fail("the log does not name the key: %s", message)
-	}
 }
 
 func (c *candidate) wantNoLog(text string) {
