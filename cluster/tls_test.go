@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"crypto/tls"
+	"crypto/x509"
 	"errors"
 	"io"
 	"log"
@@ -11,6 +12,7 @@ import (
 	"net/http/httptest"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 	"time"
 
@@ -126,5 +128,23 @@ func TestCertificateExpiry(t *testing.T) {
 	}
 	if got := n.certificateExpires(); got.Before(time.Now()) || got.After(pair.Leaf.NotAfter) {
 		t.Errorf("%v, but the certificate expires at %v", got, pair.Leaf.NotAfter)
+	}
+}
+
+// TLS has one alert for a missing name and a missing key usage, so the advice must cover both.
+func TestAdviceForACertificateWithoutClientAuth(t *testing.T) {
+	t.Parallel()
+	ca := servertest.NewCA(t)
+	member := httptest.NewUnstartedServer(http.NotFoundHandler())
+	member.TLS = &tls.Config{ClientCAs: ca.Pool, ClientAuth: tls.RequireAndVerifyClientCert, MaxVersion: tls.VersionTLS12} // 1.2: the handshake returns the alert
+	member.Config.ErrorLog = log.New(io.Discard, "", 0)
+	member.StartTLS()
+	defer member.Close()
+	own := ca.Sign(&x509.Certificate{
+		NotBefore: time.Now().Add(-time.Minute), NotAfter: time.Now().Add(time.Hour), ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth},
+	})
+	_, err := tls.Dial("tcp", member.Listener.Addr().String(), &tls.Config{InsecureSkipVerify: true, Certificates: []tls.Certificate{own.Certificate}})
+	if warnings := byHand(t).refusalWarnings(err); len(warnings) != 1 || !strings.Contains(warnings[0], "clientAuth") {
+		t.Errorf("%v: %q", err, warnings)
 	}
 }
