@@ -24,6 +24,9 @@ import (
 // longOutage is almost the longest that a lease of 30 s must survive. For an idle holder, it begins with its renewal.
 const longOutage = 15500 * time.Millisecond
 
+// excusingLag is for how long the machine must have stalled during a fault, for a loss not to count.
+const excusingLag = time.Second
+
 // mildFault is a fault through which a holder keeps its lock, and a waiter its wait.
 type mildFault struct {
 	name      string
@@ -107,6 +110,8 @@ type site struct {
 	renewal        time.Time // the first one that meets the fault
 	mendDisk       func()    // nil without a disk fault
 
+	stopWatchingLag func() time.Duration // nil before the fault
+
 	detours chan string // where the balancer sends its next connections
 }
 
@@ -136,12 +141,20 @@ func newSite(t *testing.T, name string, dns *servertest.DNS, withTLS, balanced b
 	return s
 }
 
-// try is false if the lock or the wait was lost in a way that a slow machine can cause.
+// try is false if a slow machine may have failed the set-up, or has measurably stalled during a fault that cost the
+// lock or the wait.
 func (s *site) try(f mildFault) (conclusive bool) {
 	s.tries++
+	s.stopWatchingLag = nil
 	s.holder.clearTranscript()
 	s.waiter.clearTranscript()
 	err := s.holder.catch(func(*run) { s.survive(f, fmt.Sprint("key-", s.tries)) })
+	excused := s.stopWatchingLag == nil
+	if !excused {
+		lag := s.stopWatchingLag()
+		s.t.Logf("%s: the machine stalled for %v", f.name, lag.Round(time.Millisecond))
+		excused = lag >= excusingLag
+	}
 	s.filter()
 	if s.mendDisk != nil {
 		s.mendDisk()
@@ -150,7 +163,7 @@ func (s *site) try(f mildFault) (conclusive bool) {
 	for _, n := range s.nodes {
 		n.Signal(syscall.SIGCONT)
 	}
-	if errors.Is(err, errDeadline) {
+	if excused && errors.Is(err, errDeadline) {
 		s.t.Logf("%s: %v", f.name, err)
 		return false
 	}
@@ -184,6 +197,7 @@ func (s *site) survive(f mildFault, key string) {
 		s.untilQueued(otherKey)
 	}
 
+	s.stopWatchingLag = watchLag()
 	interval := lease.duration() / 3
 	lead := interval / 5 // nft must be done before the renewal
 	time.Sleep(interval - (time.Since(grantedAt)+lead)%interval)
