@@ -1,13 +1,20 @@
 package conform
 
-import "time"
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"time"
+)
 
-// watchLag adds up the time in which this process does not run although it wants to, until stop is called.
-func watchLag() (stop func() time.Duration) {
+// watchLag measures how long the machine holds a driver up, until stop is called. It adds up two signs: this process's
+// timers are late if the whole machine pauses, and the driver waits for a CPU if the machine is crowded.
+func watchLag(d *driver) (stop func() time.Duration) {
 	const (
 		tick      = 100 * time.Millisecond
 		tolerance = 50 * time.Millisecond // how late a tick may be on a machine that has enough CPU
 	)
+	waitedBefore := cpuWait(d.cmd.Process.Pid)
 	stopping, result := make(chan struct{}), make(chan time.Duration)
 	go func() {
 		var total time.Duration
@@ -26,6 +33,19 @@ func watchLag() (stop func() time.Duration) {
 	}()
 	return func() time.Duration {
 		close(stopping)
-		return <-result
+		return <-result + max(0, cpuWait(d.cmd.Process.Pid)-waitedBefore)
 	}
+}
+
+// cpuWait returns for how long the threads of a process have waited for a CPU. A thread that has exited no longer counts.
+func cpuWait(pid int) (total time.Duration) {
+	files, _ := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/schedstat", pid)) // the pattern is valid
+	for _, file := range files {
+		text, _ := os.ReadFile(file) // empty if the thread has just exited
+		var ran, waited time.Duration
+		if _, err := fmt.Sscan(string(text), &ran, &waited); err == nil {
+			total += waited
+		}
+	}
+	return total
 }
