@@ -12,6 +12,7 @@ import (
 const (
 	heavyLoss     = 0.1
 	slowRoundTrip = 500 * time.Millisecond // a transfer times out, and soon a hello that dials does too
+	slowSync      = 2500 * time.Millisecond
 )
 
 // exceptions are all exceptions to the law of availability (law_test.go).
@@ -25,6 +26,8 @@ var exceptions = []struct {
 		"clients time out while they connect, but members still get answers, so the link does not count as cut", (*trial).isBehindPoorLink},
 	{"one of the leader's links is cut, and its others are slow or lossy",
 		"it still commits, but cannot confirm that a successor admits connections", (*trial).hasNoSoundLink},
+	{"one of the leader's links is cut, and its disk needs about 3 s per sync",
+		"a transfer waits for the last commit, which can need that disk, and times out", (*trial).isCutOffFromSlowDisk},
 	{"the only clients behind a cut link are idle, or connect for the first time",
 		"they must ask a member twice, and spend 2 s on each address behind the cut; so leadership moves after up to 20 s, which leases of 30 s survive", nil},
 	{"the only clients behind a cut link send no hello, such as the Rust crate",
@@ -80,6 +83,11 @@ func (tr *trial) hasNoSoundLink(*resident) bool {
 		return !tr.isCut(a, b) && !tr.isLossy(a, b) && tr.delayBetween(a, b) < slowRoundTrip
 	}
 	return !slices.ContainsFunc(without(tr.new, tr.victim), isSound)
+}
+
+func (tr *trial) isCutOffFromSlowDisk(r *resident) bool {
+	disk := tr.victim.fault
+	return tr.isCut(r.site, tr.victim.id) && disk.slowUntil > tr.now && disk.slowBy >= slowSync
 }
 
 // manualTables returns the first two cells of each row in the tables of failures.md.
