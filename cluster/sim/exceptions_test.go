@@ -12,7 +12,8 @@ import (
 const (
 	heavyLoss     = 0.1
 	slowRoundTrip = 500 * time.Millisecond // a transfer times out, and soon a hello that dials does too
-	slowSync      = 2500 * time.Millisecond
+	slowSync      = time.Second            // a transfer can time out
+	laggingSync   = 4 * time.Second        // the leader gives up because of its disk
 )
 
 // exceptions are all exceptions to the law of availability (law_test.go).
@@ -26,7 +27,7 @@ var exceptions = []struct {
 		"clients time out while they connect, but members still get answers, so the link does not count as cut", (*trial).isBehindPoorLink},
 	{"one of the leader's links is cut, and its others are slow or lossy",
 		"it still commits, but cannot confirm that a successor admits connections", (*trial).hasNoSoundLink},
-	{"one of the leader's links is cut, and its disk needs about 3 s per sync",
+	{"one of the leader's links is cut, and its disk needs 1 to 4 s per sync",
 		"a transfer waits for the last commit, which can need that disk, and times out", (*trial).isCutOffFromSlowDisk},
 	{"the only clients behind a cut link are idle, or connect for the first time",
 		"they must ask a member twice, and spend 2 s on each address behind the cut; so leadership moves after up to 20 s, which leases of 30 s survive", nil},
@@ -77,17 +78,25 @@ func (tr *trial) isBehindPoorLink(r *resident) bool {
 	return isPoor && !tr.isCut(r.site, end)
 }
 
-func (tr *trial) hasNoSoundLink(*resident) bool {
-	isSound := func(peer *node) bool {
+// soundLinks counts the victim's links to other voters that have no serious fault.
+func (tr *trial) soundLinks() (count int) {
+	for _, peer := range without(tr.new, tr.victim) {
 		a, b := tr.victim.id, peer.id
-		return !tr.isCut(a, b) && !tr.isLossy(a, b) && tr.delayBetween(a, b) < slowRoundTrip
+		if !tr.isCut(a, b) && !tr.isLossy(a, b) && tr.delayBetween(a, b) < slowRoundTrip {
+			count++
+		}
 	}
-	return !slices.ContainsFunc(without(tr.new, tr.victim), isSound)
+	return count
 }
+
+func (tr *trial) hasNoSoundLink(*resident) bool { return tr.soundLinks() == 0 }
 
 func (tr *trial) isCutOffFromSlowDisk(r *resident) bool {
 	disk := tr.victim.fault
-	return tr.isCut(r.site, tr.victim.id) && disk.slowUntil > tr.now && disk.slowBy >= slowSync
+	isSlow := disk.slowUntil > tr.now && disk.slowBy >= slowSync && disk.slowBy < laggingSync
+	works := tr.victim.runs() && disk.hungUntil <= tr.now
+	isNeeded := tr.soundLinks() <= len(tr.new)/2
+	return tr.isCut(r.site, tr.victim.id) && isSlow && works && isNeeded
 }
 
 // manualTables returns the first two cells of each row in the tables of failures.md.
