@@ -3,49 +3,53 @@ package conform
 import (
 	"fmt"
 	"os"
-	"path/filepath"
+	"testing"
 	"time"
 )
 
-// watchLag measures how long the machine holds a driver up, until stop is called. It adds up two signs: this process's
-// timers are late if the whole machine pauses, and the driver waits for a CPU if the machine is crowded.
-func watchLag(d *driver) (stop func() time.Duration) {
+// watchLag measures for how long the machine is paused or has no idle CPU, until stop is called. It watches the whole
+// machine, because a renewal depends on the holder's short-lived threads, the nodes, the balancer and nft alike.
+func watchLag(t *testing.T) (stop func() time.Duration) {
 	const (
 		tick      = 100 * time.Millisecond
 		tolerance = 50 * time.Millisecond // how late a tick may be on a machine that has enough CPU
 	)
-	waitedBefore := cpuWait(d.cmd.Process.Pid)
 	stopping, result := make(chan struct{}), make(chan time.Duration)
 	go func() {
 		var total time.Duration
+		last, lastIdle := time.Now(), idleTime(t)
 		for running := true; running; {
-			due := time.Now().Add(tick)
 			select {
 			case <-time.After(tick):
 			case <-stopping:
 				running = false
 			}
-			if late := time.Since(due); late > tolerance {
-				total += late
+			now, idle := time.Now(), idleTime(t)
+			switch took := now.Sub(last); {
+			case idle == lastIdle:
+				total += took
+			case took > tick+tolerance:
+				total += took - tick
 			}
+			last, lastIdle = now, idle
 		}
 		result <- total
 	}()
 	return func() time.Duration {
 		close(stopping)
-		return <-result + max(0, cpuWait(d.cmd.Process.Pid)-waitedBefore)
+		return <-result
 	}
 }
 
-// cpuWait returns for how long the threads of a process have waited for a CPU. A thread that has exited no longer counts.
-func cpuWait(pid int) (total time.Duration) {
-	files, _ := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/schedstat", pid)) // the pattern is valid
-	for _, file := range files {
-		text, _ := os.ReadFile(file) // empty if the thread has just exited
-		var ran, waited time.Duration
-		if _, err := fmt.Sscan(string(text), &ran, &waited); err == nil {
-			total += waited
-		}
+// idleTime returns for how long all CPUs together have been idle since boot, in steps of 10 ms.
+func idleTime(t *testing.T) time.Duration {
+	var user, nice, system, idle, iowait int64
+	text, err := os.ReadFile("/proc/stat")
+	if err == nil {
+		_, err = fmt.Sscanf(string(text), "cpu %d %d %d %d %d", &user, &nice, &system, &idle, &iowait)
 	}
-	return total
+	if err != nil {
+		t.Errorf("reading the CPUs' idle time: %v", err)
+	}
+	return time.Duration(idle+iowait) * 10 * time.Millisecond
 }

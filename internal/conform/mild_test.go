@@ -197,7 +197,7 @@ func (s *site) survive(f mildFault, key string) {
 		s.untilQueued(otherKey)
 	}
 
-	s.stopWatchingLag = watchLag(s.holder.driver)
+	s.stopWatchingLag = watchLag(s.t)
 	interval := lease.duration() / 3
 	lead := interval / 5 // nft must be done before the renewal
 	time.Sleep(interval - (time.Since(grantedAt)+lead)%interval)
