@@ -24,8 +24,11 @@ import (
 // longOutage is almost the longest that a lease of 30 s must survive. For an idle holder, it begins with its renewal.
 const longOutage = 15500 * time.Millisecond
 
-// excusingLag is for how long the machine must have stalled during a fault, for a loss not to count.
+// excusingLag is for how long the machine must have stalled during a try, for a loss not to count.
 const excusingLag = time.Second
+
+// stagger is the time between the first tries of two sites. If all connected at once, they would leave no CPU idle.
+const stagger = 500 * time.Millisecond
 
 // mildFault is a fault through which a holder keeps its lock, and a waiter its wait.
 type mildFault struct {
@@ -69,15 +72,23 @@ func TestMildFaults(t *testing.T) {
 	}
 	need.Require(t, servertest.MountProc())
 	dns, argv := startDNS(t), driverArgs(t)
-	var all sync.WaitGroup
+	modes := []string{"plain", "tls"}
+	var all, starting sync.WaitGroup
 	defer all.Wait()
-	for _, mode := range []string{"plain", "tls"} {
+	starting.Add(len(modes) * len(mildFaults))
+	for m, mode := range modes {
 		for i, faults := range mildFaults {
 			name := fmt.Sprint(mode, i)
 			all.Go(func() { // t.Parallel would run only as many as there are CPUs
 				t.Run(name, func(t *testing.T) {
+					started := sync.OnceFunc(starting.Done)
+					defer started() // a site that fails to start must not block the others
 					s := newSite(t, name, dns, mode == "tls", faults[0].balanced)
 					s.holder, s.waiter = startRun(t, argv), startRun(t, argv)
+					s.warmUp(faults[0])
+					started()
+					starting.Wait() // another site's start would count as a stall
+					time.Sleep(time.Duration(i*len(modes)+m) * stagger)
 					for _, fault := range faults {
 						servertest.Conclusive(t, func() bool { return s.try(fault) })
 					}
@@ -107,10 +118,8 @@ type site struct {
 	nodes          []*servertest.Node // the leader first
 	holder, waiter *run
 	tries          int
-	renewal        time.Time // the first one that meets the fault
+	renewal        time.Time // the first one that meets the fault; zero before the fault
 	mendDisk       func()    // nil without a disk fault
-
-	stopWatchingLag func() time.Duration // nil before the fault
 
 	detours chan string // where the balancer sends its next connections
 }
@@ -141,20 +150,33 @@ func newSite(t *testing.T, name string, dns *servertest.DNS, withTLS, balanced b
 	return s
 }
 
-// try is false if a slow machine may have failed the set-up, or has measurably stalled during a fault that cost the
-// lock or the wait.
+// warmUp lets each driver hold a key once. A new JVM reports its first grant seconds late, which would shift the fault.
+func (s *site) warmUp(f mildFault) {
+	err := s.holder.catch(func(*run) {
+		s.openClients(f)
+		for _, r := range []*run{s.holder, s.waiter} {
+			job := r.hold(request{Keys: []string{"warm-up"}}, 60, 30)
+			job.wantWithin(6*defaultTimeout, granted)
+			r.release(job).want(released)
+		}
+	})
+	if err != nil && !errors.Is(err, errDeadline) {
+		s.t.Fatal(err)
+	}
+}
+
+// try is false if a slow machine may have failed the set-up, or has measurably stalled in a try that lost the lock or
+// the wait.
 func (s *site) try(f mildFault) (conclusive bool) {
 	s.tries++
-	s.stopWatchingLag = nil
+	s.renewal = time.Time{}
 	s.holder.clearTranscript()
 	s.waiter.clearTranscript()
+	stopWatchingLag := watchLag(s.t)
 	err := s.holder.catch(func(*run) { s.survive(f, fmt.Sprint("key-", s.tries)) })
-	excused := s.stopWatchingLag == nil
-	if !excused {
-		lag := s.stopWatchingLag()
-		s.t.Logf("%s: the machine stalled for %v", f.name, lag.Round(time.Millisecond))
-		excused = lag >= excusingLag
-	}
+	lag := stopWatchingLag()
+	s.t.Logf("%s: the machine stalled for %v", f.name, lag.Round(time.Millisecond))
+	excused := s.renewal.IsZero() || lag >= excusingLag
 	s.filter()
 	if s.mendDisk != nil {
 		s.mendDisk()
@@ -197,7 +219,6 @@ func (s *site) survive(f mildFault, key string) {
 		s.untilQueued(otherKey)
 	}
 
-	s.stopWatchingLag = watchLag(s.t)
 	interval := lease.duration() / 3
 	lead := interval / 5 // nft must be done before the renewal
 	time.Sleep(interval - (time.Since(grantedAt)+lead)%interval)
