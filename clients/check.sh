@@ -1,5 +1,6 @@
 #!/usr/bin/env bash
 # check.sh python|typescript|java: lints, tests and packs a client, and runs the conformance kit against it.
+# check.sh python|typescript|java mild-faults: builds a client, and runs only TestMildFaults, which needs idle CPUs.
 # check.sh rust: lints the program that internal/test/clustertest runs.
 # What cannot be done here is skipped, with one line. With TEST_STRICT=1, nothing is skipped.
 set -euo pipefail
@@ -25,20 +26,17 @@ run() {
 	grep -o 'missing prerequisite: .*' "$log" || :
 }
 
-# drive NAME TESTS DRIVER ARG...: runs some tests of internal/conform with a driver, and then TestMildFaults.
-# That one has 30 nodes and little time to spare, so the clients take turns.
+# drive NAME TESTS DRIVER ARG...: runs some tests of internal/conform with a driver.
 drive() {
 	local -x CONFORM_DRIVER
 	CONFORM_DRIVER=$(printf '%s\n' "${@:3}")
-	local go_test=(go test -C "$root" -count=1 -vet=off -timeout=30m -v ./internal/conform -run)
-	run "$1" "${go_test[@]}" "$2"
-	run "$1" flock --close "$root/bin/mild-faults.lock" "${go_test[@]}" TestMildFaults
+	run "$1" go test -C "$root" -count=1 -vet=off -timeout=30m -v ./internal/conform -run "$2"
 }
 
 # failover DRIVER ARG...: kills the leader of a cluster while the client works, lets certificates expire, makes DNS fail, and tries CA files.
 failover() { drive failover 'TestYears|TestLeaderIsKilled|TestDNSOutage|TestCAFiles' "$@"; }
 
-client=$1
+client=$1 only=${2:-}
 case $client in
 python)
 	python3 -c 'import sys; sys.exit(sys.version_info < (3, 10))' 2>/dev/null ||
@@ -55,6 +53,11 @@ python)
 	run build python -m build --no-isolation --outdir "$temporary/dist"
 	run install pip install --no-deps --no-index --target "$temporary/installed" "$temporary"/dist/*.whl
 	export PYTHONPATH=$temporary/installed PYTHONDONTWRITEBYTECODE=1
+	if [ "$only" = mild-faults ]; then
+		drive asyncio TestMildFaults "$tools/bin/python" "$PWD/tests/driver.py" asyncio
+		drive threads TestMildFaults "$tools/bin/python" "$PWD/tests/driver.py" threads
+		exit
+	fi
 	run asyncio "$TICKETING" conform -- "$tools/bin/python" tests/driver.py asyncio &
 	asyncio=$!
 	run threads "$TICKETING" conform -- "$tools/bin/python" tests/driver.py threads &
@@ -92,6 +95,10 @@ typescript)
 	done
 	run build npm run build
 	run types npx tsc
+	if [ "$only" = mild-faults ]; then
+		drive mild TestMildFaults node "$PWD/build/tests/driver.js"
+		exit
+	fi
 	run pack npm publish --dry-run --force --cache "$temporary/npm" --ignore-scripts --tag test # --force: do not ask the registry
 	run conform "$TICKETING" conform -- node build/tests/driver.js &
 	conform=$!
@@ -110,10 +117,16 @@ java)
 	command -v mvn >/dev/null && javac --release 17 --version >/dev/null 2>&1 ||
 		skip "the Java client: Maven, or a JDK 17 or newer, is not installed"
 	quick=(-XX:TieredStopAtLevel=1 -XX:+UseSerialGC) # short runs need half the CPU time with these
-	MAVEN_OPTS="${quick[*]} ${MAVEN_OPTS:-}" run tests mvn --batch-mode --quiet -Pcompare checkstyle:check package dependency:build-classpath
+	checks=(-Pcompare checkstyle:check)
+	[ "$only" != mild-faults ] || checks=(-DskipTests)
+	MAVEN_OPTS="${quick[*]} ${MAVEN_OPTS:-}" run tests mvn --batch-mode --quiet "${checks[@]}" package dependency:build-classpath
 	built=$PWD/client/target
 	# A JVM that cannot lock its file of performance counters warns on stdout, where the kit reads reports.
 	driver=(java "${quick[@]}" -XX:-UsePerfData -cp "$built/classes:$built/test-classes:$(cat "$built/classpath")" example.ticketing.Driver)
+	if [ "$only" = mild-faults ]; then
+		drive mild TestMildFaults "${driver[@]}"
+		exit
+	fi
 	failover "${driver[@]}" &
 	failover=$!
 	run conform "$TICKETING" conform -- "${driver[@]}"

@@ -36,7 +36,7 @@ TEST = test $(TEST_JSON) -vet=off -toolexec="$(NICE)" -timeout=30m
 # The race detector needs a C compiler, and all dependencies once more, which is quicker without DWARF.
 RACE = $(if $(shell command -v gcc),CGO_ENABLED=1 go $(TEST) -race -gcflags=all=-dwarf=false,go $(TEST))
 
-.PHONY: no-results quick-parts slow-parts quick vet race system checked simulation all-mixes portable cross once compare-once dist-test clients $(CLIENTS)
+.PHONY: no-results quick-parts slow-parts quick vet race system checked simulation all-mixes portable cross once compare-once dist-test mild-faults clients $(CLIENTS)
 
 # A part is a target that can run beside others, with its log in RESULTS. SUMMARY sums up all that are there.
 RESULTS = bin/results
@@ -59,9 +59,11 @@ quick-parts: no-results
 
 # The parts race and system each test several packages at once, which keeps two processors busy. Beside other parts
 # they would save little time, and their TLS handshakes could take longer than the timeouts allow.
+# The part mild-faults runs alone, because it excuses a lost lock while the processors are busy.
 slow-parts:
 	@$(MAKE) --jobs=1 part/race part/system
 	@$(MAKE) --jobs=3 $(addprefix part/,checked $(CLIENTS) all-mixes portable vet cross once)
+	@$(MAKE) --jobs=1 part/mild-faults
 
 quick:
 	go $(TEST) -p 4 $(filter-out $(addprefix %/,$(SLOW)),$(shell go list ./...))
@@ -77,7 +79,7 @@ vet: ## gofmt, go vet and staticcheck in every module, and shellcheck
 
 race: ## the tests within one process, and fuzz seeds, with the race detector and the checks of debug builds
 	@command -v gcc >/dev/null || .ci/skip "the race detector: gcc is not installed"
-	TEST_ALL=1 $(RACE) -tags debug -p 4 $(RACED)
+	TEST_ALL=1 $(RACE) -tags debug -p 4 -skip '^TestMildFaults$$' $(RACED)
 
 system: ## the tests that run the built program; most of them wait, so many run at once
 	TEST_ALL=1 go $(TEST) -p 5 $(addprefix ./,$(SYSTEM))
@@ -110,6 +112,10 @@ clients: $(CLIENTS) ## lint, test and pack the clients in other languages
 
 $(CLIENTS): build
 	@clients/check.sh $(@F)
+
+mild-faults: ## each client keeps its lock through faults of real nodes; needs an idle machine
+	$(RACE) -tags debug -count=1 -run '^TestMildFaults$$' ./internal/conform
+	for client in java python typescript; do clients/check.sh $$client mild-faults || exit; done
 
 dist-test:
 	cd release && go vet ./... && go test $(TEST_JSON) -count=1 -timeout=45m ./...
