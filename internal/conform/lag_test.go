@@ -1,10 +1,14 @@
 package conform
 
 import (
+	"errors"
 	"fmt"
 	"os"
+	"strings"
 	"testing"
 	"time"
+
+	"golang.org/x/sys/unix"
 )
 
 // watchLag measures for how long the machine is paused or has no idle CPU, until stop is called. It watches the whole
@@ -41,15 +45,20 @@ func watchLag(t *testing.T) (stop func() time.Duration) {
 	}
 }
 
-// idleTime returns for how long all CPUs together have been idle since boot, in steps of 10 ms.
-func idleTime(t *testing.T) time.Duration {
-	var user, nice, system, idle, iowait int64
+// idleTime returns for how long the CPUs that this process may use have been idle since boot, in steps of 10 ms.
+func idleTime(t *testing.T) (total time.Duration) {
+	var allowed unix.CPUSet
 	text, err := os.ReadFile("/proc/stat")
-	if err == nil {
-		_, err = fmt.Sscanf(string(text), "cpu %d %d %d %d %d", &user, &nice, &system, &idle, &iowait)
-	}
-	if err != nil {
+	if err := errors.Join(err, unix.SchedGetaffinity(0, &allowed)); err != nil {
 		t.Errorf("reading the CPUs' idle time: %v", err)
 	}
-	return time.Duration(idle+iowait) * 10 * time.Millisecond
+	_, perCPU, _ := strings.Cut(string(text), "\n") // the first line is the sum
+	for line := range strings.Lines(perCPU) {
+		var cpu, user, nice, system, idle, iowait int
+		_, err := fmt.Sscanf(line, "cpu%d %d %d %d %d %d", &cpu, &user, &nice, &system, &idle, &iowait)
+		if err == nil && allowed.IsSet(cpu) {
+			total += time.Duration(idle+iowait) * 10 * time.Millisecond
+		}
+	}
+	return total
 }
