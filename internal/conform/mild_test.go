@@ -160,7 +160,9 @@ func (s *site) warmUp(f mildFault) {
 			r.release(job).want(released)
 		}
 	})
-	if err != nil && !errors.Is(err, errDeadline) {
+	if errors.Is(err, errDeadline) {
+		s.t.Logf("warm-up: %v", err) // the first try shows whether the client or the machine is at fault
+	} else if err != nil {
 		s.t.Fatal(err)
 	}
 }
