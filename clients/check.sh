@@ -18,9 +18,9 @@ skip() {
 
 # run NAME COMMAND ARG...: prints the output of a command only if it fails.
 run() {
-	local log=$temporary/$1
+	local name=$1 log=$temporary/$1
 	shift
-	"$@" >"$log" 2>&1 || { grep -v '^ok ' "$log" || :; echo "failed: clients/$client: $*"; exit 1; }
+	"$@" >"$log" 2>&1 || { grep -v '^ok ' "$log" || :; echo "failed: clients/$client, $name: $*"; exit 1; }
 	# The kit lets other drivers skip these cases.
 	! grep -E 'the driver does not support (jobs|candidates)' "$log" || exit 1
 	grep -o 'missing prerequisite: .*' "$log" || :
@@ -37,6 +37,7 @@ drive() {
 failover() { drive failover 'TestYears|TestLeaderIsKilled|TestDNSOutage|TestCAFiles' "$@"; }
 
 client=$1 only=${2:-}
+[[ $only =~ ^(mild-faults)?$ ]] || { echo "the second argument is $only, must be mild-faults or absent" >&2; exit 2; }
 case $client in
 python)
 	python3 -c 'import sys; sys.exit(sys.version_info < (3, 10))' 2>/dev/null ||

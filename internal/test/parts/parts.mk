@@ -23,6 +23,7 @@ OURS = {{if and .Module .Module.Main}}{{.ImportPath}}{{end}}
 
 # Each is a directory of clients/ and a case of clients/check.sh.
 CLIENTS = $(addprefix clients/,java python typescript rust)
+MILD_FAULTS = $(addprefix mild-faults/,go java python typescript)
 
 SCRIPTS = $(wildcard .ci/* clients/*.sh deploy/*/*.sh release/*.sh release/*/*.sh)
 
@@ -36,7 +37,7 @@ TEST = test $(TEST_JSON) -vet=off -toolexec="$(NICE)" -timeout=30m
 # The race detector needs a C compiler, and all dependencies once more, which is quicker without DWARF.
 RACE = $(if $(shell command -v gcc),CGO_ENABLED=1 go $(TEST) -race -gcflags=all=-dwarf=false,go $(TEST))
 
-.PHONY: no-results quick-parts slow-parts quick vet race system checked simulation all-mixes portable cross once compare-once dist-test mild-faults clients $(CLIENTS)
+.PHONY: no-results quick-parts slow-parts quick vet race system checked simulation all-mixes portable cross once compare-once dist-test mild-faults $(MILD_FAULTS) clients $(CLIENTS)
 
 # A part is a target that can run beside others, with its log in RESULTS. SUMMARY sums up all that are there.
 RESULTS = bin/results
@@ -59,11 +60,11 @@ quick-parts: no-results
 
 # The parts race and system each test several packages at once, which keeps two processors busy. Beside other parts
 # they would save little time, and their TLS handshakes could take longer than the timeouts allow.
-# The part mild-faults runs alone, because it excuses a lost lock while the processors are busy.
+# Each part of mild-faults runs alone, because it excuses a lost lock while the processors are busy.
 slow-parts:
 	@$(MAKE) --jobs=1 part/race part/system
 	@$(MAKE) --jobs=3 $(addprefix part/,checked $(CLIENTS) all-mixes portable vet cross once)
-	@$(MAKE) --jobs=1 part/mild-faults
+	@$(MAKE) --jobs=1 $(addprefix part/,$(MILD_FAULTS))
 
 quick:
 	go $(TEST) -p 4 $(filter-out $(addprefix %/,$(SLOW)),$(shell go list ./...))
@@ -113,9 +114,13 @@ clients: $(CLIENTS) ## lint, test and pack the clients in other languages
 $(CLIENTS): build
 	@clients/check.sh $(@F)
 
-mild-faults: ## each client keeps its lock through faults of real nodes; needs an idle machine
+mild-faults: $(MILD_FAULTS) ## each client keeps its lock through mild faults of real nodes; needs an idle machine
+
+mild-faults/go:
 	$(RACE) -tags debug -count=1 -run '^TestMildFaults$$' ./internal/conform
-	for client in java python typescript; do clients/check.sh $$client mild-faults || exit; done
+
+$(filter-out %/go,$(MILD_FAULTS)):
+	clients/check.sh $(@F) mild-faults
 
 dist-test:
 	cd release && go vet ./... && go test $(TEST_JSON) -count=1 -timeout=45m ./...
