@@ -114,7 +114,8 @@ clients: $(CLIENTS) ## lint, test and pack the clients in other languages
 $(CLIENTS): build
 	@clients/check.sh $(@F)
 
-mild-faults: $(MILD_FAULTS) ## each client keeps its lock through mild faults of real nodes; needs an idle machine
+mild-faults: ## each client keeps its lock through mild faults of real nodes; needs an idle machine
+	@$(MAKE) --jobs=1 --keep-going $(MILD_FAULTS)
 
 mild-faults/go:
 	$(RACE) -tags debug -count=1 -run '^TestMildFaults$$' ./internal/conform
