@@ -67,7 +67,7 @@ func run(out io.Writer, dir, name string, command []string) error {
 
 	r, failures := parse(name, string(output), failure != nil)
 	cpu := cmd.ProcessState.UserTime() + cmd.ProcessState.SystemTime()
-	line := fmt.Sprintf("%-18s %4.0f s, CPU %4.0f s  %v", name, time.Since(began).Seconds(), cpu.Seconds(), r)
+	line := fmt.Sprintf("%-22s %4.0f s, CPU %4.0f s  %v", name, time.Since(began).Seconds(), cpu.Seconds(), r)
 	if r.Failed == 0 {
 		fmt.Fprintln(out, "ok   ", line)
 	} else {
