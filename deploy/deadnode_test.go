@@ -50,6 +50,21 @@ func scrapeCluster(c *servertest.Cluster) scrapes {
 	return all
 }
 
+// scrapeAfterElection waits until no node reports a stalled leader. Just after an election one can, for a moment,
+// and repeating that scrape for a whole phase would fire an alert.
+func scrapeAfterElection(c *servertest.Cluster) (all scrapes) {
+	c.Until("no node reports a stalled leader", func() bool {
+		all = scrapeCluster(c)
+		for series, value := range all {
+			if strings.Contains(series, `code="leader_stalled"`) && value != "0" {
+				return false
+			}
+		}
+		return true
+	})
+	return all
+}
+
 // The test's clock gives each phase this many scrapes, one a minute. That is longer than any window of a query.
 const phaseMinutes = 65
 
@@ -125,13 +140,13 @@ func TestPanelsAndAlertsWithDeadNodes(t *testing.T) {
 	need.Slow(t)
 	c := servertest.NewCluster(t, 3)
 	leader := c.StartAll()
-	phases := []scrapes{scrapeCluster(c)}
+	phases := []scrapes{scrapeAfterElection(c)}
 	var dead []string
 	kill := func(n *servertest.Node) {
 		n.Kill()
 		dead = append(dead, n.Name)
 		c.Until("the others miss "+n.Name, func() bool { return othersMiss(c, n.Name, len(dead) == 1) })
-		phases = append(phases, scrapeCluster(c))
+		phases = append(phases, scrapeAfterElection(c))
 	}
 	kill(leader)
 	leader = c.AwaitLeader()
