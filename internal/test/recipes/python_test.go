@@ -14,7 +14,8 @@ import (
 const (
 	pythonClient = "../../../clients/python/src"
 	// pipInstall installs only what it is given: no dependency, and no build backend.
-	pipInstall = "pip install --no-deps --only-binary=:all: --no-compile --disable-pip-version-check"
+	// It compiles the packages, because with PYTHONDONTWRITEBYTECODE every process would do so again.
+	pipInstall = "pip install --no-deps --only-binary=:all: --disable-pip-version-check"
 )
 
 // pythonEnv is one virtual environment for all tests, because making one is slow. TestMain removes it.
