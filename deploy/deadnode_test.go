@@ -6,6 +6,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -50,13 +51,18 @@ func scrapeCluster(c *servertest.Cluster) scrapes {
 	return all
 }
 
-// scrapeAfterElection waits until no node reports a stalled leader. Just after an election one can, for a moment,
-// and repeating that scrape for a whole phase would fire an alert.
-func scrapeAfterElection(c *servertest.Cluster) (all scrapes) {
-	c.Until("no node reports a stalled leader", func() bool {
+// These match a series and its value in a state that is usual for a moment after an election, or after a start.
+var (
+	justElected = regexp.MustCompile(`code="leader_stalled"} [^0]`)
+	justStarted = regexp.MustCompile(`code="(leader_stalled|no_contact|link_cut)"} [^0]|^ticketing_(ready|cluster_member_(reachable|active))\{.*} 0$`)
+)
+
+// scrapeWithout waits for a scrape without a transient state, which would fire an alert if a whole phase repeated it.
+func scrapeWithout(c *servertest.Cluster, transient *regexp.Regexp) (all scrapes) {
+	c.Until("no series matches "+transient.String(), func() bool {
 		all = scrapeCluster(c)
 		for series, value := range all {
-			if strings.Contains(series, `code="leader_stalled"`) && value != "0" {
+			if transient.MatchString(series + " " + value) {
 				return false
 			}
 		}
@@ -140,13 +146,13 @@ func TestPanelsAndAlertsWithDeadNodes(t *testing.T) {
 	need.Slow(t)
 	c := servertest.NewCluster(t, 3)
 	leader := c.StartAll()
-	phases := []scrapes{scrapeAfterElection(c)}
+	phases := []scrapes{scrapeWithout(c, justStarted)}
 	var dead []string
 	kill := func(n *servertest.Node) {
 		n.Kill()
 		dead = append(dead, n.Name)
 		c.Until("the others miss "+n.Name, func() bool { return othersMiss(c, n.Name, len(dead) == 1) })
-		phases = append(phases, scrapeAfterElection(c))
+		phases = append(phases, scrapeWithout(c, justElected))
 	}
 	kill(leader)
 	leader = c.AwaitLeader()
