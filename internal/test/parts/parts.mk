@@ -5,8 +5,8 @@
 # checks of debug builds, as does the program that they start. RACED are all others. The packages
 # that take longest come first.
 CHECKED = internal/test/chaos internal/test/soak cluster/sim
-SYSTEM = internal/test/hoststest internal/test/recipes internal/test/clustertest internal/test/e2e cmd/ticketing internal/guard internal/node internal/gateway deploy internal/test/servertest internal/statedir internal/test/rules internal/test/compat
-RACED  = ./cluster ./client ./loop ./internal/conform $(filter-out $(addprefix %/,$(SYSTEM) $(CHECKED)),$(shell go list ./...))
+SYSTEM = internal/test/hoststest internal/test/recipes internal/test/clustertest internal/test/e2e cmd/ticketing internal/node internal/gateway deploy internal/test/servertest internal/statedir internal/test/rules internal/test/compat
+RACED  = ./cluster ./client ./loop ./internal/conform $(filter-out $(addprefix %/,$(SYSTEM) $(CHECKED) internal/guard),$(shell go list ./...))
 
 # SLOW have no quick test, so make test need not compile them.
 SLOW = $(addprefix internal/test/,chaos clustertest hoststest recipes soak)
@@ -37,7 +37,7 @@ TEST = test $(TEST_JSON) -vet=off -toolexec="$(NICE)" -timeout=30m
 # The race detector needs a C compiler, and all dependencies once more, which is quicker without DWARF.
 RACE = $(if $(shell command -v gcc),CGO_ENABLED=1 go $(TEST) -race -gcflags=all=-dwarf=false,go $(TEST))
 
-.PHONY: no-results quick-parts slow-parts quick vet race system checked simulation all-mixes portable cross once compare-once dist-test mild-faults $(MILD_FAULTS) clients $(CLIENTS)
+.PHONY: no-results quick-parts slow-parts quick vet race system guard checked simulation all-mixes portable cross once compare-once dist-test mild-faults $(MILD_FAULTS) clients $(CLIENTS)
 
 # A part is a target that can run beside others, with its log in RESULTS. SUMMARY sums up all that are there.
 RESULTS = bin/results
@@ -62,7 +62,7 @@ quick-parts: no-results
 # they would save little time, and their TLS handshakes could take longer than the timeouts allow.
 # Each part of mild-faults runs alone, because it excuses a lost lock while the processors are busy.
 slow-parts:
-	@$(MAKE) --jobs=1 part/race part/system
+	@$(MAKE) --jobs=1 part/race part/system part/guard
 	@$(MAKE) --jobs=3 $(addprefix part/,checked $(CLIENTS) all-mixes portable vet cross once)
 	@$(MAKE) --jobs=1 $(addprefix part/,$(MILD_FAULTS))
 
@@ -84,6 +84,9 @@ race: ## the tests within one process, and fuzz seeds, with the race detector an
 
 system: ## the tests that run the built program; most of them wait, so many run at once
 	TEST_ALL=1 go $(TEST) -p 5 $(addprefix ./,$(SYSTEM))
+
+guard: ## how ticketing lock stops its command; runs alone, because the guard has only 375 ms after a lost lock
+	TEST_ALL=1 go $(TEST) ./internal/guard
 
 checked: ## the chaos, soak and simulation tests, with the checks of debug builds
 	TEST_ALL=1 go $(TEST) -tags debug -p 2 $(addprefix ./,$(CHECKED))
