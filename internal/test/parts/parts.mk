@@ -2,7 +2,7 @@
 
 # Tests that run the built program, or that draw schedules on one goroutine: the
 # race detector would only slow them down. CHECKED are those among them that run with the
-# checks of debug builds, as does the program that they start. RACED are all others. The packages
+# checks of debug builds, as does the program that they start. RACED are all others but internal/guard. The packages
 # that take longest come first.
 CHECKED = internal/test/chaos internal/test/soak cluster/sim
 SYSTEM = internal/test/hoststest internal/test/recipes internal/test/clustertest internal/test/e2e cmd/ticketing internal/node internal/gateway deploy internal/test/servertest internal/statedir internal/test/rules internal/test/compat
