@@ -18,7 +18,7 @@ import (
 // for hungTicks. It sends nothing, pauses its timeouts, and hears only heartbeats, from which it learns where to send
 // clients. So its backlog stops growing, and the others elect a leader if they can do so without it. If they cannot,
 // nothing has changed when the disk is back: the leader is the same, and its waiters have their places.
-// But if the followers are suspended first, the leader steps down for lack of a quorum.
+// But if the followers are suspended first, the leader may step down for lack of a quorum.
 //
 // A suspended leader may be cut off from its successor, and would then keep its clients waiting for good. So it does
 // ask the voters for their term, with a pre-vote request that none can grant. A later term in a refusal deposes it.
