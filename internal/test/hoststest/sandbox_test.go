@@ -38,7 +38,7 @@ func TestSandbox(t *testing.T) {
 		backlog := h.run("cat /proc/sys/net/core/somaxconn")
 		h.run("ss -Hltn", " "+backlog+" +127.0.0.1:5225", " "+backlog+" +127.0.0.1:5270")
 		h.run("sed -i s/$/more/ /etc/ticketing/secrets; systemctl reload ticketing; ticketing lock other" + flags + " -- true")
-		h.run("journalctl --sync; journalctl -o cat _SYSTEMD_INVOCATION_ID=$("+invocation+")", `"INFO"`, `!"WARN"|"ERROR"`)
+		h.run("journalctl --sync; journalctl -o cat _SYSTEMD_INVOCATION_ID=$("+invocation+") | grep -v 'is on an overlay'", `"INFO"`, `!"WARN"|"ERROR"`)
 		h.run("systemctl stop ticketing; systemctl show -P Result ticketing; systemctl start ticketing", "^success$")
 		h.run("ticketing release key " + token + flags)
 	}

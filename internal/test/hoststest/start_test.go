@@ -159,13 +159,14 @@ func TestImportAndInstallHostByHost(t *testing.T) {
 	s.run(`echo '10.0.0.1 one.test' >/etc/hosts; sed -i 's/^10.0.0.1,/one.test,&/' .ssh/known_hosts; ` + prepare + " n1=one.test,10.0.0.1 'n2=[fd00::2]' n3=fd00::3")
 	s.fails(apply+" --dry-run", "^n1: .*a single server runs here")
 	s.hosts[1].run("systemctl stop ticketing")
-	s.run(apply+" --no-start", "^n1: has the files, and is not started$")
+	s.run(apply+" --no-start", "^n1: has the files, and is not started$", "!is in memory")
 	s.each(first, isStopped)
 	s.hosts[1].run(blocks(t, "cluster.md", "From a single server")[0])
 	s.run(prepare + "; tar -C prod -c n1 n2 | tee folders | ssh root@10.0.0.1 tar -x; ssh root@10.0.0.2 tar -x <folders")
 	s.hosts[1].run("ticketing cluster install --dir=n1", "^n1: serves")
-	s.hosts[2].run("ticketing cluster install --dir=n2", "^n2: serves") // n2 is empty, and the cluster waits for it
-	s.run(apply, allServe, allJoin)
+	s.hosts[2].run("ticketing cluster install --dir=n2", "^n2: serves")                                       // n2 is empty, and the cluster waits for it
+	s.run(apply, allServe, allJoin, "^warning of n1, n2, n3: this node can forget its locks.* on an overlay") // as all of a test's host is
+	s.hosts[1].eventually("ticketing health | grep 'note: n3 can forget its locks.*CLUSTER_DATA_DIR is on an overlay'")
 	s.each(first, joins)
 	s.hosts[2].eventually("ticketing keys held | grep -w " + token)
 

@@ -1,0 +1,59 @@
+package node
+
+import (
+	"net"
+	"slices"
+
+	"ticketing.example/internal/health/vitals"
+	"ticketing.example/internal/inflight"
+	"ticketing.example/internal/sys"
+)
+
+// WarnIfVolatile logs and returns why a node that serves other hosts could start again without its locks.
+func (c *Config) WarnIfVolatile() vitals.Volatility {
+	if !c.servesOtherHosts() {
+		return ""
+	}
+	name, dir := "STATE_DIR", c.State
+	if c.Cluster != nil {
+		name, dir = "CLUSTER_DATA_DIR", c.Cluster.Dir
+	}
+	volatility := volatilityOf(dir)
+	if volatility != "" {
+		c.Logger.Warn("this node can forget its locks, and a key can then get two holders: "+vitals.VolatileCure,
+			"reason", volatility.Describe(name))
+	}
+	return volatility
+}
+
+// servesOtherHosts ignores the admin port, which grants nothing.
+func (c *Config) servesOtherHosts() bool {
+	isOpen := func(port *Address) bool { return port != nil && !port.Loopback }
+	if slices.ContainsFunc([]*Address{c.Client, c.V3, c.HTTP}, isOpen) {
+		return true
+	}
+	if c.Cluster == nil {
+		return false
+	}
+	for _, peer := range c.Cluster.Peers {
+		host, _, _ := net.SplitHostPort(peer.Addr)
+		if host != "localhost" && !net.ParseIP(host).IsLoopback() {
+			return true
+		}
+	}
+	return false
+}
+
+func volatilityOf(dir string) vitals.Volatility {
+	if dir == "" {
+		return vitals.NoDirectory
+	}
+	defer inflight.Begin(dir, "the node cannot start before its directory responds")()
+	switch sys.FileSystemOf(dir) {
+	case sys.MemoryFS:
+		return vitals.InMemory
+	case sys.OverlayFS:
+		return vitals.OnOverlay
+	}
+	return ""
+}

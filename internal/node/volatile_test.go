@@ -1,0 +1,90 @@
+package node
+
+import (
+	"os"
+	"strings"
+	"syscall"
+	"testing"
+
+	"golang.org/x/sys/unix"
+
+	"ticketing.example/internal/test/need"
+	"ticketing.example/internal/test/servertest"
+)
+
+const volatileWarning = `level=WARN msg="this node can forget its locks`
+
+func checkSettings(t *testing.T, settings []string) (log string) {
+	t.Helper()
+	cmd := servertest.Command(servertest.Program(t), settings...)
+	cmd.Args = append(cmd.Args, "--check")
+	_, log = servertest.StartJob(t, cmd).Exits(0)
+	return log
+}
+
+// wantVolatile checks --check, the log, health and the metrics. An empty reason means that none of them may report it.
+func wantVolatile(t *testing.T, reason string, settings ...string) {
+	t.Helper()
+	settings = append(settings, "ALLOW_INSECURE=true")
+	checked := checkSettings(t, settings)
+	s := start(t, servertest.Command(servertest.Program(t), settings...))
+	health := servertest.Run(t, 0, "health", "--admin-addr="+s.Admin)
+	s.AwaitMetric(`ticketing_health_findings{code="volatile"}`, 0)
+	s.Signal(syscall.SIGTERM)
+	s.Exits(0)
+	for _, c := range []struct{ output, line string }{
+		{checked, volatileWarning}, {s.Log.String(), volatileWarning}, {health, "note: this node can forget its locks"},
+	} {
+		if strings.Contains(c.output, c.line) != (reason != "") || !strings.Contains(c.output, reason) {
+			t.Errorf("%v: want the reason %q:\n%s", settings, reason, c.output)
+		}
+	}
+}
+
+func TestVolatileNode(t *testing.T) {
+	if !servertest.Isolate(t) {
+		return
+	}
+	const open = "LISTEN_ADDR=0.0.0.0:0"
+	wantVolatile(t, "")
+	wantVolatile(t, "STATE_DIR is not set", open)
+	wantVolatile(t, "STATE_DIR is not set", open, "STATE_DIR=")
+	wantVolatile(t, "STATE_DIR is not set", "HTTP_ADDR=0.0.0.0:0")
+	wantVolatile(t, "STATE_DIR is not set", "V3_ADDR=0.0.0.0:0")
+
+	mount := func(kind, options string) string {
+		dir := t.TempDir()
+		need.Require(t, unix.Mount(kind, dir, kind, 0, options))
+		t.Cleanup(func() { unix.Unmount(dir, unix.MNT_DETACH) })
+		return dir
+	}
+	memory, link := mount("tmpfs", ""), t.TempDir()+"/link"
+	if err := os.Symlink(memory, link); err != nil {
+		t.Fatal(err)
+	}
+	wantVolatile(t, "", "STATE_DIR="+memory+"/local")
+	wantVolatile(t, "STATE_DIR is in memory", open, "STATE_DIR="+link+"/new")
+
+	for _, name := range []string{"/lower", "/upper", "/work"} {
+		if err := os.Mkdir(memory+name, 0o700); err != nil {
+			t.Fatal(err)
+		}
+	}
+	overlay := mount("overlay", strings.ReplaceAll("lowerdir=@/lower,upperdir=@/upper,workdir=@/work", "@", memory))
+	wantVolatile(t, "STATE_DIR is on an overlay", open, "STATE_DIR="+overlay)
+
+	// A member is judged by CLUSTER_DATA_DIR alone. /proc stands for a disk, which a test machine may lack.
+	for _, c := range []struct {
+		peer, dir string
+		warns     bool
+	}{{"127.0.0.2", memory, false}, {"10.0.0.2", memory, true}, {"10.0.0.2", "/proc", false}} {
+		settings := []string{
+			"LISTEN_ADDR=127.0.0.1:5225", "ALLOW_INSECURE=true", "CLUSTER_NODE_ID=n1",
+			"CLUSTER_PEERS=n1=" + c.peer + ":5290", "CLUSTER_DATA_DIR=" + c.dir + "/member",
+		}
+		log := checkSettings(t, settings)
+		if strings.Contains(log, volatileWarning) != c.warns || strings.Contains(log, "CLUSTER_DATA_DIR is in memory") != c.warns {
+			t.Errorf("%+v:\n%s", c, log)
+		}
+	}
+}
