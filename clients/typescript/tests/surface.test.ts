@@ -76,6 +76,7 @@ api.Client satisfies new (
 api.Ticket.prototype satisfies Ticket;
 api.Candidate.prototype satisfies Candidate;
 api.key satisfies (text: string) => string;
+((ticket) => ticket.key) satisfies api.Work<string>;
 
 // A value with extra properties is still assignable, so the names of options are checked separately.
 export type OptionNames = [
