@@ -139,13 +139,15 @@ func panelTests(d dashboard, phase int, dead []string) (tests []map[string]any) 
 	return tests
 }
 
-// The nodes of a real cluster die one by one, the leader first. Prometheus's own engine evaluates every panel and
-// alert on what they exported.
+// A real cluster is healthy and monitored, and then its nodes die one by one, the leader first. Prometheus's own engine
+// evaluates every panel and alert on what they exported.
 func TestPanelsAndAlertsWithDeadNodes(t *testing.T) {
 	promtool := need.Tool(t, "promtool")
 	need.Slow(t)
 	c := servertest.NewCluster(t, 3)
-	leader := c.StartAll()
+	c.StartAll()
+	testPeriodicChecks(t, promtool, c)
+	leader := c.AwaitLeader()
 	phases := []scrapes{scrapeWithout(c, justStarted)}
 	var dead []string
 	kill := func(n *servertest.Node) {
@@ -183,11 +185,17 @@ func TestPanelsAndAlertsWithDeadNodes(t *testing.T) {
 // testRules has promtool evaluate the alerts at each interval, on series with a value for each.
 func testRules(t *testing.T, promtool, interval string, input []map[string]string, tests []map[string]any) {
 	t.Helper()
+	testRulesEvery(t, promtool, interval, interval, input, tests)
+}
+
+// testRulesEvery is testRules with an evaluation interval of its own.
+func testRulesEvery(t *testing.T, promtool, every, interval string, input []map[string]string, tests []map[string]any) {
+	t.Helper()
 	rules, err := filepath.Abs(alertsPath)
 	if err != nil {
 		t.Fatal(err)
 	}
-	text, err := json.Marshal(map[string]any{"rule_files": []string{rules}, "evaluation_interval": interval, "tests": []map[string]any{
+	text, err := json.Marshal(map[string]any{"rule_files": []string{rules}, "evaluation_interval": every, "tests": []map[string]any{
 		{"interval": interval, "input_series": input, "promql_expr_test": tests},
 	}})
 	if err != nil {
