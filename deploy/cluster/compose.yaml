@@ -48,6 +48,9 @@ x-settings: &settings
   RANDOM_FIRST_TOKEN: "true"
   CLUSTER_NAME: example
   CLUSTER_PEERS: n1=n1:5290,n2=n2:5290,n3=n3:5290
+  # Turn this on after the first start, or nodes without their volumes bootstrap a second cluster.
+  # Then run "docker compose up -d NAME" for one node at a time.
+  # CLUSTER_JOIN: "true"
   CLUSTER_LISTEN: 0.0.0.0:5290
   CLUSTER_DATA_DIR: /data
   CLUSTER_TLS_CERT_FILE: /config/node.crt
