@@ -77,7 +77,7 @@ Examples:
 }
 
 // Run benchmarks a server and prints the result. The first signal stops the run, but the result is still printed.
-func (c *benchRunCmd) Run(ctx context.Context, p *process, command *kong.Context) error {
+func (c *benchRunCmd) Run(ctx context.Context, p *process) error {
 	signal.Ignore(syscall.SIGPIPE)
 	cfg, err := c.config(p.environ)
 	if err != nil {
@@ -92,7 +92,7 @@ func (c *benchRunCmd) Run(ctx context.Context, p *process, command *kong.Context
 	if err := checkBenchFileLimit(cfg, inProcess); err != nil {
 		return err
 	}
-	fmt.Fprintln(p.stderr, "target:", oneLine(describeTarget(c.Addr, command)))
+	fmt.Fprintln(p.stderr, "target:", oneLine(describeTarget(c.Addr, p.addrSource)))
 	if inProcess {
 		server, err := startBenchServer(ctx, cfg)
 		if err != nil {
@@ -119,14 +119,11 @@ func (c *benchRunCmd) Run(ctx context.Context, p *process, command *kong.Context
 }
 
 // describeTarget names the server and the setting that chose it, since an exported TICKETING_ADDR may be production.
-func describeTarget(addr setting.Servers, command *kong.Context) string {
-	switch {
-	case addr == "":
+func describeTarget(addr setting.Servers, source string) string {
+	if addr == "" {
 		return "a server in this process (no --addr or TICKETING_ADDR)"
-	case isOnCommandLine(command, "addr"):
-		return string(addr) + " (from --addr)"
 	}
-	return string(addr) + " (from TICKETING_ADDR)"
+	return string(addr) + " (from " + source + ")"
 }
 
 // printResult also writes the output files and chooses the exit code. failed is the error that stopped the run

@@ -22,7 +22,7 @@ import (
 
 // connectFlags say how the client commands (lock, acquire, release, inspect) connect to a server.
 type connectFlags struct {
-	Addr setting.Servers `env:"TICKETING_ADDR" default:"127.0.0.1:5225" range:"host:port, or a comma-separated list without duplicates" placeholder:"HOST:PORT,..." help:"The server, or the nodes of a cluster."`
+	Addr setting.Servers `env:"TICKETING_ADDR" default:"127.0.0.1:5225" range:"host:port, or a comma-separated list without duplicates" placeholder:"HOST:PORT,..." help:"The server, or the nodes of a cluster. If /etc/ticketing-cli exists, its ticketing.env replaces the default."`
 	credentialFlags
 
 	holderProgram string        // program in the default holder name; empty means ticketing

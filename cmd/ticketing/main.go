@@ -16,6 +16,7 @@ import (
 
 func main() {
 	p := &process{stdin: os.Stdin, stdout: os.Stdout, stderr: os.Stderr, environ: os.Environ()}
+	p.hostDir = hostDirOf(p.environ)
 	code := p.main(context.Background(), os.Args[1:])
 	// After Ctrl-C, the process must die of SIGINT, or a calling shell script would continue. StopScript does
 	// that if p.keyboard saw Ctrl-C; InterruptShell covers the other commands.
@@ -32,6 +33,8 @@ type process struct {
 	stdin          io.Reader
 	stdout, stderr io.Writer
 	environ        []string            // "NAME=value"
+	hostDir        string              // directory of the host settings; empty means none
+	addrSource     string              // the flag, variable or file that gave the servers' addresses, or defaultSource
 	buffers        []*logbuffer.Writer // flushed before the process exits
 	keyboard       guard.Keyboard      // detects Ctrl-C for the commands that wait for a lock
 }

@@ -34,6 +34,7 @@ func TestScripts(t *testing.T) {
 		Dir: "testdata/script",
 		Setup: func(env *testscript.Env) error {
 			env.Setenv("GORACE", "atexit_sleep_ms=0")
+			env.Setenv(servertest.HostDirVariable, "")
 			return nil
 		},
 		Cmds: map[string]func(*testscript.TestScript, bool, []string){

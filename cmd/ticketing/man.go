@@ -6,6 +6,8 @@ import (
 	"strings"
 
 	"github.com/alecthomas/kong"
+
+	"ticketing.example/internal/prepare"
 )
 
 // manCmd prints the manual page, ticketing(1). Its texts are those of --help.
@@ -28,6 +30,9 @@ func (manCmd) Run(p *process, ctx *kong.Context) error {
 	for _, command := range shownCommands(app.Node) {
 		page.command(command)
 	}
+	page.line(".SH", "FILES")
+	page.item(prepare.ClientEtc+"/"+prepare.EnvFile, "The address, secret and certificates for lock, acquire, release, inspect, ping "+
+		"and bench failover. It is read only without --addr and TICKETING_ADDR.")
 	page.line(".SH", "SEE ALSO")
 	page.text(whereTheManualIs)
 	_, err := p.stdout.Write(page.Bytes())

@@ -16,7 +16,6 @@ import (
 	"ticketing.example/cluster/replica"
 	"ticketing.example/internal/admin/api"
 	"ticketing.example/internal/failover"
-	"ticketing.example/internal/ping"
 	"ticketing.example/internal/test/compat"
 )
 
@@ -74,7 +73,7 @@ func TestSurfaceOfJSON(t *testing.T) {
 		"connections": api.Connections{}, "connections/end": api.EndConnection{}, "resume": api.ResumeAnswer{},
 		"cluster": replica.Status{}, "change": api.ClusterChange{}, "answer": api.ClusterAnswer{}, "bench": bench.Result{},
 		"history/events": api.Events{}, "history/top": api.Top{}, "keys/free-matching": api.FreeMatching{}, "matching": api.Matching{},
-		"bench failover": failover.Result{}, "ping": ping.Result{},
+		"bench failover": failover.Result{}, "ping": pingReport{},
 	} {
 		facts = append(facts, jsonFacts(name, reflect.TypeOf(document))...)
 	}

@@ -26,6 +26,9 @@ import (
 // Etc is where a node's folder is installed.
 const Etc = "/etc/ticketing"
 
+// ClientEtc is where the client folder is installed. It is not in Etc, which the users of a node may not search.
+const ClientEtc = "/etc/ticketing-cli"
+
 // Names in the directory.
 const (
 	ClientFolder   = "client"
@@ -146,7 +149,7 @@ func (p *preparation) createSources() error {
 // collectFiles gives each folder the files that its settings name, and checks them.
 func (p *preparation) collectFiles() error {
 	for _, f := range append(slices.Clone(p.Result.Nodes), p.Client) {
-		f.files, f.complete = map[string][]byte{EnvFile: f.Settings.render(f.Name)}, true
+		f.files, f.complete = map[string][]byte{EnvFile: p.render(f)}, true
 		local := Settings{} // for Check: paths lead into Dir instead of Etc
 		for _, variable := range f.Settings.names() {
 			value := f.Settings[variable]

@@ -2,7 +2,6 @@ package prepare
 
 import (
 	"errors"
-	"fmt"
 	"maps"
 	"net"
 	"os"
@@ -10,8 +9,6 @@ import (
 	"regexp"
 	"slices"
 	"strings"
-	"unicode"
-	"unicode/utf8"
 
 	"ticketing.example/internal/credentials"
 	"ticketing.example/internal/setting"
@@ -162,9 +159,6 @@ func hostOf(addr string) string {
 	return host
 }
 
-// assignment matches NAME=value as a shell or systemd reads it, with an optional trailing comment.
-var assignment = regexp.MustCompile(`^(?:export\s+)?(\w+)\s*=(?:\s*"([^"']*)"|\s*'([^']*)'|([^"']*?))(?:\s+#.*)?$`)
-
 // readSettings parses an environment file, or the text ifMissing if there is none. A variable in misplaced is an
 // error, with why as its text. The last assignment to a variable wins.
 func (p *preparation) readSettings(name, ifMissing string, misplaced []string, why string) (Settings, error) {
@@ -175,23 +169,18 @@ func (p *preparation) readSettings(name, ifMissing string, misplaced []string, w
 	if err != nil {
 		return nil, inputErrorf("%s: %w", p.path(name), err)
 	}
+	assignments, err := setting.ParseFile(p.path(name), text)
+	if err != nil {
+		return nil, inputErrorf("%w", err)
+	}
 	s := Settings{}
-	for i, line := range strings.Split(strings.NewReplacer("\r\n", "\n", "\r", "\n").Replace(string(text)), "\n") {
-		if line = strings.TrimSpace(line); line == "" || line[0] == '#' || line[0] == ';' {
-			continue
-		}
-		where, parts := fmt.Sprintf("%s, line %d", p.path(name), i+1), assignment.FindStringSubmatch(line)
-		if parts == nil { // the error omits the line, which may contain a secret
-			return nil, inputErrorf("%s: must be NAME=value, with quotes only around the whole value, or a comment that starts with #", where)
-		}
-		variable, value := parts[1], strings.TrimSpace(parts[2]+parts[3]+parts[4])
+	for _, a := range assignments {
+		where, variable, value := a.Where, a.Name, a.Value
 		switch {
 		case slices.Contains(derivedSettings, variable):
 			return nil, inputErrorf("%s: %s cannot be set: nodes come from the command's arguments, and secrets from %s", where, variable, p.path(SecretsFile))
 		case slices.Contains(misplaced, variable):
 			return nil, inputErrorf("%s: %s %s", where, variable, why)
-		case !utf8.ValidString(value) || strings.ContainsFunc(value, unicode.IsControl):
-			return nil, inputErrorf("%s: the value of %s must be UTF-8 without control characters", where, variable)
 		case variable == "ACCESS_FILE" && value == "": // turns the access rules off
 		case isFileSetting(variable) && value == "":
 			return nil, inputErrorf("%s: %s is empty: must be the name of a file in %s", where, variable, p.Dir)
@@ -207,8 +196,8 @@ func (p *preparation) readSettings(name, ifMissing string, misplaced []string, w
 func ParseSettings(text []byte) Settings {
 	s := Settings{}
 	for line := range strings.Lines(string(text)) {
-		if parts := assignment.FindStringSubmatch(strings.TrimSpace(line)); parts != nil {
-			s[parts[1]] = strings.TrimSpace(parts[2] + parts[3] + parts[4])
+		if name, value, ok := setting.ParseAssignment(line); ok {
+			s[name] = value
 		}
 	}
 	return s
@@ -216,13 +205,26 @@ func ParseSettings(text []byte) Settings {
 
 func (s Settings) names() []string { return slices.Sorted(maps.Keys(s)) }
 
-// render returns an environment file that a shell and systemd read alike.
-func (s Settings) render(folder string) []byte {
-	text := `# Written by "ticketing cluster prepare". Put changes into ` + CommonFile + " or " + folder + ".env, and run it again.\n"
-	if folder == ClientFolder {
-		text = "# Settings of the client commands, if this folder is installed as " + Etc + ".\n# Its secret opens every key: do not give it to teams.\n"
+const (
+	secretNotice = "# Its secret opens every key: do not give it to teams.\n"
+	clientHeader = "# Settings of the client commands. Install this folder as " + ClientEtc + ":\n" +
+		"# they then look there for the files that are named below.\n" + secretNotice
+	// earlierClientHeader is that of releases up to 0.11.0.
+	earlierClientHeader = "# Settings of the client commands, if this folder is installed as " + Etc + ".\n" + secretNotice
+)
+
+// render returns a folder's environment file, which a shell and systemd read alike.
+func (p *preparation) render(f *Folder) []byte {
+	lines := f.Settings.Lines()
+	if f != p.Client {
+		return []byte(`# Written by "ticketing cluster prepare". Put changes into ` + CommonFile + " or " + f.Name + ".env, and run it again.\n" + lines)
 	}
-	return []byte(text + s.Lines())
+	// A new comment alone must cause neither a revision nor the warning that clients may be cut off.
+	earlier := []byte(earlierClientHeader + lines)
+	if hashOf(earlier) == p.record.Files[ClientFolder+"/"+EnvFile] {
+		return earlier
+	}
+	return []byte(clientHeader + lines)
 }
 
 // Lines returns the assignments of an environment file.

@@ -1,7 +1,7 @@
 // Package setting defines the types of the program's flags and environment variables, for the kong parser.
 //
-// It owns the syntax of values and the wording of their errors. The commands use the types in their structs.
-// The package reads no file and no variable.
+// It owns the syntax of values and of environment files, and the wording of their errors. The commands use the types
+// in their structs. The package reads no file and no variable.
 //
 // Each type validates its value against the flag's "range" struct tag. --help and docs/reference/cli.md show
 // the same text, so documentation and validation cannot differ.

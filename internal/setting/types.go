@@ -154,16 +154,21 @@ func (s Servers) List() []string { return List(string(s)) }
 func (s *Servers) Decode(ctx *kong.DecodeContext) error {
 	return Decode(ctx, func(given, _ string) bool {
 		*s = Servers(given)
-		all := s.List()
-		for i, addr := range all {
-			host, port, err := net.SplitHostPort(addr)
-			n, err2 := strconv.ParseUint(port, 10, 16)
-			if err != nil || err2 != nil || n == 0 || host == "" || strings.ContainsAny(host, " \t\"'/;") || slices.Contains(all[:i], addr) {
-				return false
-			}
-		}
-		return true
+		return s.Valid()
 	})
+}
+
+// Valid reports whether s has only addresses with a host and a port, and no duplicates.
+func (s Servers) Valid() bool {
+	all := s.List()
+	for i, addr := range all {
+		host, port, err := net.SplitHostPort(addr)
+		n, err2 := strconv.ParseUint(port, 10, 16)
+		if err != nil || err2 != nil || n == 0 || host == "" || strings.ContainsAny(host, " \t\"'/;") || slices.Contains(all[:i], addr) {
+			return false
+		}
+	}
+	return true
 }
 
 // NodeName is the name of a node. It is also used in file names.

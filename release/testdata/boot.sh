@@ -67,6 +67,8 @@ mount -t sysfs -o ro sysfs sys
 mount -t cgroup2 cgroup2 sys/fs/cgroup
 mount --bind -o ro proc/sys proc/sys # kernel settings are the real machine's
 
+rm -rf "$dir/root/etc/ticketing-cli" # it names the real machine's cluster
+
 # Nothing starts by itself but the log and, on demand, D-Bus.
 find etc/systemd/system lib/systemd/system -path '*.wants/*' ! -name 'systemd-journald*' -delete
 cat >etc/systemd/system/idle.target <<END

@@ -201,7 +201,8 @@ func (s *site) replaceMember() {
 	s.run(commands[0] + "; " + commands[0] + "; cp -a prod pending")
 	s.run(commands[1]+" --dry-run", `(?s)^n3: remove the member.*^n3: add the member.*^n3: start$`)
 	manual.Compare(s.t, replacement[1], s.run(commands[1], allServe), whoLeads)
-	s.eventually("AUTH_SECRET_FILE=prod/secrets TICKETING_TLS_CA=prod/clients-ca.crt " + strings.TrimSpace(replacement[2]))
+	s.run("install -D -t /etc/ticketing-cli prod/client/*")
+	s.eventually(strings.TrimSpace(replacement[2]))
 	s.hosts[5].fails("ticketing keys", "requires the admin token")
 	s.run("ticketing cluster apply --dir=pending", allServe, "!remove the member")
 

@@ -41,6 +41,7 @@ const (
 var mistakes = map[string]mistake{
 	"could not connect to any server":             {"", stopped + tryLock},
 	"no server could be reached in time":          {"", stopped + python(`with client.hold("k", wait=1): pass`)},
+	"cannot read the host settings":               {"", "unset TICKETING_ADDR; " + servertest.HostDirVariable + "=$DIR " + tryLock},
 	"connection refused":                          {"", stopped + tryLock},
 	"the connection was not established in time":  {"", "TICKETING_ADDR=" + dropped + " " + tryLock},
 	"the server speaks HTTP":                      {"", "TICKETING_ADDR=$ADMIN_ADDR " + tryLock},

@@ -33,7 +33,7 @@ func Command(program string, settings ...string) *exec.Cmd {
 // Environ returns the minimal environment of the program, plus variables.
 func Environ(variables ...string) []string {
 	return append([]string{
-		"PATH=" + os.Getenv("PATH"), "HOME=" + os.Getenv("HOME"),
+		"PATH=" + os.Getenv("PATH"), "HOME=" + os.Getenv("HOME"), HostDirVariable + "=",
 		"GORACE=atexit_sleep_ms=0", // a build with the race detector would wait for a second at exit
 	}, variables...)
 }
