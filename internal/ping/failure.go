@@ -43,6 +43,9 @@ var (
 	errFree     = &failure{cause: causeUnverified, text: "it does not know the lock, which may have expired meanwhile: check again", final: true}
 	errPaused   = &failure{cause: causeUnavailable, text: "it grants nothing in its pause after a crash or recovery: wait", final: true}
 	errNotTried = &failure{cause: causeUnavailable, text: "this process was paused, and had no time left to try it"}
+
+	// errElsewhere is not final, because the next connection may reach the server that has granted the lock.
+	errElsewhere = &failure{cause: causeUnverified, text: "it does not have the lock"}
 )
 
 // explainSilence describes a try that has had no outcome in time.

@@ -6,10 +6,12 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"fmt"
+	"math/rand/v2"
 	"net"
 	"os"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -84,7 +86,7 @@ func TestAnExpiredLockIsNoProof(t *testing.T) {
 	}
 }
 
-// The first connection takes the lock. The second, which would inspect it, cancels the check.
+// The first connection tries the address, and the second takes the lock. The third, which would inspect it, cancels the check.
 func TestACanceledCheckReleasesItsLock(t *testing.T) {
 	t.Parallel()
 	s := servertest.Start(t)
@@ -92,10 +94,10 @@ func TestACanceledCheckReleasesItsLock(t *testing.T) {
 	defer cancel()
 	watched := relay(t, func(n int) servertest.Route {
 		return servertest.Route{Addr: s.Client, Drops: func(data []byte, toServer bool) bool {
-			if n == 1 {
+			if n == 2 {
 				cancel()
 			}
-			return n == 1
+			return n == 2
 		}}
 	})
 	if r := Run(ctx, at(watched)); r.Locked && !r.Released {
@@ -198,12 +200,75 @@ func TestNoClientReturnsToAFollower(t *testing.T) {
 func TestBehindABalancer(t *testing.T) {
 	need.Slow(t)
 	t.Parallel()
-	c := servertest.NewCluster(t, 3)
-	balancer := relay(t, func(n int) servertest.Route { return servertest.Route{Addr: c.ClientAddrs()[n%3]} })
-	c.Settings = []string{"CLUSTER_ADVERTISE_CLIENT=" + balancer}
-	c.StartAll()
-	if !finds(t, at(balancer), "ok: ok").Released {
+	for name, choose := range balancers() {
+		t.Run(name, func(t *testing.T) {
+			c := servertest.NewCluster(t, 5)
+			balancer := balance(t, choose, c.ClientAddrs()...)
+			c.Settings = []string{"CLUSTER_ADVERTISE_CLIENT=" + balancer}
+			c.StartAll()
+			for range 5 {
+				if !finds(t, at(balancer), "ok: ok").Released {
+					t.Error("the key is left")
+				}
+			}
+		})
+	}
+}
+
+// balancers returns the ways to choose a server for connection n. To one client among many, round-robin looks random.
+func balancers() map[string]func(n int) int {
+	random := rand.New(rand.NewPCG(1, 4))
+	return map[string]func(int) int{
+		"round-robin": func(n int) int { return n },
+		"random":      func(int) int { return random.Int() },
+	}
+}
+
+func balance(t *testing.T, choose func(n int) int, servers ...string) string {
+	return relay(t, func(n int) servertest.Route { return servertest.Route{Addr: servers[choose(n)%len(servers)]} })
+}
+
+func TestIndependentServersBehindABalancer(t *testing.T) {
+	need.Slow(t)
+	t.Parallel()
+	one, other := servertest.Start(t), servertest.Start(t)
+	for name, choose := range balancers() {
+		balancer, found := balance(t, choose, one.Client, other.Client), 0
+		for range 100 {
+			if r := Run(t.Context(), at(balancer)); r.Independent && r.Verdict == "critical" {
+				found++
+			}
+		}
+		if found < 95 {
+			t.Errorf("%s: %d of 100 checks have found them", name, found)
+		}
+	}
+	if keys := one.Metrics()["ticketing_keys"] + other.Metrics()["ticketing_keys"]; keys != 0 {
+		t.Errorf("%v keys are left", keys)
+	}
+}
+
+// Most of the extra tries are refused.
+func TestAServerWithFewConnections(t *testing.T) {
+	t.Parallel()
+	if !finds(t, at(servertest.Start(t, "MAX_CONNECTIONS=2").Client), "ok: ok").Released {
 		t.Error("the key is left")
+	}
+}
+
+func TestNoLockIsHeldWhileAnAddressIsSilent(t *testing.T) {
+	t.Parallel()
+	s := servertest.Start(t)
+	var dialedUnderLock atomic.Bool
+	silent := relay(t, func(int) servertest.Route {
+		if s.Metrics()[`ticketing_acquires_total{result="granted"}`] > 0 {
+			dialedUnderLock.Store(true)
+		}
+		return servertest.Route{Addr: s.Client, Drops: func([]byte, bool) bool { return true }}
+	})
+	finds(t, at(s.Client, silent), "warning: ok connection")
+	if dialedUnderLock.Load() {
+		t.Error("the silent address was tried after the lock was taken")
 	}
 }
 
