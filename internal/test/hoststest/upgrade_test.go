@@ -29,7 +29,7 @@ func TestUpgradeLoop(t *testing.T) {
 	s.buildPackage("ticketing_VERSION_amd64.deb")
 	s.run(prepare+three+"; echo ADMIN_REQUIRE_TOKEN=true >>prod/common.env; "+apply, allServe)
 
-	loop := "set +e; " + blocks(t, "upgrade.md", "Rolling restart")[0]
+	loop := "set +e; " + blocks(t, "upgrade.md", "Rolling restart")[1]
 	impatient := strings.Replace(loop, "timeout 60", "timeout 3", 1)
 	const (
 		stopsAtFirst = "^stopped at 10.0.0.2"
