@@ -131,6 +131,9 @@ func (s *Shard) dropPart(now lease.Instant, p *part) {
 	case p.waiter != 0:
 		w := s.waiters.At(p.waiter)
 		i := w.entry
+		if p.set.cancelled {
+			s.noteCancelledWait(now, w, s.entries.At(i), p.set.Waited+now.Sub(p.set.since))
+		}
 		s.removeWaiter(p.waiter, w, s.entries.At(i))
 		s.promote(now, i, s.entries.At(i))
 	case p.entry != 0:

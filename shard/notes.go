@@ -18,9 +18,11 @@ const (
 	ByTimeout // a wait timed out
 	// ShortWaits marks a note that sums up a key's waits that were each shorter than notableDuration.
 	ShortWaits
+	WaitCancelled // the client cancelled a wait
 )
 
 // notableDuration is how long a hold, or the wait for it, must last to get a Note after a normal release.
+// A cancelled wait must last as long.
 const notableDuration = time.Second
 
 // Note describes a finished hold or wait for the history that operators can query. It omits the token.
@@ -55,6 +57,21 @@ func (s *Shard) noteTimeout(w *waiter, e *entry) {
 		s.observer.Observe(Note{
 			Keys: s.keys.keyOf(e), Name: s.clients.get(w.client).Name(), Connection: w.connection,
 			At: w.deadline, Waited: w.deadline.Sub(w.since), Limit: w.limit, Ending: ByTimeout,
+		})
+	}
+}
+
+// noteCancelledWait records that a client no longer waits for the key e, after it has waited that long. A brief
+// wait says nothing about the key's holder.
+func (s *Shard) noteCancelledWait(now lease.Instant, w *waiter, e *entry, waited time.Duration) {
+	if waited < notableDuration {
+		return
+	}
+	s.ensureExtra(e).gaveUp = now
+	if s.observer != nil {
+		s.observer.Observe(Note{
+			Keys: s.keys.keyOf(e), Name: s.clients.get(w.client).Name(), Connection: w.connection,
+			At: now, Waited: waited, Limit: w.limit, Ending: WaitCancelled,
 		})
 	}
 }

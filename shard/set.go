@@ -32,6 +32,9 @@ type set struct {
 	granted, deadline atomic.Int64
 	kept              atomic.Bool // the holder has finished, and lets the lease expire
 
+	// The home sets cancelled before it sends the drops, and other shards read it only when they handle one.
+	cancelled bool
+
 	// Only the home accesses these fields.
 	state      setState
 	requested  int       // parts that were asked to reserve, and have not confirmed a drop

@@ -184,10 +184,15 @@ func writeTop(out io.Writer, top *api.Top) {
 		fmt.Fprintln(out, "no contention was recorded, and no client waits now")
 		return
 	}
+	header := []any{"KEY", "TOTAL WAIT", "TIMEOUTS", "WAITING NOW"}
+	if slices.ContainsFunc(top.Keys, func(k api.TopKey) bool { return k.Canceled > 0 }) {
+		header = append(header, "CANCELED")
+	}
 	table(out, func(row func(cells ...any)) {
-		row("KEY", "TOTAL WAIT", "TIMEOUTS", "WAITING NOW")
+		row(header...)
 		for _, k := range top.Keys {
-			row(k.Key, printable.Seconds(k.WaitedSeconds), k.Timeouts, k.Waiting)
+			cells := []any{k.Key, printable.Seconds(k.WaitedSeconds), k.Timeouts, k.Waiting, k.Canceled}
+			row(cells[:len(header)]...)
 		}
 	})
 }

@@ -190,3 +190,58 @@ func TestTopCoversAnHourAcrossAStepOfTheClock(t *testing.T) {
 		}
 	}
 }
+
+var cancelledWait = shard.Note{Ending: shard.WaitCancelled, Waited: 2 * time.Second, Name: "job"}
+
+func TestCancelledWaitIsNeitherGrantNorTimeout(t *testing.T) {
+	r := newRecorder(1)
+	r.note(10, "k", cancelledWait)
+	r.note(10, "k", cancelledWait)
+	want := api.Event{Time: at(10), Key: "k", Name: "job", Ended: "canceled", WaitedSeconds: 2}
+	if got := r.Events(Query{Limit: 9}).Events; !slices.Equal(got, []api.Event{want, want}) {
+		t.Errorf("events: %+v", got)
+	}
+	if got := r.Top(at(10), Query{Limit: 9}).Keys; !slices.Equal(got, []api.TopKey{{Key: "k", WaitedSeconds: 4, Canceled: 2}}) {
+		t.Errorf("top: %+v", got)
+	}
+}
+
+func TestCancelledWaitsDisplaceNoOtherEventOfTheirKey(t *testing.T) {
+	r := newRecorder(1)
+	r.note(1, "k", shard.Note{Name: "other"})
+	r.note(1, "k", shard.Note{Name: "other", Ending: shard.ByTimeout})
+	burst := cancelledWait
+	burst.Keys = []byte("k")
+	for range 2 * ringSlots {
+		r.Observe(0, at(2), burst)
+	}
+	r.note(2, "k", shard.Note{Name: "other"})
+	if got := r.Events(Query{Holder: "other"}).Matching; got != 3 || r.Dropped() != 0 {
+		t.Errorf("%d of 3 events are left, and %d were dropped", got, r.Dropped())
+	}
+}
+
+func TestCancelledSlotsAreOneEvent(t *testing.T) {
+	r := newRecorder(1)
+	for granted := 1; granted <= 2; granted++ {
+		for _, name := range []string{"a", "b"} {
+			wait := cancelledWait
+			wait.Name = name
+			for number := 1; number <= maxSlots; number++ {
+				if number != granted {
+					r.note(granted, fmt.Sprint("pool/", number), wait)
+				}
+			}
+		}
+	}
+	if got := r.Events(Query{}).Matching; got != 4 {
+		t.Errorf("four calls left %d events", got)
+	}
+	others := []string{"order/7", "order/7", "order/0", "order/65", "order/x", "1", "2"}
+	for _, key := range others {
+		r.note(5, key, cancelledWait)
+	}
+	if got := r.Events(Query{Holder: "job"}).Matching; got != len(others) {
+		t.Errorf("%d events for %q", got, others)
+	}
+}

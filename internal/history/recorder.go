@@ -31,7 +31,7 @@ const (
 	collectInterval = 100 * time.Millisecond
 	notesPerYield   = 128 // about 100 µs of work
 	maxEvents       = 12_000
-	maxPerSeries    = 1000 // holds of one key, and separately its timeouts
+	maxPerSeries    = 1000 // holds of one key, and separately its timeouts and its cancelled waits
 	topMinutes      = 60   // how far back the wait totals reach
 	topPerMinute    = 128  // keys kept for each past minute
 	topRows         = 2048 // rows of the current minute; when full, they are summed by key and cut to half
@@ -54,10 +54,11 @@ type Recorder struct {
 	dropped atomic.Uint64
 	quotas  atomic.Pointer[quota.Table]
 
-	mu    sync.Mutex // guards the fields below, and makes its holder the rings' only reader
-	store store
-	top   topKeys
-	added uint64 // notes collected so far
+	mu          sync.Mutex // guards the fields below, and makes its holder the rings' only reader
+	store       store
+	top         topKeys
+	slotCancels slotCancels
+	added       uint64 // notes collected so far
 }
 
 // ring is a single-producer, single-consumer queue. The slots from read up to written belong to the reader.
@@ -128,6 +129,9 @@ func (r *Recorder) Observe(loop int, at time.Time, n shard.Note) {
 		keys: uint8(bytes.Count(n.Keys, space) + 1), steadyAt: r.steady(at).UnixNano(),
 	}
 	next, size := q.written.Load(), uint64(len(q.slots))
+	if n.Ending == shard.WaitCancelled && next-q.read.Load() >= size/4 { // these come in bursts, and matter least
+		return
+	}
 	freed := n.Ending == shard.ByOperator // never dropped, so it bypasses the ring
 	if !freed && !q.admits(n.Keys, rec.keys, r.quotas.Load()) {
 		r.dropped.Add(uint64(rec.keys))
@@ -199,6 +203,12 @@ func (r *Recorder) add(s *slot) {
 		runtime.Gosched() // the event loops may need this CPU
 	}
 	key := string(s.key[:s.keyLen])
+	if s.ending == shard.WaitCancelled {
+		admitted := r.slotCancels.admit(key, s)
+		if !admitted {
+			return
+		}
+	}
 	r.top.add(key, &s.record, r.quotas.Load())
 	if s.ending == shard.ShortWaits { // a sum of brief waits, not an event
 		return

@@ -11,7 +11,7 @@ import (
 	"ticketing.example/shard"
 )
 
-// record is an event (a finished hold, or a wait that timed out) without its key.
+// record is an event (a finished hold, or a wait that timed out or was cancelled) without its key.
 type record struct {
 	name, user   string
 	at           int64 // when the hold or wait was over, in Unix nanoseconds
@@ -25,14 +25,18 @@ type record struct {
 
 var endings = [...]string{
 	shard.ByRelease: "released", shard.ByExpiry: "expired", shard.ByOperator: "freed", shard.ByCancel: "canceled", shard.ByTimeout: "timeout",
+	shard.WaitCancelled: "canceled",
 }
+
+// isWait reports whether the event is a wait without a grant.
+func (r *record) isWait() bool { return r.ending == shard.ByTimeout || r.ending == shard.WaitCancelled }
 
 func (r *record) event(key, node string) api.Event {
 	e := api.Event{
 		Time: time.Unix(0, r.at).UTC(), Key: key, Name: r.name, User: r.user, Ended: endings[r.ending], Node: node,
 		WaitedSeconds: r.waited.Seconds(), HeldSeconds: r.held.Seconds(), Mode: api.ModeOf(int(r.limit)),
 	}
-	if r.ending != shard.ByTimeout {
+	if !r.isWait() {
 		e.Granted = e.Time.Add(-r.held)
 	}
 	if r.kept && r.ending == shard.ByExpiry {
@@ -46,8 +50,8 @@ func (r *record) event(key, node string) api.Event {
 
 // store keeps the newest maxEvents events, and evicts fairly. Each event is in two lists, both oldest first:
 //
-// Its series has either the holds or the timeouts of one key. A full series evicts its own oldest event, so a
-// hot key does not evict other keys, and a key's timeouts do not evict its holds.
+// Its series has the holds, the timeouts or the cancelled waits of one key. A full series evicts its own oldest
+// event, so a hot key does not evict other keys, and a key's waits do not evict its holds.
 //
 // Its partition has the events of all keys under the prefix of one quota (package quota). A full store evicts
 // only from a partition that has more than an equal share.
@@ -63,8 +67,8 @@ type partition struct {
 }
 
 type seriesID struct {
-	key      string
-	timeouts bool
+	key                      string
+	timeouts, cancelledWaits bool
 }
 
 type series struct {
@@ -84,7 +88,7 @@ type entry struct {
 func entryOf(e *list.Element) *entry { return e.Value.(*entry) }
 
 func (s *store) add(prefix, key string, r record) {
-	id := seriesID{key, r.ending == shard.ByTimeout}
+	id := seriesID{key, r.ending == shard.ByTimeout, r.ending == shard.WaitCancelled}
 	own := s.series[id]
 	if own == nil {
 		if s.partitions[prefix] == nil {

@@ -25,8 +25,11 @@ type minute struct {
 // unless they timed out, because the shard reports their total separately, in ShortWaits notes.
 func (r *record) topRow(key string) (row api.TopKey, counts bool) {
 	row = api.TopKey{Key: key, WaitedSeconds: r.waited.Seconds()}
-	if r.ending == shard.ByTimeout {
+	switch r.ending {
+	case shard.ByTimeout:
 		row.Timeouts = 1
+	case shard.WaitCancelled:
+		row.Canceled = 1
 	}
 	return row, row.Timeouts > 0 || r.waited >= time.Second
 }

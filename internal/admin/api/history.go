@@ -7,19 +7,20 @@ import (
 	"time"
 )
 
-// Event records a finished hold (a granted lock) or a wait that timed out. A normal release is recorded only if
-// the hold or its wait lasted at least a second. Keys that were locked together, as a set, have one event each.
+// Event records a finished hold (a granted lock) or a wait without a grant. A normal release or a cancelled wait is
+// recorded only if the hold or the wait lasted at least a second. Keys that were locked together, as a set, have
+// one event each.
 type Event struct {
 	Time time.Time `json:"time"` // when it ended
 	Key  string    `json:"key"`
 	Name string    `json:"name"`           // the client's name, or else its address; empty if unknown
 	User string    `json:"user,omitempty"` // the user in ACCESS_FILE
 	// Ended is released, expired, timeout, kept (left to expire on purpose), freed (by an operator) or canceled
-	// (by the client, or because the grant never reached it).
+	// (a wait or grant that the client cancelled, or a grant that never reached it).
 	Ended         string    `json:"ended"`
 	WaitedSeconds float64   `json:"waited_seconds"`
 	HeldSeconds   float64   `json:"held_seconds"`
-	Granted       time.Time `json:"granted,omitzero"` // zero for a timeout
+	Granted       time.Time `json:"granted,omitzero"` // zero for a timeout or a cancelled wait
 	Mode
 	SetSize int    `json:"set_size,omitempty"`
 	Node    string `json:"node,omitempty"`
@@ -56,7 +57,8 @@ type TopKey struct {
 	Key           string  `json:"key"`
 	WaitedSeconds float64 `json:"waited_seconds"`
 	Timeouts      int     `json:"timeouts"`
-	Waiting       int     `json:"waiting,omitempty"` // current waiters; WaitedSeconds includes their waits so far
+	Canceled      int     `json:"canceled,omitempty"` // waits that their clients cancelled
+	Waiting       int     `json:"waiting,omitempty"`  // current waiters; WaitedSeconds includes their waits so far
 }
 
 // Rank adds up the rows of each key, and returns at most limit keys, longest total wait first. It overwrites
@@ -68,6 +70,7 @@ func Rank(rows []TopKey, limit int) []TopKey {
 		if last := len(sums) - 1; last >= 0 && sums[last].Key == row.Key {
 			sums[last].WaitedSeconds += row.WaitedSeconds
 			sums[last].Timeouts += row.Timeouts
+			sums[last].Canceled += row.Canceled
 			sums[last].Waiting += row.Waiting
 		} else {
 			sums = append(sums, row)
