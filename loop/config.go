@@ -10,6 +10,7 @@ import (
 	"ticketing.example/auth"
 	"ticketing.example/cluster/replica"
 	"ticketing.example/internal/access"
+	"ticketing.example/internal/keygroup"
 	"ticketing.example/internal/procs"
 	"ticketing.example/internal/statedir"
 	"ticketing.example/internal/stranded"
@@ -38,6 +39,7 @@ type Config struct {
 	LegacyClients   bool            // read a first acquire that is legal in both formats as a 0.3 client's (§1.11)
 	FirstToken      uint64          // a single node's first token, unless its stored counter is higher; 0: Unix time in nanoseconds
 	Observer        Observer        // may be nil
+	Groups          *keygroup.Table // the key groups to count by; may be nil
 
 	MaxThreads int           // the most threads that run the loops, 1..Loops; 0: Loops
 	MinThreads int           // 1..MaxThreads; 0: MaxThreads. Between the two, the number follows the load

@@ -3,8 +3,10 @@ package loop
 import (
 	"context"
 	"math"
+	"slices"
 	"time"
 
+	"ticketing.example/internal/keygroup"
 	"ticketing.example/internal/quota"
 	"ticketing.example/shard"
 )
@@ -28,6 +30,8 @@ type LoopSnapshot struct {
 	BusyState    uint64             // acquires refused because the state directory could not be written
 	Queues       []shard.Queue      // the longest queues, only when asked for
 	At           time.Time          // when the loop published this
+
+	Groups []keygroup.Counters // in the order of Config.Groups.All
 }
 
 // TLSSnapshot has the numbers of TLS handshakes, which no loop sees.
@@ -76,6 +80,7 @@ func (l *loop) publish(queues int) {
 		BusyInFlight: l.busyInFlight,
 		BusyState:    l.busyState,
 		At:           time.Now(),
+		Groups:       slices.Clone(l.shard.GroupCounters()),
 	}
 	if queues > 0 {
 		p.Queues = l.shard.Longest(queues)

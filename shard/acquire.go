@@ -21,6 +21,9 @@ func (s *Shard) Acquire(now lease.Instant, a *Attempt) (Outcome, uint64) {
 	}
 	o, token := s.admit(now, a, 0)
 	if o != Granted {
+		if o == TimedOut {
+			s.countTimeoutInGroup(a.Key, tryLockFailed, 0)
+		}
 		return s.count(o, a.Client != ""), 0
 	}
 	s.counters.Granted++

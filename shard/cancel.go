@@ -24,7 +24,7 @@ func (s *Shard) Cancel(now lease.Instant, a *Attempt) bool {
 	// An acquire of several keys (set.go) may have reserved this key, and wait for another. An adoption, which
 	// reclaims a hold after a crash, is no acquire.
 	if st := s.setOf(key); key.kind == reserved && st.adoption == nil && a.matches(st.Owner, st.Client, st) {
-		return s.cancelSet(st)
+		return s.cancelSet(now, st)
 	}
 	cancelled := s.cancelHold(now, a, g, key)
 	if cancelled {
@@ -74,9 +74,10 @@ func (s *Shard) cancelWaiter(now lease.Instant, a *Attempt, g, j uint32) bool {
 	case w.entry != g || !a.matches(w.owner, s.clients.get(w.client), st):
 		return false
 	case st != nil:
-		return s.cancelSet(st)
+		return s.cancelSet(now, st)
 	}
 	s.noteCancelledWait(now, w, s.entries.At(g), now.Sub(w.since))
+	s.countTimeoutInGroup(a.Key, clientCancelled, now.Sub(w.since))
 	s.endWait(j, w, s.entries.At(g), TimedOut, 0)
 	s.promote(now, g, s.entries.At(g))
 	return true
@@ -84,11 +85,12 @@ func (s *Shard) cancelWaiter(now lease.Instant, a *Attempt, g, j uint32) bool {
 
 // cancelSet times out a set, unless it already has an outcome. The shard of the key that it waits for writes the
 // note, when it drops that part.
-func (s *Shard) cancelSet(st *set) bool {
+func (s *Shard) cancelSet(now lease.Instant, st *set) bool {
 	if st.state != reserving {
 		return false
 	}
 	st.cancelled = true
+	s.countTimeoutInGroup(st.parts[0].key, clientCancelled, st.Waited+now.Sub(st.since))
 	return s.refuseSet(st, TimedOut)
 }
 

@@ -33,6 +33,8 @@ type Counters struct {
 	Abandoned   uint64 // holds dropped on loss of leadership, neither released nor expired here
 	Unknown     uint64 // unknown holders (placeholders after a crash, see Pause) that have expired or been replaced
 
+	KeptExpiries uint64 // leases that expired on purpose, after a keep (part of Expiries)
+
 	WaitNanos histogram.Durations // grants by the time from Acquire to grant, 0 when at once
 	HoldNanos histogram.Durations // finished holds by their duration; an expiry counts its full lease
 }

@@ -39,6 +39,9 @@ const (
 	cancellable                      // the hold's client and owner are known (cancel.go)
 	restored                         // loaded from saved state and not extended since; in a pause, the key may have a forgotten later holder
 	unclaimed                        // unknownHolder: the key has only had waiters in this pause, and does not count against its quota
+
+	// counted marks a hold that its key group has counted. All bits are taken, so it shares one that no hold uses.
+	counted = adoptionBarred
 )
 
 // entry is the state of a key, or of one shared hold. It has 64 bytes, one cache line, and no pointers:

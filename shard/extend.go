@@ -107,6 +107,9 @@ func (s *Shard) extend(now lease.Instant, i uint32, e *entry, x *Extension) {
 	e.flags = e.flags&^(kept|restored) | extended
 	if keep {
 		e.flags |= kept
+		if s.groups != nil {
+			s.countHoldInGroup(now, e, false)
+		}
 	}
 	if deadline != former || e.flags&scheduled == 0 { // else each renewal would add a valid item to the expiry heap
 		s.setDeadline(i, e, deadline)

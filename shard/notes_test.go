@@ -22,7 +22,7 @@ func newObservedShards() *observedShards {
 	o := &observedShards{now: start}
 	budgets := NewBudgets(100, 100)
 	for i := range worldShards {
-		cfg := Config{MaxWaiters: 10, Budgets: budgets, Loops: 1, MaxHold: time.Hour, Index: i, Locator: &world{}, Observer: o}
+		cfg := Config{MaxWaiters: 10, Budgets: budgets, Loops: 1, MaxHold: time.Hour, Index: i, Locator: &world{}, Observer: o, Groups: testGroups}
 		o.shards = append(o.shards, New(cfg, start))
 	}
 	return o

@@ -165,7 +165,11 @@ func (w *waiter) event(o Outcome, token uint64) Event {
 func (s *Shard) timeOut(j uint32, w *waiter, e *entry) {
 	s.ensureExtra(e).gaveUp = w.deadline
 	s.noteTimeout(w, e)
-	s.endWait(j, w, e, s.timeoutOutcome(w.deadline, e, w.limit, w.mixLimits), 0)
+	o := s.timeoutOutcome(w.deadline, e, w.limit, w.mixLimits)
+	if o == TimedOut && w.part == 0 {
+		s.countTimeoutInGroup(s.keys.keyOf(e), deadlinePassed, w.deadline.Sub(w.since))
+	}
+	s.endWait(j, w, e, o, 0)
 }
 
 // RemoveWaiters removes all waiters of a closed session, without events (§3.7). The session's grants stay, and

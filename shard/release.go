@@ -108,6 +108,9 @@ func (s *Shard) endHold(at lease.Instant, i uint32, e *entry, how Ending) {
 	if how == ByExpiry {
 		record = replica.RecordExpire
 		s.counters.Expiries++
+		if e.flags&kept != 0 {
+			s.counters.KeptExpiries++
+		}
 	} else {
 		s.counters.Released++
 	}
@@ -115,6 +118,9 @@ func (s *Shard) endHold(at lease.Instant, i uint32, e *entry, how Ending) {
 		e.granted = at
 	}
 	s.counters.HoldNanos.Observe(int64(at.Sub(e.granted)))
+	if s.groups != nil {
+		s.countHoldInGroup(at, e, how == ByExpiry)
+	}
 	if how != ByRelease || max(at.Sub(e.granted), s.readExtra(e).waited) >= notableDuration {
 		s.noteHold(at, i, e, how)
 	}

@@ -176,6 +176,9 @@ func (s *Shard) advanceSet(now lease.Instant, st *set, o Outcome) {
 		if st.departure != present {
 			s.leaveSet(st, st.departure)
 		}
+	case o == TimedOut:
+		s.countSetTimeoutInGroup(st)
+		s.refuseSet(st, o)
 	case o != Granted:
 		s.refuseSet(st, o)
 	case st.adoption != nil:

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"ticketing.example/cluster/replica"
+	"ticketing.example/internal/keygroup"
 	"ticketing.example/internal/quota"
 	"ticketing.example/internal/slab"
 	"ticketing.example/lease"
@@ -23,6 +24,8 @@ type Config struct {
 	Index      int           // this shard's number in Locator and Mail
 	Locator    Locator       // finds a key's shard; needed for key sets, Restore and Revert
 	Observer   Observer      // may be nil
+
+	Groups *keygroup.Table // the key groups to count by; may be nil
 }
 
 // Shard is the lock state of the keys that hash to it. It is not safe for concurrent use.
@@ -39,6 +42,9 @@ type Shard struct {
 	maxWaiters  uint16
 	maxHold     time.Duration
 	observer    Observer
+
+	groups        *keygroup.Table     // may be nil
+	groupCounters []keygroup.Counters // in the order of groups.All
 
 	keys        keyStore
 	extras      slab.Slab[extra] // the entries' rarely needed fields
@@ -92,6 +98,9 @@ func New(cfg Config, now lease.Instant) *Shard {
 		self:       cfg.Index,
 		locator:    cfg.Locator,
 		observer:   cfg.Observer,
+
+		groups:        cfg.Groups,
+		groupCounters: make([]keygroup.Counters, len(cfg.Groups.All())),
 	}
 	s.index.init()
 	s.byOwner.init()

@@ -72,6 +72,7 @@ func runWorld(f failer, seed uint64, cluster bool, mistake string) {
 	}
 	for _, s := range w.shards {
 		checkEmpty(w, s)
+		checkGroupCounters(w, s)
 	}
 	if keys, waiters := w.shards[0].budgets.Keys.Used(), w.shards[0].budgets.Waiters.Used(); keys+waiters != 0 || cluster && w.log.Len() != 0 {
 		w.Fatalf("left over: %d keys and %d waiters in the budgets, or holds in the log", keys, waiters)
@@ -84,6 +85,7 @@ func (w *world) boot(b *Budgets) {
 	for i := range worldShards {
 		w.shards = append(w.shards, New(Config{
 			MaxWaiters: 6, Budgets: b, Loops: 1, MaxHold: 1000 * time.Hour, Journal: w.log != nil, Gate: w, Index: i, Locator: w,
+			Groups: testGroups,
 		}, w.now))
 	}
 }

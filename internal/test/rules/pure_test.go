@@ -23,6 +23,7 @@ var pure = map[string][]string{
 	"internal/health/vitals":      {},
 	"internal/histogram":          {},
 	"internal/invariants":         {},
+	"internal/keygroup":           {},
 	"internal/queue":              {},
 	"cluster/internal/leadership": {},
 	"cluster/internal/removal":    {},

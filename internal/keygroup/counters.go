@@ -1,0 +1,29 @@
+package keygroup
+
+// Counters count the finished holds and the acquires without a grant of one group. Each is in exactly one of the
+// integer fields. A key set counts once, under its first key.
+type Counters struct {
+	Released uint64 // holds ended by a release, a cancel or an operator
+	Kept     uint64 // holds at their first keep, however they end later
+	Lost     uint64 // holds whose lease expired
+
+	TimedOut       uint64 // waits that timed out, unless only the pause after a crash blocked them
+	Cancelled      uint64 // waits that their clients cancelled
+	FailedTryLocks uint64 // acquires with a wait of 0 that found their key held
+
+	// The sums are floats, because a million holders would overflow 64 bits of nanoseconds within hours.
+	WaitNanos float64 // the waits of all of the above
+	HoldNanos float64 // the holds, each until it was counted
+}
+
+// Add adds the counters of another shard.
+func (c *Counters) Add(other *Counters) {
+	c.Released += other.Released
+	c.Kept += other.Kept
+	c.Lost += other.Lost
+	c.TimedOut += other.TimedOut
+	c.Cancelled += other.Cancelled
+	c.FailedTryLocks += other.FailedTryLocks
+	c.WaitNanos += other.WaitNanos
+	c.HoldNanos += other.HoldNanos
+}
