@@ -28,10 +28,11 @@ type keysCmd struct {
 type listKeysCmd struct {
 	nodesFlags
 	filterFlags
-	Text  *string       `arg:"" optional:"" help:"Only keys that contain it; if it is a held key, that one with its queue."`
-	Sort  setting.Word  `default:"wait" range:"wait/waiters/age/left" placeholder:"ORDER" help:"Sort by longest wait, longest queue, longest hold or earliest expiry."`
-	Limit setting.Count `default:"100" range:"1..1000" placeholder:"N" help:"Keys to show."`
-	JSON  bool          `name:"json" help:"Print JSON."`
+	Text    *string       `arg:"" optional:"" help:"Only keys that contain it; if it is a held key, that one with its queue."`
+	Overdue bool          `help:"Only holds that have exceeded their duration in KEY_GROUPS."`
+	Sort    setting.Word  `default:"wait" range:"wait/waiters/age/left" placeholder:"ORDER" help:"Sort by longest wait, longest queue, longest hold or earliest expiry."`
+	Limit   setting.Count `default:"100" range:"1..1000" placeholder:"N" help:"Keys to show."`
+	JSON    bool          `name:"json" help:"Print JSON."`
 }
 
 type freeKeyCmd struct {
@@ -54,7 +55,10 @@ func (c *listKeysCmd) Run(ctx context.Context, p *process) error {
 	if c.Text != nil {
 		query.Set("text", *c.Text)
 	}
-	if c.Text != nil && c.filterFlags == (filterFlags{}) {
+	if c.Overdue {
+		query.Set("overdue", "true")
+	}
+	if c.Text != nil && c.filterFlags == (filterFlags{}) && !c.Overdue {
 		if body, err = c.readKeys(ctx, url.Values{"key": {*c.Text}}, &one); err != nil {
 			return err
 		}
@@ -285,6 +289,9 @@ func formatTags(k *api.Key) (text string) {
 	}
 	if k.Kept {
 		text += " [kept]"
+	}
+	if k.Overdue {
+		text += " [overdue]"
 	}
 	return text
 }

@@ -128,7 +128,7 @@ func busySnapshot(queues int) loop.Snapshot {
 			Connections: 20 + i, Keys: 3 + i, Waiters: 7400, BusyInFlight: 17, BusyState: 5, At: now.Add(-time.Second),
 			Shard: shard.Counters{
 				Granted: 1000, TimedOut: 200, Left: 4, Parked: 700, BusyQueue: 11, BusyWaiters: 12, BusyKeys: 13,
-				BusyTokens: 14, BusyQuota: 19, Released: 900, NotHeld: 30, Extended: 70, NotExtended: 8, Handovers: 500, Expiries: 60,
+				BusyTokens: 14, BusyQuota: 19, Released: 900, NotHeld: 30, Extended: 70, NotExtended: 8, Handovers: 500, Expiries: 60, KeptExpiries: 21,
 			},
 		}
 		l.Shard.WaitNanos.Buckets[0] = 900

@@ -49,8 +49,7 @@ func (s *Server) addInProgress(ctx context.Context, q *history.Query, all *api.E
 		}
 	}
 	addHold := func(h *loop.Lock) {
-		// Skip reservations of waiting multi-key acquires, and holders that are only assumed after a crash.
-		if name := s.holderName(h.Name, h.Connection); !h.Reserved && !h.Granted.IsZero() && q.Matches(string(h.Key), name, h.Granted, now) {
+		if name := s.holderName(h.Name, h.Connection); isGranted(h) && q.Matches(string(h.Key), name, h.Granted, now) {
 			add(api.Event{
 				Time: now.UTC(), Key: string(h.Key), Name: name, User: h.User, Granted: h.Granted.UTC(),
 				HeldSeconds: max(0, now.Sub(h.Granted).Seconds()), Mode: api.ModeOf(h.Limit), SetSize: len(h.Set),

@@ -54,7 +54,7 @@ func (s *Server) handleKeys(w http.ResponseWriter, r *http.Request) {
 		s.writeKeys(w, answer, err)
 		return
 	}
-	search, err := parseSearch(query)
+	search, err := s.parseSearch(query)
 	if err != nil {
 		writeJSON(w, http.StatusBadRequest, api.ClusterAnswer{Error: err.Error()})
 		return
@@ -81,28 +81,63 @@ func (s *Server) writeKeys(w http.ResponseWriter, answer *api.Keys, err error) {
 
 // keySearch is the parsed query of /keys. An empty filter matches everything.
 type keySearch struct {
-	text           string // substring of the key, in lower case
-	search         string // substring of the key, the holder or its user, in lower case
-	prefix, holder string // the key's prefix; a substring of holderName
+	text           string    // substring of the key, in lower case
+	search         string    // substring of the key, the holder or its user, in lower case
+	prefix, holder string    // the key's prefix; a substring of holderName
+	overdueAt      time.Time // if not zero, only the holds that are overdue then
 	order          func(a, b *loop.Lock) int
 	offset, limit  int
 }
 
-func parseSearch(query url.Values) (k keySearch, err error) {
+func (s *Server) parseSearch(query url.Values) (k keySearch, err error) {
 	for name := range query {
-		if !slices.Contains([]string{"text", "search", "prefix", "holder", "sort", "offset", "limit"}, name) {
-			return k, fmt.Errorf("unknown parameter %q: must be key, or text, sort, offset and limit; or the filters search, prefix and holder", name)
+		if !slices.Contains([]string{"text", "search", "prefix", "holder", "overdue", "sort", "offset", "limit"}, name) {
+			return k, fmt.Errorf("unknown parameter %q: must be key, or text, sort, offset and limit; or the filters search, prefix and holder; or overdue", name)
 		}
 	}
 	k.text, k.search = strings.ToLower(query.Get("text")), strings.ToLower(query.Get("search"))
 	k.prefix, k.holder = query.Get("prefix"), query.Get("holder")
-	if k.order = keyOrders[cmp.Or(query.Get("sort"), "wait")]; k.order == nil {
+	if k.overdueAt, err = s.parseOverdue(query); err != nil {
+		return k, err
+	}
+	order := cmp.Or(query.Get("sort"), "wait")
+	if k.order = keyOrders[order]; k.order == nil {
 		return k, fmt.Errorf("sort is %q: must be age, left, waiters or wait", query.Get("sort"))
+	}
+	if order == "wait" && s.groups != nil {
+		k.order = s.withElectionsLast(k.order)
 	}
 	if k.offset, err = intParam(query, "offset", 0, 0, maxOffset); err == nil {
 		k.limit, err = intParam(query, "limit", defaultPageSize, 1, maxPageSize)
 	}
 	return k, err
+}
+
+// parseOverdue returns the current time if the query asks for overdue holds, and else zero.
+func (s *Server) parseOverdue(query url.Values) (time.Time, error) {
+	wanted, err := boolParam(query, "overdue")
+	if !wanted {
+		return time.Time{}, err
+	}
+	if !s.canBeOverdue() { // an empty list would suggest that all is well
+		return time.Time{}, errors.New("no hold can be overdue: the server's KEY_GROUPS has no entry with a duration, such as order/=30s")
+	}
+	return time.Now(), nil
+}
+
+// withElectionsLast changes an order so that the endless waits of standbys do not head the list.
+func (s *Server) withElectionsLast(order func(a, b *loop.Lock) int) func(a, b *loop.Lock) int {
+	return func(a, b *loop.Lock) int {
+		return cmp.Or(cmp.Compare(oneIf(s.groupOf(a).Leader), oneIf(s.groupOf(b).Leader)), order(a, b))
+	}
+}
+
+func boolParam(query url.Values, name string) (bool, error) {
+	text := query.Get(name)
+	if query.Has(name) && text != "true" && text != "false" {
+		return false, fmt.Errorf("%s is %q: must be true or false", name, text)
+	}
+	return text == "true", nil
 }
 
 func intParam(query url.Values, name string, otherwise, least, most int) (int, error) {
@@ -122,6 +157,9 @@ func (s *Server) matchesSearch(k *keySearch, one *loop.Lock) bool {
 	if !bytes.HasPrefix(one.Key, []byte(k.prefix)) || k.text != "" && !has(string(one.Key), k.text) {
 		return false
 	}
+	if !k.overdueAt.IsZero() && !isOverdue(one, s.groupOf(one), k.overdueAt) {
+		return false
+	}
 	if k.holder != "" && !strings.Contains(s.holderName(one.Name, one.Connection), k.holder) {
 		return false
 	}
@@ -129,8 +167,8 @@ func (s *Server) matchesSearch(k *keySearch, one *loop.Lock) bool {
 		has(s.holderName("", one.Connection), k.search)
 }
 
-// eachKey calls f once for each held key. For a key with several holders, f gets the oldest holder that
-// matches, or the oldest of all if none does.
+// eachKey calls matches once for each hold, and f once for each held key. For a key with several holders, f gets the
+// oldest holder that matches, or the oldest of all if none does.
 func (s *Server) eachKey(ctx context.Context, matches func(*loop.Lock) bool, f func(one *loop.Lock, matched bool)) error {
 	type holder struct {
 		loop.Lock
@@ -235,11 +273,12 @@ func (s *Server) awaitedBy(ctx context.Context, reservation *loop.Lock) string {
 }
 
 func (s *Server) describeKey(lock *loop.Lock, now time.Time) api.Key {
-	key := string(lock.Key)
+	key, group := string(lock.Key), s.groupOf(lock)
 	k := api.Key{
 		Key: key, Label: keyLabel(key), Token: lock.Token, Holder: s.client(lock.Connection),
 		Granted: lock.Granted, GaveUp: lock.GaveUp, LeftSeconds: max(0, lock.Ends.Sub(now).Seconds()), Waiters: lock.Waiters,
 		Name: lock.Name, User: lock.User, Mode: api.ModeOf(lock.Limit), Holders: lock.Holders, Set: lock.Set, Kept: lock.Kept, Reserved: lock.Reserved,
+		Group: group.Prefix, Overdue: isOverdue(lock, group, now), Election: group.Leader,
 	}
 	// Owner, the acquire's ID, is shown if the holder is known and no crash has lost the ID.
 	if !lock.OwnerLost && (lock.Connection != 0 || lock.Name != "") {

@@ -193,6 +193,11 @@ func TestLostOwnerIsLeftOut(t *testing.T) {
 	}
 }
 
+func (s *Server) findBlocked(ctx context.Context, now time.Time) []blockedKey {
+	s.scanKeys(ctx, now)
+	return *s.blocked.Load()
+}
+
 // A key is blocked if one client holds it for long and others want it: they wait for it, or ask again and again.
 func TestBlockedKeys(t *testing.T) {
 	source, now := newFake(), time.Now()

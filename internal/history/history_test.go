@@ -12,6 +12,7 @@ import (
 	"unsafe"
 
 	"ticketing.example/internal/admin/api"
+	"ticketing.example/internal/keygroup"
 	"ticketing.example/internal/quota"
 	"ticketing.example/shard"
 )
@@ -243,5 +244,14 @@ func TestCancelledSlotsAreOneEvent(t *testing.T) {
 	}
 	if got := r.Events(Query{Holder: "job"}).Matching; got != len(others) {
 		t.Errorf("%d events for %q", got, others)
+	}
+}
+
+func TestStandbysAreNotContended(t *testing.T) {
+	r := newRecorder(1)
+	r.cfg.Groups = keygroup.NewTable(keygroup.Group{Prefix: "partition-", Leader: true})
+	r.note(1, "order partition-1", shard.Note{Ending: shard.ByTimeout, Waited: time.Minute})
+	if got := r.Top(at(1), Query{Limit: 9}).Keys; len(got) != 1 || got[0].Key != "order" {
+		t.Errorf("top: %+v", got)
 	}
 }

@@ -20,6 +20,7 @@ import (
 
 	"ticketing.example/codec"
 	"ticketing.example/internal/admin/api"
+	"ticketing.example/internal/keygroup"
 	"ticketing.example/internal/printable"
 	"ticketing.example/internal/quota"
 	"ticketing.example/shard"
@@ -44,6 +45,7 @@ type Config struct {
 	Address func(connection uint32) string // returns a client's address, used if it gave no name
 	User    func(connection uint32) string // returns a client's user in ACCESS_FILE; may be nil
 	Log     io.Writer                      // gets each event as a JSON line and must not block; may be nil
+	Groups  *keygroup.Table                // may be nil
 }
 
 // Recorder implements loop.Observer. Event loops may call only Observe; other goroutines call the rest.
@@ -209,7 +211,9 @@ func (r *Recorder) add(s *slot) {
 			return
 		}
 	}
-	r.top.add(key, &s.record, r.quotas.Load())
+	if !r.cfg.Groups.Find(s.key[:s.keyLen]).Leader { // standbys would take the places of contended keys
+		r.top.add(key, &s.record, r.quotas.Load())
+	}
 	if s.ending == shard.ShortWaits { // a sum of brief waits, not an event
 		return
 	}

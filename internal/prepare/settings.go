@@ -25,6 +25,9 @@ MAX_HOLD=24h
 
 LOG_FORMAT=json
 
+# What is normal for your keys, by prefix: the longest hold, or an election.
+#KEY_GROUPS=order/=30s,nightly-report=2h,scheduler=leader
+
 # For Prometheus on another host, which gets the file read-token.
 #ADMIN_ADDR=0.0.0.0:5280
 #ADMIN_REQUIRE_TOKEN=true
@@ -38,7 +41,7 @@ var (
 	// them.
 	derivedSettings = []string{"CLUSTER_NODE_ID", "CLUSTER_PEERS", "AUTH_SECRET", "AUTH_SECRET_FILE"}
 	// clusterWideSettings may appear only in common.env, and perNodeSettings only in a node's NAME.env.
-	clusterWideSettings = []string{"CLUSTER_NAME", "MAX_HOLD", "ACCESS_FILE", "ADMIN_REQUIRE_TOKEN"}
+	clusterWideSettings = []string{"CLUSTER_NAME", "MAX_HOLD", "ACCESS_FILE", "ADMIN_REQUIRE_TOKEN", "KEY_GROUPS"}
 	perNodeSettings     = []string{"CLUSTER_JOIN", "V3_SLOT", "CLUSTER_TLS_CERT_FILE", "CLUSTER_TLS_KEY_FILE"}
 )
 

@@ -27,8 +27,8 @@ func List(text string) []string {
 
 var durationTerm = regexp.MustCompile(`([0-9.]+) *([A-Za-z]+) *`)
 
-// parseDuration is time.ParseDuration with days, weeks, spelled-out units and upper case.
-func parseDuration(text string) (time.Duration, error) {
+// ParseDuration is time.ParseDuration with days, weeks, spelled-out units and upper case.
+func ParseDuration(text string) (time.Duration, error) {
 	return time.ParseDuration(durationTerm.ReplaceAllStringFunc(text, func(term string) string {
 		parts := durationTerm.FindStringSubmatch(term)
 		number, unit := parts[1], strings.ToLower(parts[2])

@@ -11,7 +11,7 @@ func TestDurations(t *testing.T) {
 		"1h 30m": 90 * time.Minute, "5ms": 5 * time.Millisecond, "5S": 5 * time.Second, "\"2 secs\"\r": 2 * time.Second,
 		"1M": 0, "1month": 0, "10": 0, "1 0s": 0, "1,5h": 0, "999999999d": 0,
 	} {
-		if got, err := parseDuration(trimValue(text)); got != want || (err != nil) != (want == 0) {
+		if got, err := ParseDuration(trimValue(text)); got != want || (err != nil) != (want == 0) {
 			t.Errorf("%q is %v, %v; want %v", text, got, err, want)
 		}
 	}

@@ -90,7 +90,7 @@ func Decode(ctx *kong.DecodeContext, parse func(text, allowed string) bool) erro
 	refused := Refuse(displayName(ctx.Value), given, "must be "+allowed)
 	if _, numberErr := strconv.ParseFloat(given, 64); numberErr == nil && isDurationRange(allowed) {
 		refused.Problem = "the unit is missing, as in " + given + "s; " + refused.Problem
-	} else if _, err := parseDuration(text); err != nil && isDurationRange(allowed) {
+	} else if _, err := ParseDuration(text); err != nil && isDurationRange(allowed) {
 		refused.Problem += "; the units are ms, s, m, h, d and w"
 	} else {
 		refused.Advice = ctx.Value.Tag.Get("advice")

@@ -30,7 +30,7 @@ type Span time.Duration
 func (s *Span) Decode(ctx *kong.DecodeContext) error {
 	return Decode(ctx, func(given, allowed string) bool {
 		low, high := Bounds(allowed, time.ParseDuration)
-		d, err := parseDuration(given)
+		d, err := ParseDuration(given)
 		*s = Span(d)
 		return err == nil && low <= d && d <= high
 	})
@@ -44,7 +44,7 @@ type Seconds time.Duration
 func (s *Seconds) Decode(ctx *kong.DecodeContext) error {
 	return Decode(ctx, func(given, allowed string) bool {
 		low, high := Bounds(allowed, time.ParseDuration)
-		d, err := parseDuration(given)
+		d, err := ParseDuration(given)
 		if err != nil || d < 0 || d > high {
 			return false
 		}

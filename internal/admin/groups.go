@@ -1,0 +1,70 @@
+package admin
+
+import (
+	"slices"
+	"time"
+
+	"ticketing.example/internal/keygroup"
+	"ticketing.example/loop"
+)
+
+// This file judges the current holds by the rules of their key groups (KEY_GROUPS).
+
+// groupOf returns the group of a hold. All keys of a set have that of the first.
+func (s *Server) groupOf(one *loop.Lock) keygroup.Group {
+	if one.Set != nil {
+		return s.groups.Find([]byte(one.Set[0]))
+	}
+	return s.groups.Find(one.Key)
+}
+
+// isCountedInGroup is true for exactly one key of each granted hold.
+func isCountedInGroup(one *loop.Lock) bool {
+	return isGranted(one) && (one.Set == nil || one.Set[0] == string(one.Key))
+}
+
+// isOverdue reports whether a hold has lasted longer than its group allows, and its work is not done.
+func isOverdue(one *loop.Lock, group keygroup.Group, now time.Time) bool {
+	if group.OverdueAfter == 0 || one.Kept || !isGranted(one) {
+		return false
+	}
+	return now.Sub(one.Granted) > group.OverdueAfter
+}
+
+// canBeOverdue reports whether any group has a duration.
+func (s *Server) canBeOverdue() bool {
+	return slices.ContainsFunc(s.groups.All(), func(g keygroup.Group) bool { return g.OverdueAfter != 0 })
+}
+
+// census counts the holders of each group in one scan of the keys.
+type census struct {
+	table  *keygroup.Table
+	epoch  uint64 // the period of leadership in which the scan began
+	at     time.Time
+	groups []groupHolders // in the order of table.All
+}
+
+type groupHolders struct {
+	holders, overdue int
+	oldestOverdue    loop.Lock // valid if overdue > 0
+}
+
+func (s *Server) newCensus(epoch uint64, now time.Time) *census {
+	return &census{table: s.groups, epoch: epoch, at: now, groups: make([]groupHolders, len(s.groups.All()))}
+}
+
+// add counts a hold that passes isCountedInGroup.
+func (c *census) add(one *loop.Lock) {
+	i := c.table.Index(one.Key)
+	g := &c.groups[i]
+	g.holders++
+	if !isOverdue(one, c.table.All()[i], c.at) {
+		return
+	}
+	g.overdue++
+	// Tokens ascend with the grants. Unlike the times, they have no ties and are the same after a failover.
+	if g.overdue == 1 || one.Token < g.oldestOverdue.Token {
+		g.oldestOverdue = *one
+		g.oldestOverdue.Key = slices.Clone(one.Key)
+	}
+}

@@ -1,0 +1,50 @@
+package admin
+
+import (
+	"time"
+
+	"ticketing.example/loop"
+)
+
+// maxOverdueLines is how many holds one scan logs. Beyond that, it logs only the first hold of each further group, so
+// that one application cannot hide another.
+const maxOverdueLines = 20
+
+// overdueLog logs the holds that have become overdue since the previous scan. So each is logged once, and none has to
+// be remembered.
+type overdueLog struct {
+	server         *Server
+	previous, now  time.Time       // previous is zero if that scan has not counted the holders, as on a follower
+	loggedGroups   map[string]bool // by prefix
+	lines, omitted int
+}
+
+func (s *Server) newOverdueLog(now time.Time) *overdueLog {
+	l := &overdueLog{server: s, now: now, loggedGroups: map[string]bool{}}
+	if last := s.census.Load(); last != nil {
+		l.previous = last.at
+	}
+	return l
+}
+
+func (l *overdueLog) add(one *loop.Lock) {
+	group := l.server.groupOf(one)
+	if !isOverdue(one, group, l.now) || isOverdue(one, group, l.previous) {
+		return
+	}
+	if l.lines >= maxOverdueLines && l.loggedGroups[group.Prefix] {
+		l.omitted++
+		return
+	}
+	l.lines++
+	l.loggedGroups[group.Prefix] = true
+	l.server.log.Warn("a hold is overdue",
+		"key", keyLabel(string(one.Key)), "holder", l.server.holderLabel(one), "held", l.now.Sub(one.Granted).Round(time.Second).String(),
+		"group", keyLabel(group.Prefix), "overdue_after", group.OverdueAfter.String())
+}
+
+func (l *overdueLog) close() {
+	if l.omitted > 0 {
+		l.server.log.Warn("more holds are overdue: `ticketing keys --overdue` lists them", "holds", l.omitted)
+	}
+}

@@ -1,0 +1,82 @@
+package admin
+
+import (
+	"context"
+	"time"
+
+	"ticketing.example/loop"
+)
+
+// A scan of all keys is too expensive for each scrape, and a timer per hold too expensive for each grant. So one scan
+// per minute finds the blocked keys (blocked.go) and the holders of each key group (groups.go).
+
+const scanInterval = time.Minute
+
+// WatchKeys scans the keys periodically until ctx is done. Serve does so itself.
+func (s *Server) WatchKeys(ctx context.Context) {
+	next := time.NewTicker(scanInterval)
+	defer next.Stop()
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-next.C:
+			s.scanKeys(ctx, time.Now())
+		}
+	}
+}
+
+// scanKeys refreshes Server.blocked and Server.census, and logs the holds that have become overdue.
+func (s *Server) scanKeys(ctx context.Context, now time.Time) {
+	snap := s.snapshot(ctx, 0)
+	contended := s.checkContention(&snap)
+	var holds *census
+	if s.groups != nil && s.knowsAllHolders(&snap) {
+		holds = s.newCensus(snap.Epoch, now)
+	}
+	var blocked []blockedKey
+	if contended || holds != nil {
+		var err error
+		blocked, err = s.visitKeys(ctx, now, holds)
+		if err != nil { // a follower has no locks
+			blocked, holds = nil, nil
+		}
+	}
+	s.blocked.Store(&blocked)
+	s.census.Store(holds)
+}
+
+// checkContention reports whether a client is waiting, or has given up since the last call. Otherwise no key is blocked.
+func (s *Server) checkContention(snap *loop.Snapshot) bool {
+	total := sumLoops(snap)
+	gaveUp := total.shard.TimedOut + total.shard.Left
+	anyGaveUp := gaveUp != s.lastGaveUp
+	s.lastGaveUp = gaveUp
+	return anyGaveUp || findGauge(snap, "waiters").Used != 0
+}
+
+// knowsAllHolders reports whether this is a leader or single node that serves, and does not pause after a crash.
+func (s *Server) knowsAllHolders(snap *loop.Snapshot) bool {
+	leads := s.cluster == nil || snap.Epoch != 0
+	return leads && snap.Ready && snap.PausedUntil.IsZero()
+}
+
+// visitKeys returns the blocked keys, longest hold first. Unless holds is nil, it also counts each hold there, and logs
+// the overdue ones.
+func (s *Server) visitKeys(ctx context.Context, now time.Time, holds *census) (blocked []blockedKey, err error) {
+	overdue := s.newOverdueLog(now)
+	defer overdue.close()
+	visitHold := func(one *loop.Lock) bool {
+		if holds != nil && isCountedInGroup(one) {
+			holds.add(one)
+			overdue.add(one)
+		}
+		return true
+	}
+	err = s.eachKey(ctx, visitHold, func(one *loop.Lock, _ bool) {
+		if isBlocked(one, s.groupOf(one), now) {
+			blocked = addBlocked(blocked, one.Key, now.Sub(one.Granted))
+		}
+	})
+	return blocked, err
+}
