@@ -67,6 +67,8 @@ type Snapshot struct {
 	Panics       uint64       // recovered panics; each closed the session being served, or stopped a cluster node
 	Quotas       *quota.Table // the quotas with their live counts; nil without any
 	Denials      uint64       // requests for a key that their user may not use
+
+	UserConnections map[string]*quota.Counter // the live counts, by user of ACCESS_FILE; the map must not be changed
 }
 
 // publish stores the numbers of this loop for other goroutines.
@@ -138,6 +140,9 @@ wait:
 		Moves:        srv.balance.moves.Load(),
 		V3:           srv.V3(),
 		Panics:       srv.panics.Load(),
+	}
+	if r := srv.access.rules.Load(); r != nil {
+		snap.UserConnections = r.connections
 	}
 	live, now := int(srv.live.Load()), srv.clock()
 	snap.Gauges = []Gauge{

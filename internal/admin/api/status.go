@@ -43,6 +43,8 @@ type Status struct {
 	Busy    float64 `json:"busy_ratio"`
 	// Quotas has the limits of ACCESS_FILE, named "holds of PREFIX" and "waiters of PREFIX".
 	Quotas []Gauge `json:"quotas,omitempty"`
+	// UserLimits has this node's use of each max_connections in ACCESS_FILE, named "connections of USER".
+	UserLimits []Gauge `json:"user_limits,omitempty"`
 	// Queues are the longest queues, longest first.
 	Queues []QueueStatus `json:"queues"`
 	// Cluster is nil on a single node.
