@@ -205,6 +205,9 @@ func writeKey(out io.Writer, k *api.Key, sharedHolds []api.Key, others int) erro
 	if user := userOf(k.User, k.Holder); user != "" && len(sharedHolds) == 0 {
 		fmt.Fprintln(&text, "user:", oneLine(user))
 	}
+	if k.Chain != nil {
+		writeChain(&text, k.Chain)
+	}
 	if len(sharedHolds) > 0 {
 		tableWithUsers(&text, func(row func(cells ...any)) {
 			row("TOKEN", "OWNER", "HELD", "LEFT", userCell("USER"), "HOLDER")
@@ -240,6 +243,20 @@ func writeKey(out io.Writer, k *api.Key, sharedHolds []api.Key, others int) erro
 	}
 	_, err := io.WriteString(out, text.String())
 	return err
+}
+
+// writeChain continues the description of a holder with what its process waits for.
+func writeChain(out io.Writer, chain *api.Chain) {
+	for i := range chain.Keys {
+		k := &chain.Keys[i]
+		fmt.Fprintf(out, "  that process also waits for %s, held for %s by %s\n", label(k), printable.Seconds(k.HeldSeconds), formatHolders(k))
+	}
+	if chain.Cycle {
+		fmt.Fprintln(out, "  these waits form a cycle: a possible deadlock")
+	}
+	if chain.Truncated {
+		fmt.Fprintln(out, "  the chain goes on: look up its last key")
+	}
 }
 
 // label returns a key's name for printing.

@@ -22,8 +22,10 @@ var testGroups = keygroup.NewTable(
 func newServerWithGroups(t *testing.T, locks ...loop.Lock) (*Server, *fakeSource) {
 	source := newFake()
 	source.locks = locks
-	s := newServer(t, source)
-	s.groups = testGroups
+	s, err := New(Config{Source: source, Groups: testGroups, Hosts: []string{"example.com"}, Logger: slog.New(slog.DiscardHandler)})
+	if err != nil {
+		t.Fatal(err)
+	}
 	return s, source
 }
 

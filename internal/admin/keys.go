@@ -1,15 +1,11 @@
 package admin
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"net/http"
-	"net/url"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 
@@ -27,22 +23,6 @@ const (
 	maxQueue        = 1000 // waiters, and holders, listed for one key
 	listTimeout     = 8 * time.Second
 )
-
-// keyOrders maps the values of ?sort= to comparisons. Each puts the keys that need attention first.
-var keyOrders = map[string]func(a, b *loop.Lock) int{
-	"age":     func(a, b *loop.Lock) int { return a.Granted.Compare(b.Granted) },
-	"left":    func(a, b *loop.Lock) int { return a.Ends.Compare(b.Ends) },
-	"waiters": func(a, b *loop.Lock) int { return cmp.Compare(b.Waiters, a.Waiters) },
-	"wait": func(a, b *loop.Lock) int {
-		if a.Waiters != 0 && b.Waiters != 0 {
-			return a.WaitingSince.Compare(b.WaitingSince)
-		}
-		return cmp.Or(cmp.Compare(b.Waiters, a.Waiters), cmp.Compare(gaveUpRank(b), gaveUpRank(a)), a.Granted.Compare(b.Granted))
-	},
-}
-
-// gaveUpRank is 1 if a client has stopped waiting for the key, which shows contention without a queue; else 0.
-func gaveUpRank(lock *loop.Lock) float64 { return oneIf(!lock.GaveUp.IsZero()) }
 
 // handleKeys answers with a page of held keys, or with one key and its queue.
 func (s *Server) handleKeys(w http.ResponseWriter, r *http.Request) {
@@ -77,94 +57,6 @@ func (s *Server) writeKeys(w http.ResponseWriter, answer *api.Keys, err error) {
 		return
 	}
 	writeJSON(w, http.StatusOK, answer)
-}
-
-// keySearch is the parsed query of /keys. An empty filter matches everything.
-type keySearch struct {
-	text           string    // substring of the key, in lower case
-	search         string    // substring of the key, the holder or its user, in lower case
-	prefix, holder string    // the key's prefix; a substring of holderName
-	overdueAt      time.Time // if not zero, only the holds that are overdue then
-	order          func(a, b *loop.Lock) int
-	offset, limit  int
-}
-
-func (s *Server) parseSearch(query url.Values) (k keySearch, err error) {
-	for name := range query {
-		if !slices.Contains([]string{"text", "search", "prefix", "holder", "overdue", "sort", "offset", "limit"}, name) {
-			return k, fmt.Errorf("unknown parameter %q: must be key, or text, sort, offset and limit; or the filters search, prefix and holder; or overdue", name)
-		}
-	}
-	k.text, k.search = strings.ToLower(query.Get("text")), strings.ToLower(query.Get("search"))
-	k.prefix, k.holder = query.Get("prefix"), query.Get("holder")
-	if k.overdueAt, err = s.parseOverdue(query); err != nil {
-		return k, err
-	}
-	order := cmp.Or(query.Get("sort"), "wait")
-	if k.order = keyOrders[order]; k.order == nil {
-		return k, fmt.Errorf("sort is %q: must be age, left, waiters or wait", query.Get("sort"))
-	}
-	if order == "wait" && s.groups != nil {
-		k.order = s.withElectionsLast(k.order)
-	}
-	if k.offset, err = intParam(query, "offset", 0, 0, maxOffset); err == nil {
-		k.limit, err = intParam(query, "limit", defaultPageSize, 1, maxPageSize)
-	}
-	return k, err
-}
-
-// parseOverdue returns the current time if the query asks for overdue holds, and else zero.
-func (s *Server) parseOverdue(query url.Values) (time.Time, error) {
-	wanted, err := boolParam(query, "overdue")
-	if !wanted {
-		return time.Time{}, err
-	}
-	if !s.canBeOverdue() { // an empty list would suggest that all is well
-		return time.Time{}, errors.New("no hold can be overdue: the server's KEY_GROUPS has no entry with a duration, such as order/=30s")
-	}
-	return time.Now(), nil
-}
-
-// withElectionsLast changes an order so that the endless waits of standbys do not head the list.
-func (s *Server) withElectionsLast(order func(a, b *loop.Lock) int) func(a, b *loop.Lock) int {
-	return func(a, b *loop.Lock) int {
-		return cmp.Or(cmp.Compare(oneIf(s.groupOf(a).Leader), oneIf(s.groupOf(b).Leader)), order(a, b))
-	}
-}
-
-func boolParam(query url.Values, name string) (bool, error) {
-	text := query.Get(name)
-	if query.Has(name) && text != "true" && text != "false" {
-		return false, fmt.Errorf("%s is %q: must be true or false", name, text)
-	}
-	return text == "true", nil
-}
-
-func intParam(query url.Values, name string, otherwise, least, most int) (int, error) {
-	if !query.Has(name) {
-		return otherwise, nil
-	}
-	n, err := strconv.Atoi(query.Get(name))
-	if err != nil || n < least || n > most {
-		return 0, fmt.Errorf("%s is %q: must be %d..%d", name, query.Get(name), least, most)
-	}
-	return n, nil
-}
-
-// matchesSearch reports whether a hold passes every filter of a search.
-func (s *Server) matchesSearch(k *keySearch, one *loop.Lock) bool {
-	has := func(text, part string) bool { return part == "" || strings.Contains(strings.ToLower(text), part) }
-	if !bytes.HasPrefix(one.Key, []byte(k.prefix)) || k.text != "" && !has(string(one.Key), k.text) {
-		return false
-	}
-	if !k.overdueAt.IsZero() && !isOverdue(one, s.groupOf(one), k.overdueAt) {
-		return false
-	}
-	if k.holder != "" && !strings.Contains(s.holderName(one.Name, one.Connection), k.holder) {
-		return false
-	}
-	return k.search == "" || has(string(one.Key), k.search) || has(one.Name, k.search) || has(one.User, k.search) ||
-		has(s.holderName("", one.Connection), k.search)
 }
 
 // eachKey calls matches once for each hold, and f once for each held key. For a key with several holders, f gets the
@@ -202,7 +94,16 @@ func (s *Server) searchKeys(ctx context.Context, k keySearch) (*api.Keys, error)
 		first = first[:min(most, len(first))]
 		full = len(first) == most
 	}
-	selects := func(one *loop.Lock) bool { return s.matchesSearch(&k, one) }
+	var summary *overview
+	if k.overview {
+		summary = s.newOverview(ctx, time.Now())
+	}
+	selects := func(one *loop.Lock) bool {
+		if summary != nil {
+			summary.addHold(one)
+		}
+		return s.matchesSearch(&k, one)
+	}
 	err := s.eachKey(ctx, selects, func(one *loop.Lock, matched bool) {
 		answer.Held++
 		if !matched {
@@ -227,6 +128,9 @@ func (s *Server) searchKeys(ctx context.Context, k keySearch) (*api.Keys, error)
 	for i := k.offset; i < len(first); i++ {
 		answer.Keys = append(answer.Keys, s.describeKey(&first[i], now))
 	}
+	if summary != nil {
+		answer.Overview = summary.finish()
+	}
 	return answer, nil
 }
 
@@ -242,6 +146,7 @@ func (s *Server) oneKey(ctx context.Context, key string) (*api.Keys, error) {
 	if lock.Reserved {
 		one.Awaits = s.awaitedBy(ctx, &lock)
 	}
+	one.Chain = s.followChain(ctx, lock, now)
 	if lock.Holders > 0 { // a semaphore or read lock
 		shares, err := s.source.Holders(ctx, key, maxQueue)
 		if err != nil {

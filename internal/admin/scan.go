@@ -26,9 +26,10 @@ func (s *Server) WatchKeys(ctx context.Context) {
 	}
 }
 
-// scanKeys refreshes Server.blocked and Server.census, and logs the holds that have become overdue.
+// scanKeys refreshes Server.blocked, census and groupSamples, and logs the holds that have become overdue.
 func (s *Server) scanKeys(ctx context.Context, now time.Time) {
 	snap := s.snapshot(ctx, 0)
+	s.groupSamples.add(s.sampleGroups(&snap, now))
 	contended := s.checkContention(&snap)
 	var holds *census
 	if s.groups != nil && s.knowsAllHolders(&snap) {

@@ -27,3 +27,9 @@ func (c *Counters) Add(other *Counters) {
 	c.WaitNanos += other.WaitNanos
 	c.HoldNanos += other.HoldNanos
 }
+
+// Holds returns the number of counted holds.
+func (c *Counters) Holds() uint64 { return c.Released + c.Kept + c.Lost }
+
+// Ungranted returns the number of counted acquires without a grant.
+func (c *Counters) Ungranted() uint64 { return c.TimedOut + c.Cancelled + c.FailedTryLocks }

@@ -1,0 +1,112 @@
+package admin
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"ticketing.example/internal/admin/api"
+	"ticketing.example/loop"
+)
+
+// A key's holder may be innocent, because it waits for another key. This file follows such waits, like PostgreSQL's
+// pg_blocking_pids. The server knows clients, usually one per process, but not their threads. So a chain is a hint,
+// and it stops wherever the next step is not clear.
+
+const (
+	maxChainLength = 8
+
+	// minChainWait leaves out the passing waits of a busy process's other threads.
+	minChainWait = 500 * time.Millisecond
+
+	// grantTimeSlack is how much too late a grant can be dated, by its commit or by a new leader.
+	grantTimeSlack = 2 * time.Second
+)
+
+// processID identifies a client by the id in its hello, or else by its connection. Names are no help, because two
+// processes can share one. The zero value means unknown.
+type processID struct {
+	client     string
+	connection uint32
+}
+
+func (s *Server) processOf(connection uint32) processID {
+	c, known := s.source.Connection(connection)
+	switch {
+	case !known || c.Addr.Port() == 0: // port 0 marks the HTTP API, which has one connection for all its callers
+		return processID{}
+	case c.Client != "":
+		return processID{client: c.Client.ID()}
+	}
+	return processID{connection: c.Number}
+}
+
+type queuedWait struct {
+	key   string
+	since time.Time
+}
+
+// waitsByProcess returns the lasting waits of all known processes, except those of standbys.
+func (s *Server) waitsByProcess(ctx context.Context, now time.Time) (map[processID][]queuedWait, error) {
+	all := map[processID][]queuedWait{}
+	err := s.source.Waiters(ctx, func(key string, w *loop.Waiting) {
+		if now.Sub(w.Since) < minChainWait || s.groups.Find([]byte(key)).Leader {
+			return
+		}
+		if process := s.processOf(w.Connection); process != (processID{}) {
+			all[process] = append(all[process], queuedWait{key, w.Since})
+		}
+	})
+	return all, err
+}
+
+// awaitedUnder returns the key that a holder may be waiting for, given the waits of its process. It returns "" if there
+// is none, or more than one.
+func awaitedUnder(hold *loop.Lock, waits []queuedWait) (key string) {
+	if hold.Kept || hold.Holders > 1 {
+		return ""
+	}
+	for _, w := range waits {
+		isOwnKey := w.key == string(hold.Key) || !hold.Reserved && slices.Contains(hold.Set, w.key)
+		if isOwnKey || hold.Granted.Sub(w.since) > grantTimeSlack { // that is another thread's wait
+			continue
+		}
+		if key != "" && key != w.key {
+			return ""
+		}
+		key = w.key
+	}
+	return key
+}
+
+// followChain returns what the process of a hold waits for, and so on, or nil if nothing is known.
+func (s *Server) followChain(ctx context.Context, hold loop.Lock, now time.Time) *api.Chain {
+	waits, err := s.waitsByProcess(ctx, now)
+	if err != nil {
+		return nil
+	}
+	var chain api.Chain
+	seen := map[string]bool{string(hold.Key): true}
+	for !chain.Cycle {
+		key := awaitedUnder(&hold, waits[s.processOf(hold.Connection)])
+		if key == "" {
+			break
+		}
+		if len(chain.Keys) == maxChainLength {
+			chain.Truncated = true
+			break
+		}
+		next, _, held, err := s.source.Lock(ctx, key, 0)
+		if err != nil || !held {
+			break
+		}
+		chain.Keys = append(chain.Keys, s.describeKey(&next, now))
+		chain.Cycle = seen[key]
+		seen[key] = true
+		hold = next
+	}
+	if chain.Keys == nil {
+		return nil
+	}
+	return &chain
+}

@@ -1,0 +1,55 @@
+package admin
+
+import (
+	"slices"
+	"sync"
+	"time"
+
+	"ticketing.example/internal/keygroup"
+	"ticketing.example/loop"
+)
+
+const maxGroupSamples = int(time.Hour/scanInterval) + 1
+
+// groupSamples keeps the groups' counters of each scan in the last hour, so that the overview can show a recent period.
+type groupSamples struct {
+	mu      sync.Mutex
+	samples []groupSample // oldest first
+}
+
+type groupSample struct {
+	at       time.Time
+	epoch    uint64
+	counters []keygroup.Counters // in the order of Table.All
+}
+
+func (s *Server) sampleGroups(snap *loop.Snapshot, now time.Time) groupSample {
+	sample := groupSample{at: now, epoch: snap.Epoch}
+	for i := range s.groups.All() {
+		sample.counters = append(sample.counters, sumGroup(snap, i))
+	}
+	return sample
+}
+
+func (g *groupSamples) add(sample groupSample) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if len(g.samples) == maxGroupSamples {
+		g.samples = slices.Delete(g.samples, 0, 1)
+	}
+	g.samples = append(g.samples, sample)
+}
+
+// before returns the newest sample that is at least age older than the current one, or from before its epoch, since only
+// a leader counts. Failing that, it returns the oldest.
+func (g *groupSamples) before(current groupSample, age time.Duration) groupSample {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	found := current
+	for _, found = range slices.Backward(g.samples) {
+		if found.epoch != current.epoch || current.at.Sub(found.at) >= age {
+			break
+		}
+	}
+	return found
+}
