@@ -71,6 +71,28 @@ func browse(t *testing.T, path, url string, more ...string) string {
 	return string(out)
 }
 
+// serveWithScript serves the dashboard with a script that acts as its reader, and returns the URL. In the script,
+// shown(selector) waits for an element.
+func serveWithScript(t *testing.T, s *Server, script string) string {
+	script = `<script>(async () => {
+	  async function shown(selector) {
+	    while (!document.querySelector(selector)) await new Promise((r) => setTimeout(r, 50));
+	    return document.querySelector(selector);
+	  }
+	` + script + `})()</script>`
+	front := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Path != "/" {
+			s.Handler().ServeHTTP(w, r)
+			return
+		}
+		page := httptest.NewRecorder() // without its headers, which forbid further scripts
+		s.Handler().ServeHTTP(page, r)
+		w.Write([]byte(strings.Replace(page.Body.String(), "</body>", script+"</body>", 1)))
+	}))
+	t.Cleanup(front.Close)
+	return front.URL
+}
+
 // movingSource is a busy server that grants 100 more keys with every snapshot.
 func movingSource() *fakeSource {
 	source := newFake()
@@ -173,7 +195,7 @@ func TestCertificateWarningInABrowser(t *testing.T) {
 }
 
 // claims matches what the page may say only once it has loaded it.
-var claims = regexp.MustCompile(`No key is held|No contention|no client waits|is free now|peak [0-9]|<button id="one-free"[^>]*"danger">`)
+var claims = regexp.MustCompile(`No trouble|No key is held|No contention|no client waits|is free now|peak [0-9]|<button id="one-free"[^>]*"danger">`)
 
 func TestPageClaimsNothingBeforeItHasLoaded(t *testing.T) {
 	_, body, _ := request(t, newServer(t, newFake()), "GET", "/")
@@ -213,7 +235,7 @@ func TestPageAfterFailedRequestsInABrowser(t *testing.T) {
 		if claim := claims.FindString(shown); claim != "" {
 			t.Errorf("%s: the page claims %q", want, claim)
 		}
-		for _, id := range []string{"no-keys", "one-holder", "no-top", "rates-about"} {
+		for _, id := range []string{"no-problems", "no-keys", "one-holder", "no-top", "rates-about"} {
 			if !regexp.MustCompile(`id="` + id + `"( class="empty")?>Not loaded: ` + want + "<").MatchString(shown) {
 				t.Errorf("%s: %s does not say so", want, id)
 			}

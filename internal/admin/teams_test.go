@@ -1,10 +1,7 @@
 package admin
 
 import (
-	"net/http"
-	"net/http/httptest"
 	"regexp"
-	"strings"
 	"testing"
 	"time"
 
@@ -60,9 +57,8 @@ func TestPrivatePageOfTeamsInABrowser(t *testing.T) {
 	path, s := chromium(t), newServer(t, newShared())
 	s.token, s.tokenForReads = []byte("sésame"), true
 	// The script signs in and reloads. Then it searches, and notes where else the token could be.
-	const signIn = `<script>(async () => {
+	const signIn = `
 	  const byId = (id) => document.getElementById(id);
-	  const shown = async (selector) => { while (!document.querySelector(selector)) await new Promise((r) => setTimeout(r, 50)); };
 	  if (!window.name) {
 	    await shown("#login:not([hidden])");
 	    byId("login-token").value = "sésame";
@@ -72,19 +68,8 @@ func TestPrivatePageOfTeamsInABrowser(t *testing.T) {
 	    return location.reload();
 	  }
 	  byId("search").value = "REPORTS at 10.0.0.7:1";
-	  document.body.dataset.elsewhere = window.name + localStorage.length + document.cookie;
-	})()</script>`
-	typist := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if r.URL.Path != "/" {
-			s.Handler().ServeHTTP(w, r)
-			return
-		}
-		page := httptest.NewRecorder() // without its headers, which forbid further scripts
-		s.Handler().ServeHTTP(page, r)
-		w.Write([]byte(strings.Replace(page.Body.String(), "</body>", signIn+"</body>", 1)))
-	}))
-	defer typist.Close()
-	dom := browse(t, path, typist.URL+"/#billing/a", "--dump-dom")
+	  document.body.dataset.elsewhere = window.name + localStorage.length + document.cookie;`
+	dom := browse(t, path, serveWithScript(t, s, signIn)+"/#billing/a", "--dump-dom")
 	for _, pattern := range []string{
 		`<form id="login" class="tools" hidden`,
 		`>a quota is full, so acquires get busy \(holds of billing/\)`,

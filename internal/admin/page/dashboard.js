@@ -31,7 +31,8 @@ function show(status, work) {
   showCharts(work);
   maybeRefreshHistory();
   showLimits(work);
-  if (work.gauges.some((g) => g.name === "connections" && !g.open)) revealConnections();
+  const connectionLimits = [...work.gauges.filter((g) => g.name === "connections"), ...(work.user_limits ?? [])];
+  if (connectionLimits.some((g) => !g.open && g.limit > 0)) revealConnections();
 }
 
 let timer = 0;

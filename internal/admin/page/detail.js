@@ -31,7 +31,8 @@ function clearOne(key, why) {
   setText(byId("one-holder"), why);
   setText(byId("one-numbers"), "");
   setText(byId("timeline-about"), "Not loaded yet.");
-  for (const id of ["one-user", "one-free", "shares-part", "queue-part", "timeline-table"]) byId(id).hidden = true;
+  for (const id of ["one-user", "chain", "one-free", "shares-part", "queue-part", "timeline-table"])
+    byId(id).hidden = true;
 }
 
 export function openKey(key) {
@@ -40,7 +41,11 @@ export function openKey(key) {
   window.history.replaceState(null, "", key === null ? location.pathname : `#${encodeURIComponent(key)}`); // makes the URL shareable
   byId("one").hidden = key === null;
   notify("");
-  if (key !== null) showOne().then(() => byId("one-key").focus());
+  if (key === null) return;
+  showOne().then(() => {
+    byId("one").scrollIntoView();
+    byId("one-key").focus();
+  });
 }
 
 /** @param {object} k a held key @param {boolean} shared its holders are listed below */
@@ -53,8 +58,29 @@ function holderText(k, shared) {
   if (shared) return `Held by ${holders(k)}.`;
   const age = k.granted ? ` for ${duration(k.held_seconds)}` : "";
   const unknown = k.holder_unknown ? `: ${k.holder_unknown}` : "";
-  const kept = k.kept ? "The work is done, and the key is kept on purpose. " : "";
-  return `Held by ${holders(k)}${age}${unknown}. ${kept}The lease expires in ${left}.`;
+  const lease = k.kept
+    ? `The work is done, and the key is kept on purpose. The lease expires in ${left}.`
+    : `Its lease has ${left} left, but a running holder can keep renewing it, even if its work hangs.`;
+  return `Held by ${holders(k)}${age}${unknown}. ${lease}`;
+}
+
+/** @param {{keys: object[], cycle?: boolean, truncated?: boolean} | undefined} chain what the holder's process waits for */
+function showChain(chain) {
+  byId("chain").hidden = !chain;
+  if (!chain) return;
+  const items = chain.keys.map((k) => {
+    const open = button("key", keyText(k.label), k.key, () => openKey(k.key));
+    return make(
+      "li",
+      "",
+      "That process also waits for ",
+      open,
+      `, held for ${duration(k.held_seconds)} by ${holders(k)}.`,
+    );
+  });
+  if (chain.cycle) items.push(make("li", "ill", "These waits form a cycle: a possible deadlock."));
+  if (chain.truncated) items.push(make("li", "", "The chain goes on: open its last key."));
+  replaceRows("chain", items);
 }
 
 export async function showOne() {
@@ -78,11 +104,11 @@ export async function showOne() {
       make(
         "tr",
         "",
-        make("td", "", clientName(s.name, s.holder) + tags({ kept: s.kept, limit: s.limit })),
+        make("td", "", clientName(s.name, s.holder) + tags({ kept: s.kept, limit: s.limit, overdue: s.overdue })),
         userCell(s.user),
         ...cells([
           ["token", s.token, "number"],
-          ["held", duration(s.held_seconds), "number"],
+          ["held", duration(s.held_seconds), s.overdue ? "number trouble" : "number"],
           ["left", duration(s.left_seconds), "number"],
           ["", button("danger", "Free…", s.token, () => proposeFree(s)), "number"],
         ]),
@@ -91,6 +117,7 @@ export async function showOne() {
   );
   byId("queue-part").hidden = !k?.queue;
   showUser("one-user", shares.length ? "" : k?.user);
+  showChain(k?.chain);
   if (!k) {
     setText(byId("one-key"), printable(key));
     setText(byId("one-holder"), "This key is free now.");
@@ -102,6 +129,7 @@ export async function showOne() {
   setText(
     byId("one-numbers"),
     [
+      k.group && `Group ${printable(k.group)}`,
       k.set && `Set: ${printable(k.set.join(" "))}`,
       !k.reserved && !shares.length && `Token ${k.token}`,
       k.waiters ? `${whole.format(k.waiters)} waiting` : "no waiters",

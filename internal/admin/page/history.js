@@ -51,6 +51,7 @@ export async function showTop(openKey) {
         make("td", "", make("div", "lane", bar("", 0, k.waited_seconds / keys[0].waited_seconds))),
         make("td", "number", duration(k.waited_seconds)),
         make("td", "number", whole.format(k.timeouts)),
+        make("td", "number", whole.format(k.canceled ?? 0)),
       ),
     ),
   );
@@ -65,6 +66,7 @@ export async function showTimeline(key, holds, stillOpen) {
     error,
   } = await load(`/history/events?limit=100&key=${encodeURIComponent(key)}`);
   if (!stillOpen()) return;
+  const isElection = holds.some((h) => h.election);
   const rows = [
     ...holds
       .filter((h) => h.granted && !h.reserved)
@@ -86,6 +88,7 @@ export async function showTimeline(key, holds, stillOpen) {
     error ??
       `${count}Not recorded: releases whose wait and hold were both under 1 s. Covered: ${coverageText(coverage)}`,
   );
+  byId("timeline-table").classList.toggle("election", isElection);
   byId("timeline-table").hidden = rows.length === 0;
   setText(byId("timeline-from"), clock(from));
   setText(byId("timeline-to"), clock(to));

@@ -2,11 +2,25 @@
 
 import { load } from "./api.js";
 import { opened, openKey } from "./detail.js";
+import { groupName, showOverview } from "./overview.js";
 import { sourceSuffix } from "./source.js";
-import { byId, cells, duration, holders, keyText, make, setText, userCell, whole } from "./text.js";
+import {
+  byId,
+  cells,
+  duration,
+  holders,
+  isPointedAt,
+  keyText,
+  make,
+  pausedSuffix,
+  setText,
+  userCell,
+  whole,
+} from "./text.js";
 
 const pageSize = 15;
 let limit = pageSize;
+let groupFilter = null; // the prefix of the only group that is listed; "" for the keys without a group
 
 // lateCell shows a key's longest wait or, if it has no queue, when a client last gave up.
 function lateCell(k) {
@@ -19,23 +33,22 @@ function lateCell(k) {
   ];
 }
 
-// Polling leaves the table alone while the pointer is over it, so that rows do not move before a click.
-const pointed = () => matchMedia("(hover: hover)").matches && byId("keys").matches(":hover");
+/** @param {number} held the number of all held keys */
+function noKeysText(held) {
+  if (groupFilter !== null) return `No ${byId("search").value && "matching "}key of this group is held.`;
+  if (!held) return "No key is held.";
+  return "No held key, holder or user contains this text. Enter shows the timeline of that key.";
+}
 
 function showKeys(answer, polled) {
   const some =
     answer.matching === answer.held
       ? whole.format(answer.held)
       : `${whole.format(answer.matching)} of ${whole.format(answer.held)}`;
-  const waits = polled && pointed();
-  setText(byId("keys-about"), some + sourceSuffix + (waits ? " · paused while you point at it" : ""));
+  const waits = polled && isPointedAt("keys");
+  setText(byId("keys-about"), some + sourceSuffix + (waits ? pausedSuffix : ""));
   if (waits) return;
-  setText(
-    byId("no-keys"),
-    answer.held
-      ? "No held key, holder or user contains this text. Enter shows the timeline of that key."
-      : "No key is held.",
-  );
+  setText(byId("no-keys"), noKeysText(answer.held));
   byId("no-keys").hidden = answer.keys.length > 0;
   byId("keys-table").hidden = answer.keys.length === 0;
   byId("more").hidden = answer.keys.length >= Math.min(1000, answer.matching);
@@ -46,12 +59,13 @@ function showKeys(answer, polled) {
       open.type = "button";
       open.dataset.key = k.key;
       open.addEventListener("click", () => openKey(k.key));
-      const line = make("tr", k.waiters || k.gave_up ? "waits" : "", make("td", "", open));
+      const isContended = (k.waiters || k.gave_up) && !k.election;
+      const line = make("tr", isContended ? "waits" : "", make("td", "", open));
       line.append(
         ...cells([
           ["waiters", whole.format(k.waiters), "number"],
           lateCell(k),
-          ["held", k.granted ? duration(k.held_seconds) : "–", "number"],
+          ["held", k.granted ? duration(k.held_seconds) : "–", k.overdue ? "number trouble" : "number"],
           ["left", duration(k.left_seconds), "number"],
         ]),
         userCell(k.user),
@@ -75,11 +89,16 @@ function errorText(body) {
 let question = 0;
 export async function searchKeys(polled) {
   const mine = ++question;
-  const askBy = (filter) =>
-    load(`/keys?${new URLSearchParams({ [filter]: byId("search").value, sort: byId("sort").value, limit })}`);
-  let body = await askBy("search");
-  if (body.code === 400) body = await askBy("text"); // a leader of release 0.3.0 or older searches only keys
+  const text = byId("search").value;
+  const askBy = (filters) => load(`/keys?${new URLSearchParams({ ...filters, sort: byId("sort").value, limit })}`);
+  let body = await askBy({ search: text, overview: true, ...(groupFilter !== null && { group: groupFilter }) });
+  if (body.code === 400) {
+    setGroupFilter(null); // a leader of release 0.11.0 or older has no groups
+    body = await askBy({ search: text });
+  }
+  if (body.code === 400) body = await askBy({ text }); // one of 0.3.0 or older searches only keys
   if (mine !== question) return; // a newer search has superseded this one
+  showOverview(body.overview, body.error ? errorText(body) : "Not known: the leader runs an older release.", openGroup);
   if (!body.error) {
     showKeys(body, polled);
   } else {
@@ -92,6 +111,28 @@ const search = () => {
   limit = pageSize;
   searchKeys().catch(() => {});
 };
+
+/** @param {string | null} prefix */
+function setGroupFilter(prefix) {
+  groupFilter = prefix;
+  byId("group-filter").hidden = prefix === null;
+  setText(byId("group-filter"), prefix === null ? "" : `Group ${groupName(prefix)} ×`);
+}
+
+/** @param {string} prefix */
+function openGroup(prefix) {
+  setGroupFilter(prefix);
+  byId("search").value = "";
+  openKey(null);
+  search();
+  byId("keys-section").scrollIntoView();
+  byId("group-filter").focus();
+}
+byId("group-filter").addEventListener("click", () => {
+  setGroupFilter(null);
+  search();
+  byId("search").focus();
+});
 byId("search").addEventListener("input", search);
 byId("sort").addEventListener("change", search);
 byId("more").addEventListener("click", () => {

@@ -4,6 +4,7 @@ import { isUnknown } from "./source.js";
 import { byId, fillTable, keyText, make, number, setText, whole } from "./text.js";
 
 const quotasShown = 4; // only the fullest quotas are shown until the user expands the list
+const nearlyFull = 0.9; // from this share on, a limit is also shown at the top of the page
 const gaugeNames = {
   connections: "Connections",
   waiters: "Total waiters",
@@ -13,8 +14,10 @@ const gaugeNames = {
   releases_in_flight: "Releases in flight",
 };
 const gaugeRows = {};
-function gaugeRow(name) {
-  if (gaugeRows[name]) return gaugeRows[name];
+/** @param {string} list the id of the row's list @param {string} name of the gauge */
+function gaugeRow(list, name) {
+  const id = `${list} ${name}`;
+  if (gaugeRows[id]) return gaugeRows[id];
   const label = gaugeNames[name] || keyText(name);
   const numbers = make("span", "numbers");
   const fill = make("div", "fill");
@@ -24,17 +27,17 @@ function gaugeRow(name) {
   track.setAttribute("aria-valuemin", "0");
   const item = make("li", "", make("div", "row", make("span", "name", label), numbers), track);
   item.dataset.gauge = name;
-  gaugeRows[name] = { item, numbers, fill, track };
-  return gaugeRows[name];
+  gaugeRows[id] = { item, numbers, fill, track };
+  return gaugeRows[id];
 }
 
 /** @param {string} id of the list @param {{name: string, used: number, limit: number, open: boolean}[]} gauges */
 function showGauges(id, gauges) {
-  const items = gauges.map((g) => gaugeRow(g.name).item);
+  const items = gauges.map((g) => gaugeRow(id, g.name).item);
   const shown = byId(id).children;
   if (items.length !== shown.length || items.some((item, i) => item !== shown[i])) byId(id).replaceChildren(...items);
   for (const g of gauges) {
-    const row = gaugeRow(g.name);
+    const row = gaugeRow(id, g.name);
     const share = g.limit > 0 ? Math.min(1, g.used / g.limit) : 0;
     setText(
       row.numbers,
@@ -53,7 +56,7 @@ function showGauges(id, gauges) {
 let quotas = []; // fullest first
 let allQuotas = false;
 function showQuotas() {
-  byId("quotas-section").hidden = quotas.length === 0;
+  byId("quotas-part").hidden = quotas.length === 0;
   byId("all-quotas").hidden = quotas.length <= quotasShown;
   setText(byId("all-quotas"), allQuotas ? "Show the fullest" : `Show all ${whole.format(quotas.length)}`);
   showGauges("quotas", allQuotas ? quotas : quotas.slice(0, quotasShown));
@@ -77,8 +80,10 @@ function showRefusals(refusals) {
 /** @param {object} work a status */
 export function showLimits(work) {
   const fullness = (q) => (q.limit > 0 ? q.used / q.limit : -1); // a limit of 0 is always reached, on purpose
-  quotas = (work.quotas ?? []).sort((a, b) => fullness(b) - fullness(a));
+  quotas = [...(work.user_limits ?? []), ...(work.quotas ?? [])].sort((a, b) => fullness(b) - fullness(a));
   showQuotas();
+  const near = [...work.gauges, ...quotas].filter((g) => fullness(g) >= nearlyFull);
+  showGauges("near-limits", near.slice(0, quotasShown));
   showGauges("limits", work.gauges);
   byId("loops-part").hidden = work.loops.length < 2;
   fillTable(

@@ -6,6 +6,13 @@ export const whole = new Intl.NumberFormat("en-US", { maximumFractionDigits: 0 }
 export const few = new Intl.NumberFormat("en-US", { maximumFractionDigits: 1 });
 export const number = (n) => (Math.abs(n) < 100 ? few : whole).format(n);
 
+/** @param {number} n @param {string} noun in the singular */
+export const counted = (n, noun) => `${whole.format(n)} ${noun}${n === 1 ? "" : "s"}`;
+
+/** Polling leaves a table alone while the pointer is over it, so that rows do not move before a click. @param {string} id */
+export const isPointedAt = (id) => matchMedia("(hover: hover)").matches && byId(id).matches(":hover");
+export const pausedSuffix = " · paused while you point at it";
+
 export const make = (tag, className, ...children) => {
   const e = document.createElement(tag);
   if (className) e.className = className;
@@ -73,7 +80,7 @@ export function clientName(name, c) {
   return (who && `${who} at `) + c.address + (c.ended ? " (disconnected)" : "");
 }
 
-/** @param {{shared?: boolean, limit?: number, set?: string[], set_size?: number, reserved?: boolean, kept?: boolean}} k */
+/** @param {{shared?: boolean, limit?: number, set?: string[], set_size?: number, reserved?: boolean, kept?: boolean, overdue?: boolean}} k */
 export function tags(k) {
   const size = k.set?.length ?? k.set_size;
   return [
@@ -82,6 +89,7 @@ export function tags(k) {
     size && `set of ${size}`,
     k.reserved && "reserved",
     k.kept && "kept",
+    k.overdue && "overdue",
   ]
     .filter(Boolean)
     .map((tag) => ` [${tag}]`)

@@ -1,0 +1,202 @@
+// The first screen: the keys and groups that need attention, and one row per key group. The server judges and ranks
+// the problems.
+
+import { openKey } from "./detail.js";
+import {
+  button,
+  byId,
+  cells,
+  clientName,
+  counted,
+  duration,
+  few,
+  isPointedAt,
+  make,
+  millis,
+  pausedSuffix,
+  printable,
+  replaceRows,
+  setText,
+  whole,
+} from "./text.js";
+
+/**
+ * @typedef {{kind: string, group?: string, key?: string, hold?: object, count?: number, name?: string}} Problem
+ * @typedef {{problems: Problem[], more_problems?: number, groups: object[], period_seconds: number, paused?: boolean,
+ *   no_history?: boolean}} Overview
+ */
+
+// Each table has this many rows until the reader expands it.
+const foldedRows = { problems: 12, groups: 8 };
+const expanded = { problems: false, groups: false };
+
+const problemNames = {
+  overdue: "overdue",
+  no_leader: "no leader",
+  locks_lost: "locks lost",
+  waits_fail: "waits fail",
+  blocked: "blocked",
+};
+
+/** @param {string} prefix */
+export const groupName = (prefix) => printable(prefix) || "(other keys)";
+
+/** Leaves out a zero at the end, as in "2 h 0 min". @param {number} seconds */
+const roundDuration = (seconds) => duration(seconds).replace(/ 0 \w+$/, "");
+
+/** @param {number | undefined} seconds */
+function meanText(seconds) {
+  if (seconds === undefined) return "–";
+  if (seconds < 1) return millis(seconds);
+  return seconds < 60 ? `${few.format(seconds)} s` : duration(seconds);
+}
+
+/** Returns what has happened, and who is involved. @param {Problem} p @returns {[string, string]} */
+function describeProblem(p) {
+  const client = clientName(p.name, undefined);
+  if (p.kind === "no_leader") return ["no key of this group is held", ""];
+  if (p.kind === "locks_lost") return [`${counted(p.count, "lease")} expired`, `last lost by ${client}`];
+  if (p.kind === "waits_fail") return [`${counted(p.count, "wait")} timed out`, `last to time out: ${client}`];
+  if (!p.hold) return ["", ""]; // a kind of a newer leader
+  const k = p.hold;
+  const who = clientName(k.name, k.holder);
+  const waiting = k.waiters ? `, ${whole.format(k.waiters)} waiting` : "";
+  if (k.holders > 1) {
+    const share = `${whole.format(p.count)} of ${whole.format(k.holders)} holders`;
+    return [`${share}, for up to ${duration(k.held_seconds)}${waiting}`, `longest held by ${who}`];
+  }
+  return [`for ${duration(k.held_seconds)}${waiting}`, `held by ${who}`];
+}
+
+/**
+ * Picks the rows of the folded table: the worst problem of each kind and group, then the second worst, and so on.
+ * @param {Problem[]} problems
+ */
+function foldProblems(problems) {
+  const seen = new Map();
+  const countOf = (id) => seen.set(id, (seen.get(id) ?? 0) + 1).get(id);
+  const ranked = problems.map((p) => {
+    const inGroup = countOf(`group ${p.kind} ${p.group ?? ""}`);
+    return { p, inGroup, inKind: countOf(`kind ${p.kind} ${inGroup}`) };
+  });
+  ranked.sort((a, b) => a.inGroup - b.inGroup || a.inKind - b.inKind);
+  const picked = ranked.slice(0, foldedRows.problems).map((r) => r.p);
+  return problems.filter((p) => picked.includes(p));
+}
+
+/** @param {"problems" | "groups"} table @param {number} rows */
+function showFoldButton(table, rows) {
+  byId(`all-${table}`).hidden = rows <= foldedRows[table];
+  setText(byId(`all-${table}`), expanded[table] ? "Show fewer" : `Show all ${whole.format(rows)}`);
+}
+
+/** @param {Overview} overview @param {(prefix: string) => void} openGroup */
+function showProblems(overview, openGroup) {
+  const { problems } = overview;
+  const about = [
+    overview.no_history
+      ? "with HISTORY=false, timeouts and lost locks are not known by key"
+      : `now, with timeouts and lost locks of the last ${roundDuration(overview.period_seconds)}`,
+    overview.paused && "some holders may be unknown after the crash",
+    overview.more_problems && `${whole.format(overview.more_problems)} more of the same kinds are not listed`,
+  ];
+  const paused = isPointedAt("problems");
+  setText(byId("problems-about"), about.filter(Boolean).join(" · ") + (paused ? pausedSuffix : ""));
+  if (paused) return;
+  setText(byId("no-problems"), "No trouble with locks was found.");
+  byId("no-problems").hidden = problems.length > 0;
+  byId("problems-table").hidden = problems.length === 0;
+  showFoldButton("problems", problems.length);
+  const rows = (expanded.problems ? problems : foldProblems(problems)).map((p) => {
+    const name = p.key ?? p.group;
+    const open = button("key", printable(name), `${p.kind} ${name}`, () =>
+      p.key ? openKey(p.key) : openGroup(p.group),
+    );
+    const [what, who] = describeProblem(p);
+    const severity = p.kind === "overdue" || p.kind === "no_leader" ? "ill" : "trouble";
+    return make(
+      "tr",
+      "",
+      make("td", severity, problemNames[p.kind] ?? p.kind),
+      make("td", "", open),
+      make("td", "", what),
+      make("td", "soft", who),
+    );
+  });
+  replaceRows("problems", rows);
+}
+
+/** @param {{timeouts: number, times_out_on_purpose?: boolean}} g a group */
+const failedWaits = (g) => (g.times_out_on_purpose ? 0 : g.timeouts);
+
+/** @param {{election?: boolean, overdue_after_seconds?: number}} g a group */
+function ruleText(g) {
+  if (g.election) return "leader";
+  return g.overdue_after_seconds ? `overdue after ${roundDuration(g.overdue_after_seconds)}` : "";
+}
+
+/** @param {object} g a group @param {boolean} leaderless @param {(prefix: string) => void} openGroup */
+function groupRow(g, leaderless, openGroup) {
+  const marked = (isTrouble) => (isTrouble ? "number trouble" : "number");
+  const overdue = g.overdue ? ` (${whole.format(g.overdue)} overdue)` : "";
+  const onPurpose = g.timeouts && g.times_out_on_purpose ? " (on purpose)" : "";
+  return make(
+    "tr",
+    "",
+    make(
+      "td",
+      "",
+      button("key", groupName(g.prefix), g.prefix, () => openGroup(g.prefix)),
+    ),
+    ...cells([
+      ["", ruleText(g), "soft"],
+      ["holders", whole.format(g.holders) + overdue, marked(g.overdue || leaderless)],
+      ["mean wait", meanText(g.mean_wait_seconds), "number"],
+      ["mean hold", meanText(g.mean_hold_seconds), "number"],
+      ["failed waits", whole.format(g.timeouts) + onPurpose, marked(failedWaits(g))],
+      ["canceled waits", whole.format(g.canceled), "number"],
+      ["lost locks", whole.format(g.lost), marked(g.lost)],
+    ]),
+  );
+}
+
+/** @param {Overview} overview @param {(prefix: string) => void} openGroup */
+function showGroups(overview, openGroup) {
+  const paused = isPointedAt("groups");
+  setText(
+    byId("groups-about"),
+    `the last ${roundDuration(overview.period_seconds)} · those with trouble first${paused ? pausedSuffix : ""}`,
+  );
+  if (paused) return;
+  const leaderless = new Set(overview.problems.filter((p) => p.kind === "no_leader").map((p) => p.group));
+  const hasTrouble = (g) => leaderless.has(g.prefix) || g.overdue + g.lost + failedWaits(g) > 0;
+  const groups = [...overview.groups].sort((a, b) => hasTrouble(b) - hasTrouble(a));
+  showFoldButton("groups", groups.length);
+  const shown = expanded.groups ? groups : groups.slice(0, foldedRows.groups);
+  replaceRows(
+    "groups",
+    shown.map((g) => groupRow(g, leaderless.has(g.prefix), openGroup)),
+  );
+}
+
+/** @param {Overview | undefined} overview @param {string} whyNone @param {(prefix: string) => void} openGroup */
+export function showOverview(overview, whyNone, openGroup) {
+  byId("groups-section").hidden = !overview?.groups.length;
+  byId("no-groups").hidden = overview?.groups.length !== 0;
+  if (!overview) {
+    setText(byId("problems-about"), "");
+    setText(byId("no-problems"), whyNone);
+    byId("no-problems").hidden = false;
+    byId("problems-table").hidden = true;
+    showFoldButton("problems", 0);
+    return;
+  }
+  showProblems(overview, openGroup);
+  showGroups(overview, openGroup);
+  for (const table of Object.keys(expanded)) {
+    byId(`all-${table}`).onclick = () => {
+      expanded[table] = !expanded[table];
+      showOverview(overview, whyNone, openGroup);
+    };
+  }
+}
