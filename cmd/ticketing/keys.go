@@ -72,7 +72,7 @@ func (c *listKeysCmd) Run(ctx context.Context, p *process) error {
 	case c.JSON:
 		err = writeJSON(p.stdout, body)
 	case len(one.Keys) > 0:
-		err = writeKey(p.stdout, &one.Keys[0], one.Shares, keys.Matching-1)
+		err = writeKey(p.stdout, &one, keys.Matching-1)
 	default:
 		err = writeKeys(p.stdout, &keys)
 	}
@@ -186,7 +186,8 @@ func writeKeys(out io.Writer, keys *api.Keys) error {
 
 // writeKey writes one key with its holders and its queue. others is the number of other held keys that
 // contain its name.
-func writeKey(out io.Writer, k *api.Key, sharedHolds []api.Key, others int) error {
+func writeKey(out io.Writer, one *api.Keys, others int) error {
+	k, sharedHolds := &one.Keys[0], one.Shares
 	var text strings.Builder
 	fmt.Fprintf(&text, "%s is held by %s", label(k), formatHolders(k))
 	if k.HolderUnknown != "" {
@@ -205,8 +206,8 @@ func writeKey(out io.Writer, k *api.Key, sharedHolds []api.Key, others int) erro
 	if user := userOf(k.User, k.Holder); user != "" && len(sharedHolds) == 0 {
 		fmt.Fprintln(&text, "user:", oneLine(user))
 	}
-	if k.Chain != nil {
-		writeChain(&text, k.Chain)
+	if one.Chain != nil {
+		writeChain(&text, one.Chain)
 	}
 	if len(sharedHolds) > 0 {
 		tableWithUsers(&text, func(row func(cells ...any)) {

@@ -99,7 +99,7 @@ func TestChainIsFollowedOnlyWhereItIsClear(t *testing.T) {
 		"no hello":                {loop.Lock{Connection: withoutHello}, []chainWait{{withoutHello, "2", long}, {withoutHello + 1, "3", long}}, "2"},
 	} {
 		var got []string
-		if chain := readKeys(t, newServerWithWaits(t, c.first, c.waits...), "/keys?key=a").Keys[0].Chain; chain != nil {
+		if chain := readKeys(t, newServerWithWaits(t, c.first, c.waits...), "/keys?key=a").Chain; chain != nil {
 			for _, k := range chain.Keys {
 				got = append(got, k.Key)
 			}

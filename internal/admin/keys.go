@@ -146,7 +146,7 @@ func (s *Server) oneKey(ctx context.Context, key string) (*api.Keys, error) {
 	if lock.Reserved {
 		one.Awaits = s.awaitedBy(ctx, &lock)
 	}
-	one.Chain = s.followChain(ctx, lock, now)
+	answer.Chain = s.followChain(ctx, lock, now)
 	if lock.Holders > 0 { // a semaphore or read lock
 		shares, err := s.source.Holders(ctx, key, maxQueue)
 		if err != nil {

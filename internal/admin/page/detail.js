@@ -117,7 +117,7 @@ export async function showOne() {
   );
   byId("queue-part").hidden = !k?.queue;
   showUser("one-user", shares.length ? "" : k?.user);
-  showChain(k?.chain);
+  showChain(answer.chain);
   if (!k) {
     setText(byId("one-key"), printable(key));
     setText(byId("one-holder"), "This key is free now.");
