@@ -72,6 +72,20 @@ class AsyncRunner(BaseRunner):
             self.core.abort(clock())
             self._turn()
 
+    def close_if_idle(self) -> None:
+        def close() -> None:
+            if self.core.is_idle(clock()):
+                self.core.abort(clock())
+                self._turn()
+
+        if self._loop is None:
+            return
+        if self._loop.is_closed():  # nothing can be sent any more, and a transport cannot close without its loop
+            self.drop_sockets()
+        elif self._loop.is_running():
+            with contextlib.suppress(RuntimeError):  # its thread has just closed the loop
+                self._loop.call_soon_threadsafe(close)
+
     # Calls
 
     def bind_loop(self) -> asyncio.AbstractEventLoop:

@@ -1,6 +1,10 @@
 """Keeps a client usable when its process forks, daemonizes or is monkey-patched.
 
 A client holds only settings. Sockets, locks and threads belong to a *runner*, made on first use in each process.
+
+A process pool unpickles a *copy* of a client for each task, and nobody closes it. Its runner is part of reference
+cycles, so the connection would stay open until a garbage collection. Therefore the first use of each copy closes the
+idle runners of copies that were freed. A finalizer could do that sooner, but would swallow a KeyboardInterrupt.
 """
 
 from __future__ import annotations
@@ -8,6 +12,7 @@ from __future__ import annotations
 import os
 import socket
 import weakref
+from abc import ABC, abstractmethod
 from collections.abc import Callable
 from typing import Generic, TypeVar
 
@@ -17,7 +22,7 @@ from ._secrets import SecretSetting
 from ._settings import Addresses, Settings, TlsSetting
 
 
-class BaseRunner:
+class BaseRunner(ABC):
     """Does the I/O of a `Core`, the client's state machine, in one process."""
 
     def __init__(self, core: Core, resolver: Resolver) -> None:
@@ -28,6 +33,10 @@ class BaseRunner:
         self._inodes: dict[socket.socket, int] = {}
         _runners.add(self)
 
+    @abstractmethod
+    def close_if_idle(self) -> None:
+        """Close without waiting, unless a lock or a request remains. Any thread may call it."""
+
     def stop_candidates(self) -> None:
         for stop in self.candidate_stops.copy():
             stop()
@@ -37,8 +46,11 @@ class BaseRunner:
         self._inodes = {one: inode for one, inode in self._inodes.items() if one.fileno() >= 0} | {sock: _inode(sock)}
         return sock
 
-    def drop_inherited_sockets(self) -> None:
-        """Drop the parent's sockets. A daemon may have closed their descriptors, and reused the numbers."""
+    def drop_sockets(self) -> None:
+        """Drop the sockets of a parent process, or of a closed event loop.
+
+        A daemon may have closed their descriptors, and reused the numbers.
+        """
         inodes, self._inodes = self._inodes, {}
         for sock, inode in inodes.items():
             if _inode(sock) == inode:
@@ -59,11 +71,26 @@ _runners: weakref.WeakSet[BaseRunner] = weakref.WeakSet()
 
 def _after_fork() -> None:
     for runner in list(_runners):
-        runner.drop_inherited_sockets()
+        runner.drop_sockets()
 
 
 if hasattr(os, "register_at_fork"):  # a fork in C skips the hook, so clients also compare the pid
     os.register_at_fork(after_in_child=_after_fork)
+
+_Place = tuple[int, type]  # where a runner works: a process id and a socket class
+
+# Maps the open runner of each copy to that copy, and its place. No reference has a callback.
+_copies: dict[weakref.ref[BaseRunner], tuple[weakref.ref[object], _Place]] = {}
+
+
+def _close_freed_copies(here: _Place) -> None:
+    for reference, (client, place) in _copies.copy().items():
+        runner = reference()
+        if runner is None or runner.core.closed or place != here:
+            _copies.pop(reference, None)
+        elif client() is None:
+            runner.close_if_idle()
+
 
 _Runner = TypeVar("_Runner", bound=BaseRunner)
 
@@ -72,12 +99,13 @@ class BaseClient(Generic[_Runner]):
     """The base of Client and AsyncClient. It has one runner for each process and socket class."""
 
     _runner_type: type[_Runner]
+    _is_copy = False
 
     def __init__(
         self, *addresses: Addresses, secret: SecretSetting = None, tls: TlsSetting = None, name: str | None = None
     ) -> None:
         self._settings = Settings(addresses, secret, tls, name)
-        self._runners: dict[tuple[int, type], _Runner] = {}
+        self._runners: dict[_Place, _Runner] = {}
 
     @property
     def _runner(self) -> _Runner:
@@ -86,10 +114,13 @@ class BaseClient(Generic[_Runner]):
         if runner is None:
             for there, old in list(self._runners.items()):
                 if old.pid != here[0]:
-                    old.drop_inherited_sockets()
+                    old.drop_sockets()
                     self._runners.pop(there, None)
             # No lock here: a child could inherit it locked. A runner that loses the race holds no resources.
             runner = self._runners.setdefault(here, self._runner_type(self._settings.core(), Resolver()))
+            if self._is_copy:
+                _copies[weakref.ref(runner)] = weakref.ref(self), here
+                _close_freed_copies(here)
         return runner
 
     def _own_runners(self) -> set[_Runner]:
@@ -97,3 +128,6 @@ class BaseClient(Generic[_Runner]):
 
     def __getstate__(self) -> dict[str, object]:
         return {**self.__dict__, "_runners": {}}
+
+    def __setstate__(self, state: dict[str, object]) -> None:
+        self.__dict__.update(state, _is_copy=True)

@@ -288,6 +288,18 @@ class Runner(BaseRunner):
         self._mutex.lock.release()
         return True
 
+    def close_if_idle(self) -> None:
+        def close() -> None:
+            if not self.core.is_idle(clock()):
+                return
+            self._close_at_once()
+            while self._wake_sockets:
+                self._discard(self._wake_sockets.pop(0))
+            if self._helper is not None:
+                self._helper.signal()
+
+        self.defer(close)
+
     def _close_at_once(self) -> None:
         self.core.close(clock())
         self.core.abort(clock())
@@ -413,7 +425,7 @@ class Runner(BaseRunner):
             self._read_at = clock()
             with self._mutex:
                 if self.pid != os.getpid():  # a greenlet survives a fork
-                    self.drop_inherited_sockets()
+                    self.drop_sockets()
                     self.core.close(clock())
                     self.core.abort(clock())
                 if self._to_close:

@@ -173,7 +173,8 @@ def _wait_for(core: Core, key: bytes, terms: Terms, deadline: int, caller: objec
     if abandoned and not isinstance(error, IndeterminateError):
         raise IndeterminateError(f"an earlier attempt may have been granted; then: {error}") from error
     if isinstance(error, WaitTimeoutError):
-        error = yield from _name_holder(core, key, terms, caller, error)
+        # In a variable, this error would form a cycle with its traceback, and keep the caller's client alive.
+        raise (yield from _name_holder(core, key, terms, caller, error))
     raise error
 
 
