@@ -17,16 +17,15 @@ type block struct{ page, section, language string }
 // pageTests run the fixture of each client's page in a project of its own, with the language's test runner.
 // Python's and TypeScript's also let the work of their recipes and examples fail. Java's is a test of that client.
 var pageTests = map[string]struct {
-	blocks        []block
-	file, harness string // the blocks replace EXAMPLE in the harness, which is a text or a file of testdata
-	tool          string
-	install, run  string
-	passed        string
+	blocks       []block
+	file         string // a harness in testdata; the blocks replace its EXAMPLE
+	tool         string
+	install, run string
+	passed       string
 }{
 	"Go": {
 		blocks:  []block{{"docs/guide/go.md", "Testing your program", "go"}},
 		file:    "report_test.go",
-		harness: `package report; import ("context"; "encoding/json"; "os"; "os/exec"; "testing"; "ticketing.example/client"); EXAMPLE`,
 		tool:    "go",
 		install: `go mod init program.example && go mod edit -require=ticketing.example@v0.0.0 -replace=ticketing.example="$CLONE"`,
 		run:     "go test -v -vet=off -trimpath -buildvcs=false", passed: "--- PASS: TestReport",
@@ -36,7 +35,7 @@ var pageTests = map[string]struct {
 		file:   "report.test.mjs", tool: "npm",
 		install: `npm install --prefix . --prefer-offline --ignore-scripts --no-audit --no-fund typescript@5.9.3`,
 		run:     `cp -r "$CLONE/clients/typescript/src" . && ` + schedulers["node-cron"].build + ` && node --test --test-reporter=tap report.test.mjs`,
-		passed:  "# pass 4\n",
+		passed:  "# pass 6\n",
 	},
 	"Python": {
 		blocks: []block{
@@ -46,7 +45,7 @@ var pageTests = map[string]struct {
 			{"docs/guide/recipes.md", "Traces", "python"},
 		},
 		file: "test_recipes.py", tool: "python3",
-		run: `PYTHONPATH="$CLONE/clients/python/src" env/bin/python -B -m pytest test_recipes.py`, passed: " 8 passed",
+		run: `PYTHONPATH="$CLONE/clients/python/src" env/bin/python -B -m pytest test_recipes.py`, passed: " 9 passed",
 	},
 }
 
@@ -75,10 +74,7 @@ func TestFixtures(t *testing.T) {
 				_, section, _ := strings.Cut(read(filepath.Join(clone, b.page)), "\n## "+b.section+"\n")
 				example += blocks(section, b.language)[0]
 			}
-			if p.harness == "" {
-				p.harness = read(filepath.Join("testdata", p.file))
-			}
-			writeFile(t, filepath.Join(dir, p.file), strings.Replace(p.harness, "EXAMPLE", example, 1))
+			writeFile(t, filepath.Join(dir, p.file), strings.Replace(readTestdata(t, p.file), "EXAMPLE", example, 1))
 			shell := func(script string) ([]byte, error) {
 				cmd := exec.Command("sh", "-c", script)
 				cmd.Dir, cmd.Env = dir, append(os.Environ(), "CLONE="+clone, "STATE_DIR=/of/a/real/server")

@@ -1,7 +1,21 @@
 // EXAMPLE
 
 import { randomUUID } from "node:crypto";
+import { subscribe } from "node:diagnostics_channel";
 import { readFileSync, writeFileSync } from "node:fs";
+
+test("the server exits although a child outlives the test", { timeout: 60_000 }, async (t) => {
+  let exited;
+  subscribe("child_process", (message) => {
+    exited ??= once(message.process, "exit"); // the first child is the server
+  });
+  await t.test("fixture", async (inner) => {
+    await newLocks(inner);
+    const child = spawn("cat");
+    t.after(() => child.kill());
+  });
+  assert.deepEqual(await exited, [0, null]);
+});
 
 const secondKey = 'await client.acquire("second", { budgetMs: 0, waitMs: 0 });';
 

@@ -1,10 +1,12 @@
 # EXAMPLE
 
 import asyncio
+import multiprocessing
 import os
+import signal
 import time
-from collections.abc import Callable
-from concurrent.futures import ThreadPoolExecutor
+from collections.abc import Callable, Iterator
+from concurrent.futures import ProcessPoolExecutor, ThreadPoolExecutor
 from contextlib import nullcontext
 from datetime import datetime
 from pathlib import Path
@@ -23,6 +25,18 @@ def until(condition: Callable[[], object]) -> None:
     while not condition():
         assert time.monotonic() < deadline
         time.sleep(0.02)
+
+
+@pytest.fixture
+def pool() -> Iterator[ProcessPoolExecutor]:
+    """A pool that forks at its first task. An alarm kills its worker, so a fixture that waits for it does not hang."""
+    with ProcessPoolExecutor(1, multiprocessing.get_context("fork"), signal.alarm, (60,)) as executor:
+        yield executor
+        executor.submit(os.getpid).result()  # fails after the alarm
+
+
+def test_forked_pool_outlives_the_fixture(pool: ProcessPoolExecutor, locks: ticketing.Client) -> None:
+    assert pool.submit(locks.max_hold).result() == 24 * 3600
 
 
 def test_permits(locks):
