@@ -58,10 +58,12 @@ func bankOnPostgres(t *testing.T) []string {
 func createBank(t *testing.T, session *exec.Cmd, createFence string) {
 	t.Helper()
 	session.Stdin = strings.NewReader(`
-		CREATE TABLE login (id bigint PRIMARY KEY);
+		CREATE TABLE login (id bigint PRIMARY KEY, account_id bigint);
 		CREATE TABLE account (id bigint PRIMARY KEY, balance bigint, version bigint);
-		INSERT INTO login VALUES (1);
+		INSERT INTO login VALUES (1, 1);
 		INSERT INTO account VALUES (1, 0, 0), (2, 0, 0);
+		CREATE SCHEMA replica; -- stands for a replica that never catches up
+		CREATE TABLE replica.account AS SELECT * FROM account;
 	` + createFence + `;
 		INSERT INTO fence VALUES ('account-2', 9223372036854775807); -- every token is stale
 	`)

@@ -10,7 +10,9 @@ import (
 	"path/filepath"
 	"slices"
 	"strconv"
+	"strings"
 	"sync"
+	"syscall"
 	"testing"
 
 	"ticketing.example/internal/test/manual"
@@ -21,6 +23,7 @@ import (
 const (
 	bankPoolSize = 4
 	springTitle  = "Spring with JPA"
+	springLeads  = "this process leads\n"
 )
 
 // depositService is an example of the manual inside its harness from testdata/deposits.
@@ -28,12 +31,14 @@ const (
 // Every request first runs a login query, and loads the account. Then POST /deposit/1 adds 1 as the example does, and
 // GET /balance/1 takes no lock. POST /enclosed/1 deposits inside a transaction, if the example is to refuse that.
 // The variable POOL_SIZE limits the connections. FENCE has the statements of fencing.md, of which the last returns a row.
+// Django and SQLAlchemy send the example's plain reads to a stale replica, and Spring gives it a proxy of the account.
 type depositService struct {
 	harness               string
 	page, title, language string
 	build                 func(t *testing.T, dir string)
 	run                   string // listens on $HOST and $PORT
 	refusesEnclosed       bool
+	elects                bool // it also runs the Spring example of leader-election.md
 }
 
 var depositServices = map[string]depositService{
@@ -49,7 +54,7 @@ var depositServices = map[string]depositService{
 		harness: "Bank.java", page: "transactions.md", title: springTitle, language: "java", build: buildSpring,
 		run: `java -XX:TieredStopAtLevel=1 -XX:+UseSerialGC -cp "classes:$(cat classpath)" bank.Bank \
 			--server.address=$HOST --server.port=$PORT --spring.datasource.hikari.maximum-pool-size=$POOL_SIZE`,
-		refusesEnclosed: true,
+		refusesEnclosed: true, elects: true,
 	},
 }
 
@@ -64,17 +69,36 @@ func TestTransactions(t *testing.T) {
 			service.build(t, dir)
 			for database, startDatabase := range map[string]func(*testing.T) []string{"MariaDB": bankOnMariaDB, "PostgreSQL": bankOnPostgres} {
 				t.Run(database, func(t *testing.T) {
-					env := append(startDatabase(t), "TICKETING_ADDR="+s.Client)
-					banks := []bank{service.start(t, dir, env), service.start(t, dir, env)}
-					checkNoDepositIsLost(t, banks)
-					checkWaitersLeaveThePool(t, s, banks[0])
-					checkStaleTokenFails(t, s, banks[0])
-					if service.refusesEnclosed {
-						banks[0].request(http.MethodPost, "/enclosed/1", http.StatusInternalServerError)
-					}
+					service.check(t, s, dir, startDatabase(t))
 				})
 			}
 		})
+	}
+}
+
+// check runs two processes of the service. In an election, the second one initializes lazily, and succeeds the first.
+func (d depositService) check(t *testing.T, s *servertest.Server, dir string, env []string) {
+	banks := []bank{d.start(t, dir, env)}
+	if d.elects {
+		banks[0].job.AwaitStdout(0, springLeads)
+		env = append(env, "SPRING_MAIN_LAZYINITIALIZATION=true")
+	}
+	banks = append(banks, d.start(t, dir, env))
+	checkNoDepositIsLost(t, banks)
+	if d.elects {
+		checkSpringTerm(t, banks[0].job)
+		banks[1].job.AwaitStdout(0, springLeads)
+	}
+	checkWaitersLeaveThePool(t, s, banks[1])
+	checkStaleTokenFails(t, s, banks[1])
+	if d.refusesEnclosed {
+		banks[1].request(http.MethodPost, "/enclosed/1", http.StatusInternalServerError)
+	}
+	if d.elects {
+		checkSpringTerm(t, banks[1].job)
+		if s.Holds("scheduler") {
+			t.Error("the leader has exited without releasing its key")
+		}
 	}
 }
 
@@ -124,9 +148,27 @@ func checkStaleTokenFails(t *testing.T, s *servertest.Server, b bank) {
 	servertest.Release(t, s, nil, "account-2", token)
 }
 
+// checkSpringTerm stops a leader. Its step must have run between the start and the stop of the other beans.
+func checkSpringTerm(t *testing.T, leader *servertest.Job) {
+	leader.Signal(syscall.SIGTERM)
+	leader.AwaitExit()
+	var got []string
+	for line := range strings.SplitSeq(leader.Out.String(), "\n") {
+		if entry, ok := strings.CutPrefix(line, "journal: "); ok {
+			got = append(got, entry)
+		}
+	}
+	if want := []string{"started", "step begins", "step ends", "stopped"}; !slices.Equal(got, want) {
+		t.Errorf("the leader's journal is %q, want %q", got, want)
+	}
+}
+
 // write puts the service's source into dir. Its example is the first block of the section.
 func (d depositService) write(t *testing.T, dir string, s *servertest.Server) {
 	writeHarness(t, dir, "deposits/"+d.harness, manual.Blocks(t, "guide/"+d.page, d.title, d.language)[0], s)
+	if d.elects {
+		writeHarness(t, dir, "deposits/Election.java", section(t, "leader-election.md", "Spring", "java"), s)
+	}
 }
 
 func (d depositService) start(t *testing.T, dir string, env []string) bank {
@@ -135,7 +177,7 @@ func (d depositService) start(t *testing.T, dir string, env []string) bank {
 	cmd := exec.Command("sh", "-c", "exec "+d.run)
 	cmd.Dir = dir
 	cmd.Env = slices.Concat(os.Environ(), env, []string{"HOST=" + host, "PORT=" + port, fmt.Sprint("POOL_SIZE=", bankPoolSize)})
-	servertest.StartJob(t, cmd)
+	job := servertest.StartJob(t, cmd)
 	listens := func() bool {
 		conn, err := net.Dial("tcp", addr)
 		if err == nil {
@@ -145,7 +187,7 @@ func (d depositService) start(t *testing.T, dir string, env []string) bank {
 	}
 	for range 3 { // a framework starts slowly on a loaded machine
 		if servertest.Until(listens) {
-			return bank{t, addr}
+			return bank{t, addr, job}
 		}
 	}
 	t.Fatal("the service does not start")
@@ -164,7 +206,7 @@ func buildSpring(t *testing.T, dir string) {
 	cmd := exec.Command("sh", "-ec", `
 		MAVEN_OPTS="-XX:TieredStopAtLevel=1 $MAVEN_OPTS" mvn --batch-mode --quiet dependency:build-classpath checkstyle:check
 		javac -J-XX:TieredStopAtLevel=1 -encoding UTF-8 -parameters -d classes -cp "$(cat classpath)" \
-			-sourcepath "$CLONE/clients/java/client/src/main/java" Bank.java`)
+			-sourcepath "$CLONE/clients/java/client/src/main/java" Bank.java Election.java`)
 	cmd.Dir, cmd.Env = dir, append(os.Environ(), "CLONE="+clone)
 	if out, err := cmd.CombinedOutput(); err != nil {
 		t.Fatalf("%v\n%s", err, out)
@@ -175,6 +217,7 @@ func buildSpring(t *testing.T, dir string) {
 type bank struct {
 	t    *testing.T
 	addr string
+	job  *servertest.Job
 }
 
 func (b bank) deposit() { b.request(http.MethodPost, "/deposit/1", http.StatusOK) }

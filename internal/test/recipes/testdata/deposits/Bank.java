@@ -4,13 +4,14 @@ import example.ticketing.Ticket;
 import example.ticketing.TicketingClient;
 import jakarta.persistence.Entity;
 import jakarta.persistence.EntityManager;
+import jakarta.persistence.FetchType;
 import jakarta.persistence.Id;
+import jakarta.persistence.ManyToOne;
 import jakarta.persistence.Version;
 import java.util.Map;
 import org.springframework.beans.factory.annotation.Autowired;
 import org.springframework.boot.SpringApplication;
 import org.springframework.boot.autoconfigure.SpringBootApplication;
-import org.springframework.context.annotation.Bean;
 import org.springframework.data.repository.CrudRepository;
 import org.springframework.jdbc.core.namedparam.NamedParameterJdbcTemplate;
 import org.springframework.stereotype.Service;
@@ -32,11 +33,6 @@ public class Bank {
 
   public static void main(String[] args) {
     SpringApplication.run(Bank.class, args);
-  }
-
-  @Bean
-  static TicketingClient locks() {
-    return TicketingClient.create(System.getenv("TICKETING_ADDR"));
   }
 
   @PostMapping("/deposit/{id}")
@@ -61,6 +57,12 @@ public class Bank {
   }
 }
 
+@Entity
+class Login {
+  @Id long id;
+  @ManyToOne(fetch = FetchType.LAZY) Account account;
+}
+
 interface AccountRepository extends CrudRepository<Account, Long>, Fence { }
 
 interface Fence {
@@ -69,6 +71,7 @@ interface Fence {
 
 class FenceImpl implements Fence {
   @Autowired NamedParameterJdbcTemplate jdbc;
+  @Autowired EntityManager entities;
 
   @Override
   public void fence(String key, long token) {
@@ -79,6 +82,7 @@ class FenceImpl implements Fence {
       jdbc.update(statements[i], values);
     }
     jdbc.queryForObject(statements[last], values, Long.class); // throws if there is no row
+    entities.find(Login.class, 1L); // from here on, the transaction gets account 1 as a proxy
   }
 }
 

@@ -15,22 +15,33 @@ from django.utils.deprecation import MiddlewareMixin
 if socket := os.getenv("MARIADB_SOCKET"):  # Django has a pool only for PostgreSQL
     pymysql.install_as_MySQLdb()
     database = {"ENGINE": "django.db.backends.mysql", "NAME": "bank", "HOST": socket}
+    replica = {**database, "NAME": "replica"}
 else:
     pool = {"min_size": int(os.environ["POOL_SIZE"])}
     database = {"ENGINE": "django.db.backends.postgresql", "NAME": "postgres", "OPTIONS": {"pool": pool}}
+    replica = {**database, "OPTIONS": {"options": "-c search_path=replica"}}
 settings.configure(
     ROOT_URLCONF=__name__,
     ALLOWED_HOSTS=["*"],
     MIDDLEWARE=[f"{__name__}.Login"],
-    DATABASES={"default": {**database, "ATOMIC_REQUESTS": True}},
+    DATABASES={"default": {**database, "ATOMIC_REQUESTS": True}, "replica": replica},
+    DATABASE_ROUTERS=[f"{__name__}.Router"],
 )
+
+
+class Router:
+    def db_for_read(self, model: type, **hints: object) -> str:
+        return "replica"
+
+    def db_for_write(self, model: type, **hints: object) -> str:
+        return "default"
 
 
 class Login(MiddlewareMixin):
     def process_request(self, request):
         with connection.cursor() as cursor:
             cursor.execute("SELECT id FROM login")
-        request.account = Account.objects.get(id=1)
+        request.account = Account.objects.using("default").get(id=1)
 
 
 app = get_asgi_application()
@@ -62,5 +73,5 @@ def enclosed(request, account_id):
 urlpatterns = [
     path("deposit/<int:account_id>", deposit),
     path("enclosed/<int:account_id>", enclosed),
-    path("balance/<int:id>", lambda request, id: HttpResponse(Account.objects.get(id=id).balance)),
+    path("balance/<int:id>", lambda request, id: HttpResponse(Account.objects.using("default").get(id=id).balance)),
 ]

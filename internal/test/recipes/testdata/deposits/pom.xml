@@ -1,5 +1,5 @@
 <?xml version="1.0" encoding="UTF-8"?>
-<!-- Maven fetches the dependencies of Bank.java, and lints it. The test compiles it with the client's source. -->
+<!-- Maven fetches the dependencies of the application, and lints it. The test compiles it with the client's source. -->
 <project xmlns="http://maven.apache.org/POM/4.0.0">
   <modelVersion>4.0.0</modelVersion>
   <parent>
