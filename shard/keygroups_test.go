@@ -120,6 +120,20 @@ func TestGroupCountsAcquiresWithoutAGrant(t *testing.T) {
 	})
 }
 
+func TestGroupCountsTheWaitBeforeAFailover(t *testing.T) {
+	forEachKindOfHold(t, func(t *testing.T, o *observedShards, keys string, limit uint16) {
+		first := o.acquire(keys, 1, 0)
+		o.waitedBefore = 10 * time.Second
+		o.acquire(keys, limit, time.Second)
+		o.advance(2 * time.Second)
+		o.wantCounted(t, keygroup.Counters{TimedOut: 1, WaitNanos: 11e9})
+		second := o.acquire(keys, limit, time.Minute)
+		o.releaseLast(first)
+		o.releaseLast(second)
+		o.wantCounted(t, keygroup.Counters{Released: 2, TimedOut: 1, WaitNanos: 21e9, HoldNanos: 2e9})
+	})
+}
+
 func TestGroupIsNotBlamedForThePauseAfterACrash(t *testing.T) {
 	forEachKindOfHold(t, func(t *testing.T, o *observedShards, keys string, limit uint16) {
 		for _, s := range o.shards {

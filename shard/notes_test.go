@@ -16,6 +16,7 @@ type observedShards struct {
 	shards         []*Shard
 	owners         uint64
 	cancelledWaits []string
+	waitedBefore   time.Duration // Attempt.Waited of each acquire
 }
 
 func newObservedShards() *observedShards {
@@ -62,6 +63,7 @@ func (o *observedShards) acquire(keys string, limit uint16, wait time.Duration) 
 	a := o.shards[0].attemptOn([]byte(keys))
 	a.Owner, a.Limit, a.Wait, a.LeaseSeconds = o.owners, limit, wait, 30
 	a.Client = replica.NewClient([16]byte{1}, "job")
+	a.Waited = o.waitedBefore
 	o.shardOf(a.Key).Acquire(o.now, &a)
 	o.advance(0)
 	return &a

@@ -196,7 +196,11 @@ func (s *Shard) grantSet(now lease.Instant, st *set) {
 		return
 	}
 	i := st.parts[0].entry
-	o, token := s.grant(now, &st.Attempt, 0, i, s.entries.At(i), st.since)
+	since := st.since
+	if st.answered { // it has queued, so its wait is backdated like that of any waiter
+		since = since.Add(-st.Waited)
+	}
+	o, token := s.grant(now, &st.Attempt, 0, i, s.entries.At(i), since)
 	if o != Granted {
 		s.refuseSet(st, o)
 		return
