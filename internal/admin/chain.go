@@ -46,6 +46,18 @@ type queuedWait struct {
 	since time.Time
 }
 
+// canDelay reports whether a wait can be the reason that a hold of its process lasts. Otherwise it is another thread's.
+func (w queuedWait) canDelay(hold *loop.Lock) bool {
+	if w.key == string(hold.Key) {
+		return false
+	}
+	inSet := slices.Contains(hold.Set, w.key)
+	if hold.Reserved {
+		return inSet
+	}
+	return !inSet && hold.Granted.Sub(w.since) <= grantTimeSlack
+}
+
 // waitsByProcess returns the lasting waits of all known processes, except those of standbys.
 func (s *Server) waitsByProcess(ctx context.Context, now time.Time) (map[processID][]queuedWait, error) {
 	all := map[processID][]queuedWait{}
@@ -67,8 +79,7 @@ func awaitedUnder(hold *loop.Lock, waits []queuedWait) (key string) {
 		return ""
 	}
 	for _, w := range waits {
-		isOwnKey := w.key == string(hold.Key) || !hold.Reserved && slices.Contains(hold.Set, w.key)
-		if isOwnKey || hold.Granted.Sub(w.since) > grantTimeSlack { // that is another thread's wait
+		if !w.canDelay(hold) {
 			continue
 		}
 		if key != "" && key != w.key {
@@ -97,7 +108,7 @@ func (s *Server) followChain(ctx context.Context, hold loop.Lock, now time.Time)
 			break
 		}
 		next, _, held, err := s.source.Lock(ctx, key, 0)
-		if err != nil || !held {
+		if err != nil || !held || next.Granted.IsZero() { // in the pause after a crash, a holder may be only assumed
 			break
 		}
 		chain.Keys = append(chain.Keys, s.describeKey(&next, now))

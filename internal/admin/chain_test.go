@@ -61,6 +61,7 @@ func newServerWithWaits(t *testing.T, first loop.Lock, waits ...chainWait) *Serv
 	for i := range source.locks {
 		source.locks[i].Name, source.locks[i].Granted = "worker", time.Now().Add(-time.Hour)
 	}
+	source.locks = append(source.locks, loop.Lock{Key: []byte("paused")}) // its holder is only assumed
 	s.source = chainSource{source, waits}
 	return s
 }
@@ -72,6 +73,7 @@ func TestChainIsFollowedOnlyWhereItIsClear(t *testing.T) {
 		line = append(line, chainWait{number + 1, fmt.Sprint(number + 2), long})
 	}
 	plain := loop.Lock{Connection: 1}
+	reserved := loop.Lock{Connection: 1, Set: []string{"2", "a"}, Reserved: true}
 	for name, c := range map[string]struct {
 		first loop.Lock
 		waits []chainWait
@@ -93,7 +95,10 @@ func TestChainIsFollowedOnlyWhereItIsClear(t *testing.T) {
 		"a kept key":              {loop.Lock{Connection: 1, Kept: true}, line, ""},
 		"several holders":         {loop.Lock{Connection: 1, Holders: 2}, line, ""},
 		"a held set":              {loop.Lock{Connection: 1, Set: []string{"2", "a"}}, line, ""},
-		"a waiting set":           {loop.Lock{Connection: 1, Set: []string{"2", "a"}, Reserved: true}, line[:1], "2"},
+		"a waiting set":           {reserved, line[:1], "2"},
+		"a set after a failover":  {reserved, []chainWait{{1, "2", 2 * time.Hour}}, "2"},
+		"a wait beside a set":     {reserved, []chainWait{line[0], {1, "3", long}}, "2"},
+		"the pause after a crash": {plain, []chainWait{{1, "paused", long}}, ""},
 		"HTTP callers":            {loop.Lock{Connection: httpConnection}, []chainWait{{httpConnection, "2", long}}, ""},
 		"unknown connections":     {loop.Lock{}, []chainWait{{unknownConnection, "2", long}}, ""},
 		"no hello":                {loop.Lock{Connection: withoutHello}, []chainWait{{withoutHello, "2", long}, {withoutHello + 1, "3", long}}, "2"},
