@@ -127,6 +127,18 @@ func TestGroupTotalsCoverTenMinutesOfThisLeadership(t *testing.T) {
 	}
 }
 
+// The keys without a group belong to many applications.
+func TestKeepDoesNotExcuseTheTimeoutsOfAllOtherKeys(t *testing.T) {
+	s, source := newServerWithGroups(t)
+	counters := make([]keygroup.Counters, len(testGroups.All()))
+	counters[0] = keygroup.Counters{Kept: 1, TimedOut: 1}
+	source.snap = func(int) loop.Snapshot { return loop.Snapshot{Loops: []loop.LoopSnapshot{{Groups: counters}}} }
+	groups := readKeys(t, s, "/keys?overview=true").Overview.Groups
+	if others := groups[len(groups)-1]; others.Timeouts != 1 || others.TimesOutOnPurpose {
+		t.Errorf("%+v", others)
+	}
+}
+
 func TestKeysAreFilteredByGroup(t *testing.T) {
 	s, _ := newServerWithIncidents(t)
 	for group, want := range map[string]int{"order/": 3, "": 2, "order": 0} {
@@ -150,6 +162,18 @@ func TestGroupFiltersTheKeysInABrowser(t *testing.T) {
 	source.locks = append(source.locks, loop.Lock{Key: []byte("partition-1"), Granted: time.Now(), Waiters: 2})
 	url := serveWithScript(t, s, `(await shown("#groups [value=partition-]")).click();`)
 	pageShows(t, url, `>Group partition- ×<`, `id="keys-about">1 of 7<`, `<tbody id="keys"><tr><td>.*>partition-1<`)
+}
+
+// The history has no key to blame if it is off, or if each key fails only once.
+func TestGroupsTroubleIsNotDeniedInABrowser(t *testing.T) {
+	s, source := newServerWithGroups(t, loop.Lock{Key: []byte("partition-1"), Granted: time.Now()})
+	counters := make([]keygroup.Counters, len(testGroups.All()))
+	counters[1].TimedOut = 500
+	source.snap = func(int) loop.Snapshot {
+		return loop.Snapshot{Ready: true, Loops: []loop.LoopSnapshot{{Groups: counters}}}
+	}
+	url, _ := listen(t, s)
+	pageShows(t, url, `id="no-problems"[^>]*>No single key stands out`)
 }
 
 func TestTeamAtItsConnectionLimitInABrowser(t *testing.T) {

@@ -103,7 +103,12 @@ function showProblems(overview, openGroup) {
   const paused = isPointedAt("problems");
   setText(byId("problems-about"), about.filter(Boolean).join(" · ") + (paused ? pausedSuffix : ""));
   if (paused) return;
-  setText(byId("no-problems"), "No trouble with locks was found.");
+  setText(
+    byId("no-problems"),
+    overview.groups.some(hasFailures)
+      ? "No single key stands out, but a group below has failed waits or lost locks."
+      : "No trouble with locks was found.",
+  );
   byId("no-problems").hidden = problems.length > 0;
   byId("problems-table").hidden = problems.length === 0;
   showFoldButton("problems", problems.length);
@@ -128,6 +133,9 @@ function showProblems(overview, openGroup) {
 
 /** @param {{timeouts: number, times_out_on_purpose?: boolean}} g a group */
 const failedWaits = (g) => (g.times_out_on_purpose ? 0 : g.timeouts);
+
+/** @param {{lost: number, timeouts: number}} g a group */
+const hasFailures = (g) => g.lost + failedWaits(g) > 0;
 
 /** @param {{election?: boolean, overdue_after_seconds?: number}} g a group */
 function ruleText(g) {
@@ -169,7 +177,7 @@ function showGroups(overview, openGroup) {
   );
   if (paused) return;
   const leaderless = new Set(overview.problems.filter((p) => p.kind === "no_leader").map((p) => p.group));
-  const hasTrouble = (g) => leaderless.has(g.prefix) || g.overdue + g.lost + failedWaits(g) > 0;
+  const hasTrouble = (g) => leaderless.has(g.prefix) || g.overdue > 0 || hasFailures(g);
   const groups = [...overview.groups].sort((a, b) => hasTrouble(b) - hasTrouble(a));
   showFoldButton("groups", groups.length);
   const shown = expanded.groups ? groups : groups.slice(0, foldedRows.groups);
