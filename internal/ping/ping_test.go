@@ -118,14 +118,21 @@ func TestOnlyOneLockIsTaken(t *testing.T) {
 	}
 }
 
+const secret = "the-secret-of-the-billing-team"
+
+// billingTeam returns the setting for one user, who has the secret and the prefix billing/.
+func billingTeam(t *testing.T, limits string) string {
+	dir := t.TempDir()
+	os.WriteFile(dir+"/secret", []byte(secret), 0o600)
+	os.WriteFile(dir+"/access.toml", []byte("[users.billing]\nsecret_file = 'secret'\nprefixes = ['billing/']\n"+limits), 0o600)
+	return "ACCESS_FILE=" + dir + "/access.toml"
+}
+
 func TestCredentials(t *testing.T) {
 	t.Parallel()
-	const secret = "the-secret-of-the-billing-team"
-	dir, ca := t.TempDir(), servertest.NewCA(t)
-	os.WriteFile(dir+"/secret", []byte(secret), 0o600)
-	os.WriteFile(dir+"/access.toml", []byte("[users.billing]\nsecret_file = 'secret'\nprefixes = ['billing/']\n"), 0o600)
+	ca := servertest.NewCA(t)
 	cert := ca.Issue("server")
-	s := servertest.Start(t, "ACCESS_FILE="+dir+"/access.toml", "TLS_CERT_FILE="+cert.CertFile, "TLS_KEY_FILE="+cert.KeyFile)
+	s := servertest.Start(t, billingTeam(t, ""), "TLS_CERT_FILE="+cert.CertFile, "TLS_KEY_FILE="+cert.KeyFile)
 	trusting, foreign := &tls.Config{RootCAs: ca.Pool}, &tls.Config{RootCAs: servertest.NewCA(t).Pool}
 	for _, c := range []struct {
 		tls                  *tls.Config
@@ -248,11 +255,18 @@ func TestIndependentServersBehindABalancer(t *testing.T) {
 	}
 }
 
-// Most of the extra tries are refused.
-func TestAServerWithFewConnections(t *testing.T) {
+// A refused connection would fire TicketingConnectionsRefused. All addresses lead to one server, as to a leader.
+func TestATeamWithFewConnections(t *testing.T) {
 	t.Parallel()
-	if !finds(t, at(servertest.Start(t, "MAX_CONNECTIONS=2").Client), "ok: ok").Released {
-		t.Error("the key is left")
+	s := servertest.Start(t, billingTeam(t, "max_connections = 12"))
+	nearby := func() string {
+		return relay(t, func(int) servertest.Route { return servertest.Route{Addr: s.Client, Delay: 10 * time.Millisecond} })
+	}
+	cfg := at(nearby(), nearby(), nearby())
+	cfg.Client.Secret, cfg.KeyPrefix = []byte(secret), "billing/"
+	finds(t, cfg, "ok: ok ok ok")
+	if refused := s.Metrics()[`ticketing_refusals_total{reason="connections"}`]; refused != 0 {
+		t.Errorf("%v connections were refused", refused)
 	}
 }
 
