@@ -73,6 +73,17 @@ def work_in_one_loop(client: AsyncClient, key: str) -> None:
     lasting_loop().run_until_complete(async_work(client, key))
 
 
+class Restoring:
+    restored = False
+
+    def __setstate__(self, state: dict[str, object]) -> None:
+        self.__dict__.update(state, restored=True)
+
+
+class RestoringClient(Client, Restoring):
+    pass
+
+
 class CopyTest(unittest.TestCase):
     def use_another_copy(self) -> None:
         with unpickled(Client) as other:
@@ -108,6 +119,21 @@ class CopyTest(unittest.TestCase):
             self.assertLess(time.monotonic(), deadline, "the idle copy stays open")
             self.use_another_copy()
             time.sleep(0.1)
+
+    def test_a_lease_without_renewals_keeps_a_copy_open_only_through_its_ticket(self) -> None:
+        ticket = unpickled(Client).acquire("unrenewed", budget=0, lease=250)
+        core, token = ticket._runner.core, ticket.token
+        self.use_another_copy()
+        self.assertFalse(core.closing)
+        del ticket
+        self.use_another_copy()
+        self.assertTrue(core.closed)
+        with Client(server.address) as other:
+            self.assertEqual(other.inspect("unrenewed").holders, 1)
+            other.release("unrenewed", token)
+
+    def test_a_mixin_restores_its_state(self) -> None:
+        self.assertTrue(pickle.loads(pickle.dumps(RestoringClient(server.address))).restored)
 
     def test_a_live_copy_and_a_freed_original_stay_open(self) -> None:
         original = Client(server.address)

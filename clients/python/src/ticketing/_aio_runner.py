@@ -74,7 +74,7 @@ class AsyncRunner(BaseRunner):
 
     def close_if_idle(self) -> None:
         def close() -> None:
-            if self.core.is_idle(clock()):
+            if self.core.idle:
                 self.core.abort(clock())
                 self._turn()
 

@@ -35,7 +35,7 @@ class BaseRunner(ABC):
 
     @abstractmethod
     def close_if_idle(self) -> None:
-        """Close without waiting, unless a lock or a request remains. Any thread may call it."""
+        """Close without waiting, unless a renewal or a request remains. Any thread may call it."""
 
     def stop_candidates(self) -> None:
         for stop in self.candidate_stops.copy():
@@ -127,7 +127,4 @@ class BaseClient(Generic[_Runner]):
         return {self._runner, *self._runners.values()}
 
     def __getstate__(self) -> dict[str, object]:
-        return {**self.__dict__, "_runners": {}}
-
-    def __setstate__(self, state: dict[str, object]) -> None:
-        self.__dict__.update(state, _is_copy=True)
+        return {**self.__dict__, "_runners": {}, "_is_copy": True}

@@ -290,7 +290,7 @@ class Runner(BaseRunner):
 
     def close_if_idle(self) -> None:
         def close() -> None:
-            if not self.core.is_idle(clock()):
+            if not self.core.idle:
                 return
             self._close_at_once()
             while self._wake_sockets:
