@@ -36,12 +36,16 @@ func (c *Config) servesOtherHosts() bool {
 		return false
 	}
 	for _, peer := range c.Cluster.Peers {
-		host, _, _ := net.SplitHostPort(peer.Addr)
-		if host != "localhost" && !net.ParseIP(host).IsLoopback() {
+		if !isLoopback(peer.Addr) {
 			return true
 		}
 	}
-	return false
+	return c.Cluster.Listen != "" && !isLoopback(c.Cluster.Listen)
+}
+
+func isLoopback(addr string) bool {
+	host, _, _ := net.SplitHostPort(addr)
+	return host == "localhost" || net.ParseIP(host).IsLoopback()
 }
 
 func volatilityOf(dir string) vitals.Volatility {

@@ -75,12 +75,18 @@ func TestVolatileNode(t *testing.T) {
 
 	// A member is judged by CLUSTER_DATA_DIR alone. /proc stands for a disk, which a test machine may lack.
 	for _, c := range []struct {
-		peer, dir string
-		warns     bool
-	}{{"127.0.0.2", memory, false}, {"10.0.0.2", memory, true}, {"10.0.0.2", "/proc", false}} {
+		peer, listen, dir string
+		warns             bool
+	}{
+		{"127.0.0.2", "", memory, false}, {"127.0.0.2", "127.0.0.2", memory, false}, {"127.0.0.2", "0.0.0.0", memory, true},
+		{"10.0.0.2", "", memory, true}, {"10.0.0.2", "", "/proc", false},
+	} {
 		settings := []string{
 			"LISTEN_ADDR=127.0.0.1:5225", "ALLOW_INSECURE=true", "CLUSTER_NODE_ID=n1",
 			"CLUSTER_PEERS=n1=" + c.peer + ":5290", "CLUSTER_DATA_DIR=" + c.dir + "/member",
+		}
+		if c.listen != "" {
+			settings = append(settings, "CLUSTER_LISTEN="+c.listen+":5290")
 		}
 		log := checkSettings(t, settings)
 		if strings.Contains(log, volatileWarning) != c.warns || strings.Contains(log, "CLUSTER_DATA_DIR is in memory") != c.warns {
