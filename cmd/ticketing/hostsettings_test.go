@@ -106,6 +106,35 @@ func TestWrongHostSettingsNeverFallBack(t *testing.T) {
 	refuses(&clientHost{t: t, dir: dir + "/link"}, "no such file")
 }
 
+func TestTheDefaultAddressWithoutHostSettings(t *testing.T) {
+	t.Parallel()
+	if !servertest.Isolate(t) {
+		return
+	}
+	start(t, []string{"LISTEN_ADDR=127.0.0.1:5225"})
+	h := &clientHost{t: t, dir: t.TempDir() + "/missing"}
+	h.run("", "lock", "k", "--", "true").Exits(exitOK)
+	exitsSaying(t, h.run("", "ping"), exitOK, "\naddress from the default: only jobs on this host share these locks")
+	exitsSaying(t, h.run("", "ping", "--json"), exitOK, `"addr_source":"default"`)
+
+	// A directory that cannot be looked up may exist.
+	loop := t.TempDir() + "/loop"
+	if err := os.Symlink(loop, loop); err != nil {
+		t.Fatal(err)
+	}
+	h.dir = loop + "/settings"
+	exitsSaying(t, h.run("", "lock", "k", "--", "true"), exitSetting, h.dir)
+}
+
+func TestPathsInHostSettings(t *testing.T) {
+	p := &process{hostDir: "/etc/ticketing-cli"}
+	for _, name := range []string{"secrets", "./secrets", "/etc/ticketing/secrets", "/etc/ticketing-cli/secrets"} {
+		if got := p.hostFile(name).Value; got != "/etc/ticketing-cli/secrets" {
+			t.Errorf("%s leads to %s", name, got)
+		}
+	}
+}
+
 func TestOtherCommandsIgnoreHostSettings(t *testing.T) {
 	t.Parallel()
 	s, h := start(t, nil), newClientHost(t, "nonsense")
