@@ -173,7 +173,7 @@ func TestCompose(t *testing.T) {
 				if mounted, ok := files[name][filepath.Dir(value)]; ok { // a mounted file would miss its renewal
 					value = filepath.Join(mounted, filepath.Base(value))
 				} else if key == "CLUSTER_DATA_DIR" {
-					value = t.TempDir()
+					value = "/proc/no-data" // a temporary directory may be on tmpfs or an overlay, which causes a warning
 				}
 				cmd.Env = append(cmd.Env, key+"="+value)
 			}
