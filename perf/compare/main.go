@@ -38,6 +38,7 @@ var parts = []struct {
 	{"threads", measureThreads},
 	{"crowd", measureManyConnections},
 	{"history", measureHistory},
+	{"groups", measureKeyGroups},
 	{"lateness", measureLateness},
 }
 
