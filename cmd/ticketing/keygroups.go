@@ -3,6 +3,8 @@ package main
 import (
 	"errors"
 	"fmt"
+	"log/slog"
+	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -53,4 +55,16 @@ func parseKeyGroup(entry string) (keygroup.Group, error) {
 		return keygroup.Group{}, errors.New(`the rule after the last "=" must be leader, a duration of at least 1s (such as 30s or 2h), or empty`)
 	}
 	return keygroup.Group{Prefix: prefix, OverdueAfter: limit}, nil
+}
+
+// mistypedPrefix matches a wildcard, a quote, and a wrong separator of entries or before a duration. Keys may contain
+// all of these, so they are no errors.
+var mistypedPrefix = regexp.MustCompile(`[*"';]|:\d+[smh]$`)
+
+func warnOfMistypedGroups(log *slog.Logger, groups *keygroup.Table) {
+	for _, g := range groups.All() {
+		if mistypedPrefix.MatchString(g.Prefix) {
+			log.Warn("KEY_GROUPS: only keys that begin with exactly this text match; the form is order/=30s,cart/", "prefix", g.Prefix)
+		}
+	}
 }

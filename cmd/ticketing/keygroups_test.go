@@ -56,6 +56,14 @@ func TestBadKeyGroupsAreRefused(t *testing.T) {
 	}
 }
 
+func TestMistypedKeyGroupsGetAWarning(t *testing.T) {
+	for text, want := range map[string]bool{"order/*=30s": true, "order/:30s": true, "a=30s;b=1m": true, `"a"=1s`: true, "order:=30s,job:1,a=b=": false} {
+		if out := servertest.Run(t, 0, "serve", "--check", "--key-groups="+text); strings.Contains(out, "exactly this text") != want {
+			t.Errorf("%q: %s", text, out)
+		}
+	}
+}
+
 // awaitOutput repeats an admin command until its output matches.
 func awaitOutput(t *testing.T, s *servertest.Server, pattern string, args ...string) {
 	t.Helper()
