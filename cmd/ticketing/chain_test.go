@@ -48,7 +48,7 @@ func TestKeysShowsAPossibleDeadlock(t *testing.T) {
 	}
 	awaitOutput(t, s, `^a is held by worker-a .*
   that process also waits for b, held for \S+ by worker-b .*
-  that process also waits for a, held for \S+ by worker-a .*
+    that process also waits for a, held for \S+ by worker-a .*
   these waits form a cycle: a possible deadlock
 `, "keys", "a")
 	if out := servertest.Run(t, 0, "keys", "http-1", "--admin-addr="+s.Admin); !strings.Contains(out, "via HTTP\n\n") {

@@ -250,7 +250,8 @@ func writeKey(out io.Writer, one *api.Keys, others int) error {
 func writeChain(out io.Writer, chain *api.Chain) {
 	for i := range chain.Keys {
 		k := &chain.Keys[i]
-		fmt.Fprintf(out, "  that process also waits for %s, held for %s by %s\n", label(k), printable.Seconds(k.HeldSeconds), formatHolders(k))
+		fmt.Fprintf(out, "%sthat process also waits for %s, held for %s by %s\n",
+			strings.Repeat("  ", i+1), label(k), printable.Seconds(k.HeldSeconds), formatHolders(k))
 	}
 	if chain.Cycle {
 		fmt.Fprintln(out, "  these waits form a cycle: a possible deadlock")

@@ -123,5 +123,5 @@ func TestChainIsFollowedOnlyWhereItIsClear(t *testing.T) {
 
 func TestCycleInABrowser(t *testing.T) {
 	url, _ := listen(t, newServerWithWaits(t, loop.Lock{Connection: 1}, chainWait{1, "2", time.Minute}, chainWait{2, "a", time.Minute}))
-	pageShows(t, url+"/#a", `id="chain" class="notice"><li>That process also waits for <button[^>]*>2</button>, held for 1 h.* by worker.*>a<.*a possible deadlock`)
+	pageShows(t, url+"/#a", `id="chain" class="notice"><li[^>]*>That process also waits for <button[^>]*>2</button>, held for 1 h.* by worker.*>a<.*a possible deadlock`)
 }

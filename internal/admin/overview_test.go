@@ -152,7 +152,7 @@ func TestProblemOpensItsKeyInABrowser(t *testing.T) {
 	s, _ := newServerWithIncidents(t)
 	url := serveWithScript(t, s, `(await shown("#problems button")).click();`)
 	pageShows(t, url, `<details id="health-details">`, `id="no-groups" class="about" hidden`,
-		`id="problems">.*>overdue<.*>report<.*>held by &lt;b&gt;cron<.*>2 of 3 holders.*>no leader<.*>2 leases expired<.*>2 waits timed out<.*>blocked<`,
+		`id="problems">.*>overdue<.*>report<.*>by &lt;b&gt;cron<.*>2 of 3 holders.*>no leader<.*>2 leases expired<.*>2 waits timed out<.*>blocked<`,
 		`id="groups-about">the last 10 min`, `id="groups">.*>order/<.*>overdue after 1 min<.*>4 \(3 overdue\)<.*>\(other keys\)<`,
 		`id="one-holder">Held by &lt;b&gt;cron \[overdue\] .* can keep renewing it`)
 }

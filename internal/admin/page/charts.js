@@ -18,7 +18,7 @@ const charts = [
   ["granted", "Grants per second", "count"],
   ["released", "Releases per second", "count"],
   ["expiries", "Expiries per second", "count"],
-  ["timeout", "Timeouts and cancelled waits per second", "count"],
+  ["timeout", "Timeouts and canceled waits per second", "count"],
   ["busy", "Busy replies per second", "count"],
 ];
 // samples has the last few polls, oldest first, for current rates. history has the last hour, merged from

@@ -60,7 +60,7 @@ function holderText(k, shared) {
   const unknown = k.holder_unknown ? `: ${k.holder_unknown}` : "";
   const lease = k.kept
     ? `The work is done, and the key is kept on purpose. The lease expires in ${left}.`
-    : `Its lease has ${left} left, but a running holder can keep renewing it, even if its work hangs.`;
+    : `Its lease has ${left} left, but a running holder can keep renewing it.`;
   return `Held by ${holders(k)}${age}${unknown}. ${lease}`;
 }
 
@@ -78,9 +78,15 @@ function showChain(chain) {
       `, held for ${duration(k.held_seconds)} by ${holders(k)}.`,
     );
   });
-  if (chain.cycle) items.push(make("li", "ill", "These waits form a cycle: a possible deadlock."));
-  if (chain.truncated) items.push(make("li", "", "The chain goes on: open its last key."));
-  replaceRows("chain", items);
+  for (const [depth, item] of items.entries()) item.style.marginLeft = `${depth}em`;
+  replaceRows("chain", [...items, make("li", "ill", chainEndText(chain))]);
+}
+
+/** @param {{keys: object[], cycle?: boolean, truncated?: boolean}} chain */
+function chainEndText(chain) {
+  if (chain.cycle) return "These waits form a cycle: a possible deadlock.";
+  if (chain.truncated) return "The chain goes on: open its last key.";
+  return `Look first at ${holders(chain.keys.at(-1))}, where the known chain ends.`;
 }
 
 export async function showOne() {
@@ -133,6 +139,7 @@ export async function showOne() {
       k.set && `Set: ${printable(k.set.join(" "))}`,
       !k.reserved && !shares.length && `Token ${k.token}`,
       k.waiters ? `${whole.format(k.waiters)} waiting` : "no waiters",
+      k.gave_up && `a caller last gave up at ${new Date(k.gave_up).toLocaleTimeString()}`,
     ]
       .filter(Boolean)
       .join(" · "),

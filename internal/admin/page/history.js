@@ -86,7 +86,7 @@ export async function showTimeline(key, holds, stillOpen) {
   setText(
     byId("timeline-about"),
     error ??
-      `${count}Not recorded: releases whose wait and hold were both under 1 s. Covered: ${coverageText(coverage)}`,
+      `${count}Not recorded: releases whose wait and hold were both under 1 s, and waits canceled within 1 s. Covered: ${coverageText(coverage)}`,
   );
   byId("timeline-table").classList.toggle("election", isElection);
   byId("timeline-table").hidden = rows.length === 0;

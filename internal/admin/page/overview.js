@@ -62,10 +62,10 @@ function describeProblem(p) {
   const who = clientName(k.name, k.holder);
   const waiting = k.waiters ? `, ${whole.format(k.waiters)} waiting` : "";
   if (k.holders > 1) {
-    const share = `${whole.format(p.count)} of ${whole.format(k.holders)} holders`;
-    return [`${share}, for up to ${duration(k.held_seconds)}${waiting}`, `longest held by ${who}`];
+    const share = `${whole.format(p.count)} of ${whole.format(k.limit ?? k.holders)} ${k.limit ? "permits" : "holders"}`;
+    return [`${share}, held for up to ${duration(k.held_seconds)}${waiting}`, `longest by ${who}`];
   }
-  return [`for ${duration(k.held_seconds)}${waiting}`, `held by ${who}`];
+  return [`held for ${duration(k.held_seconds)}${waiting}`, `by ${who}`];
 }
 
 /**
