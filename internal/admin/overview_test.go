@@ -193,3 +193,10 @@ func TestTeamAtItsConnectionLimitInABrowser(t *testing.T) {
 		t.Error("a limit that is far from reached must only be among the quotas")
 	}
 }
+
+func TestElectionWithoutALeaderNamesItsLastInABrowser(t *testing.T) {
+	s, _ := newServerWithIncidents(t)
+	s.history.Observe(0, time.Now().Add(-time.Minute), shard.Note{Keys: []byte("partition-2"), Name: "web-7", Held: time.Hour})
+	url := serveWithScript(t, s, `(await shown("#problems [value^=no_leader]")).click();`)
+	pageShows(t, url, `>The last holder was web-7: partition-2, released at `, `>No key of this group is held\.<`)
+}

@@ -114,3 +114,11 @@ export async function showTimeline(key, holds, stillOpen) {
     ),
   );
 }
+
+/** Says who was the last to hold a key with a prefix. @param {string} prefix */
+export async function describeLastHolder(prefix) {
+  const { events, error } = await load(`/history/events?limit=100&prefix=${encodeURIComponent(prefix)}`);
+  const last = events?.find((e) => e.granted);
+  if (!last) return error ?? "The recent history has no holder of this group.";
+  return `The last holder was ${printable(last.name || "unknown")}: ${printable(last.key)}, ${last.ended} at ${clock(last.time)}.`;
+}

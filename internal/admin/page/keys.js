@@ -1,7 +1,9 @@
 // The table of held keys, with its search and keyboard navigation.
 
 import { load } from "./api.js";
+import { notify } from "./changes.js";
 import { opened, openKey } from "./detail.js";
+import { describeLastHolder } from "./history.js";
 import { groupName, showOverview } from "./overview.js";
 import { sourceSuffix } from "./source.js";
 import {
@@ -119,17 +121,21 @@ function setGroupFilter(prefix) {
   setText(byId("group-filter"), prefix === null ? "" : `Group ${groupName(prefix)} ×`);
 }
 
-/** @param {string} prefix */
-function openGroup(prefix) {
+/** @param {string} prefix @param {boolean} leaderless */
+async function openGroup(prefix, leaderless) {
   setGroupFilter(prefix);
   byId("search").value = "";
   openKey(null);
   search();
   byId("keys-section").scrollIntoView();
   byId("group-filter").focus();
+  if (!leaderless) return;
+  const text = await describeLastHolder(prefix);
+  if (groupFilter === prefix && opened === null) notify(text);
 }
 byId("group-filter").addEventListener("click", () => {
   setGroupFilter(null);
+  notify("");
   search();
   byId("search").focus();
 });

@@ -24,6 +24,7 @@ import {
  * @typedef {{kind: string, group?: string, key?: string, hold?: object, count?: number, name?: string}} Problem
  * @typedef {{problems: Problem[], more_problems?: number, groups: object[], period_seconds: number, paused?: boolean,
  *   no_history?: boolean}} Overview
+ * @typedef {(prefix: string, leaderless: boolean) => void} OpenGroup
  */
 
 // Each table has this many rows until the reader expands it.
@@ -90,7 +91,7 @@ function showFoldButton(table, rows) {
   setText(byId(`all-${table}`), expanded[table] ? "Show fewer" : `Show all ${whole.format(rows)}`);
 }
 
-/** @param {Overview} overview @param {(prefix: string) => void} openGroup */
+/** @param {Overview} overview @param {OpenGroup} openGroup */
 function showProblems(overview, openGroup) {
   const { problems } = overview;
   const about = [
@@ -115,7 +116,7 @@ function showProblems(overview, openGroup) {
   const rows = (expanded.problems ? problems : foldProblems(problems)).map((p) => {
     const name = p.key ?? p.group;
     const open = button("key", printable(name), `${p.kind} ${name}`, () =>
-      p.key ? openKey(p.key) : openGroup(p.group),
+      p.key ? openKey(p.key) : openGroup(p.group, true),
     );
     const [what, who] = describeProblem(p);
     const severity = p.kind === "overdue" || p.kind === "no_leader" ? "ill" : "trouble";
@@ -143,7 +144,7 @@ function ruleText(g) {
   return g.overdue_after_seconds ? `overdue after ${roundDuration(g.overdue_after_seconds)}` : "";
 }
 
-/** @param {object} g a group @param {boolean} leaderless @param {(prefix: string) => void} openGroup */
+/** @param {object} g a group @param {boolean} leaderless @param {OpenGroup} openGroup */
 function groupRow(g, leaderless, openGroup) {
   const marked = (isTrouble) => (isTrouble ? "number trouble" : "number");
   const overdue = g.overdue ? ` (${whole.format(g.overdue)} overdue)` : "";
@@ -154,7 +155,7 @@ function groupRow(g, leaderless, openGroup) {
     make(
       "td",
       "",
-      button("key", groupName(g.prefix), g.prefix, () => openGroup(g.prefix)),
+      button("key", groupName(g.prefix), g.prefix, () => openGroup(g.prefix, leaderless)),
     ),
     ...cells([
       ["", ruleText(g), "soft"],
@@ -168,7 +169,7 @@ function groupRow(g, leaderless, openGroup) {
   );
 }
 
-/** @param {Overview} overview @param {(prefix: string) => void} openGroup */
+/** @param {Overview} overview @param {OpenGroup} openGroup */
 function showGroups(overview, openGroup) {
   const paused = isPointedAt("groups");
   setText(
@@ -187,7 +188,7 @@ function showGroups(overview, openGroup) {
   );
 }
 
-/** @param {Overview | undefined} overview @param {string} whyNone @param {(prefix: string) => void} openGroup */
+/** @param {Overview | undefined} overview @param {string} whyNone @param {OpenGroup} openGroup */
 export function showOverview(overview, whyNone, openGroup) {
   byId("groups-section").hidden = !overview?.groups.length;
   byId("no-groups").hidden = overview?.groups.length !== 0;
