@@ -19,7 +19,7 @@ const (
 	// minChainWait leaves out the passing waits of a busy process's other threads.
 	minChainWait = 500 * time.Millisecond
 
-	// grantTimeSlack is how much too late a grant can be dated, by its commit or by a new leader.
+	// grantTimeSlack is how much too late a grant can be dated, by its commit.
 	grantTimeSlack = 2 * time.Second
 )
 
@@ -42,8 +42,9 @@ func (s *Server) processOf(connection uint32) processID {
 }
 
 type queuedWait struct {
-	key   string
-	since time.Time
+	key       string
+	since     time.Time
+	connected time.Time // when the waiter's connection was opened
 }
 
 // canDelay reports whether a wait can be the reason that a hold of its process lasts. Otherwise it is another thread's.
@@ -55,7 +56,9 @@ func (w queuedWait) canDelay(hold *loop.Lock) bool {
 	if hold.Reserved {
 		return inSet
 	}
-	return !inSet && hold.Granted.Sub(w.since) <= grantTimeSlack
+	// Each failover or restart dates a grant later, but not a wait. So their order is unknown after a reconnect.
+	beganEarlier := w.connected.Before(hold.Granted) && hold.Granted.Sub(w.since) > grantTimeSlack
+	return !inSet && !beganEarlier
 }
 
 // waitsByProcess returns the lasting waits of all known processes, except those of standbys.
@@ -66,7 +69,8 @@ func (s *Server) waitsByProcess(ctx context.Context, now time.Time) (map[process
 			return
 		}
 		if process := s.processOf(w.Connection); process != (processID{}) {
-			all[process] = append(all[process], queuedWait{key, w.Since})
+			c, _ := s.source.Connection(w.Connection)
+			all[process] = append(all[process], queuedWait{key, w.Since, c.Started})
 		}
 	})
 	return all, err

@@ -16,7 +16,7 @@ import (
 const (
 	unknownConnection = 0
 	httpConnection    = 100
-	secondConnection  = 101 // belongs to the process of connection 1
+	secondConnection  = 101 // belongs to the process of connection 1, and has just been opened
 	withoutHello      = 200 // and all above
 )
 
@@ -43,6 +43,9 @@ func (chainSource) Connection(number uint32) (loop.Connection, bool) {
 	c := loop.Connection{Number: number, Addr: netip.MustParseAddrPort("10.0.0.7:1")}
 	if number == httpConnection {
 		c.Addr = netip.MustParseAddrPort("127.0.0.1:0")
+	}
+	if number == secondConnection {
+		c.Started = time.Now()
 	}
 	if number < withoutHello {
 		c.Client = replica.NewClient([16]byte{byte(number % 100)}, "worker")
@@ -79,29 +82,30 @@ func TestChainIsFollowedOnlyWhereItIsClear(t *testing.T) {
 		waits []chainWait
 		want  string
 	}{
-		"the longest chain":       {plain, line[:maxChainLength], "2 3 4 5 6 7 8 9"},
-		"a longer one":            {plain, line, "2 3 4 5 6 7 8 9 truncated"},
-		"a cycle":                 {plain, []chainWait{line[0], {2, "a", long}}, "2 a cycle"},
-		"a cycle further on":      {plain, []chainWait{line[0], line[1], {3, "2", long}}, "2 3 2 cycle"},
-		"a second connection":     {plain, []chainWait{{secondConnection, "2", long}}, "2"},
-		"only the name is shared": {plain, line[1:], ""},
-		"two awaited keys":        {plain, []chainWait{line[0], {1, "3", long}}, ""},
-		"two waits for one key":   {plain, []chainWait{line[0], line[0]}, "2"},
-		"a standby beside it":     {plain, []chainWait{line[0], {1, "partition-1", long}}, "2"},
-		"a wait for its own key":  {plain, []chainWait{{1, "a", long}}, ""},
-		"a wait before the grant": {plain, []chainWait{{1, "2", 2 * time.Hour}}, ""},
-		"a grant dated late":      {plain, []chainWait{{1, "2", time.Hour + time.Second}}, "2"},
-		"a passing wait":          {plain, []chainWait{{1, "2", minChainWait / 2}}, ""},
-		"a kept key":              {loop.Lock{Connection: 1, Kept: true}, line, ""},
-		"several holders":         {loop.Lock{Connection: 1, Holders: 2}, line, ""},
-		"a held set":              {loop.Lock{Connection: 1, Set: []string{"2", "a"}}, line, ""},
-		"a waiting set":           {reserved, line[:1], "2"},
-		"a set after a failover":  {reserved, []chainWait{{1, "2", 2 * time.Hour}}, "2"},
-		"a wait beside a set":     {reserved, []chainWait{line[0], {1, "3", long}}, "2"},
-		"the pause after a crash": {plain, []chainWait{{1, "paused", long}}, ""},
-		"HTTP callers":            {loop.Lock{Connection: httpConnection}, []chainWait{{httpConnection, "2", long}}, ""},
-		"unknown connections":     {loop.Lock{}, []chainWait{{unknownConnection, "2", long}}, ""},
-		"no hello":                {loop.Lock{Connection: withoutHello}, []chainWait{{withoutHello, "2", long}, {withoutHello + 1, "3", long}}, "2"},
+		"the longest chain":        {plain, line[:maxChainLength], "2 3 4 5 6 7 8 9"},
+		"a longer one":             {plain, line, "2 3 4 5 6 7 8 9 truncated"},
+		"a cycle":                  {plain, []chainWait{line[0], {2, "a", long}}, "2 a cycle"},
+		"a cycle further on":       {plain, []chainWait{line[0], line[1], {3, "2", long}}, "2 3 2 cycle"},
+		"a second connection":      {plain, []chainWait{{secondConnection, "2", long}}, "2"},
+		"only the name is shared":  {plain, line[1:], ""},
+		"two awaited keys":         {plain, []chainWait{line[0], {1, "3", long}}, ""},
+		"two waits for one key":    {plain, []chainWait{line[0], line[0]}, "2"},
+		"a standby beside it":      {plain, []chainWait{line[0], {1, "partition-1", long}}, "2"},
+		"a wait for its own key":   {plain, []chainWait{{1, "a", long}}, ""},
+		"a wait before the grant":  {plain, []chainWait{{1, "2", 2 * time.Hour}}, ""},
+		"a grant before a restart": {plain, []chainWait{{secondConnection, "2", 2 * time.Hour}}, "2"},
+		"a grant dated late":       {plain, []chainWait{{1, "2", time.Hour + time.Second}}, "2"},
+		"a passing wait":           {plain, []chainWait{{1, "2", minChainWait / 2}}, ""},
+		"a kept key":               {loop.Lock{Connection: 1, Kept: true}, line, ""},
+		"several holders":          {loop.Lock{Connection: 1, Holders: 2}, line, ""},
+		"a held set":               {loop.Lock{Connection: 1, Set: []string{"2", "a"}}, line, ""},
+		"a waiting set":            {reserved, line[:1], "2"},
+		"a set after a failover":   {reserved, []chainWait{{1, "2", 2 * time.Hour}}, "2"},
+		"a wait beside a set":      {reserved, []chainWait{line[0], {1, "3", long}}, "2"},
+		"the pause after a crash":  {plain, []chainWait{{1, "paused", long}}, ""},
+		"HTTP callers":             {loop.Lock{Connection: httpConnection}, []chainWait{{httpConnection, "2", long}}, ""},
+		"unknown connections":      {loop.Lock{}, []chainWait{{unknownConnection, "2", long}}, ""},
+		"no hello":                 {loop.Lock{Connection: withoutHello}, []chainWait{{withoutHello, "2", long}, {withoutHello + 1, "3", long}}, "2"},
 	} {
 		var got []string
 		if chain := readKeys(t, newServerWithWaits(t, c.first, c.waits...), "/keys?key=a").Chain; chain != nil {
