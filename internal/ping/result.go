@@ -35,7 +35,7 @@ func (r *Result) Unusable() []*Address {
 func (r *Result) judge() {
 	if r.Released {
 		for _, a := range r.with(causeUnverified) {
-			a.record(&failure{cause: causeIndependent, text: "it reports a held key as free: list only the nodes of one cluster"})
+			a.record(&failure{cause: causeIndependent, text: "it reports a held key as free: list only the nodes of one cluster, also in a load balancer"})
 			r.Independent = true
 		}
 	}
