@@ -200,3 +200,13 @@ func TestElectionWithoutALeaderNamesItsLastInABrowser(t *testing.T) {
 	url := serveWithScript(t, s, `(await shown("#problems [value^=no_leader]")).click();`)
 	pageShows(t, url, `>The last holder was web-7: partition-2, released at `, `>No key of this group is held\.<`)
 }
+
+func TestLastLeaderIsNotOfANestedGroupInABrowser(t *testing.T) {
+	s, _ := newServerWithIncidents(t)
+	groups := slices.DeleteFunc(slices.Clone(s.groups.All()), func(g keygroup.Group) bool { return g.Prefix == "" || g.Prefix == "cart/" })
+	s.groups = keygroup.NewTable(append(groups, keygroup.Group{Prefix: "partition-job/"})...)
+	s.history.Observe(0, time.Now().Add(-time.Minute), shard.Note{Keys: []byte("partition-2"), Name: "web-7", Held: time.Hour})
+	s.history.Observe(0, time.Now(), shard.Note{Keys: []byte("partition-job/1"), Name: "worker", Held: time.Minute})
+	url := serveWithScript(t, s, `(await shown("#problems [value^=no_leader]")).click();`)
+	pageShows(t, url, `>The last holder was web-7: partition-2, released at `)
+}

@@ -115,10 +115,11 @@ export async function showTimeline(key, holds, stillOpen) {
   );
 }
 
-/** Says who was the last to hold a key with a prefix. @param {string} prefix */
-export async function describeLastHolder(prefix) {
+/** Says who was the last to hold a key of a group. @param {string} prefix @param {{prefix: string}[]} groups */
+export async function describeLastHolder(prefix, groups) {
   const { events, error } = await load(`/history/events?limit=100&prefix=${encodeURIComponent(prefix)}`);
-  const last = events?.find((e) => e.granted);
+  const longer = groups.filter((g) => g.prefix.length > prefix.length); // the longest matching prefix wins
+  const last = events?.find((e) => e.granted && !longer.some((g) => e.key.startsWith(g.prefix)));
   if (!last) return error ?? "The recent history has no holder of this group.";
   return `The last holder was ${printable(last.name || "unknown")}: ${printable(last.key)}, ${last.ended} at ${clock(last.time)}.`;
 }

@@ -22,6 +22,7 @@ import {
 
 const pageSize = 15;
 let limit = pageSize;
+let groups = []; // from the last overview
 let groupFilter = null; // the prefix of the only group that is listed; "" for the keys without a group
 
 // lateCell shows a key's longest wait or, if it has no queue, when a client last gave up.
@@ -100,6 +101,7 @@ export async function searchKeys(polled) {
   }
   if (body.code === 400) body = await askBy({ text }); // one of 0.3.0 or older searches only keys
   if (mine !== question) return; // a newer search has superseded this one
+  groups = body.overview?.groups ?? [];
   showOverview(body.overview, body.error ? errorText(body) : "Not known: the leader runs an older release.", openGroup);
   if (!body.error) {
     showKeys(body, polled);
@@ -130,7 +132,7 @@ async function openGroup(prefix, leaderless) {
   byId("keys-section").scrollIntoView();
   byId("group-filter").focus();
   if (!leaderless) return;
-  const text = await describeLastHolder(prefix);
+  const text = await describeLastHolder(prefix, groups);
   if (groupFilter === prefix && opened === null) notify(text);
 }
 byId("group-filter").addEventListener("click", () => {
