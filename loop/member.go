@@ -151,12 +151,23 @@ func (m *member) submitTurn() {
 		next = m.spare[n-1]
 		m.spare = m.spare[:n-1]
 	}
+	renewals := l.shard.PeriodicRenewals()
+	if renewals != 0 && renewals != countAnswers(answers) { // somebody waits for another answer
+		renewals = 0
+	}
 	m.seq++
 	t := pendingTurn{m.seq, l.shard.Grants(), answers, l.shard.TakeRecords(next)}
 	m.turns.Push(t)
 	proof := m.needsProof
 	m.needsProof = false
-	l.srv.cfg.Replica.Submit(replica.Turn{Loop: l.idx, Seq: t.seq, Epoch: m.deciding, Records: t.records, Read: proof})
+	l.srv.cfg.Replica.Submit(replica.Turn{Loop: l.idx, Seq: t.seq, Epoch: m.deciding, Records: t.records, Read: proof, Renewals: renewals})
+}
+
+func countAnswers(answers *batch) (n int) {
+	for b := answers; b != nil; b = b.next {
+		n += len(b.msgs)
+	}
+	return n
 }
 
 // Confirm reports that the turns of a loop up to seq are committed and, for those that needed proof of

@@ -88,9 +88,21 @@ func (s *Shard) renews(i uint32, e *entry, x *Extension) bool {
 	return e.flags&kept != 0 && x.Client.Is(s.clients.get(s.entries.holders.At(i).client))
 }
 
+// minPeriodicLease is how much of its lease a hold must have left, so that a tick's delay does not matter.
+const minPeriodicLease = 5 * time.Second
+
+// isPeriodicRenewal reports whether nobody waits for an extension's answer. A client may wait for a hold's first
+// renewal before it starts the work.
+func isPeriodicRenewal(now lease.Instant, e *entry, x *Extension) bool {
+	return x.Renew && e.flags&extended != 0 && e.deadline.Sub(now) >= minPeriodicLease
+}
+
 // extend applies and records an accepted extension.
 func (s *Shard) extend(now lease.Instant, i uint32, e *entry, x *Extension) {
 	s.counters.Extended++
+	if s.journal != nil && isPeriodicRenewal(now, e, x) {
+		s.journal.renewals++
+	}
 	former := e.deadline
 	deadline := now.Add(lease.Seconds(x.Seconds))
 	keep := x.Keep

@@ -163,3 +163,29 @@ func TestExtensionRaces(t *testing.T) {
 		}
 	}
 }
+
+func TestWhichExtensionIsAPeriodicRenewal(t *testing.T) {
+	for name, c := range map[string]struct {
+		left        time.Duration
+		renew, keep bool
+		otherLease  uint8
+		want        int
+	}{
+		"a renewal with 5 s left": {left: 5 * time.Second, renew: true, otherLease: 250, want: 1},
+		"one with less":           {left: 5*time.Second - 1, renew: true, otherLease: 250},
+		"one beside an expiry":    {left: 5 * time.Second, renew: true, otherLease: 1},
+		"an explicit extension":   {left: 20 * time.Second, otherLease: 250},
+		"a keep":                  {left: 20 * time.Second, keep: true, otherLease: 250},
+	} {
+		s := New(Config{MaxWaiters: 1, Budgets: NewBudgets(10, 10), Loops: 1, Journal: true, MaxHold: time.Hour}, start)
+		expect(t, s, start, &Attempt{Key: []byte("other"), LeaseSeconds: c.otherLease}, Granted)
+		x := Extension{Attempt: *attempt("k"), Token: expect(t, s, start, attempt("k"), Granted), Seconds: 30, Level2: true}
+		s.Confirm(start, s.Grants())
+		s.ExtendWith(start, &x)
+		s.TakeRecords(nil)
+		x.Renew, x.Keep = c.renew, c.keep
+		if o := s.ExtendWith(start.Add(30*time.Second-c.left), &x); o != Extended || s.PeriodicRenewals() != c.want {
+			t.Errorf("%s: %v, and %d periodic renewals", name, o, s.PeriodicRenewals())
+		}
+	}
+}

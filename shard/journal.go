@@ -18,6 +18,9 @@ type journal struct {
 	started uint64              // grants up to this number are committed or abandoned
 	pending queue.Queue[expiry] // the later grants, in order; an item is stale if its hold has ended
 	gate    replica.Gate
+
+	recordCount int // the number of records since the last TakeRecords
+	renewals    int // the periodic renewals among them
 }
 
 // hasExtendedRecords decides on optional details, such as the name of a holder. Without a gate, they are left out.
@@ -54,7 +57,16 @@ func (s *Shard) TakeRecords(next []byte) []byte {
 		next = nil
 	}
 	s.journal.records = next[:0]
+	s.journal.recordCount, s.journal.renewals = 0, 0
 	return records
+}
+
+// PeriodicRenewals returns the number of Records if all of them are periodic renewals, and otherwise 0.
+func (s *Shard) PeriodicRenewals() int {
+	if s.journal.renewals != s.journal.recordCount {
+		return 0
+	}
+	return s.journal.renewals
 }
 
 // Grants returns the number of grants recorded so far.
@@ -118,4 +130,5 @@ func (s *Shard) recordGrant(i uint32, e *entry) {
 
 func (s *Shard) record(r *replica.Record) {
 	s.journal.records = replica.AppendRecord(s.journal.records, r)
+	s.journal.recordCount++
 }

@@ -48,6 +48,9 @@ type Turn struct {
 	// Read is set if a reply of this turn reveals state without a record of its own, as the frames N (not held) and
 	// T (timed out) do. The turn is then confirmed only with proof that this node still led after it was submitted.
 	Read bool
+	// Renewals is the number of periodic renewals, if the turn has no other record or reply, and otherwise 0. The Log may
+	// delay such a turn by a tick, but no later turn of any loop may overtake it.
+	Renewals int
 }
 
 // State is the replicated state that a node starts to lead with.

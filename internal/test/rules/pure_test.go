@@ -24,6 +24,7 @@ var pure = map[string][]string{
 	"internal/histogram":          {},
 	"internal/invariants":         {},
 	"internal/keygroup":           {},
+	"internal/turnqueue":          {},
 	"internal/queue":              {},
 	"cluster/internal/leadership": {},
 	"cluster/internal/removal":    {},

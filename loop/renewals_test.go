@@ -1,0 +1,29 @@
+package loop
+
+import (
+	"slices"
+	"testing"
+	"time"
+
+	"ticketing.example/codec"
+)
+
+func TestOnlyATurnOfPeriodicRenewalsMayWait(t *testing.T) {
+	srv, log := startLeader(t, 1, func(c *Config) { c.MaxHold = time.Hour })
+	log.confirmAll()
+	p := dial2(t, srv, "a", 0, 1)
+	token := p.do(acquireWith(1, 0, 1, "k"), codec.OpGranted)
+	renew := codec.AppendRenew(nil, token, 250, 1, "k")
+	wantRenewals := func(what string, want int, frames []byte, replies ...codec.Op) {
+		t.Helper()
+		p.do(frames, replies...)
+		if got := log.last(srv.loops[0]).Renewals; got != want {
+			t.Errorf("%s: %d renewals may wait, want %d", what, got, want)
+		}
+	}
+	wantRenewals("the first renewal", 0, renew, codec.OpExtended)
+	wantRenewals("the second", 1, renew, codec.OpExtended)
+	wantRenewals("one beside an inspect", 0, slices.Concat(renew, codec.AppendInspect(nil, 9, "k")), codec.OpExtended, codec.OpInspected)
+	wantRenewals("a refused one", 0, codec.AppendRenew(nil, token+1, 250, 1, "k"), codec.OpNotHeld)
+	wantRenewals("two at once", 2, slices.Concat(renew, renew), codec.OpExtended, codec.OpExtended)
+}
