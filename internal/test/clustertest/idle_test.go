@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"ticketing.example/internal/failover"
 	"ticketing.example/internal/test/need"
 	"ticketing.example/internal/test/servertest"
 )
@@ -40,6 +41,37 @@ func BenchmarkIdle(b *testing.B) {
 	if used > 2*reference && !servertest.SmokeRun() {
 		b.Errorf("%.2f s of CPU is more than twice etcd's %.2f s", used, reference)
 	}
+}
+
+// BenchmarkIdleHolders measures the leader of 8,000 TLS clients that only renew a lease of 30 s. The targets are 50 syncs
+// per second, and a grant within 1.25 of one without those clients.
+func BenchmarkIdleHolders(b *testing.B) {
+	clients, lease := 8000, 30*time.Second
+	if servertest.SmokeRun() {
+		clients, lease = 20, 3*time.Second
+	}
+	round := lease / 3 // each client renews once
+	runWithEachBuild(b, func(b *testing.B, program string) {
+		c, ca := startForManyClients(b, program, 3, true)
+		leader, cfg := c.AwaitLeader(), clientConfig(c.ClientAddrs(), ca)
+		timeGrants := newGrantTimer(b, cfg)
+		alone, _ := timeGrants(round)
+		_, stop := rehearse(b, failover.Config{Client: cfg, Clients: clients, Lease: lease})
+		time.Sleep(round) // the first renewals do not wait
+
+		const syncs = "ticketing_cluster_fsync_seconds_count"
+		syncsBefore, cpuBefore := leader.Metrics()[syncs], leader.CPU()
+		time.Sleep(round)
+		b.ReportMetric(100*(leader.CPU()-cpuBefore).Seconds()/round.Seconds(), "%core")
+		after := leader.Metrics()
+		b.ReportMetric((after[syncs]-syncsBefore)/round.Seconds(), "syncs/s")
+		b.ReportMetric(after["process_resident_memory_bytes"]/(1<<20), "leader-MiB")
+
+		beside, _ := timeGrants(round)
+		b.ReportMetric(beside, "grant-ms")
+		b.ReportMetric(beside/alone, "grant-x-idle")
+		b.ReportMetric(float64(stop().LeasesLost), "leases-lost")
+	})
 }
 
 func cpuSeconds(processes []*servertest.Process) (sum float64) {

@@ -1,9 +1,7 @@
 package clustertest
 
 import (
-	"crypto/x509"
 	"fmt"
-	"net"
 	"os/exec"
 	"strings"
 	"sync"
@@ -39,25 +37,9 @@ func rehearse(t testing.TB, cfg failover.Config) (rehearsal *failover.Rehearsal,
 	return rehearsal, stop
 }
 
-// startForManyClients starts a cluster that accepts the most connections. ca is nil without TLS.
-func startForManyClients(t testing.TB, nodes int, withTLS bool) (c *servertest.Cluster, ca *servertest.CA) {
-	c = servertest.NewCluster(t, nodes, "MAX_CONNECTIONS=8192", "MAX_HOLD=1h")
-	if withTLS {
-		ca = servertest.NewCA(t)
-		var ips []net.IP
-		for _, n := range c.Nodes {
-			ips = append(ips, net.ParseIP(n.Host))
-		}
-		cert := ca.Sign(&x509.Certificate{IPAddresses: ips, NotBefore: time.Now().Add(-time.Minute), NotAfter: time.Now().Add(time.Hour)})
-		c.Settings = append(c.Settings, "TLS_CERT_FILE="+cert.CertFile, "TLS_KEY_FILE="+cert.KeyFile)
-	}
-	c.StartAll()
-	return c, ca
-}
-
 // startBenchFailover returns when the command's clients hold their locks in a new cluster with TLS.
 func startBenchFailover(t testing.TB, clients int) (*servertest.Cluster, *servertest.Job) {
-	c, ca := startForManyClients(t, 3, true)
+	c, ca := startForManyClients(t, servertest.Program(t), 3, true)
 	cmd := exec.Command(servertest.Program(t), "bench", "failover", "--addr="+addrs(c), "--tls-ca="+ca.File, fmt.Sprint("--clients=", clients))
 	cmd.Env = servertest.Environ()
 	job := servertest.StartJob(t, cmd)

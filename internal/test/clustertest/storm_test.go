@@ -3,7 +3,6 @@ package clustertest
 import (
 	"bufio"
 	"cmp"
-	"crypto/tls"
 	"flag"
 	"fmt"
 	"io"
@@ -14,14 +13,12 @@ import (
 	"testing"
 	"time"
 
-	"ticketing.example/client"
 	"ticketing.example/internal/failover"
 	"ticketing.example/internal/test/servertest"
 )
 
 var (
 	stormSize    = flag.Int("clients", 4500, "number of clients in BenchmarkReconnectStorm; each needs up to three file descriptors")
-	stormCPUs    = flag.Float64("node-cpus", 0, "CPU quota of each node during the storm, such as 0.25; needs root")
 	stormProgram = flag.String("library", "", "command that runs those clients with another library, such as python3 clients/compare/reconnect.py")
 )
 
@@ -45,16 +42,18 @@ func BenchmarkReconnectStorm(b *testing.B) {
 		{name: "five nodes", nodes: 5, frozen: true},
 		{name: "plaintext", nodes: 3, frozen: true, plaintext: true},
 	} {
-		b.Run(fault.name, func(b *testing.B) { runReconnectStorm(b, fault) })
+		b.Run(fault.name, func(b *testing.B) {
+			runWithEachBuild(b, func(b *testing.B, program string) { runReconnectStorm(b, program, fault) })
+		})
 	}
 }
 
-func runReconnectStorm(b *testing.B, fault stormFault) {
+func runReconnectStorm(b *testing.B, program string, fault stormFault) {
 	size, lease := *stormSize, 30*time.Second
 	if servertest.SmokeRun() {
 		size, lease = 20, 3*time.Second
 	}
-	c, ca := startForManyClients(b, fault.nodes, !fault.plaintext)
+	c, ca := startForManyClients(b, program, fault.nodes, !fault.plaintext)
 	addrs := c.ClientAddrs() // the order is the one that cluster prepare writes
 	if fault.reversed {
 		slices.Reverse(addrs)
@@ -74,11 +73,7 @@ func runReconnectStorm(b *testing.B, fault stormFault) {
 		return sum
 	}
 	before := accepted()
-	if *stormCPUs > 0 {
-		for _, n := range c.Nodes {
-			n.LimitCPU(*stormCPUs)
-		}
-	}
+	limitNodeCPUs(c)
 	b.ResetTimer()
 	if fault.frozen {
 		servertest.Pause(b, leader.Pid())
@@ -100,11 +95,9 @@ type clientGroup struct {
 }
 
 func startGoClients(b *testing.B, size int, lease time.Duration, ca *servertest.CA, addrs []string) clientGroup {
-	cfg := client.Config{Addrs: addrs}
-	if ca != nil {
-		cfg.TLS = &tls.Config{RootCAs: ca.Pool}
-	}
-	rehearsal, stop := rehearse(b, failover.Config{Client: cfg, Clients: size, Lease: lease, Rate: 100})
+	rate := max(10, float64(size)/80) // 100 short locks per second at 8,000 clients
+	rehearsal, stop := rehearse(b, failover.Config{Client: clientConfig(addrs, ca), Clients: size, Lease: lease, Rate: rate})
+	time.Sleep(lease / 3) // until each hold is past its first renewal, as long-running ones are
 	served := func(failed time.Time) time.Time {
 		for ; time.Since(failed) < time.Minute; time.Sleep(100 * time.Millisecond) {
 			for _, o := range rehearsal.Status(0).Outages {

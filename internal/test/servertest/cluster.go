@@ -1,6 +1,7 @@
 package servertest
 
 import (
+	"cmp"
 	"fmt"
 	"math/rand/v2"
 	"net"
@@ -81,6 +82,7 @@ func FreeNetwork() string {
 type Cluster struct {
 	Nodes    []*Node
 	Settings []string // applied to every node
+	Program  string   // the nodes' binary; empty means this build
 
 	t            testing.TB
 	network, dir string
@@ -118,7 +120,7 @@ func (c *Cluster) Add() *Node {
 func (n *Node) Command(settings ...string) *exec.Cmd {
 	n.c.t.Helper()
 	all := slices.Concat([]string{"LOOPS=2"}, n.Settings(n.c.peers), n.c.Settings, settings)
-	return Command(Program(n.c.t), all...)
+	return Command(cmp.Or(n.c.Program, Program(n.c.t)), all...)
 }
 
 // Start starts the node, or restarts it with its existing data.

@@ -1,0 +1,137 @@
+package clustertest
+
+import (
+	"crypto/tls"
+	"fmt"
+	"net"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"ticketing.example/internal/failover"
+	"ticketing.example/internal/test/servertest"
+)
+
+// These benchmarks replay one ClientHello. That needs no computation, so it stands for clients on other hosts.
+
+func recordClientHello(b *testing.B) []byte {
+	ours, theirs := net.Pipe()
+	defer ours.Close()
+	go tls.Client(theirs, &tls.Config{ServerName: "localhost"}).Handshake()
+	hello := make([]byte, 1<<14)
+	size, err := ours.Read(hello)
+	if err != nil {
+		b.Fatal(err)
+	}
+	return hello[:size]
+}
+
+// replayHello sends hello over new connections while more says so, with at most window of them open. It returns the
+// number of ServerHellos.
+func replayHello(addr string, hello []byte, window int, more func(sent int) bool) int {
+	const handshakeRecord = 22
+	var answered atomic.Int64
+	var readers sync.WaitGroup
+	open := make(chan struct{}, window)
+	for sent := 0; more(sent); sent++ {
+		conn, err := net.DialTimeout("tcp", addr, 5*time.Second)
+		if err != nil {
+			continue
+		}
+		open <- struct{}{}
+		_ = conn.SetDeadline(time.Now().Add(20 * time.Second))
+		_, _ = conn.Write(hello) // the read fails too
+		readers.Go(func() {
+			var first [1]byte
+			if _, err := conn.Read(first[:]); err == nil && first[0] == handshakeRecord {
+				answered.Add(1)
+			}
+			conn.Close() // with unread data this is a reset, which leaves no port in TIME_WAIT
+			<-open
+		})
+	}
+	readers.Wait()
+	return int(answered.Load())
+}
+
+// startBareTLS runs crypto/tls with a goroutine per connection, and returns its address.
+func startBareTLS(b *testing.B) string {
+	files := servertest.NewCA(b).Issue("server")
+	cert, err := tls.LoadX509KeyPair(files.CertFile, files.KeyFile)
+	if err != nil {
+		b.Fatal(err)
+	}
+	config, listener := &tls.Config{Certificates: []tls.Certificate{cert}}, servertest.Listen(b)
+	go func() {
+		for conn, err := listener.Accept(); err == nil; conn, err = listener.Accept() {
+			go func() {
+				defer conn.Close()
+				_ = tls.Server(conn, config).Handshake() // the client never finishes it
+			}()
+		}
+	}()
+	return listener.Addr().String()
+}
+
+// BenchmarkHelloBurst reports the median time in which a leader answers 4,000 ClientHellos, relative to a bare server's.
+// The target is 1.1. Use -benchtime 9x.
+func BenchmarkHelloBurst(b *testing.B) {
+	size, hello, bare := 4000, recordClientHello(b), startBareTLS(b)
+	if servertest.SmokeRun() {
+		size = 20
+	}
+	runWithEachBuild(b, func(b *testing.B, program string) {
+		secondsFor := func(addr string) float64 {
+			began := time.Now()
+			if n := replayHello(addr, hello, size, func(sent int) bool { return sent < size }); n != size {
+				b.Fatalf("%s answered %d of %d", addr, n, size)
+			}
+			return time.Since(began).Seconds()
+		}
+		c, _ := startForManyClients(b, program, 3, true)
+		leader := c.AwaitLeader()
+		var ratios []float64
+		for b.Loop() {
+			ratios = append(ratios, secondsFor(leader.Client)/secondsFor(bare))
+		}
+		slices.Sort(ratios)
+		b.ReportMetric(ratios[len(ratios)/2], "x-bare")
+	})
+}
+
+// BenchmarkHelloFlood floods a leader with ClientHellos for a minute. That must cost no lease and no election, and
+// delay no grant of a connected client by over 250 ms.
+func BenchmarkHelloFlood(b *testing.B) {
+	for _, procs := range []string{"", "2"} {
+		b.Run(fmt.Sprintf("GOMAXPROCS=%s", procs), func(b *testing.B) {
+			runWithEachBuild(b, func(b *testing.B, program string) { runHelloFlood(b, program, "GOMAXPROCS="+procs) })
+		})
+	}
+}
+
+func runHelloFlood(b *testing.B, program, setting string) {
+	length, window, lease := time.Minute, 4000, 10*time.Second
+	if servertest.SmokeRun() {
+		length, window, lease = 100*time.Millisecond, 20, 3*time.Second
+	}
+	c, ca := startForManyClients(b, program, 3, true, setting)
+	leader, hello, cfg := c.AwaitLeader(), recordClientHello(b), clientConfig(c.ClientAddrs(), ca)
+	_, stop := rehearse(b, failover.Config{Client: cfg, Clients: 20, Lease: lease})
+	timeGrants := newGrantTimer(b, cfg)
+	limitNodeCPUs(c)
+	term, end := leader.Status().Term, time.Now().Add(length)
+	answered := make(chan int, 1)
+	go func() {
+		answered <- replayHello(leader.Client, hello, window, func(int) bool { return time.Now().Before(end) })
+	}()
+	median, longest := timeGrants(length)
+	resident := leader.Metrics()["process_resident_memory_bytes"]
+	b.ReportMetric(float64(<-answered)/length.Seconds(), "hellos/s")
+	b.ReportMetric(median, "median-grant-ms")
+	b.ReportMetric(longest, "longest-grant-ms")
+	b.ReportMetric(resident/(1<<20), "leader-MiB")
+	b.ReportMetric(float64(leader.Status().Term-term), "elections")
+	b.ReportMetric(float64(stop().LeasesLost), "leases-lost")
+}
