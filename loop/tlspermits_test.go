@@ -1,10 +1,14 @@
 package loop
 
 import (
+	"crypto/tls"
 	"os"
 	"os/exec"
+	"runtime"
 	"testing"
 	"time"
+
+	"ticketing.example/internal/procs"
 )
 
 // The Go runtime turns a CPU quota into the initial GOMAXPROCS, so the test restarts itself with one.
@@ -17,8 +21,20 @@ func TestHandshakePermitsFollowTheCPUQuota(t *testing.T) {
 		}
 		return
 	}
-	slots, stays := newHandshakes(0).permits, func() error { return nil }
+	slots, stays := newHandshakes(&Config{}).permits, func() error { return nil }
 	if first, second := slots.Enter(time.Now(), stays), slots.Enter(time.Now(), stays); first != nil || second == nil {
 		t.Errorf("with one CPU, the first handshake gets %v and the second %v", first, second)
+	}
+}
+
+func TestHandshakesGetAllCPUsOnlyIfTheLoopsKeepTheirProcessors(t *testing.T) {
+	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(0))
+	for setting, want := range map[string]int{"": usableCPUs, "2": max(1, usableCPUs-1)} {
+		t.Setenv("GOMAXPROCS", setting)
+		cfg := Config{Loops: 1, TLS: &tls.Config{}, Processors: procs.New(1, 1)}
+		cfg.Processors.Close()
+		if got := reserveHandshakeCPUs(&cfg); got != want {
+			t.Errorf("GOMAXPROCS=%s: %d handshakes compute at once, want %d", setting, got, want)
+		}
 	}
 }

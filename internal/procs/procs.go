@@ -35,6 +35,7 @@ type Governor struct {
 
 	mu         sync.Mutex
 	threads    int // event loop threads plus disk writers
+	workers    int // processors beyond those of threads while raised; see ReserveWorkers
 	maxProcs   int // GOMAXPROCS while raised
 	active     int // callers between Enter and Leave
 	raised     bool
@@ -45,7 +46,7 @@ type Governor struct {
 // New returns a Governor for the given numbers of event loop threads and of goroutines that write to disk. It
 // never exceeds a GOMAXPROCS that the operator has set. GOMAXPROCS starts raised, for the startup work.
 func New(loops, writers int) *Governor {
-	g := &Governor{maxProcs: runtime.GOMAXPROCS(0), raised: true, spare: min(writers, 1), capped: os.Getenv("GOMAXPROCS") != ""}
+	g := &Governor{maxProcs: runtime.GOMAXPROCS(0), workers: 1, raised: true, spare: min(writers, 1), capped: os.Getenv("GOMAXPROCS") != ""}
 	g.AddThreads(loops + writers)
 	g.lowerTimer = time.AfterFunc(lowerDelay, g.lowerIfIdle)
 	return g
@@ -60,9 +61,24 @@ func (g *Governor) AddThreads(n int) {
 	defer g.mu.Unlock()
 	g.threads += n
 	if !g.capped {
-		g.maxProcs = max(g.maxProcs, g.threads+1)
+		g.maxProcs = max(g.maxProcs, g.threads+g.workers)
 	}
 	g.apply()
+}
+
+// ReserveWorkers lets n goroutines compute between Enter and Leave while each event loop thread and disk writer keeps its
+// processor. The kernel then shares the CPUs among them, and favours a thread that has slept. Go's scheduler would leave
+// it waiting in a run queue. ReserveWorkers reports false, and does nothing, if GOMAXPROCS must not grow.
+func (g *Governor) ReserveWorkers(n int) bool {
+	if g == nil || g.capped {
+		return false
+	}
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.workers = max(g.workers, n)
+	g.maxProcs = max(g.maxProcs, g.threads+g.workers)
+	g.apply()
+	return true
 }
 
 // apply sets GOMAXPROCS for the current state. The caller holds mu.

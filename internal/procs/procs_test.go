@@ -114,3 +114,17 @@ func TestSpareProcessorIsWithinTheOperatorsMost(t *testing.T) {
 	g.lowerIfIdle()
 	eventually(t, 2)
 }
+
+func TestWorkersLeaveLoopsAndWriterTheirProcessors(t *testing.T) {
+	t.Setenv("GOMAXPROCS", "")
+	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(4))
+	g := New(1, 1)
+	if !g.ReserveWorkers(4) {
+		t.Error("no workers were reserved")
+	}
+	eventually(t, 3)
+	g.Enter()
+	eventually(t, 6)
+	g.AddThreads(1)
+	eventually(t, 7)
+}
