@@ -7,10 +7,11 @@ import (
 	"net"
 	"os/exec"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
-	"ticketing.example/internal/failover"
+	"ticketing.example/client"
 	"ticketing.example/internal/test/need"
 	"ticketing.example/internal/test/servertest"
 )
@@ -53,10 +54,11 @@ func BenchmarkIdleHolders(b *testing.B) {
 	round := lease / 3 // each client renews once
 	runWithEachBuild(b, func(b *testing.B, program string) {
 		c, ca := startForManyClients(b, program, 3, true)
-		leader, cfg := c.AwaitLeader(), clientConfig(c.ClientAddrs(), ca)
+		leader := c.AwaitLeader()
+		cfg := clientConfig([]string{leader.Client}, ca)
 		timeGrants := newGrantTimer(b, cfg)
 		alone, _ := timeGrants(round)
-		_, stop := rehearse(b, failover.Config{Client: cfg, Clients: clients, Lease: lease})
+		holdAtEvenSteps(b, cfg, clients, lease)
 		time.Sleep(round) // the first renewals do not wait
 
 		const syncs = "ticketing_cluster_fsync_seconds_count"
@@ -70,8 +72,33 @@ func BenchmarkIdleHolders(b *testing.B) {
 		beside, _ := timeGrants(round)
 		b.ReportMetric(beside, "grant-ms")
 		b.ReportMetric(beside/alone, "grant-x-idle")
-		b.ReportMetric(float64(stop().LeasesLost), "leases-lost")
+		b.ReportMetric(leader.Metrics()["ticketing_expiries_total"], "leases-lost")
 	})
+}
+
+// holdAtEvenSteps has each of a number of clients hold a key. Their renewals are spread evenly, as those of independent
+// programs are. Those of a rehearsal come in bursts, which share their commits anyway.
+func holdAtEvenSteps(b *testing.B, cfg client.Config, clients int, lease time.Duration) {
+	var acquiring sync.WaitGroup
+	began := time.Now()
+	for i := range clients {
+		time.Sleep(time.Until(began.Add(lease * time.Duration(i) / time.Duration(clients))))
+		locks, err := client.New(cfg)
+		if err != nil {
+			b.Fatal(err)
+		}
+		b.Cleanup(func() { locks.Close() })
+		acquiring.Go(func() {
+			ticket, err := locks.Acquire(b.Context(), fmt.Sprint("holder-", i), 0, client.Lease(lease))
+			if err == nil {
+				err = ticket.AutoExtend(b.Context())
+			}
+			if err != nil {
+				b.Error(err)
+			}
+		})
+	}
+	acquiring.Wait()
 }
 
 func cpuSeconds(processes []*servertest.Process) (sum float64) {
