@@ -16,6 +16,18 @@ const (
 	reclaimMaxDelay    = 5 * time.Second // the longest that the collection waits for such a period
 )
 
+// stormThreshold is how many TLS handshakes in progress count as a reconnect storm.
+const stormThreshold = 128
+
+// relaxGCInStorm puts off garbage collections until a reconnect storm is over. Each would scan the stacks of all waiting
+// handshakes, which takes a fifth of the CPU that they wait for.
+func (srv *Server) relaxGCInStorm() {
+	hs := srv.handshakes
+	srv.cfg.Processors.RelaxGCWhile(func() bool { return hs.snapshot().Handshakes >= stormThreshold/2 })
+	hs.storm.Store(false)
+	srv.requestReclaim()
+}
+
 // countChurn counts a connection that has opened or closed.
 func (srv *Server) countChurn() {
 	if srv.churn.Add(1) >= churnThreshold {
@@ -66,6 +78,9 @@ func (srv *Server) reclaimMemory(ctx context.Context) {
 			}
 		}
 		srv.churn.Store(0)
+		if srv.handshakes.storm.Load() { // its end requests a collection
+			continue
+		}
 		srv.cfg.Processors.Enter()
 		debug.FreeOSMemory()
 		srv.cfg.Processors.Leave()
