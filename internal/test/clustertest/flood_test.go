@@ -64,6 +64,7 @@ func startBareTLS(b *testing.B) string {
 		b.Fatal(err)
 	}
 	config, listener := &tls.Config{Certificates: []tls.Certificate{cert}}, servertest.Listen(b)
+	b.Cleanup(func() { listener.Close() })
 	go func() {
 		for conn, err := listener.Accept(); err == nil; conn, err = listener.Accept() {
 			go func() {
@@ -78,12 +79,14 @@ func startBareTLS(b *testing.B) string {
 // BenchmarkHelloBurst reports the median time in which a leader answers 4,000 ClientHellos, relative to a bare server's.
 // The target is 1.1. Use -benchtime 9x.
 func BenchmarkHelloBurst(b *testing.B) {
-	size, hello, bare := 4000, recordClientHello(b), startBareTLS(b)
+	size, rest := 4000, 3*time.Second
+	hello, bare := recordClientHello(b), startBareTLS(b)
 	if servertest.SmokeRun() {
-		size = 20
+		size, rest = 20, 0
 	}
 	runWithEachBuild(b, func(b *testing.B, program string) {
 		secondsFor := func(addr string) float64 {
+			time.Sleep(rest) // the other server collects its garbage
 			began := time.Now()
 			if n := replayHello(addr, hello, size, func(sent int) bool { return sent < size }); n != size {
 				b.Fatalf("%s answered %d of %d", addr, n, size)
@@ -112,7 +115,7 @@ func BenchmarkHelloFlood(b *testing.B) {
 }
 
 func runHelloFlood(b *testing.B, program, setting string) {
-	length, window, lease := time.Minute, 4000, 10*time.Second
+	length, window, lease := time.Minute, 8000, 10*time.Second
 	if servertest.SmokeRun() {
 		length, window, lease = 100*time.Millisecond, 20, 3*time.Second
 	}
@@ -120,7 +123,7 @@ func runHelloFlood(b *testing.B, program, setting string) {
 	leader, hello, cfg := c.AwaitLeader(), recordClientHello(b), clientConfig(c.ClientAddrs(), ca)
 	_, stop := rehearse(b, failover.Config{Client: cfg, Clients: 20, Lease: lease})
 	timeGrants := newGrantTimer(b, cfg)
-	limitNodeCPUs(c)
+	limitNodeCPUs(c, 100*time.Millisecond) // as in a container
 	term, end := leader.Status().Term, time.Now().Add(length)
 	answered := make(chan int, 1)
 	go func() {
@@ -128,10 +131,13 @@ func runHelloFlood(b *testing.B, program, setting string) {
 	}()
 	median, longest := timeGrants(length)
 	resident := leader.Metrics()["process_resident_memory_bytes"]
-	b.ReportMetric(float64(<-answered)/length.Seconds(), "hellos/s")
+	hellos, elections, lost := <-answered, leader.Status().Term-term, stop().LeasesLost
+	b.ReportMetric(float64(hellos)/length.Seconds(), "hellos/s")
 	b.ReportMetric(median, "median-grant-ms")
 	b.ReportMetric(longest, "longest-grant-ms")
-	b.ReportMetric(resident/(1<<20), "leader-MiB")
-	b.ReportMetric(float64(leader.Status().Term-term), "elections")
-	b.ReportMetric(float64(stop().LeasesLost), "leases-lost")
+	b.ReportMetric(resident/(1<<20), "leader-MiB-at-end")
+	unharmed := elections == 0 && lost == 0 && longest <= 250
+	if !servertest.SmokeRun() && (hellos == 0 || !unharmed) {
+		b.Errorf("%d hellos cost %d elections and %d leases, and a grant took %.0f ms", hellos, elections, lost, longest)
+	}
 }

@@ -52,12 +52,12 @@ func startForManyClients(t testing.TB, program string, nodes int, withTLS bool, 
 	return c, ca
 }
 
-func limitNodeCPUs(c *servertest.Cluster) {
+func limitNodeCPUs(c *servertest.Cluster, period time.Duration) {
 	if *nodeCPUs == 0 {
 		return
 	}
 	for _, n := range c.Nodes {
-		n.LimitCPU(*nodeCPUs)
+		n.LimitCPU(*nodeCPUs, period)
 	}
 }
 

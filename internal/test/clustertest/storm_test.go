@@ -63,6 +63,7 @@ func runReconnectStorm(b *testing.B, program string, fault stormFault) {
 		start = startClientProgram
 	}
 	clients := start(b, size, lease, ca, addrs)
+	time.Sleep(lease / 3) // until each hold is past its first renewal, as long-running ones are
 	leader := c.AwaitLeader()
 	accepted := func() (sum float64) {
 		for _, n := range c.Nodes {
@@ -73,7 +74,7 @@ func runReconnectStorm(b *testing.B, program string, fault stormFault) {
 		return sum
 	}
 	before := accepted()
-	limitNodeCPUs(c)
+	limitNodeCPUs(c, 10*time.Millisecond) // so short that the quota acts like a slow CPU rather than a series of pauses
 	b.ResetTimer()
 	if fault.frozen {
 		servertest.Pause(b, leader.Pid())
@@ -97,7 +98,6 @@ type clientGroup struct {
 func startGoClients(b *testing.B, size int, lease time.Duration, ca *servertest.CA, addrs []string) clientGroup {
 	rate := max(10, float64(size)/80) // 100 short locks per second at 8,000 clients
 	rehearsal, stop := rehearse(b, failover.Config{Client: clientConfig(addrs, ca), Clients: size, Lease: lease, Rate: rate})
-	time.Sleep(lease / 3) // until each hold is past its first renewal, as long-running ones are
 	served := func(failed time.Time) time.Time {
 		for ; time.Since(failed) < time.Minute; time.Sleep(100 * time.Millisecond) {
 			for _, o := range rehearsal.Status(0).Outages {

@@ -5,18 +5,16 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"time"
 )
 
-// cpuPeriodMicros is short, so that a quota acts like a slow CPU rather than a series of pauses.
-const cpuPeriodMicros = 10_000
-
-// LimitCPU moves the server into a new cgroup with a quota, such as 0.25 CPUs. It needs root.
-func (s *Server) LimitCPU(cpus float64) {
+// LimitCPU moves the server into a new cgroup with a quota, such as 0.25 CPUs in each period. It needs root.
+func (s *Server) LimitCPU(cpus float64, period time.Duration) {
 	s.t.Helper()
-	quota := int(cpus * cpuPeriodMicros)
-	parent, limits := "/sys/fs/cgroup", map[string]string{"cpu.max": fmt.Sprint(quota, cpuPeriodMicros)}
+	quota := int(cpus * float64(period.Microseconds()))
+	parent, limits := "/sys/fs/cgroup", map[string]string{"cpu.max": fmt.Sprint(quota, period.Microseconds())}
 	if _, err := os.Stat(parent + "/cpu/cpu.cfs_quota_us"); err == nil { // cgroup v1
-		parent, limits = parent+"/cpu", map[string]string{"cpu.cfs_quota_us": fmt.Sprint(quota), "cpu.cfs_period_us": fmt.Sprint(cpuPeriodMicros)}
+		parent, limits = parent+"/cpu", map[string]string{"cpu.cfs_quota_us": fmt.Sprint(quota), "cpu.cfs_period_us": fmt.Sprint(period.Microseconds())}
 	}
 	dir, err := os.MkdirTemp(parent, "ticketing-test-")
 	if err != nil {
