@@ -16,16 +16,26 @@ const (
 	reclaimMaxDelay    = 5 * time.Second // the longest that the collection waits for such a period
 )
 
-// stormThreshold is how many TLS handshakes in progress count as a reconnect storm.
-const stormThreshold = 128
+// A reconnect storm begins when this many TLS handshakes wait for a CPU, and lasts until none does. Those that wait for
+// their clients do not count.
+const stormThreshold = 32
 
-// relaxGCInStorm puts off garbage collections until a reconnect storm is over. Each would scan the stacks of all waiting
+// maybeRelaxGC puts off garbage collections during a reconnect storm. Each would scan the stacks of all waiting
 // handshakes, which takes a fifth of the CPU that they wait for.
-func (srv *Server) relaxGCInStorm() {
+func (srv *Server) maybeRelaxGC() {
 	hs := srv.handshakes
-	srv.cfg.Processors.RelaxGCWhile(func() bool { return hs.snapshot().Handshakes >= stormThreshold/2 })
-	hs.storm.Store(false)
-	srv.requestReclaim()
+	if hs.permits.Waiting() < stormThreshold {
+		return
+	}
+	hadBegun := hs.storm.Swap(true)
+	if hadBegun {
+		return
+	}
+	go func() {
+		srv.cfg.Processors.RelaxGCWhile(func() bool { return hs.permits.Waiting() > 0 })
+		hs.storm.Store(false)
+		srv.requestReclaim()
+	}()
 }
 
 // countChurn counts a connection that has opened or closed.

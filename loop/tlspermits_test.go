@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"ticketing.example/internal/procs"
+	"ticketing.example/internal/turnstile"
 )
 
 // The Go runtime turns a CPU quota into the initial GOMAXPROCS, so the test restarts itself with one.
@@ -37,4 +38,25 @@ func TestHandshakesGetAllCPUsOnlyIfTheLoopsKeepTheirProcessors(t *testing.T) {
 			t.Errorf("GOMAXPROCS=%s: %d handshakes compute at once, want %d", setting, got, want)
 		}
 	}
+}
+
+func TestStormLastsWhileHandshakesWaitForACPU(t *testing.T) {
+	hs := &handshakes{permits: turnstile.New(0)}
+	srv := &Server{handshakes: hs, reclaim: make(chan struct{}, 1)}
+	for waiting := range stormThreshold + 1 {
+		if hs.storm.Load() {
+			t.Errorf("%d waiting handshakes are a storm", waiting)
+		}
+		go func() {
+			h := handshake{srv: srv, deadline: time.Now().Add(time.Hour), answered: true}
+			defer h.releasePermit()
+			_ = h.takePermit()
+		}()
+		eventually(t, "one more waits", func() bool { return hs.permits.Waiting() > waiting })
+	}
+	if !hs.storm.Load() {
+		t.Error("no storm has begun")
+	}
+	hs.permits.Leave()
+	eventually(t, "the storm ends with a collection", func() bool { return !hs.storm.Load() && len(srv.reclaim) == 1 })
 }

@@ -21,6 +21,9 @@ const (
 // and so does a GOGC that the operator has set. Calls must not overlap.
 func (g *Governor) RelaxGCWhile(busy func() bool) {
 	if g == nil || os.Getenv("GOGC") != "" {
+		for busy() {
+			time.Sleep(relaxInterval)
+		}
 		return
 	}
 	usual := readMetric("/gc/gogc:percent")

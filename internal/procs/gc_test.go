@@ -8,7 +8,7 @@ import (
 
 func TestGCIsRelaxedOnlyWhileBusy(t *testing.T) {
 	defer debug.SetGCPercent(debug.SetGCPercent(50))
-	for gogc, want := range map[string][]int{"": {50, 200, 50}, "50": {50}} {
+	for gogc, want := range map[string][]int{"": {50, 200, 50}, "50": {50, 50, 50}} {
 		t.Setenv("GOGC", gogc)
 		var seen []int
 		look := func() bool {

@@ -124,7 +124,7 @@ func TestWorkersLeaveLoopsAndWriterTheirProcessors(t *testing.T) {
 	}
 	eventually(t, 3)
 	g.Enter()
-	eventually(t, 6)
+	eventually(t, 7) // one is for the garbage collector
 	g.AddThreads(1)
-	eventually(t, 7)
+	eventually(t, 8)
 }

@@ -68,3 +68,10 @@ func (t *Turnstile) Leave() {
 		t.free++
 	}
 }
+
+// Waiting returns the number of waiters.
+func (t *Turnstile) Waiting() int {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.waiting.Len()
+}
