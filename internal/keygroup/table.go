@@ -24,9 +24,12 @@ type Table struct {
 
 // node belongs to a radix tree of the prefixes.
 type node struct {
-	prefix string      // all keys at or below this node begin with it
-	group  int         // the index of the group with exactly this prefix; 0 if there is none
-	next   *[256]*node // the children, by the byte behind prefix; nil for a leaf
+	prefix string // all keys at or below this node begin with it
+	group  int    // the index of the group with exactly this prefix; 0 if there is none
+
+	// next has the children by the byte behind prefix, from lowest on. A table of all 256 would not stay in the CPU's cache.
+	next   []*node
+	lowest byte
 }
 
 // NewTable returns a table of groups whose prefixes are distinct and not empty, or nil if there are none.
@@ -61,10 +64,18 @@ func (n *node) insert(prefix string) *node {
 
 // linkTo returns the place of the child that leads to a longer prefix.
 func (n *node) linkTo(prefix string) **node {
+	b := prefix[len(n.prefix)]
 	if n.next == nil {
-		n.next = new([256]*node)
+		n.lowest = b
 	}
-	return &n.next[prefix[len(n.prefix)]]
+	if b < n.lowest {
+		n.next = append(make([]*node, n.lowest-b), n.next...)
+		n.lowest = b
+	}
+	for int(b-n.lowest) >= len(n.next) {
+		n.next = append(n.next, nil)
+	}
+	return &n.next[b-n.lowest]
 }
 
 func commonPrefix(a, b string) string {
@@ -85,9 +96,13 @@ func (t *Table) All() []Group {
 
 // Index returns the position in All of the key's group. t must not be nil.
 func (t *Table) Index(key []byte) (group int) {
-	for n := &t.root; n.next != nil && len(n.prefix) < len(key); {
+	for n := &t.root; len(n.prefix) < len(key); {
 		matched := len(n.prefix) + 1
-		n = n.next[key[len(n.prefix)]]
+		at := int(key[len(n.prefix)] - n.lowest) // a lower byte wraps around, to beyond the last child
+		if at >= len(n.next) {
+			break
+		}
+		n = n.next[at]
 		if n == nil || len(n.prefix) > len(key) {
 			break
 		}
