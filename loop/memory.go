@@ -34,7 +34,6 @@ func (srv *Server) maybeRelaxGC() {
 	go func() {
 		srv.cfg.Processors.RelaxGCWhile(func() bool { return hs.permits.Waiting() > 0 })
 		hs.storm.Store(false)
-		srv.requestReclaim()
 	}()
 }
 
@@ -88,7 +87,8 @@ func (srv *Server) reclaimMemory(ctx context.Context) {
 			}
 		}
 		srv.churn.Store(0)
-		if srv.handshakes.storm.Load() { // its end requests a collection
+		if srv.handshakes.storm.Load() {
+			srv.requestReclaim() // tries again after the next quiet period
 			continue
 		}
 		srv.cfg.Processors.Enter()

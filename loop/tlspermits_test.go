@@ -42,7 +42,7 @@ func TestHandshakesGetAllCPUsOnlyIfTheLoopsKeepTheirProcessors(t *testing.T) {
 
 func TestStormLastsWhileHandshakesWaitForACPU(t *testing.T) {
 	hs := &handshakes{permits: turnstile.New(0)}
-	srv := &Server{handshakes: hs, reclaim: make(chan struct{}, 1)}
+	srv := &Server{handshakes: hs}
 	for waiting := range stormThreshold + 1 {
 		if hs.storm.Load() {
 			t.Errorf("%d waiting handshakes are a storm", waiting)
@@ -58,5 +58,5 @@ func TestStormLastsWhileHandshakesWaitForACPU(t *testing.T) {
 		t.Error("no storm has begun")
 	}
 	hs.permits.Leave()
-	eventually(t, "the storm ends with a collection", func() bool { return !hs.storm.Load() && len(srv.reclaim) == 1 })
+	eventually(t, "the storm ends", func() bool { return !hs.storm.Load() })
 }

@@ -77,7 +77,7 @@ func (g *Governor) ReserveWorkers(n int) bool {
 	}
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	g.workers = max(g.workers, n+n/3) // the garbage collector takes a quarter of all processors
+	g.workers = max(g.workers, n+n/3) // a collection takes a quarter of all processors, and must leave the loops one
 	g.maxProcs = max(g.maxProcs, g.threads+g.workers)
 	g.apply()
 	return true
