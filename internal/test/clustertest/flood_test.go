@@ -137,7 +137,8 @@ func runHelloFlood(b *testing.B, program, setting string) {
 	b.ReportMetric(longest, "longest-grant-ms")
 	b.ReportMetric(resident/(1<<20), "leader-MiB-at-end")
 	unharmed := elections == 0 && lost == 0 && longest <= 250
-	if !servertest.SmokeRun() && (hellos == 0 || !unharmed) {
+	isJudged := !servertest.SmokeRun() && program != *programBefore
+	if isJudged && (hellos == 0 || !unharmed) {
 		b.Errorf("%d hellos cost %d elections and %d leases, and a grant took %.0f ms", hellos, elections, lost, longest)
 	}
 }
