@@ -77,7 +77,7 @@ func startBareTLS(b *testing.B) string {
 }
 
 // BenchmarkHelloBurst reports the median time in which a leader answers 4,000 ClientHellos, relative to a bare server's.
-// The target is 1.1. Use -benchtime 9x.
+// The target is 1.1. Use -benchtime 5x.
 func BenchmarkHelloBurst(b *testing.B) {
 	size, rest := 4000, 3*time.Second
 	hello, bare := recordClientHello(b), startBareTLS(b)
