@@ -123,9 +123,11 @@ class CopyTest(unittest.TestCase):
     def test_a_lease_without_renewals_keeps_a_copy_open_only_through_its_ticket(self) -> None:
         ticket = unpickled(Client).acquire("unrenewed", budget=0, lease=250)
         core, token = ticket._runner.core, ticket.token
+        self.addCleanup(ticket._runner.close)  # also keeps the garbage collector from taking the runner first
         self.use_another_copy()
         self.assertFalse(core.closing)
         del ticket
+        gc.collect()
         self.use_another_copy()
         self.assertTrue(core.closed)
         with Client(server.address) as other:
@@ -161,7 +163,9 @@ class CopyTest(unittest.TestCase):
         copy = unpickled(Client)
         copy.max_hold()
         core = copy._runner.core
+        self.addCleanup(copy._runner.close)  # also keeps the garbage collector from taking the runner first
         del copy
+        gc.collect()
         with unpickled(Client) as other:
             with (
                 mock.patch.object(core, "close", side_effect=[KeyboardInterrupt, None]),
