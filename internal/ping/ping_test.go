@@ -270,19 +270,43 @@ func TestATeamWithFewConnections(t *testing.T) {
 	}
 }
 
-func TestNoLockIsHeldWhileAnAddressIsSilent(t *testing.T) {
-	t.Parallel()
-	s := servertest.Start(t)
-	var dialedUnderLock atomic.Bool
-	silent := relay(t, func(int) servertest.Route {
+// silentRelay returns an address that never answers, and whether it was dialed after the server's first grant.
+func silentRelay(t *testing.T, s *servertest.Server) (addr string, dialedUnderLock *atomic.Bool) {
+	dialedUnderLock = new(atomic.Bool)
+	addr = relay(t, func(int) servertest.Route {
 		if s.Metrics()[`ticketing_acquires_total{result="granted"}`] > 0 {
 			dialedUnderLock.Store(true)
 		}
 		return servertest.Route{Addr: s.Client, Drops: func([]byte, bool) bool { return true }}
 	})
-	finds(t, at(s.Client, silent), "warning: ok connection")
+	return addr, dialedUnderLock
+}
+
+func TestNoLockIsHeldWhileAnAddressIsSilent(t *testing.T) {
+	t.Parallel()
+	s := servertest.Start(t)
+	silent, dialedUnderLock := silentRelay(t, s)
+	cfg := at(s.Client, silent)
+	cfg.slowAfter = 4 * time.Second // a busy machine must not look like a slow link
+	finds(t, cfg, "warning: ok connection")
 	if dialedUnderLock.Load() {
 		t.Error("the silent address was tried after the lock was taken")
+	}
+}
+
+// The check would otherwise have no time left for its release, which alone proves that servers are independent.
+func TestASlowCheckLocksBeforeASilentAddressTimesOut(t *testing.T) {
+	t.Parallel()
+	s := servertest.Start(t)
+	silent, dialedUnderLock := silentRelay(t, s)
+	slowAtFirst := relay(t, func(n int) servertest.Route {
+		return servertest.Route{Addr: s.Client, Drops: func([]byte, bool) bool { return n == 0 }}
+	})
+	if !finds(t, at(slowAtFirst, silent), "warning: ok connection").Released {
+		t.Error("the key is left")
+	}
+	if !dialedUnderLock.Load() {
+		t.Error("the check waited for the silent address before it took the lock")
 	}
 }
 
