@@ -163,6 +163,30 @@ func TestOnlyALoneRestartWarns(t *testing.T) {
 	})
 }
 
+// A node that starts counts the first leader that it sees, although that leader is not new.
+func TestOnlyAFifthLeaderChangeWarns(t *testing.T) {
+	promtool := need.Tool(t, "promtool")
+	var input []map[string]string
+	for name, node := range map[string]struct{ changes, term string }{
+		"two rolling restarts": {"3x70 1 2 1 2x20", "7x70 7 8 8 9x20"},
+		"and two transfers":    {"3x70 1 2 1 2 3 4x20", "7x70 7 8 8 9 10 11x20"},
+		"four changes":         {"3x70 4 5 6 7x20", "7x70 8 9 10 11x20"},
+		"five changes":         {"3x70 4 5 6 7 8x20", "7x70 8 9 10 11 12x20"},
+		"five and a restart":   {"3x70 4 5 1 2 3 4x20", "7x70 8 9 9 10 11 12x20"},
+		"new member":           {"_x70 0 1x20", "_x70 0 7x20"},
+	} {
+		labels := fmt.Sprintf("{instance=%q}", name)
+		input = append(input,
+			map[string]string{"series": "ticketing_cluster_leader_changes_total" + labels, "values": node.changes},
+			map[string]string{"series": "ticketing_cluster_term" + labels, "values": node.term})
+	}
+	// As in production, scrapes miss the edges of the window, so that increase() extrapolates.
+	testRulesEvery(t, promtool, "1m", "59s", input, []map[string]any{queryTest(everFired, 85, 1,
+		`alertname="TicketingElections",instance="five changes"`,
+		`alertname="TicketingElections",instance="five and a restart"`,
+	)})
+}
+
 // Two clusters have the same names of members and instances. Neither fires nor hides an alert of the other.
 func TestAlertsKeepClustersApart(t *testing.T) {
 	promtool := need.Tool(t, "promtool")
