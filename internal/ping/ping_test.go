@@ -302,7 +302,7 @@ func TestASlowCheckLocksBeforeASilentAddressTimesOut(t *testing.T) {
 	slowAtFirst := relay(t, func(n int) servertest.Route {
 		return servertest.Route{Addr: s.Client, Drops: func([]byte, bool) bool { return n == 0 }}
 	})
-	if !finds(t, at(slowAtFirst, silent), "warning: ok connection").Released {
+	if !finds(t, at(slowAtFirst, silent, servertest.FreeAddr()), "warning: ok connection connection").Released {
 		t.Error("the key is left")
 	}
 	if !dialedUnderLock.Load() {
