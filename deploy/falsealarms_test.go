@@ -170,8 +170,8 @@ func TestOnlyAFifthLeaderChangeWarns(t *testing.T) {
 	for name, node := range map[string]struct{ changes, term string }{
 		"two rolling restarts": {"3x70 1 2 1 2x20", "7x70 7 8 8 9x20"},
 		"and two transfers":    {"3x70 1 2 1 2 3 4x20", "7x70 7 8 8 9 10 11x20"},
-		"four changes":         {"3x70 4 5 6 7x20", "7x70 8 9 10 11x20"},
-		"five changes":         {"3x70 4 5 6 7 8x20", "7x70 8 9 10 11 12x20"},
+		"four changes":         {"2 3x70 4 5 6 7x20", "6 7x70 8 9 10 11x20"},
+		"five changes":         {"3x25 4x12 5x12 6x12 7x12 8x20", "7x25 8x12 9x12 10x12 11x12 12x20"},
 		"five and a restart":   {"3x70 4 5 1 2 3 4x20", "7x70 8 9 9 10 11 12x20"},
 		"new member":           {"_x70 0 1x20", "_x70 0 7x20"},
 	} {
