@@ -7,6 +7,7 @@ import (
 	"syscall"
 	"testing"
 
+	"ticketing.example/internal/test/need"
 	"ticketing.example/internal/test/servertest"
 )
 
@@ -124,6 +125,42 @@ func TestTheDefaultAddressWithoutHostSettings(t *testing.T) {
 	}
 	h.dir = loop + "/settings"
 	exitsSaying(t, h.run("", "lock", "k", "--", "true"), exitSetting, h.dir)
+}
+
+func TestHostSettingsBehindAClosedDirectory(t *testing.T) {
+	t.Parallel()
+	if !servertest.Isolate(t) {
+		return
+	}
+	setpriv := need.Tool(t, "setpriv")
+	start(t, []string{"LISTEN_ADDR=127.0.0.1:5225"})
+	closed := t.TempDir() + "/closed"
+	if err := os.Mkdir(closed, 0); err != nil {
+		t.Fatal(err)
+	}
+	run := func(dir string, args ...string) *servertest.Job {
+		cmd := servertest.ClientCommand(nil, []string{servertest.HostDirVariable + "=" + dir}, args...)
+		cmd.Path, cmd.Args = setpriv, append([]string{"setpriv", "--bounding-set=-all", "--inh-caps=-all"}, cmd.Args...)
+		return servertest.StartJob(t, cmd)
+	}
+	behind := closed + "/settings"
+	stdout, stderr := run(behind, "lock", "k", "--", "echo", "ran").Exits(exitOK)
+	if stdout != "ran\n" || strings.Count(stderr, "warning: cannot look for host settings in "+behind) != 1 {
+		t.Errorf("stdout %q, stderr %q", stdout, stderr)
+	}
+	exitsSaying(t, run(behind, "ping", "--json"), exitOK, `"addr_source":"default"`, "only this host's server", "TICKETING_ADDR")
+	if _, stderr := run(behind, "inspect", "k", "--addr=127.0.0.1:5225").Exits(exitOK); stderr != "" {
+		t.Errorf("with an address: %s", stderr)
+	}
+
+	// Settings that are visible but unreadable are refused, also through a link.
+	link := t.TempDir() + "/link"
+	if err := os.Symlink(behind, link); err != nil {
+		t.Fatal(err)
+	}
+	for _, dir := range []string{closed, link} {
+		exitsSaying(t, run(dir, "lock", "k", "--", "true"), exitSetting, "cannot read the host settings", "permission denied")
+	}
 }
 
 func TestPathsInHostSettings(t *testing.T) {
