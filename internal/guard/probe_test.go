@@ -32,6 +32,7 @@ import (
 //	continues          at SIGCONT says whether it has the foreground, then exits
 //	reads              prints the lines of its stdin, each as "got LINE"
 //	forks ARG...       has a process of its group be probe ARG..., and stays
+//	hides              forbids core dumps, as ssh-agent does, prints each SIGTERM, and stays
 //	floods             runs a command under a guard that is stopped and gets many signals
 func probe() {
 	time.AfterFunc(waitTimeout, func() { os.Exit(99) }) // nothing is left of a test that failed
@@ -59,6 +60,9 @@ func probe() {
 		fmt.Println("foreground", openTerminal(os.Getpid()).foreground() == unix.Getpgrp())
 	case "tells":
 		probeTells(os.Args[2])
+	case "hides":
+		unix.Prctl(unix.PR_SET_DUMPABLE, 0, 0, 0, 0)
+		probeSignals([]syscall.Signal{syscall.SIGTERM}, "99", "0")
 	case "floods":
 		probeFloods()
 	case "stubborn":
@@ -90,8 +94,10 @@ func probe() {
 // awaitWitness returns when the guard's witness is in the command's group. It joins right after the
 // start, but a test on a loaded machine could type faster than that.
 func awaitWitness() {
-	for _, pid := range readChildren(os.Getppid()) {
-		for {
+	view := readProcView()
+	self, _ := readProcess(view.self)
+	for _, entry := range readChildren(self.parent) {
+		for pid := view.pidOf(entry); pid != 0; {
 			if group, _ := unix.Getpgid(pid); group != os.Getppid() || pid == os.Getpid() || unix.Getpgrp() != os.Getpid() {
 				break
 			}
@@ -177,6 +183,6 @@ func probeFloods() {
 		}
 		return time.Now().Add(time.Hour)
 	}, caught)
-	left, _ := descendants(nil)
+	left := descendants(nil)
 	fmt.Println(report.LeaseExpired, len(left), err)
 }
