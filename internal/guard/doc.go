@@ -17,15 +17,17 @@
 //     this reason the guard stays alive until ticketing lock has released the key.
 //   - The guard is killed, or has not reported shortly before the expiry: ticketing lock kills the
 //     guard and all descendants.
+//   - Both are killed: the kernel kills CMD's process group (groupkill.go), and the lease expires.
 //
 // Both processes are subreapers (PR_SET_CHILD_SUBREAPER), so orphans remain their descendants, and both
 // repeat SIGKILL until no descendant is left. In practice that catches even a program that forks and exits
 // in a loop, in its own session. A cgroup is not used, because it would catch no additional process. Also,
 // few users may create one, and it would take CMD out of its systemd unit's cgroup.
 //
-// The invariant cannot hold for processes of another user, as after sudo, which neither may signal. They are named,
-// and the key stays locked for them as long as it can. They are waited for even after the lock has ended: otherwise
-// a loop around ticketing lock would start a second job, and the job's other keys would expire.
+// The invariant cannot hold for processes of another user, as after sudo, which neither may signal, nor for those
+// whose pid /proc does not tell (procfs.go). They are named, and the key stays locked for them as long as it can
+// (unkillable.go). They are waited for even after the lock has ended: otherwise a loop around ticketing lock would
+// start a second job, and the job's other keys would expire.
 //
 // On a terminal, each of the two also forks a lock-witness, which detects Ctrl-C (keyboard.go, witness.go).
 //
