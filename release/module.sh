@@ -46,13 +46,14 @@ write_published_names() {
 	image=$(release/names.sh image)
 	group=$(release/names.sh group)
 	sed -Ei "s#image: ticketing:#image: $image:#" deploy/kubernetes/*.yaml
+	sed -Ei "s#--from=ticketing:#--from=$image:#" docs/guide/containers.md
 	sed -Ei -e "s#make -C \S+ dist#docker pull $image#" -e "s#docker load .*#docker tag $image ticketing#" deploy/cluster/compose.yaml
 	sed -Ei \
 		-e 's#^( *)<!-- published: (.*) -->$#\1\2#' \
 		-e "s#https://github\.com/[^/ ]+/[^/ ]+/releases\)#$repository/releases)#g" \
 		-e "s#ghcr\.io/[[:alnum:]-]+/[[:alnum:]_.-]+#$image#g" \
 		-e "s#io\.github\.[[:alnum:]-]+:ticketing-#$group:ticketing-#g" \
-		README.md clients/{java,python,typescript}/README.md docs/guide/go.md docs/operating/{install,kubernetes}.md \
+		README.md clients/{java,python,typescript}/README.md docs/guide/{containers,go}.md docs/operating/{install,kubernetes}.md \
 		deploy/kubernetes/*.yaml deploy/cluster/compose.yaml
 }
 

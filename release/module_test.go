@@ -76,6 +76,7 @@ func TestModuleRename(t *testing.T) {
 		c.wantInFile("README.md", "go install "+want.module+"/cmd/ticketing@latest")
 		c.wantInFile("docs/operating/install.md", "(https://"+want.repository+"/releases)")
 		c.wantInFile("docs/operating/install.md", "`docker pull "+want.image+"`")
+		c.wantInFile("docs/guide/containers.md", "COPY --from="+want.image+":latest /ticketing ")
 		c.wantInFile("clients/java/README.md", want.group+":ticketing-client")
 		c.wantInFile("deploy/cluster/compose.yaml", "docker pull "+want.image+"\n#   docker tag "+want.image+" ticketing\n")
 		c.wantOutput(`awk '$1 == "image:" { print $2 }' deploy/kubernetes/*.yaml | sort -u`, want.image+":latest")
