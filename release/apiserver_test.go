@@ -93,6 +93,12 @@ func TestKubernetesAPIServer(t *testing.T) {
 	a.await("kubectl get pods -o name | wc -l", "3")
 	a.run("kubectl delete -f single.yaml -f import.yaml -f recover.yaml && kubectl delete pods --all") // no garbage collector runs
 
+	// So does the manual's CronJob. No controller runs its schedule.
+	a.run(recipeBlocks(t, "Kubernetes", "sh")[0] + "kubectl apply --validate=strict -f - <<'END'\n" + recipeBlocks(t, "Kubernetes", "yaml")[0] + "END")
+	a.run("kubectl create job report --from=cronjob/nightly-report")
+	a.await("kubectl get pods -l job-name=report -o name | wc -l", "1")
+	a.run("kubectl delete job report && kubectl delete pods --all")
+
 	// An operator had added a strategy. kubectl apply resets a field that has left the manifest.
 	a.run("sed 's/^  replicas: 3.*/&\\n  updateStrategy: {type: RollingUpdate}/' old-cluster.yaml | kubectl apply -f -")
 	a.await(images, "latest latest latest")

@@ -33,6 +33,9 @@ func TestKubernetesSchemas(t *testing.T) {
 	}
 	for _, version := range []string{"1.27", "1.30"} {
 		dir := filepath.Join(module.Dir, "pkg/openapiclient/builtins", version)
+		if err := fits(dir, recipeBlocks(t, "Kubernetes", "yaml")[0]); err != nil {
+			t.Errorf("the manual's CronJob, Kubernetes %s: %v", version, err)
+		}
 		for _, file := range []string{"single.yaml", "cluster.yaml", "settings.yaml", "import.yaml", "recover.yaml"} {
 			text, err := os.ReadFile(filepath.Join(manifests, file))
 			if err != nil {
@@ -140,6 +143,7 @@ type object struct {
 }
 
 type container struct {
+	Command []string
 	Args    []string
 	EnvFrom []struct{ ConfigMapRef struct{ Name string } }
 	Env     []struct {

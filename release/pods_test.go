@@ -2,8 +2,11 @@ package release
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
+
+	"sigs.k8s.io/yaml"
 )
 
 // pods runs the containers of the manifests on one machine. Each pod is a service with an address
@@ -86,6 +89,23 @@ func (p *pods) job(file string) {
 	p.run(append(p.command(job, 0, "--service-type=oneshot"), job.container().Args...)...)
 }
 
+// cronJob runs the pod of the manual's CronJob, whose job must succeed and leave its key locked.
+func (p *pods) cronJob() {
+	p.t.Helper()
+	var cronJob struct{ Spec struct{ JobTemplate object } }
+	if err := yaml.Unmarshal([]byte(recipeBlocks(p.t, "Kubernetes", "yaml")[0]), &cronJob); err != nil {
+		p.t.Fatal(err)
+	}
+	job := &cronJob.Spec.JobTemplate
+	p.run("sh", "-ec", "cd /tmp; "+keepSecrets+recipeBlocks(p.t, "Kubernetes", "sh")[0])
+	p.run("sh", "-ec", `printf '#!/bin/sh\ntouch /tmp/reported\n' >/report; chmod 755 /report`)
+	p.run(slices.Concat(p.command(job, 0, "--service-type=oneshot"), job.container().Command[1:], job.container().Args)...)
+	p.run("test", "-e", "/tmp/reported")
+	if out := p.client(nodes, "inspect", "nightly-report"); !strings.Contains(out, "is kept") {
+		p.t.Errorf("the CronJob's key is not kept: %s", out)
+	}
+}
+
 const nodes = "ticketing-0.ticketing-nodes:5225,ticketing-1.ticketing-nodes:5225,ticketing-2.ticketing-nodes:5225"
 
 // client runs a client command, with TLS if the servers have it.
@@ -129,6 +149,7 @@ func TestKubernetesManifestsRun(t *testing.T) {
 	p.start(cluster, 0, 1, 2)
 	stillHeld()
 	p.lockOverHTTP("imported")
+	p.cronJob()
 	if status := p.run("curl", "--silent", "http://127.0.1.1:5280/cluster"); !strings.Contains(status, ".ticketing-nodes.locks.svc:5225") {
 		t.Errorf("clients in other namespaces cannot resolve the leader: %s", status)
 	}
