@@ -62,7 +62,7 @@ func SetUpNamespaces() error {
 	return nil
 }
 
-// MountProc makes /proc show the processes of an [Isolated] process's namespace. Otherwise ticketing lock and strace
+// MountProc makes /proc show the processes of an [Isolated] process's namespace. Otherwise tests and strace
 // would look up their process IDs among those of the host.
 func MountProc() error {
 	if err := unix.Mount("proc", "/proc", "proc", 0, ""); err != nil {
