@@ -3,12 +3,15 @@ package admin
 import (
 	"context"
 	"log/slog"
+	"maps"
 	"net/http"
 	"net/http/httptest"
 	"strings"
 	"testing"
+	"time"
 
 	"ticketing.example/internal/test/compat"
+	"ticketing.example/loop"
 )
 
 func TestSurfaceOfMetrics(t *testing.T) {
@@ -18,6 +21,11 @@ func TestSurfaceOfMetrics(t *testing.T) {
 	s := newClusterServer(t, &fakeCluster{status: status})
 	s.blocked.Store(&[]blockedKey{{key: "k"}})
 	samples, types := scrape(t, s)
+	withGroups, _ := newServerWithGroups(t, loop.Lock{Key: []byte("order/1"), Token: 1, Granted: time.Now().Add(-time.Hour)})
+	withGroups.scanKeys(t.Context(), time.Now())
+	groupSamples, groupTypes := scrape(t, withGroups)
+	maps.Copy(samples, groupSamples)
+	maps.Copy(types, groupTypes)
 	var facts []string
 	for name, kind := range types {
 		samples[name+" "+kind] = 0
