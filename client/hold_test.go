@@ -8,6 +8,7 @@ import (
 	"os"
 	"strings"
 	"testing"
+	"testing/cryptotest"
 	"time"
 
 	"ticketing.example/client"
@@ -306,4 +307,19 @@ func TestClient_7_1_TheIDIsDrawnAtTheFirstConnection(t *testing.T) {
 			r.Errorf("the id when unused, connected and reconnected: %x", ids)
 		}
 	})
+}
+
+// The kernels of two clones of a running virtual machine can return the same random bytes.
+func TestClient_7_1_ClonesGetDifferentIDs(t *testing.T) {
+	var ids [2][16]byte
+	for i := range ids {
+		cryptotest.SetGlobalRandom(t, 1)
+		withLevel1Server(t, func(r *rig) {
+			time.Sleep(time.Duration(i) * time.Nanosecond)
+			ids[i] = r.client.DrawID()
+		})
+	}
+	if ids[0] == ids[1] {
+		t.Errorf("both clones have the id %x", ids[0])
+	}
 }

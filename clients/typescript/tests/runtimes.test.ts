@@ -58,6 +58,19 @@ test("the id is read from the kernel at the first connection, so no snapshot con
   assert.notEqual(newHello()(), newHello()());
 });
 
+test("clones of a machine get different ids from the same random bytes", async (t) => {
+  const read = t.mock.method(fs, "readSync", (_file: number, bytes: Buffer) => bytes.fill(7).length);
+  syncBuiltinESMExports();
+  t.after(() => {
+    read.mock.restore();
+    syncBuiltinESMExports();
+  });
+  const first = newHello()();
+  await sleep(1);
+  assert.notEqual(newHello()(), first);
+  assert.equal(read.mock.callCount(), 2);
+});
+
 test("a leader resigns when its signal is aborted", async () => {
   const stop = new AbortController();
   const leading = client.lead("resigns", { signal: stop.signal }, (ticket) => {

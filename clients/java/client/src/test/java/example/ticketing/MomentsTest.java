@@ -8,6 +8,7 @@ import static org.junit.jupiter.api.Assertions.assertArrayEquals;
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assertions.assertInstanceOf;
+import static org.junit.jupiter.api.Assertions.assertNotEquals;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
@@ -39,6 +40,13 @@ class MomentsTest extends Rig {
     Wait.toHold(engine, "k", LONG).run().close();
     assertTrue(engine.identity.hasId());
     assertArrayEquals(engine.identity.hello(""), engine.identity.hello(""));
+  }
+
+  @Test
+  void clonesOfAMachineGetDifferentIdsFromTheSameRandomBytes() throws Exception {
+    String first = Identity.newId(() -> 7);
+    Thread.sleep(1);
+    assertNotEquals(first, Identity.newId(() -> 7));
   }
 
   @Test
