@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"encoding/json"
 	"fmt"
+	"time"
 )
 
 // Identity names the cluster and the node that a data directory belongs to. It is stored as the WAL's
@@ -29,9 +30,15 @@ const IdentityVersion = 2
 
 // NewIdentity returns the identity of a new directory.
 func NewIdentity(cluster, node string, slot *uint8) Identity {
+	return Identity{IdentityVersion, cluster, node, UsableID(UniqueNumber()), slot, nil}
+}
+
+// UniqueNumber returns a random number that also differs between clones of a virtual machine. Their kernels can
+// return the same random bytes, so the time is mixed in.
+func UniqueNumber() uint64 {
 	var random [8]byte
 	rand.Read(random[:])
-	return Identity{IdentityVersion, cluster, node, UsableID(binary.BigEndian.Uint64(random[:])), slot, nil}
+	return binary.BigEndian.Uint64(random[:]) ^ uint64(time.Now().UnixNano())
 }
 
 // UsableID returns id, or 1 if id is 0 or among the 15 highest values, some of which Raft reserves.
