@@ -161,6 +161,13 @@ func TestLockWaitsForWhatProcHides(t *testing.T) {
 		b.kill("JOB")
 		b.AwaitStdout(0, "code 15\n")
 	})
+	t.Run("the lock ends while an unlisted guard is stopped", func(t *testing.T) {
+		b := lockInSandbox(t, ownProc, "mount -t tmpfs none /proc", 0)
+		servertest.Pause(t, b.guard)
+		servertest.Run(t, 0, "keys", "free", "k", "--admin-addr="+b.server.Admin)
+		b.AwaitStdout(0, "code 15\n")
+		b.wantOnlyTheJobGone()
+	})
 }
 
 func TestLockRefusesToRunWithoutProc(t *testing.T) {
