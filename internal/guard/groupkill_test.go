@@ -15,7 +15,12 @@ func TestTheGroupDiesWithBothSupervisors(t *testing.T) {
 	}
 	for name, sandbox := range map[string]string{"own proc": ownProc, "outer proc with hidepid": hidingProc + outerProc} {
 		t.Run(name, func(t *testing.T) {
-			b := lockInSandbox(t, sandbox, `exec timeout 600 sh -c 'trap "" HUP TERM IO; sleep 600 & echo ready; wait'`, 0)
+			b := lockInSandbox(t, sandbox, `exec timeout 600 sh -c '
+				trap "" HUP TERM IO; trap "echo forwarded" WINCH
+				sleep 600 & echo ready; while :; do sleep 0.05; done'`, 0)
+			// The guard arms the kill after it has started the command, and before it forwards signals.
+			syscall.Kill(b.lock, syscall.SIGWINCH)
+			b.AwaitStdout(0, "forwarded\n")
 			servertest.Pause(t, b.lock, b.guard) // so that neither covers for the other
 			syscall.Kill(b.guard, syscall.SIGKILL)
 			syscall.Kill(b.lock, syscall.SIGKILL)
