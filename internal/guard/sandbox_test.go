@@ -40,6 +40,7 @@ func needSandbox(t *testing.T, sandbox string) {
 
 // lockInSandbox runs script under the lock k, and returns when so many workers are ready. The script then exits
 // with 5 at SIGUSR1. In a new PID namespace, the bystanders get the pids that the job will have outside.
+// Each leads a group, so that a signal to a wrong group hits it too.
 func lockInSandbox(t *testing.T, sandbox, script string, workers int) *sandboxed {
 	t.Helper()
 	needSandbox(t, sandbox)
@@ -47,7 +48,7 @@ func lockInSandbox(t *testing.T, sandbox, script string, workers int) *sandboxed
 	cmd := exec.Command("sh", "-c", "exec "+sandbox+`sh -c "$0" "$1" "$2" "$3"`, `
 		read entry _ </proc/self/stat
 		[ $entry = $$ ] || echo $((entry + $2 + 10)) >/proc/sys/kernel/ns_last_pid
-		for _ in $(seq $2); do BYSTANDER=$1 sleep 600 & done
+		for _ in $(seq $2); do BYSTANDER=$1 setsid sleep 600 & done
 		ticketing lock k --linger=0s --grace=1s -- env JOB="$1" sh -c "$0"
 		echo "code $?"; wait`,
 		script+"\ntrap 'exit 5' USR1; echo ready; while :; do sleep 0.05; done", t.Name(), strconv.Itoa(bystanders))
