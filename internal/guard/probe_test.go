@@ -7,6 +7,7 @@ import (
 	"os"
 	"os/exec"
 	"os/signal"
+	"runtime"
 	"slices"
 	"strconv"
 	"strings"
@@ -33,6 +34,7 @@ import (
 //	reads              prints the lines of its stdin, each as "got LINE"
 //	forks ARG...       has a process of its group be probe ARG..., and stays
 //	hides              forbids core dumps, as ssh-agent does, prints each SIGTERM, and stays
+//	adopts             lists its descendants while it adopts orphans, and says if one seems unlisted
 //	floods             runs a command under a guard that is stopped and gets many signals
 func probe() {
 	time.AfterFunc(waitTimeout, func() { os.Exit(99) }) // nothing is left of a test that failed
@@ -63,6 +65,8 @@ func probe() {
 	case "hides":
 		unix.Prctl(unix.PR_SET_DUMPABLE, 0, 0, 0, 0)
 		probeSignals([]syscall.Signal{syscall.SIGTERM}, "99", "0")
+	case "adopts":
+		probeAdopts()
 	case "floods":
 		probeFloods()
 	case "stubborn":
@@ -185,4 +189,34 @@ func probeFloods() {
 	}, caught)
 	left := descendants(nil)
 	fmt.Println(report.LeaseExpired, len(left), err)
+}
+
+func probeAdopts() {
+	if err := adoptOrphans(); err != nil {
+		panic(err)
+	}
+	runtime.LockOSThread()
+	if unix.Gettid() == os.Getpid() { // the main thread gets the orphans, so another one must start their parents
+		go probeAdopts()
+		select {}
+	}
+	for range 200 {
+		c, err := startChild("/bin/sh", []string{"sh", "-c", "sleep 60 &"}, os.Environ(), &terminal{fd: -1})
+		if err != nil {
+			panic(err)
+		}
+		for exited := false; !exited; {
+			if _, unlisted := descendants(nil)[unlistedEntry]; unlisted {
+				fmt.Println("unlisted")
+			}
+			select {
+			case <-c.events:
+				exited = true
+			default:
+			}
+		}
+		syscall.Kill(-c.pid, syscall.SIGKILL)
+		<-c.events
+	}
+	os.Exit(0)
 }

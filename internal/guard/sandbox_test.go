@@ -171,6 +171,16 @@ func TestLockWaitsForWhatProcHides(t *testing.T) {
 	})
 }
 
+func TestAnOrphanIsNotTakenForHidden(t *testing.T) {
+	t.Parallel()
+	if !servertest.Isolate(t) {
+		return
+	}
+	if out, err := exec.Command("probe", "adopts").CombinedOutput(); err != nil || len(out) > 0 {
+		t.Errorf("%v: %s", err, out)
+	}
+}
+
 func TestLockRefusesToRunWithoutProc(t *testing.T) {
 	t.Parallel()
 	if !servertest.Isolate(t) {
