@@ -1,9 +1,10 @@
-// Package manual reads the pages under docs for the tests in the neighbouring packages, and compares the
+// Package manual reads the pages under docs for tests, and compares the
 // output that a page shows with what the program prints. It runs nothing.
 package manual
 
 import (
 	"os"
+	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
@@ -13,11 +14,27 @@ import (
 // Page returns the text of a page, such as "operating/cluster.md".
 func Page(t testing.TB, name string) string {
 	t.Helper()
-	text, err := os.ReadFile("../../../docs/" + name)
+	text, err := os.ReadFile(filepath.Join(docsDir(t), name))
 	if err != nil {
 		t.Fatal(err)
 	}
 	return string(text)
+}
+
+// docsDir finds the manual above the directory of the test's package.
+func docsDir(t testing.TB) string {
+	t.Helper()
+	dir, err := os.Getwd()
+	if err != nil {
+		t.Fatal(err)
+	}
+	for ; dir != filepath.Dir(dir); dir = filepath.Dir(dir) {
+		if _, err := os.Stat(filepath.Join(dir, "docs", "README.md")); err == nil {
+			return filepath.Join(dir, "docs")
+		}
+	}
+	t.Fatal("no parent directory has docs/README.md")
+	return ""
 }
 
 // Blocks returns the code blocks between a heading and the next one of level 2. The page's title is a heading too.
