@@ -77,6 +77,22 @@ func TestScanCountsHoldersAndOverdueHolders(t *testing.T) {
 	}
 }
 
+func TestScrapeSaysWhetherItHidesMetrics(t *testing.T) {
+	withGroups, _ := newServerWithGroups(t)
+	for _, c := range []struct {
+		server     *Server
+		host, want string
+	}{
+		{withGroups, "node1.example.com", "1"},
+		{withGroups, "example.com", "0"},
+		{newServer(t, newFake()), "node1.example.com", "0"},
+	} {
+		if _, body, _ := request(t, c.server, "GET", "http://"+c.host+"/metrics"); !strings.Contains(body, "\nticketing_metrics_hidden "+c.want+"\n") {
+			t.Errorf("%s: want ticketing_metrics_hidden %s in:\n%s", c.host, c.want, body)
+		}
+	}
+}
+
 func TestOnlyAServingLeaderExportsGroupGauges(t *testing.T) {
 	serving := loop.Snapshot{Ready: true, Epoch: 1}
 	s, source := newServerWithGroups(t)
