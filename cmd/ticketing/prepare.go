@@ -64,7 +64,19 @@ func withPrepared(p *process, request prepare.Request, use func(*prepare.Result)
 	} else if err != nil {
 		return err
 	}
+	noteMistypedGroups(p.stdout, result.Nodes)
 	return errors.Join(use(result), result.Close())
+}
+
+// noteMistypedGroups prints the warnings on KEY_GROUPS, which the operator would otherwise find only in the nodes' logs.
+func noteMistypedGroups(out io.Writer, nodes []*prepare.Folder) {
+	if len(nodes) == 0 {
+		return
+	}
+	groups, _ := parseKeyGroups(nodes[0].Settings["KEY_GROUPS"]) // all nodes have this value, and checkPrepared reports its errors
+	for _, prefix := range mistypedPrefixes(groups) {
+		fmt.Fprintf(out, "warning: the prefix %q in %s\n", prefix, mistypedGroupWarning)
+	}
 }
 
 func (c *clusterPrepareCmd) path(names ...string) string {

@@ -84,7 +84,7 @@ func (s *Server) newOverview(ctx context.Context, now time.Time) *overview {
 // describeGroup returns a group's rule, and its totals between two samples.
 func describeGroup(g keygroup.Group, from, to *keygroup.Counters) api.Group {
 	row := api.Group{
-		Prefix: g.Prefix, OverdueAfterSeconds: g.OverdueAfter.Seconds(), Election: g.Leader,
+		Prefix: g.Prefix, Wildcard: g.Wildcard, OverdueAfterSeconds: g.OverdueAfter.Seconds(), Election: g.Leader,
 		Timeouts: to.TimedOut - from.TimedOut, Canceled: to.Cancelled - from.Cancelled, Lost: to.Lost - from.Lost,
 	}
 	holds := to.Holds() - from.Holds()

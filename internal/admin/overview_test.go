@@ -210,3 +210,14 @@ func TestLastLeaderIsNotOfANestedGroupInABrowser(t *testing.T) {
 	url := serveWithScript(t, s, `(await shown("#problems [value^=no_leader]")).click();`)
 	pageShows(t, url, `>The last holder was web-7: partition-2, released at `)
 }
+
+func TestLastLeaderOfAWildcardGroupInABrowser(t *testing.T) {
+	s, _ := newServerWithIncidents(t)
+	s.groups = keygroup.NewTable(
+		keygroup.Group{Prefix: "partition-*", Wildcard: true, Leader: true}, keygroup.Group{Prefix: "partition-job/*", Wildcard: true},
+	)
+	s.history.Observe(0, time.Now().Add(-time.Minute), shard.Note{Keys: []byte("partition-2"), Name: "web-7", Held: time.Hour})
+	s.history.Observe(0, time.Now(), shard.Note{Keys: []byte("partition-job/1"), Name: "worker", Held: time.Minute})
+	url := serveWithScript(t, s, `(await shown("#problems [value^=no_leader]")).click();`)
+	pageShows(t, url, `>The last holder was web-7: partition-2, released at `)
+}

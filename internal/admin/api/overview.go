@@ -33,7 +33,8 @@ type Problem struct {
 
 // Group has a key group's rule, its current holders, and its totals of the overview's period.
 type Group struct {
-	Prefix              string  `json:"prefix"` // empty for all keys without a group
+	Prefix              string  `json:"prefix"`             // empty for all keys without a group
+	Wildcard            bool    `json:"wildcard,omitempty"` // the "*" at the end of Prefix stands for any text
 	OverdueAfterSeconds float64 `json:"overdue_after_seconds,omitempty"`
 	Election            bool    `json:"election,omitempty"` // the rule is leader
 
