@@ -38,6 +38,8 @@ type answer struct {
 	problem
 	Holders, Waiters int
 	Names            []string
+	Kept             bool
+	LeftMillis       int64 `json:"left_ms"`
 }
 
 func newCaller(t *testing.T, addr string) *caller {
