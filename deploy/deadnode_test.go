@@ -195,6 +195,12 @@ func testRulesEvery(t *testing.T, promtool, every, interval string, input []map[
 	if err != nil {
 		t.Fatal(err)
 	}
+	testRuleFile(t, promtool, rules, every, interval, input, tests)
+}
+
+// testRuleFile is testRulesEvery for the rules at an absolute path.
+func testRuleFile(t *testing.T, promtool, rules, every, interval string, input []map[string]string, tests []map[string]any) {
+	t.Helper()
 	text, err := json.Marshal(map[string]any{"rule_files": []string{rules}, "evaluation_interval": every, "tests": []map[string]any{
 		{"interval": interval, "input_series": input, "promql_expr_test": tests},
 	}})
