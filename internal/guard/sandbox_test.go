@@ -171,6 +171,34 @@ func TestLockWaitsForWhatProcHides(t *testing.T) {
 	})
 }
 
+// A hidden parent's list of children is hidden too.
+func TestLockFindsTheChildOfAHiddenProcess(t *testing.T) {
+	t.Parallel()
+	if !servertest.Isolate(t) {
+		return
+	}
+	b := lockInSandbox(t, hidingProc, "setsid sh -c 'sleep 600 & exec probe hides' &", 1)
+	syscall.Kill(b.lock, syscall.SIGUSR1)
+	b.AwaitStderr("sleep[")
+	b.wantOnlyTheJobGone()
+}
+
+// The pids of another namespace mean other processes in this one.
+func TestAnOuterProcTellsNamespacesApart(t *testing.T) {
+	t.Parallel()
+	if !servertest.Isolate(t) {
+		return
+	}
+	b := lockInSandbox(t, outerProc, "", 0)
+	t.Run("sibling", func(t *testing.T) {
+		sibling := lockInSandbox(t, outerProc, "", 0)
+		view := procView{self: b.lock, depth: 1}
+		if own, other := view.inNamespace(b.guard), view.inNamespace(sibling.guard); !own || other {
+			t.Errorf("in lock's namespace: its guard %v, a sibling's %v", own, other)
+		}
+	})
+}
+
 func TestAnOrphanIsNotTakenForHidden(t *testing.T) {
 	t.Parallel()
 	if !servertest.Isolate(t) {
