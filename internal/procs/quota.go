@@ -13,8 +13,11 @@ import (
 // noQuota is larger than any number of CPUs.
 const noQuota = math.MaxInt32
 
-// QuotaCPUs returns the CPU quota of the process's cgroup, rounded up to whole CPUs. Go's default GOMAXPROCS follows that
-// quota too, but an explicit one does not. Without a quota under /sys/fs/cgroup, the result is larger than any number of CPUs.
+// QuotaCPUs returns the smallest CPU quota of the process's cgroup and its ancestors, rounded up to whole CPUs. Without
+// a quota under /sys/fs/cgroup, the result is larger than any number of CPUs.
+//
+// GOMAXPROCS is no substitute. Go's default ignores the quota of a parent cgroup, such as a systemd slice, and an
+// explicit value ignores every quota.
 func QuotaCPUs() int { return quotaCPUs(os.DirFS("/")) }
 
 func quotaCPUs(root fs.FS) int {
