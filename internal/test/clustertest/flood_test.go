@@ -15,7 +15,7 @@ import (
 	"ticketing.example/internal/test/servertest"
 )
 
-// These benchmarks replay one ClientHello. That needs no computation, so it stands for clients on other hosts.
+// Most of these benchmarks replay one ClientHello. That needs no computation, so it stands for clients on other hosts.
 
 var helloDelay = flag.Duration("hello-delay", 0, "time between a connect and its replayed ClientHello")
 
@@ -143,5 +143,72 @@ func runHelloFlood(b *testing.B, program, setting string) {
 	isJudged := !servertest.SmokeRun() && program != *programBefore
 	if isJudged && (hellos == 0 || !unharmed) {
 		b.Errorf("%d hellos cost %d elections and %d leases, and a grant took %.0f ms", hellos, elections, lost, longest)
+	}
+}
+
+// BenchmarkMutualTLSFlood starts real handshakes with a client certificate at three times a leader's capacity. Of those
+// that the leader answers, 90 % must finish. Use -node-cpus=0.25, so that the clients can outpace it.
+func BenchmarkMutualTLSFlood(b *testing.B) {
+	if *nodeCPUs == 0 && !servertest.SmokeRun() {
+		b.Skip("needs -node-cpus")
+	}
+	runWithEachBuild(b, runMutualTLSFlood)
+}
+
+func runMutualTLSFlood(b *testing.B, program string) {
+	length := 20 * time.Second
+	if servertest.SmokeRun() {
+		length = 100 * time.Millisecond
+	}
+	clientCA := servertest.NewCA(b)
+	c, ca := startForManyClients(b, program, 3, true, "TLS_CLIENT_CA_FILE="+clientCA.File)
+	addr := c.AwaitLeader().Client
+	var answered, finished atomic.Int64
+	config := &tls.Config{RootCAs: ca.Pool, Certificates: []tls.Certificate{clientCA.Issue("client").Certificate}}
+	config.VerifyConnection = func(tls.ConnectionState) error {
+		answered.Add(1)
+		return nil
+	}
+	connect := func() {
+		deadline := time.Now().Add(3 * time.Second)
+		conn, err := tls.DialWithDialer(&net.Dialer{Deadline: deadline}, "tcp", addr, config)
+		if err != nil {
+			return
+		}
+		defer conn.Close()
+		_ = conn.SetDeadline(deadline)
+		if _, err := conn.Read(make([]byte, 1)); err == nil { // the greeting follows the handshake
+			finished.Add(1)
+		}
+	}
+
+	var clients sync.WaitGroup
+	began := time.Now()
+	for range 8 {
+		clients.Go(func() {
+			for time.Since(began) < length/4 {
+				connect()
+			}
+		})
+	}
+	clients.Wait()
+	capacity := float64(finished.Swap(0)) / time.Since(began).Seconds()
+	answered.Store(0)
+
+	began = time.Now()
+	for started := 0.0; time.Since(began) < length; time.Sleep(time.Millisecond) {
+		for due := 3 * capacity * time.Since(began).Seconds(); started < due; started++ {
+			clients.Go(connect)
+		}
+	}
+	// Count now, because the queue drains once the flood is over.
+	done, begun := float64(finished.Load()), float64(max(1, answered.Load()))
+	clients.Wait()
+	b.ReportMetric(capacity, "capacity/s")
+	b.ReportMetric(done/length.Seconds(), "finished/s")
+	b.ReportMetric(100*done/begun, "%-of-answered")
+	isJudged := !servertest.SmokeRun() && program != *programBefore
+	if isJudged && done < 0.9*begun {
+		b.Errorf("%.0f of %.0f answered handshakes finished", done, begun)
 	}
 }
