@@ -2,8 +2,11 @@ package main
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
+
+	"github.com/alecthomas/kong"
 
 	"ticketing.example/internal/test/need"
 )
@@ -39,5 +42,40 @@ func TestParserOfOneCommand(t *testing.T) {
 				t.Errorf("%s %s:\n%s\nwant\n%s", command, line, one, all)
 			}
 		}
+	}
+}
+
+// Every command has a heading, which names the admin port if the command connects to it.
+func TestCommandGroups(t *testing.T) {
+	t.Parallel()
+	parser, err := newParser(&cli{}, &process{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, command := range parser.Model.Leaves(true) {
+		group := command.ClosestGroup()
+		if group == nil || commandGroups[group.Key] == "" {
+			t.Errorf("%s is in none of commandGroups", command.Path())
+			continue
+		}
+		flags := slices.Concat(command.AllFlags(true)...)
+		hasFlag := slices.ContainsFunc(flags, func(flag *kong.Flag) bool { return flag.Name == "admin-addr" })
+		connects := hasFlag && command.Name != "serve"
+		if connects != strings.Contains(group.Title, "--admin-addr") {
+			t.Errorf("%s is under %q; it connects to the admin port: %t", command.Path(), group.Title, connects)
+		}
+	}
+}
+
+func TestLockHelpBeginsWithItsOwnFlags(t *testing.T) {
+	t.Parallel()
+	var out strings.Builder
+	p := &process{stdout: &out, stderr: &out}
+	if err := p.runWith(t.Context(), &cli{}, []string{"lock", "--help"}); err != nil {
+		t.Fatal(err)
+	}
+	own, connection, _ := strings.Cut(out.String(), "\nConnection\n")
+	if !strings.Contains(own, "--keep=DURATION") || !strings.Contains(connection, "--addr=HOST:PORT") {
+		t.Errorf("want --keep above the heading Connection, and --addr below it:\n%s", &out)
 	}
 }
