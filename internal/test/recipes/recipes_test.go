@@ -136,7 +136,7 @@ func testRecipes(t *testing.T, way string) {
 			k.wants("begin ", 4)
 			k.atMost(1, "")
 		},
-		"In use by another user": func(t *testing.T, k *kitchen) { k.inUse() },
+		"Try-lock": func(t *testing.T, k *kitchen) { k.inUse() },
 		"One worker for each customer": func(t *testing.T, k *kitchen) {
 			k.together(3)
 			for _, customer := range []string{"alice", "bob", "carol"} {
