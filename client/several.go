@@ -26,7 +26,7 @@ func (all Tickets) Get(key string) *Ticket {
 
 // AcquireAll acquires several keys, and returns all of them or none. It acquires them one after another in byte
 // order, so that clients which need the same keys never deadlock. The wait applies to the whole call, and every
-// lease must have minWorkBudget left at its end.
+// lease must have minWorkBudget left at its end. It does not renew without [AutoExtend]; [Client.HoldSet] does.
 //
 // The lease of the first key runs while the others are awaited: choose a lease that is longer than the wait, or
 // AutoExtend.
@@ -66,7 +66,7 @@ func (c *Client) AcquireAll(ctx context.Context, keys []string, minWorkBudget ti
 	return all, nil
 }
 
-// DoAll is Do for several keys.
+// DoAll is Do for several keys. It does not renew without [AutoExtend]; [Client.HoldSet] does.
 func (c *Client) DoAll(ctx context.Context, keys []string, minWorkBudget time.Duration, fn func(context.Context, Tickets) error, opts ...Option) error {
 	all, err := c.AcquireAll(ctx, keys, minWorkBudget, opts...)
 	if err != nil {
