@@ -43,7 +43,7 @@ export class NotGrantedError extends TicketingError {
   }
 }
 
-/** The request was certainly not executed. Retrying is safe. */
+/** The request was certainly not executed. Retrying is safe, but does not cure a denial or invalid input. */
 export class NotExecutedError extends TicketingError {
   static {
     identify(NotExecutedError, "NotExecutedError", "TICKETING_NOT_EXECUTED");
@@ -62,7 +62,7 @@ export class IndeterminateError extends TicketingError {
   }
 }
 
-/** The wait timed out: another program holds the key. */
+/** The key was held or kept for the whole wait, by another client or by this one. */
 export class WaitTimeoutError extends NotGrantedError {
   static {
     identify(WaitTimeoutError, "WaitTimeoutError", "TICKETING_WAIT_TIMEOUT");
@@ -76,7 +76,7 @@ export class BusyError extends NotGrantedError {
   }
 }
 
-/** The token no longer held the key: the lease had expired. */
+/** The token no longer held the key: the lease had expired, or the key was released or freed. */
 export class NotHeldError extends NotGrantedError {
   static {
     identify(NotHeldError, "NotHeldError", "TICKETING_NOT_HELD");
@@ -118,7 +118,7 @@ export class ClientClosedError extends NotExecutedError {
   }
 }
 
-/** A key or a duration is not one that the protocol allows. */
+/** An argument, such as a key or a duration, is not allowed. */
 export class InvalidInputError extends NotExecutedError {
   static {
     identify(InvalidInputError, "InvalidInputError", "TICKETING_INVALID_INPUT");
@@ -160,7 +160,7 @@ export class InsufficientLeaseError extends IndeterminateError {
   }
 }
 
-/** The abort reason of a ticket's signal: the lease has expired, and another program may hold the key. */
+/** The lock was lost, and another program may hold the key. `hold` throws it, and it aborts a ticket's signal. */
 export class LeaseExpiredError extends TicketingError {
   static {
     identify(LeaseExpiredError, "LeaseExpiredError", "TICKETING_LEASE_EXPIRED");

@@ -510,3 +510,18 @@ test("the README has the examples as they are", async (t) => {
     await conclusive(async () => assert.match(await run(name, extending.address), output)); // a resent release warns
   }
 });
+
+test("the programs of the overview run, and the cron job only once", async (t) => {
+  const source = readFileSync(new URL("clients/typescript/src/index.ts", root), "utf8");
+  const extending = await startServer({ MAX_HOLD: "24h" });
+  t.after(extending.stop);
+  const overview = source.replace(/^ \*/gm, "").replaceAll("127.0.0.1:5225", extending.address);
+  const [hold, cron, election] = Array.from(overview.matchAll(/```ts(.*?)```/gs), (match) => match[1]);
+  const cwd = new URL("clients/typescript/", root);
+  let output = "";
+  for (const code of [hold, cron, cron, election]) {
+    const { stdout } = await promisify(execFile)("node", ["--input-type=module", "--eval", code!], { cwd });
+    output += stdout;
+  }
+  assert.match(output, /^migrating under token \d+\nwriting the report\nskipped\nsending reminders\n$/);
+});
