@@ -7,6 +7,6 @@ package example.ticketing;
  */
 @FunctionalInterface
 public interface Work<E extends Exception> {
-  /** Does the work. The client releases the ticket afterwards. */
+  /** Does the work. The client releases or keeps the key afterwards; a candidate holds it between its calls. */
   void run(Ticket ticket) throws E, InterruptedException;
 }
