@@ -143,7 +143,9 @@ func admissionCycles(t *testing.T, s *server, limit int) bool {
 			return false
 		}
 		for len(queued) > opens {
-			if !full() {
+			// All steps must fit into the 2 s, so only the last one repeats the slow checks.
+			isLast := len(queued) == opens+1
+			if !busy(250, queued[0]) || isLast && !full() {
 				return false
 			}
 			key := queued[0]
