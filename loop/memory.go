@@ -16,6 +16,27 @@ const (
 	reclaimMaxDelay    = 5 * time.Second // the longest that the collection waits for such a period
 )
 
+// A reconnect storm begins when this many TLS handshakes wait for a CPU, and lasts until none does. Those that wait for
+// their clients do not count.
+const stormThreshold = 32
+
+// maybeRelaxGC puts off garbage collections during a reconnect storm. They would take CPU time that the waiting
+// handshakes need: each handshake leaves tens of kilobytes of garbage, so a small heap is collected very often.
+func (srv *Server) maybeRelaxGC() {
+	hs := srv.handshakes
+	if hs.permits.Waiting() < stormThreshold {
+		return
+	}
+	hadBegun := hs.storm.Swap(true)
+	if hadBegun {
+		return
+	}
+	go func() {
+		srv.cfg.Processors.RelaxGCWhile(func() bool { return hs.permits.Waiting() > 0 })
+		hs.storm.Store(false)
+	}()
+}
+
 // countChurn counts a connection that has opened or closed.
 func (srv *Server) countChurn() {
 	if srv.churn.Add(1) >= churnThreshold {
@@ -66,6 +87,10 @@ func (srv *Server) reclaimMemory(ctx context.Context) {
 			}
 		}
 		srv.churn.Store(0)
+		if srv.handshakes.storm.Load() {
+			srv.requestReclaim() // tries again after the next quiet period
+			continue
+		}
 		srv.cfg.Processors.Enter()
 		debug.FreeOSMemory()
 		srv.cfg.Processors.Leave()

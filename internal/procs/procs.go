@@ -13,7 +13,7 @@
 // raises GOMAXPROCS until the work is done. Without an idle processor, Go may take 10 ms to notice the network
 // input that starts such work, so the HTTP API keeps a spare processor between requests (LeaveSpare).
 //
-// quota.go reads the CPU quota, which bounds such work.
+// gc.go trades memory for CPU during a burst of such work, and quota.go reads the CPU quota.
 //
 // The package measures no load: its callers say when they work.
 package procs
