@@ -216,7 +216,7 @@ class OutageTest(unittest.TestCase):
             self.assertRaises(ClientClosedError, client.lead, "quiet", print)
 
     def test_a_candidate_warns_once_per_outage(self) -> None:
-        absent = Server()
+        absent = Server(LISTEN_ADDR="127.0.0.48:0")  # where no other test reuses the port
         absent.stop()
         address = absent.address
 

@@ -9,7 +9,7 @@ import { Client, UnavailableError } from "../src/index.js";
 import { startServer } from "./server.js";
 
 test("after a suspension, waits end in time", { skip: process.platform !== "linux", timeout: 60_000 }, async () => {
-  const server = await startServer();
+  const server = await startServer({ LISTEN_ADDR: "127.0.0.49:0" }); // where no other test reuses the port
   const client = new Client(server.address);
   await client.lock("k", { budgetMs: 0, keepMs: 200_000 }, () => {});
   await server.stop();

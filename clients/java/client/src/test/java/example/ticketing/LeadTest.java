@@ -71,23 +71,25 @@ class LeadTest extends Rig {
 
   @Test
   void candidateWarnsOncePerOutage() throws Exception {
-    String warning = "lead of \"lonely\" reaches no server.*" + server.address + ": .*refused";
-    server.kill();
-    try (Log log = new Log()) {
+    // No other test reuses a port of this address.
+    try (Log log = new Log(); Server absent = new Server("MAX_HOLD=1h", "LISTEN_ADDR=127.0.0.47:0")) {
+      String warning = "lead of \"lonely\" reaches no server.*" + absent.address + ": .*refused";
+      TicketingClient lonely = absent.client();
+      absent.kill();
       for (int outage = 1; outage <= 2; outage++) {
         long begun = Clock.now();
         var task = new Task<>(() -> {
-          client.lead("lonely", LONG, ticket -> { });
+          lonely.lead("lonely", LONG, ticket -> { });
           return null;
         });
         long expected = outage;
         Server.until(() -> log.count(warning) >= expected);
         assertTrue(Clock.now() - begun >= 5 * Clock.SECOND, "a failover would be reported");
         Thread.sleep(2000);
-        server.start();
+        absent.start();
         task.get();
         assertEquals(expected, log.count(warning));
-        server.kill();
+        absent.kill();
       }
     }
   }
