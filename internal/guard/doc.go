@@ -17,7 +17,8 @@
 //     this reason the guard stays alive until ticketing lock has released the key.
 //   - The guard is killed, or has not reported shortly before the expiry: ticketing lock kills the
 //     guard and all descendants.
-//   - Both are killed: the kernel kills CMD's process group (groupkill.go), and the lease expires.
+//   - Both are killed: the kernel kills CMD alone, and the lease expires. Killing CMD's group would also take a
+//     nested ticketing lock, or whatever else supervises work outside that group.
 //
 // Both processes are subreapers (PR_SET_CHILD_SUBREAPER), so orphans remain their descendants, and both
 // repeat SIGKILL until no descendant is left. In practice that catches even a program that forks and exits

@@ -131,9 +131,6 @@ func watchCommand(job *startMessage, warn func(error), direct <-chan os.Signal, 
 		return Report{Failure: errno}, nil
 	}
 	w.witness.join(w.child.pid)
-	disarm := armGroupKill(w.child.pid)
 	signal.Ignore(syscall.SIGTTOU) // otherwise "stty tostop" would stop the guard when it writes to stderr
-	report := w.run()
-	disarm() // not deferred, because a panic must kill the group
-	return report, nil
+	return w.run(), nil
 }

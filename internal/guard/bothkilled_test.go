@@ -1,0 +1,48 @@
+package guard
+
+import (
+	"syscall"
+	"testing"
+
+	"ticketing.example/internal/test/need"
+	"ticketing.example/internal/test/servertest"
+)
+
+// killBoth kills ticketing lock and its guard so that neither covers for the other, and waits for the command's end.
+func killBoth(t *testing.T, r *servertest.Job) {
+	t.Helper()
+	guard := guardOf(t, r)
+	command := withoutWitness(readChildren(guard))[0]
+	servertest.Pause(t, r.Cmd.Process.Pid, guard)
+	syscall.Kill(guard, syscall.SIGKILL)
+	r.Signal(syscall.SIGKILL)
+	if !servertest.Until(func() bool { return isGone(command) }) {
+		t.Fatal("the command runs on")
+	}
+}
+
+// The nested ticketing lock is in the command's group. If it died, its key could pass on while its own job runs.
+func TestANestedLockOutlivesBothSupervisors(t *testing.T) {
+	t.Parallel()
+	s := servertest.Start(t)
+	r := lockUp(t, s, nil, "sh", "-c", `(ticketing lock inner --lease=250s -- env JOB="$0" probe signals 1 7; echo "code $?") & wait`, s.Client)
+	killBoth(t, r)
+	job := marked(t, "JOB="+s.Client)
+	if len(job) != 1 || !s.Holds("inner") {
+		t.Fatalf("the nested job is %v; its key is held: %v", job, s.Holds("inner"))
+	}
+	syscall.Kill(job[0], syscall.SIGUSR1)
+	r.AwaitStdout(0, "code 7\n")
+}
+
+// This is the advice of docs/reference/lock.md.
+func TestSetprivEndsAJobUnderTimeout(t *testing.T) {
+	t.Parallel()
+	need.Tool(t, "setpriv")
+	s := servertest.Start(t)
+	r := lockUp(t, s, nil, "timeout", "1h", "setpriv", "--pdeathsig=KILL", "env", "JOB="+s.Client, "sh", "-c", "echo ready; exec sleep 600")
+	killBoth(t, r)
+	if !servertest.Until(func() bool { return len(marked(t, "JOB="+s.Client)) == 0 }) {
+		t.Error("the job runs on")
+	}
+}
