@@ -9,8 +9,13 @@ import (
 )
 
 // killBoth kills ticketing lock and its guard so that neither covers for the other, and waits for the command's end.
-func killBoth(t *testing.T, r *servertest.Job) {
+func killBoth(t *testing.T, r *servertest.Job, mark string) {
 	t.Helper()
+	t.Cleanup(func() { // a survivor would keep the job's output open, and hang the test
+		for _, pid := range marked(t, mark) {
+			syscall.Kill(pid, syscall.SIGKILL)
+		}
+	})
 	guard := guardOf(t, r)
 	command := withoutWitness(readChildren(guard))[0]
 	servertest.Pause(t, r.Cmd.Process.Pid, guard)
@@ -26,7 +31,7 @@ func TestANestedLockOutlivesBothSupervisors(t *testing.T) {
 	t.Parallel()
 	s := servertest.Start(t)
 	r := lockUp(t, s, nil, "sh", "-c", `(ticketing lock inner --lease=250s -- env JOB="$0" probe signals 1 7; echo "code $?") & wait`, s.Client)
-	killBoth(t, r)
+	killBoth(t, r, "JOB="+s.Client)
 	job := marked(t, "JOB="+s.Client)
 	if len(job) != 1 || !s.Holds("inner") {
 		t.Fatalf("the nested job is %v; its key is held: %v", job, s.Holds("inner"))
@@ -41,7 +46,7 @@ func TestSetprivEndsAJobUnderTimeout(t *testing.T) {
 	need.Tool(t, "setpriv")
 	s := servertest.Start(t)
 	r := lockUp(t, s, nil, "timeout", "1h", "setpriv", "--pdeathsig=KILL", "env", "JOB="+s.Client, "sh", "-c", "echo ready; exec sleep 600")
-	killBoth(t, r)
+	killBoth(t, r, "JOB="+s.Client)
 	if !servertest.Until(func() bool { return len(marked(t, "JOB="+s.Client)) == 0 }) {
 		t.Error("the job runs on")
 	}
