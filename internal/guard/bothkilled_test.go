@@ -21,7 +21,11 @@ func killBoth(t *testing.T, r *servertest.Job, mark string) {
 	servertest.Pause(t, r.Cmd.Process.Pid, guard)
 	syscall.Kill(guard, syscall.SIGKILL)
 	r.Signal(syscall.SIGKILL)
-	if !servertest.Until(func() bool { return isGone(command) }) {
+	hasExited := func() bool { // a container's PID 1 may never reap it
+		state, err := readProcess(command)
+		return err != nil || state.isZombie()
+	}
+	if !servertest.Until(hasExited) {
 		t.Fatal("the command runs on")
 	}
 }
