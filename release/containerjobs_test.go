@@ -124,8 +124,8 @@ func (h jobHost) checkRun(recipe string) {
 	mountBinary := strings.TrimSpace(recipeBlocks(h.t, "Add `ticketing` to an image", "sh")[0])
 	h.stopJob(strings.Replace(recipe, " app ", " "+mountBinary+" base ", 1), "cleans-up", "SIGTERM")
 
-	// BusyBox's timeout kills a job that hangs, and the key is released.
-	h.shell("status=0\n" + strings.Replace(recipe, "-k 1m 1h ./report", "-k 1s 2s ./report || status=$?", 1) + "[ $status = 137 ]")
+	// The time limit kills a job that hangs, and the key is released.
+	h.shell("status=0\n" + strings.Replace(recipe, "=1h -- ./report", "=2s --grace=1s -- ./report || status=$?", 1) + "[ $status = 124 ]")
 	h.shell("ticketing lock report -- true")
 
 	h.shell(regexp.MustCompile(`ticketing lock .*`).ReplaceAllString(recipe, "ticketing ping"))

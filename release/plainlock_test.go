@@ -33,6 +33,11 @@ func TestLockOfOtherSystems(t *testing.T) {
 	if err != nil || !ok {
 		t.Fatalf("%q: %v", line, err)
 	}
+	limited := exec.Command(program, "lock", "k", "--addr="+address, "--max-runtime=1h", "--", "true")
+	said, _ := limited.CombinedOutput()
+	if limited.ProcessState.ExitCode() != 2 || !strings.Contains(string(said), "--max-runtime needs Linux") {
+		t.Errorf("--max-runtime: %v\n%s", limited.ProcessState, said)
+	}
 	const killed = `the lease of "k" is expiring and CMD still runs: it is killed`
 	for _, c := range []struct {
 		command, grace string

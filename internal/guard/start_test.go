@@ -16,6 +16,7 @@ const waitTimeout = servertest.Timeout
 // Exit codes of ticketing lock; docs/reference/cli.md lists them.
 const (
 	exitLeaseExpired = 15
+	exitOverran      = 124
 	exitSignal       = 128
 )
 

@@ -65,6 +65,7 @@ var mistakes = map[string]mistake{
 	"indeterminate":                    {"", held + "(" + untilQueued + stopped + ") & ticketing acquire k --wait=5s"},
 
 	"is expiring and CMD still runs":              {"", longJob},
+	"CMD still runs after --max-runtime":          {"", "ticketing lock k --max-runtime=1s -- sleep 30"},
 	"MAX_HOLD has ended the lock":                 {"MAX_HOLD=3s", longJob},
 	"an operator may have freed it":               {"MAX_HOLD=1h", "ticketing lock k --lease=3s -- sh -c 'ticketing keys free k; sleep 30'"},
 	"the token did not hold the key":              {"", "ticketing release k 1"},
