@@ -11,6 +11,7 @@ import (
 	"path/filepath"
 	"strconv"
 	"strings"
+	"syscall"
 )
 
 // procView says how /proc numbers the processes. An "entry" is a process's number in /proc, and a "pid" is its number
@@ -95,6 +96,17 @@ func readStatus(entry int, field string) []string {
 	_, rest, _ := strings.Cut(string(status), "\n"+field+":")
 	line, _, _ := strings.Cut(rest, "\n")
 	return strings.Fields(line)
+}
+
+// signalSet has one bit per signal.
+type signalSet uint64
+
+func (set signalSet) has(s syscall.Signal) bool { return set&(1<<(s-1)) != 0 }
+
+// readSignalSet returns a field of /proc/ENTRY/status such as SigIgn. It is empty if the process is hidden or gone.
+func readSignalSet(entry int, field string) signalSet {
+	set, _ := strconv.ParseUint(strings.Join(readStatus(entry, field), ""), 16, 64)
+	return signalSet(set)
 }
 
 // readName returns a process's name, or "" if it is hidden or gone.
