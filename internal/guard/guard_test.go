@@ -167,6 +167,18 @@ func TestAStoppedGuardHoldsUpNothing(t *testing.T) {
 	}
 }
 
+// forkLoop replaces its process again and again. So that it cannot fill the table of processes, it waits until
+// all but its last 500 processes are reaped, and it ends after a minute.
+const forkLoop = `
+	while (time < $^T + 60) {
+		if (@earlier == 500) {
+			next if getpgrp($earlier[0]) == getpgrp;
+			shift @earlier;
+		}
+		push @earlier, $$;
+		exit if fork // 1;
+	}`
+
 // A program that replaces itself by another process all the time, and has left the
 // command's group, is killed too.
 func TestLockEndsWhatForksAndExits(t *testing.T) {
@@ -175,7 +187,7 @@ func TestLockEndsWhatForksAndExits(t *testing.T) {
 	s := servertest.Start(t)
 	mark := fmt.Sprintf("MARK=%d/forks", os.Getpid())
 	t.Cleanup(func() {
-		for i := 0; t.Failed() && i < 100; i++ { // else they fill the table of processes
+		for i := 0; t.Failed() && i < 100; i++ {
 			for _, pid := range marked(t, mark) {
 				if p, err := readProcess(pid); err == nil {
 					syscall.Kill(-p.group, syscall.SIGKILL)
@@ -185,7 +197,7 @@ func TestLockEndsWhatForksAndExits(t *testing.T) {
 	})
 	for lease := 4 * time.Second; ; lease *= 2 { // a busy machine may need longer to get ready, or be late at the end
 		r := servertest.StartJob(t, servertest.ClientCommand(s, nil, "lock", "k", "--lease="+lease.String(), "--grace=0s", "--", "env", mark, "sh", "-c",
-			`setsid perl -e 'while (1) { fork and exit }'; echo ready; sleep 60`))
+			`setsid perl -e "$0"; echo ready; sleep 60`, forkLoop))
 		ready := func() bool { return strings.Contains(r.Out.String(), "ready\n") }
 		servertest.Until(func() bool {
 			select {
