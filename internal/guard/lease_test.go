@@ -2,6 +2,7 @@ package guard
 
 import (
 	"slices"
+	"strconv"
 	"strings"
 	"syscall"
 	"testing"
@@ -105,5 +106,18 @@ func TestTheGuardPlansAheadOfTheExpiry(t *testing.T) {
 		if got := expiry - w.nextStepAt; got != ahead {
 			t.Errorf("with a grace time of %v: %v before the expiry, want %v", grace, got, ahead)
 		}
+	}
+}
+
+// Each worker's parent dies of the SIGTERM, so the workers move to the guard while it signals them.
+func TestExpiryReachesWorkersWhoseParentsExit(t *testing.T) {
+	t.Parallel()
+	const workers = 40
+	const worker = `trap "echo SIGTERM; exit" TERM; sleep 60 & echo ready; wait; sleep 60 & wait`
+	r := lockUp(t, servertest.Start(t), []string{shortLease}, "sh", "-c",
+		`trap wait TERM; for i in $(seq $1); do (trap "sleep 0.00$((i % 10)); exit" TERM; setsid sh -c "$0" & wait) & done; wait`, worker, strconv.Itoa(workers))
+	stdout, _ := r.Exits(exitLeaseExpired)
+	if got := strings.Count(stdout, "SIGTERM\n"); got != workers {
+		t.Errorf("%d of %d workers got SIGTERM", got, workers)
 	}
 }
