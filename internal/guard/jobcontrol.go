@@ -2,12 +2,21 @@
 
 package guard
 
-import "syscall"
+import (
+	"cmp"
+	"syscall"
+	"time"
+)
 
 // handleStop does job control for a CMD that was stopped by a signal. If CMD needs the terminal and ticketing
 // lock's group has it, CMD borrows it. Otherwise, as after Ctrl-Z, that group is stopped too, provided that a
-// shell can continue it. SIGSTOP is left to its sender.
+// shell can continue it. SIGSTOP is left to its sender, unless it is how CMD answers a signal of job control,
+// as su, top and a nested ticketing lock do.
 func (w *watcher) handleStop(by syscall.Signal) {
+	if by == syscall.SIGSTOP {
+		by = cmp.Or(w.witness.pendingStop(), by)
+	}
+	w.witness.forgetStop()
 	foreground := w.tty.foreground()
 	switch needsTerminal := by == syscall.SIGTTIN || by == syscall.SIGTTOU; {
 	case foreground == 0:
@@ -17,6 +26,7 @@ func (w *watcher) handleStop(by syscall.Signal) {
 		w.child.signal(syscall.SIGCONT)
 	case by == syscall.SIGSTOP:
 	case !w.tty.isOrphaned():
+		notifyWitnesses(w.tty.lockGroup, by) // that of an enclosing ticketing lock
 		w.stopLockGroup()
 	case !needsTerminal:
 		w.child.signal(syscall.SIGCONT) // the kernel, too, ignores SIGTSTP in an orphaned group
@@ -28,4 +38,47 @@ func (w *watcher) handleStop(by syscall.Signal) {
 func (w *watcher) stopLockGroup() {
 	w.tty.takeBack()
 	syscall.Kill(-w.tty.lockGroup, syscall.SIGSTOP)
+}
+
+// pendingStop returns the signal of job control that the witness's group has recently received, or noSignal.
+// The witness blocks those signals, so they stay pending until a SIGCONT discards them.
+func (w *witness) pendingStop() syscall.Signal {
+	if w.pid == 0 {
+		return noSignal
+	}
+	pending := readSignalSet(entryOf(w.pid), "ShdPnd")
+	for _, s := range []syscall.Signal{syscall.SIGTSTP, syscall.SIGTTIN, syscall.SIGTTOU} {
+		if pending.has(s) {
+			return s
+		}
+	}
+	return noSignal
+}
+
+func (w *witness) forgetStop() {
+	w.hasOldStop = false
+	if w.pid != 0 {
+		syscall.Kill(w.pid, syscall.SIGCONT)
+	}
+}
+
+// stopAnswerTime is how long CMD has, at least, to answer a signal of job control with SIGSTOP.
+const stopAnswerTime = 2 * time.Second
+
+// stopChecks ticks when forgetOldStop is due. Without a witness, it never does.
+func (w *witness) stopChecks() <-chan time.Time {
+	if w.pid == 0 {
+		return nil
+	}
+	return time.Tick(stopAnswerTime)
+}
+
+// forgetOldStop discards a signal that CMD has not answered since the last call. Otherwise, after a Ctrl-Z that
+// CMD ignores, an operator's SIGSTOP would also stop ticketing lock, and with it the renewals.
+func (w *witness) forgetOldStop() {
+	if w.hasOldStop {
+		w.forgetStop()
+		return
+	}
+	w.hasOldStop = w.pendingStop() != noSignal
 }
