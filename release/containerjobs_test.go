@@ -159,7 +159,7 @@ func (h jobHost) checkEntrypoint(copyBinary string) {
 	// A holder that is stopped keeps the key while its migration cleans up.
 	start("failing")
 	h.await(waiters + "1")
-	h.shell("docker kill --signal=TERM holder")
+	h.shell("docker kill --signal=QUIT holder") // the stop signal of PHP-FPM's images
 	h.await("test -e " + jobDir + "/signalled")
 	h.shell("sleep 2; " + waiters + "1; touch " + jobDir + "/finish")
 	h.wantNoService("holder", "143")
