@@ -35,7 +35,7 @@ var pageTests = map[string]struct {
 		file:   "report.test.mjs", tool: "npm",
 		install: `npm install --prefix . --prefer-offline --ignore-scripts --no-audit --no-fund typescript@5.9.3`,
 		run:     `cp -r "$CLONE/clients/typescript/src" . && ` + schedulers["node-cron"].build + ` && node --test --test-reporter=tap report.test.mjs`,
-		passed:  "# pass 6\n",
+		passed:  "# pass 7\n",
 	},
 	"Python": {
 		blocks: []block{
