@@ -109,6 +109,22 @@ func movingSource() *fakeSource {
 	return source
 }
 
+// After Esc, the key's row has the focus, which each poll must restore without scrolling.
+func TestPollsDoNotScrollThePage(t *testing.T) {
+	path := chromium(t)
+	url := serveWithScript(t, newServer(t, movingSource()), `
+	  const row = await shown("#keys button");
+	  row.click();
+	  document.dispatchEvent(new KeyboardEvent("keydown", {key: "Escape"}));
+	  scrollTo(0, 0);
+	  await new Promise((r) => setTimeout(r, 6000));
+	  document.body.dataset.result = [row.isConnected, document.activeElement.matches("#keys button"), scrollY];`)
+	got := regexp.MustCompile(`data-result="[^"]*"`).FindString(browse(t, path, url, "--dump-dom", "--window-size=500,300"))
+	if want := `data-result="false,true,0"`; got != want {
+		t.Errorf("the old row is shown, a row has the focus, scroll position: %s, want %s", got, want)
+	}
+}
+
 func TestPageInABrowser(t *testing.T) {
 	path := chromium(t)
 	source := movingSource()
