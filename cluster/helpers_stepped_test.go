@@ -18,10 +18,14 @@ import (
 
 // newSteppedNode opens n1 of three configured peers, without data. It serves its peer port, but has no Raft goroutine:
 // the test feeds the core, and calls stepOnce or stepUntilIdle.
-func newSteppedNode(t *testing.T) *Node {
+func newSteppedNode(t *testing.T, change ...func(*Config)) *Node {
 	t.Helper()
-	n, err := Open(Config{Node: "n1", Cluster: "test", Peers: []Peer{{"n1", servertest.FreeAddr()}, {"n2", servertest.FreeAddr()}, {"n3", servertest.FreeAddr()}},
-		Client: "client-n1:1", Dir: servertest.DataDir(t), Loops: 1, Logger: newTestLogger(t)})
+	cfg := Config{Node: "n1", Cluster: "test", Peers: []Peer{{"n1", servertest.FreeAddr()}, {"n2", servertest.FreeAddr()}, {"n3", servertest.FreeAddr()}},
+		Client: "client-n1:1", Dir: servertest.DataDir(t), Loops: 1, Logger: newTestLogger(t)}
+	for _, f := range change {
+		f(&cfg)
+	}
+	n, err := Open(cfg)
 	if err != nil {
 		t.Fatal(err)
 	}
