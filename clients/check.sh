@@ -69,6 +69,8 @@ python)
 	dns=$!
 	run hold python -W error -m unittest tests.test_hold tests.test_jobs & # they wait most of the time
 	hold=$!
+	run shortages python -W error -m unittest tests.test_shortages & # so do these
+	shortages=$!
 	run ruff ruff check .
 	run scripts ruff check --isolated --select F,B,E9 --ignore B904 ../compare ../example "$root/release/manual"
 	# The harnesses share names with the manual's examples, which their tests insert.
@@ -78,12 +80,13 @@ python)
 	run mypy mypy --cache-dir "$root/bin/mypy"
 	run twine twine check --strict "$temporary"/dist/*
 	# shellcheck disable=SC2010,SC2046 # the names are plain
-	run tests python -W error -m unittest $(ls tests/test_*.py | grep -v -e test_hold -e test_jobs)
+	run tests python -W error -m unittest $(ls tests/test_*.py | grep -v -e test_hold -e test_jobs -e test_shortages)
 	wait $asyncio
 	wait $threads
 	wait $failover
 	wait $dns
 	wait $hold
+	wait $shortages
 	;;
 typescript)
 	[ "$(node --version 2>/dev/null | sed 's/^v\([0-9]*\).*/\1/')" -ge 20 ] 2>/dev/null ||
