@@ -2,27 +2,23 @@ package example.ticketing;
 
 import java.util.Arrays;
 import java.util.Map;
+import java.util.Set;
 import java.util.concurrent.ConcurrentHashMap;
 
 /**
  * Tracks which thread holds which keys, to reject a nested hold that would deadlock on itself (§8.3). {@code keys} is
- * space-separated. {@code limit} is the maximum number of holders; 1 is exclusive.
+ * space-separated. {@code limit} is the maximum number of holders; 1 is exclusive. Changes need the engine's lock, and
+ * can be repeated after an Error.
  */
 final class Nesting {
-  private final Map<Claim, Holds> claims = new ConcurrentHashMap<>();
+  private final Map<Claim, Set<Lease>> claims = new ConcurrentHashMap<>();
 
   private record Claim(Thread thread, String key) {}
 
-  private record Holds(int count, boolean exclusive) {
-    Holds plus(Holds other) {
-      return count + other.count == 0 ? null : new Holds(count + other.count, exclusive);
-    }
-  }
-
   void check(String keys, int limit) {
     for (String key : keys.split(" ")) {
-      Holds outer = claims.get(new Claim(Thread.currentThread(), key));
-      if (outer != null && (outer.exclusive() || limit == 1)) {
+      Lease outer = findOwn(key);
+      if (outer != null && (outer.options.limit == 1 || limit == 1)) {
         throw new NotExecutedException(
             "this thread already holds \"" + key + "\", and would wait for itself; only FencedLock is reentrant"
                 + "; for a ticket that moves to another thread, use acquire with autoExtend and longWait");
@@ -31,13 +27,31 @@ final class Nesting {
   }
 
   boolean hasAny(String keys) {
-    return Arrays.stream(keys.split(" ")).anyMatch(key -> claims.containsKey(new Claim(Thread.currentThread(), key)));
+    return Arrays.stream(keys.split(" ")).anyMatch(key -> findOwn(key) != null);
   }
 
-  /** Adds a hold (change is 1) or removes one (-1). */
-  void adjust(Thread thread, String keys, int limit, int change) {
-    for (String key : keys.split(" ")) {
-      claims.merge(new Claim(thread, key), new Holds(change, limit == 1), Holds::plus);
+  void add(Thread thread, Lease lease) {
+    for (String key : lease.keys.split(" ")) {
+      claims.computeIfAbsent(new Claim(thread, key), claim -> ConcurrentHashMap.newKeySet(1)).add(lease);
     }
+  }
+
+  void remove(Thread thread, Lease lease) {
+    for (String key : lease.keys.split(" ")) {
+      claims.computeIfPresent(new Claim(thread, key), (claim, leases) -> {
+        leases.remove(lease);
+        return leases.isEmpty() ? null : leases;
+      });
+    }
+  }
+
+  /** Returns a lease by which this thread holds the key, or null. */
+  private Lease findOwn(String key) {
+    for (Lease lease : claims.getOrDefault(new Claim(Thread.currentThread(), key), Set.of())) {
+      if (!lease.isDeserted()) {
+        return lease;
+      }
+    }
+    return null;
   }
 }

@@ -86,7 +86,7 @@ final class Resolver {
     FutureTask<InetAddress[]> task = lookups.get(host);
     if (task == null || task.isDone()) {
       task = new FutureTask<>(() -> lookUpAndRemember(host));
-      threads.createInternal("dns", task).start();
+      threads.startInternal(Threads.create("dns", task));
       lookups.put(host, task);
     }
     boolean hasPrevious = previous.containsKey(host) && (mayUsePrevious || !noSuchHost.containsKey(host));

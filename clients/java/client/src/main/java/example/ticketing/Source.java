@@ -38,8 +38,9 @@ final class Source<T> {
     }
     boolean fresh = pendingRead == null;
     if (fresh) {
-      pendingRead = new FutureTask<>(read);
-      Threads.create(name, pendingRead).start(); // not an internal thread: close must not wait for user code
+      FutureTask<T> task = new FutureTask<>(read);
+      Threads.create(name, task).start(); // not an internal thread: close must not wait for user code
+      pendingRead = task;
     }
     boolean stored = await(rejected.getAsBoolean() ? READ_TIMEOUT_IF_REJECTED : READ_TIMEOUT, warn);
     if (stored && fresh) {
