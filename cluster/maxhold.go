@@ -44,6 +44,9 @@ func (n *Node) storeMaxHold() error {
 	defer r.mu.Unlock()
 	defer inflight.Begin(n.cfg.Dir, "the node writes no log entry before it has recorded another member's MAX_HOLD")()
 	heard := r.heard.Load()
+	if heard == r.stored.Load() { // another goroutine has stored it meanwhile
+		return nil
+	}
 	err := storage.RecordMaxHold(n.cfg.Dir, time.Duration(heard))
 	if err == nil {
 		r.stored.Store(heard)

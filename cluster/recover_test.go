@@ -12,6 +12,8 @@ import (
 	"testing"
 	"time"
 
+	"go.etcd.io/etcd/server/v3/storage/wal"
+
 	"ticketing.example/cluster/internal/storage"
 	"ticketing.example/cluster/replica"
 	"ticketing.example/cluster/state"
@@ -153,7 +155,7 @@ func TestImportRefusesALockedDirectory(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer lock.Close()
-	if err := Import(cfg, state.Seed{}); err == nil || storage.Exists(cfg.Dir) {
+	if err := Import(cfg, state.Seed{}); err == nil || wal.Exist(cfg.Dir+"/wal") {
 		t.Errorf("an import beside another command: %v", err)
 	}
 }
@@ -194,7 +196,7 @@ func TestImportKeyLimit(t *testing.T) {
 		seed.Counter++
 		seed.Holds = append(seed.Holds, state.Held{Key: fmt.Sprint(seed.Counter), Token: seed.Counter, Lease: time.Second})
 	}
-	if err := Import(cfg, seed); err == nil || storage.Exists(cfg.Dir) {
+	if err := Import(cfg, seed); err == nil || wal.Exist(cfg.Dir+"/wal") {
 		t.Errorf("one key too many: %v", err)
 	}
 	seed.Holds = seed.Holds[1:]

@@ -27,7 +27,11 @@ func Import(cfg Config, seed state.Seed) error {
 		return err
 	}
 	defer lock.Close()
-	if hasClusterData(cfg.Dir, contents) {
+	used, err := hasClusterData(cfg.Dir, contents)
+	if err != nil {
+		return rewordFault(err, cfg.Dir, "import")
+	}
+	if used {
 		return fmt.Errorf("%s %w: if an earlier import wrote it, that import is complete, and the nodes can be started; "+
 			"a cluster that was bootstrapped without the import cannot take it over. That data was not changed", cfg.Dir, statedir.ErrTargetUsed)
 	}
@@ -36,17 +40,23 @@ func Import(cfg Config, seed state.Seed) error {
 		members = append(members, state.Member{Name: p.Name, Peer: p.Addr})
 	}
 	_, err = writeInitialState(cfg.Dir, newIdentity(&cfg), members, seed)
+	if errors.Is(err, storage.ErrMaybeReplaced) {
+		return fmt.Errorf("%w; %w", err, statedir.ErrMaybeImported)
+	}
 	return err
 }
 
 // hasClusterData reports whether a cluster has used dir, even if only its snapshots are left. contents is nil if
 // dir has no log.
-func hasClusterData(dir string, contents *storage.Contents) bool {
+func hasClusterData(dir string, contents *storage.Contents) (bool, error) {
 	if contents != nil {
-		return !contents.IsBlank()
+		return !contents.IsBlank(), nil
 	}
 	// The snapshots of an interrupted import do not count, so that it can run again.
-	return storage.HasSnapshots(dir) && storage.CheckFinished(dir, nil) == nil
+	if staged, err := storage.IsStaged(dir); err != nil || staged {
+		return false, err
+	}
+	return storage.HasSnapshots(dir)
 }
 
 // lockAndRead locks a stopped node's directory, rolls back an interrupted recovery, and returns the contents, or nil
@@ -71,8 +81,8 @@ func rollBackAndRead(dir string) (*storage.Contents, error) {
 	if err := storage.Rollback(dir); err != nil {
 		return nil, err
 	}
-	if !storage.Exists(dir) {
-		return nil, nil
+	if hasLog, err := storage.Exists(dir); err != nil || !hasLog {
+		return nil, err
 	}
 	disk, contents, err := storage.Open(dir, slog.New(slog.DiscardHandler))
 	if err != nil {

@@ -148,7 +148,12 @@ func (r *reader) next() ([]byte, error) {
 		return nil, err
 	}
 	if bytes.HasPrefix(line, []byte("end ")) {
-		if _, err := r.in.Peek(1); err != io.EOF || string(line) != checksumLine(r.sum) {
+		matches := string(line) == checksumLine(r.sum)
+		_, err := r.in.Peek(1)
+		if err != nil && err != io.EOF {
+			return nil, err
+		}
+		if err == nil || !matches {
 			return nil, errDamaged
 		}
 		return nil, io.EOF

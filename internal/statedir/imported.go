@@ -3,8 +3,12 @@ package statedir
 import (
 	"errors"
 	"fmt"
+	"io/fs"
 	"os"
 	"path/filepath"
+	"syscall"
+
+	"ticketing.example/internal/files"
 )
 
 // "ticketing cluster import" copies a single node's state to a new cluster. These empty marker files then
@@ -18,32 +22,53 @@ const (
 // ErrTargetUsed is wrapped by the error of an import into a directory that has a cluster's data.
 var ErrTargetUsed = errors.New("already has the data of a cluster node")
 
-func hasFile(path, name string) bool {
-	_, err := os.Stat(filepath.Join(path, name))
-	return err == nil
+// ErrMaybeImported is wrapped by the error of an import that may have left a cluster that can start.
+var ErrMaybeImported = errors.New("do not start the single node")
+
+// firstExisting returns the first of the names that the directory has, or "".
+func firstExisting(path string, names ...string) (string, error) {
+	for _, name := range names {
+		found, err := files.Exists(filepath.Join(path, name))
+		if err != nil {
+			return "", explain(path, err)
+		}
+		if found {
+			return name, nil
+		}
+	}
+	return "", nil
 }
 
-// Used reports whether the directory has state of a single node that clients or a cluster may rely on.
-func Used(path string) bool {
+// Used reports whether the directory has state of a single node that clients or a cluster may rely on, and
+// whether a cluster has taken that state over.
+func Used(path string) (used, imported bool, err error) {
 	info, err := os.Stat(filepath.Join(path, stateFile))
-	return err == nil && !info.IsDir() && (!isUnused(path) || hasFile(path, importingFile) || Imported(path))
+	switch {
+	case errors.Is(err, fs.ErrNotExist), errors.Is(err, syscall.ENOTDIR):
+		return false, false, nil
+	case errors.Is(err, fs.ErrPermission): // a member may inherit a STATE_DIR that its user could never use
+		return false, false, nil
+	case err != nil:
+		return false, false, explain(path, err)
+	case info.IsDir():
+		return false, false, nil
+	}
+	mark, err := firstExisting(path, importedFile, importingFile)
+	return mark != "" || !isUnused(path), mark == importedFile, err
 }
-
-// Imported reports whether a cluster has taken over the state in a directory.
-func Imported(path string) bool { return hasFile(path, importedFile) }
 
 // refuseCluster returns an error if the directory has a cluster member's data or was imported into a cluster,
 // so that a single node must not use it.
 func refuseCluster(path string) error {
-	if hasFile(path, "wal") || hasFile(path, "staged.tmp") { // a member's files
+	name, err := firstExisting(path, "wal", "staged.tmp", importedFile, importingFile)
+	switch name {
+	case "":
+		return err
+	case importedFile, importingFile:
+		return errImported(path, name)
+	default: // a member's files
 		return explain(path, errCluster)
 	}
-	for _, mark := range []string{importedFile, importingFile} {
-		if hasFile(path, mark) {
-			return errImported(path, mark)
-		}
-	}
-	return nil
 }
 
 func errImported(path, mark string) error {
@@ -54,16 +79,20 @@ func errImported(path, mark string) error {
 // Import calls write, which copies the state to a cluster, and marks the directory as imported. It can be
 // repeated after a crash. ErrTargetUsed then counts as written, but is still returned.
 func (d *Dir) Import(write func() error) error {
-	if Imported(d.path) {
+	mark, err := firstExisting(d.path, importedFile, importingFile)
+	if err != nil {
+		return err
+	}
+	if mark == importedFile {
 		return errImported(d.path, importedFile)
 	}
-	repeated := hasFile(d.path, importingFile)
+	repeated := mark == importingFile
 	if err := errors.Join(os.WriteFile(d.file(importingFile), nil, 0o600), d.dir.Sync()); err != nil {
 		return explain(d.path, err)
 	}
-	err := write()
+	err = write()
 	if written := err == nil || repeated && errors.Is(err, ErrTargetUsed); !written {
-		if !repeated { // an earlier, interrupted attempt may have completed, so its marker stays
+		if !repeated && !errors.Is(err, ErrMaybeImported) { // the marker stays if any attempt may have completed
 			_ = os.Remove(d.file(importingFile))
 		}
 		return err

@@ -26,14 +26,14 @@ import (
 
 var pageSize = os.Getpagesize()
 
-// files are the contents of a directory, by name.
-type files map[string][]byte
+// dirFiles are the contents of a directory, by name.
+type dirFiles map[string][]byte
 
-func filesIn(t *testing.T, path string) files {
+func filesIn(t *testing.T, path string) dirFiles {
 	t.Helper()
 	entries, err := os.ReadDir(path)
 	must(t, err)
-	all := files{}
+	all := dirFiles{}
 	for _, e := range entries {
 		all[e.Name()], err = os.ReadFile(filepath.Join(path, e.Name()))
 		must(t, err)
@@ -41,7 +41,7 @@ func filesIn(t *testing.T, path string) files {
 	return all
 }
 
-func (all files) restore(t *testing.T, path string) {
+func (all dirFiles) restore(t *testing.T, path string) {
 	t.Helper()
 	must(t, os.RemoveAll(path), os.Mkdir(path, 0o700))
 	for name, data := range all {
@@ -204,7 +204,7 @@ func TestOneMetaPageIsEnough(t *testing.T) {
 		at := page*pageSize + headerSize
 		for _, c := range []struct {
 			what  string
-			files files
+			files dirFiles
 		}{{"damaged", confirmed}, {"torn", unconfirmed}} {
 			all := maps.Clone(c.files)
 			all[leasesFile] = bytes.Clone(all[leasesFile])
@@ -310,7 +310,7 @@ func TestDatabaseComesBack(t *testing.T) {
 	defer d.Close()
 	must(t, os.Remove(d.file(leasesFile)))
 	for _, now := range []time.Duration{0, rebuildInterval - 1, rebuildInterval} {
-		if update(t, d, now); (d.Fallback() == nil) != (now == rebuildInterval) || hasFile(d.path, leasesFile) != (now == rebuildInterval) || d.Full() {
+		if update(t, d, now); (d.Fallback() == nil) != (now == rebuildInterval) || (sizeOf(d.file(leasesFile)) > 0) != (now == rebuildInterval) || d.Full() {
 			t.Errorf("after %v: %v", now, d.Fallback())
 		}
 	}
@@ -454,7 +454,7 @@ func TestStartOnAFullDisk(t *testing.T) {
 	old := filesIn(t, path)
 	delete(old, reserveFile)
 	delete(old, secondReserveFile)
-	for _, all := range []files{{}, old} {
+	for _, all := range []dirFiles{{}, old} {
 		started := 0
 		for free := range 8 {
 			fillTo(1 << 20)

@@ -16,8 +16,12 @@ const maxHoldMarker = "max-hold-"
 
 // RecordMaxHold durably records hold, if it exceeds all recorded values.
 func RecordMaxHold(dir string, hold time.Duration) error {
-	if hold <= RecordedMaxHold(dir) {
-		return nil
+	recorded, err := RecordedMaxHold(dir)
+	if err != nil || hold == 0 {
+		return err
+	}
+	if hold <= recorded {
+		return syncDir(dir) // the sync of an earlier attempt may have failed
 	}
 	if err := os.WriteFile(filepath.Join(dir, maxHoldMarker+hold.String()), nil, fileutil.PrivateFileMode); err != nil {
 		return err
@@ -26,13 +30,13 @@ func RecordMaxHold(dir string, hold time.Duration) error {
 }
 
 // RecordedMaxHold returns the highest recorded value, or 0.
-func RecordedMaxHold(dir string) (longest time.Duration) {
-	names, _ := fileutil.ReadDir(dir) // the caller has just read the WAL in dir
+func RecordedMaxHold(dir string) (longest time.Duration, err error) {
+	names, err := fileutil.ReadDir(dir)
 	for _, name := range names {
 		if text, ok := strings.CutPrefix(name, maxHoldMarker); ok {
 			hold, _ := time.ParseDuration(text)
 			longest = max(longest, hold)
 		}
 	}
-	return longest
+	return longest, err
 }
