@@ -9,6 +9,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"ticketing.example/internal/files"
 )
 
 // expiryWarningPeriod is how long before a certificate's expiry Update warns.
@@ -35,6 +37,9 @@ func Update(dir string, all []Certificate, validity time.Duration, renew bool) (
 				return nil, nil, err
 			}
 		default:
+			if err := files.Sync(path, d.path(w.file+".key")); err != nil { // the run that wrote them may have been killed
+				return nil, nil, err
+			}
 			if leaf.NotAfter.Sub(d.now) < expiryWarningPeriod {
 				d.notes = append(d.notes, fmt.Sprintf("%s is valid only until %s: use --renew with ticketing cluster prepare", path, formatDate(leaf.NotAfter)))
 			}
@@ -47,21 +52,26 @@ func Update(dir string, all []Certificate, validity time.Duration, renew bool) (
 		}
 		wanted = append(wanted, w)
 	}
-	undo = d.snapshot(wanted)
+	undo, err = d.snapshot(wanted)
+	if err != nil {
+		return nil, nil, err
+	}
 	made, err := d.replace(wanted, validity)
 	return append(d.notes, made...), undo, err
 }
 
 // snapshot returns a function that restores the files of some certificates, or their absence.
-func (d *directory) snapshot(all []Certificate) (restore func() error) {
+func (d *directory) snapshot(all []Certificate) (restore func() error, err error) {
 	var steps []func() error
 	for _, w := range all {
 		for path, mode := range map[string]os.FileMode{d.path(w.file + ".crt"): 0o644, d.path(w.file + ".key"): 0o600} {
 			switch data, err := os.ReadFile(path); {
 			case err == nil:
-				steps = append(steps, func() error { return os.WriteFile(path, data, mode) })
+				steps = append(steps, func() error { return errors.Join(os.WriteFile(path, data, mode), files.Sync(path)) })
 			case errors.Is(err, os.ErrNotExist):
 				steps = append(steps, func() error { return os.Remove(path) })
+			default:
+				return nil, err
 			}
 		}
 	}
@@ -69,8 +79,8 @@ func (d *directory) snapshot(all []Certificate) (restore func() error) {
 		for _, step := range steps {
 			err = errors.Join(err, step())
 		}
-		return err
-	}
+		return errors.Join(err, files.Sync(d.dir))
+	}, nil
 }
 
 // HasExpired reports whether a PEM file begins with a certificate that is no longer valid.
@@ -119,8 +129,12 @@ func (d *directory) replace(all []Certificate, validity time.Duration) (made []s
 	const aside = ".replaced"
 	for _, w := range all {
 		for _, path := range []string{d.path(w.file + ".crt"), d.path(w.file + ".key")} {
-			if os.Rename(path, path+aside) != nil {
+			err = os.Rename(path, path+aside)
+			if errors.Is(err, os.ErrNotExist) {
 				break // Make refuses what is left, such as a key without its certificate
+			}
+			if err != nil {
+				return nil, err
 			}
 			defer func() {
 				if err != nil {

@@ -20,6 +20,7 @@ import (
 	"ticketing.example/internal/access"
 	"ticketing.example/internal/certs"
 	"ticketing.example/internal/credentials"
+	"ticketing.example/internal/files"
 	"ticketing.example/internal/setting"
 )
 
@@ -93,6 +94,7 @@ func inputErrorf(format string, args ...any) error { return InputError{fmt.Error
 type preparation struct {
 	Request
 	Result
+	hasAccessFile  bool // access.toml exists
 	accessRulesOff bool // common.env has an empty ACCESS_FILE=
 }
 
@@ -105,7 +107,8 @@ func (p *preparation) path(names ...string) string {
 func Run(r Request) (*Result, error) {
 	p := &preparation{Request: r, Result: Result{dir: r.Dir}}
 	for _, step := range []func() error{
-		p.readRecord, p.updateNodes, p.checkSources, p.configure, p.checkAccessRules, p.createSources, p.protectSources, p.collectFiles, p.planFolders,
+		p.readRecord, p.updateNodes, p.findAccessFile, p.checkSources, p.configure, p.checkAccessRules,
+		p.createSources, p.protectSources, p.collectFiles, p.planFolders,
 	} {
 		if err := step(); err != nil {
 			return &p.Result, err
@@ -116,7 +119,7 @@ func Run(r Request) (*Result, error) {
 
 // createSources creates the missing sources, and issues or updates the certificates.
 func (p *preparation) createSources() error {
-	if err := os.MkdirAll(p.Dir, 0o700); err != nil {
+	if err := files.MakeDirs(p.Dir, 0o700); err != nil {
 		return err
 	}
 	for _, source := range []struct{ name, text, what string }{
@@ -125,7 +128,12 @@ func (p *preparation) createSources() error {
 		{AdminTokenFile, rand.Text() + "\n", "admin token"},
 		{readTokenFile, rand.Text() + "\n", "token for monitoring, which only reads"},
 	} {
-		if path := p.path(source.name); !exists(path) {
+		path := p.path(source.name)
+		found, err := files.Exists(path)
+		if err != nil {
+			return err
+		}
+		if !found {
 			if err := writeFile(path, []byte(source.text), 0o600); err != nil {
 				return err
 			}
@@ -182,7 +190,8 @@ func (p *preparation) collectFiles() error {
 		}
 		if err := p.Check(local, f.complete); err != nil {
 			sources := p.path(CommonFile)
-			if own := p.path(f.Name + ".env"); exists(own) {
+			own := p.path(f.Name + ".env")
+			if found, _ := files.Exists(own); found { // only the message depends on it
 				sources += " and " + own
 			}
 			return inputErrorf("settings of %s (from %s): %w", f.Name, sources, err)

@@ -11,6 +11,7 @@ import (
 	"strings"
 
 	"ticketing.example/internal/apply/plan"
+	"ticketing.example/internal/files"
 	"ticketing.example/internal/setting"
 )
 
@@ -94,7 +95,7 @@ func isDamaged(m *member) bool {
 }
 
 // Save writes the nodes' folders, the record, and last each folder's manifest, so that no node can get a
-// revision that the record lacks.
+// revision that the record lacks. Each step is durable before the next.
 func (r *Result) Save() error {
 	if write := r.write; write != nil {
 		r.write, r.undo = nil, nil
@@ -102,7 +103,13 @@ func (r *Result) Save() error {
 			return err
 		}
 	}
+	if err := r.syncFolders(); err != nil {
+		return err
+	}
 	if err := saveJSON(filepath.Join(r.dir, recordFile), r.record, 0o600); err != nil {
+		return err
+	}
+	if err := files.Sync(r.dir); err != nil {
 		return err
 	}
 	for _, f := range r.Nodes {
@@ -110,7 +117,18 @@ func (r *Result) Save() error {
 			return err
 		}
 	}
-	return nil
+	return r.syncFolders()
+}
+
+// syncFolders makes the names of all generated files durable, also those that an interrupted run has written.
+func (r *Result) syncFolders() error {
+	dirs := map[string]bool{r.dir: true}
+	for file := range r.record.Files {
+		for dir := filepath.Dir(file); dir != "."; dir = filepath.Dir(dir) {
+			dirs[filepath.Join(r.dir, dir)] = true
+		}
+	}
+	return files.Sync(slices.Sorted(maps.Keys(dirs))...)
 }
 
 // Close rolls back the certificates that the run has issued, unless the result was saved.
@@ -170,4 +188,9 @@ func (r *Result) Remember(facts plan.Facts) error {
 }
 
 // IsPrepared reports whether a run has completed in a directory.
-func IsPrepared(dir string) bool { return dir != "" && exists(filepath.Join(dir, recordFile)) }
+func IsPrepared(dir string) (bool, error) {
+	if dir == "" {
+		return false, nil
+	}
+	return files.Exists(filepath.Join(dir, recordFile))
+}

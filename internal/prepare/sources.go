@@ -2,6 +2,7 @@ package prepare
 
 import (
 	"bytes"
+	"errors"
 	"maps"
 	"os"
 	"path/filepath"
@@ -11,22 +12,40 @@ import (
 	"strings"
 
 	"ticketing.example/internal/credentials"
+	"ticketing.example/internal/files"
 )
+
+func (p *preparation) findAccessFile() (err error) {
+	p.hasAccessFile, err = files.Exists(p.path(accessFile))
+	return err
+}
 
 // checkSources fails if a source that earlier runs used is missing. Sources are the files at the top of the
 // directory, from which the nodes' folders are generated. Regenerating a lost secret or CA would lock out
 // every client or node.
 func (p *preparation) checkSources() error {
 	for _, name := range []string{CommonFile, SecretsFile, AdminTokenFile, readTokenFile, nodesCAFile, ClientsCAFile} {
-		copied := p.findCopy(name)
+		found, err := files.Exists(p.path(name))
+		if err != nil {
+			return err
+		}
+		if found {
+			continue
+		}
+		copied, err := p.findCopy(name)
+		if err != nil {
+			return err
+		}
 		// Only on the first run may a source be absent.
-		if exists(p.path(name)) || len(p.record.Files) == 0 && copied == "" {
+		if len(p.record.Files) == 0 && copied == "" {
 			continue
 		}
 		advice := " or from " + Etc + " on a host that has it"
 		switch {
 		case name == CommonFile:
-			advice = p.adviseOnCommon()
+			if advice, err = p.adviseOnCommon(); err != nil {
+				return err
+			}
 		case copied != "":
 			advice = " or from " + copied
 		}
@@ -36,37 +55,47 @@ func (p *preparation) checkSources() error {
 }
 
 // findCopy returns the path of a source's copy in a generated folder, or "".
-func (p *preparation) findCopy(source string) string {
+func (p *preparation) findCopy(source string) (string, error) {
 	folders := []string{ClientFolder}
 	for _, m := range p.record.Nodes {
 		folders = append(folders, m.Name)
 	}
 	for _, folder := range folders {
-		if exists(p.path(folder, source)) {
-			return p.path(folder, source)
+		found, err := files.Exists(p.path(folder, source))
+		if err != nil {
+			return "", err
+		}
+		if found {
+			return p.path(folder, source), nil
 		}
 	}
-	return ""
+	return "", nil
 }
 
 // lastSettings returns the settings that an earlier run wrote to a node's folder.
-func (p *preparation) lastSettings(m *member) Settings {
-	text, _ := os.ReadFile(p.path(m.Name, EnvFile)) // a new node has none
-	return ParseSettings(text)
+func (p *preparation) lastSettings(m *member) (Settings, error) {
+	text, err := files.ReadOptional(p.path(m.Name, EnvFile)) // a new node has none
+	return ParseSettings(text), err
 }
 
 // adviseOnCommon returns advice for restoring a lost common.env. No folder has a copy, so it infers the
 // content from the nodes' generated settings.
-func (p *preparation) adviseOnCommon() string {
+func (p *preparation) adviseOnCommon() (string, error) {
 	common := Settings{}
 	for _, m := range p.record.Nodes {
-		text, _ := credentials.ReadText(p.path(m.Name+".env"), maxSourceBytes) // the file is optional
+		text, err := credentials.ReadText(p.path(m.Name+".env"), maxSourceBytes)
+		if err != nil && !errors.Is(err, os.ErrNotExist) { // the file is optional
+			return "", inputErrorf("%s: %w", p.path(m.Name+".env"), err)
+		}
 		own, defaults := ParseSettings(text), m.defaults()
 		defaults["CLUSTER_ADVERTISE_CLIENT"] = ""
-		if exists(p.path(accessFile)) {
+		if p.hasAccessFile {
 			defaults["ACCESS_FILE"], defaults["ADMIN_REQUIRE_TOKEN"] = Etc+"/"+accessFile, "true"
 		}
-		last := p.lastSettings(m)
+		last, err := p.lastSettings(m)
+		if err != nil {
+			return "", err
+		}
 		// Drop what does not come from common.env: the node's own settings, defaults, and generated values.
 		maps.DeleteFunc(last, func(variable, value string) bool {
 			_, isOwn := own[variable]
@@ -77,24 +106,29 @@ func (p *preparation) adviseOnCommon() string {
 		maps.Copy(common, last)
 	}
 	if len(common) == 0 {
-		return ", or create it with the settings that you need; an empty file gives the defaults"
+		return ", or create it with the settings that you need; an empty file gives the defaults", nil
 	}
-	return ", or create it with the settings of the nodes' folders, one per line: " + strings.ReplaceAll(strings.TrimSpace(common.Lines()), "\n", " ")
+	return ", or create it with the settings of the nodes' folders, one per line: " + strings.ReplaceAll(strings.TrimSpace(common.Lines()), "\n", " "), nil
 }
 
 // checkAccessRules refuses to drop the access rules unless the operator has turned them off explicitly. It
 // sets record.Teams: whether the nodes have rules.
 func (p *preparation) checkAccessRules() error {
-	had := p.record.Teams || slices.ContainsFunc(p.record.Nodes, func(m *member) bool {
-		return p.record.Files[m.Name+"/"+accessFile] != "" || p.lastSettings(m)["ACCESS_FILE"] != ""
-	})
+	had := p.record.Teams
+	for _, m := range p.record.Nodes {
+		last, err := p.lastSettings(m)
+		if err != nil {
+			return err
+		}
+		had = had || p.record.Files[m.Name+"/"+accessFile] != "" || last["ACCESS_FILE"] != ""
+	}
 	p.record.Teams = p.Result.Nodes[0].Settings["ACCESS_FILE"] != ""
 	switch {
 	case had && !p.record.Teams && !p.accessRulesOff:
 		return inputErrorf("the nodes have access rules, but %s is missing and %s names no other file. That would lock out the teams, and open the admin port: "+
 			"restore it from a backup or from a node's folder. To turn teams off on purpose, put the line ACCESS_FILE= into %[2]s",
 			p.path(accessFile), p.path(CommonFile))
-	case p.accessRulesOff && exists(p.path(accessFile)):
+	case p.accessRulesOff && p.hasAccessFile:
 		p.Notes = append(p.Notes, p.path(accessFile)+" is ignored: "+p.path(CommonFile)+" has ACCESS_FILE=")
 	}
 	return nil
