@@ -15,6 +15,7 @@ import (
 	"syscall"
 
 	"ticketing.example/internal/apply/plan"
+	"ticketing.example/internal/files"
 	"ticketing.example/internal/prepare"
 )
 
@@ -57,9 +58,9 @@ func (h *Host) inBundle(path string) (name string, ok bool) {
 	return name, inside && ok
 }
 
-func installedSettings() prepare.Settings {
-	text, _ := os.ReadFile(inEtc(prepare.EnvFile)) // the file is optional
-	return prepare.ParseSettings(text)
+func installedSettings() (prepare.Settings, error) {
+	text, err := files.ReadOptional(inEtc(prepare.EnvFile))
+	return prepare.ParseSettings(text), err
 }
 
 func readRecord() (r record, err error) {
@@ -144,15 +145,18 @@ func (h *Host) install(obs *observation, settings bool) error {
 	if err := h.saveRecord(); err != nil {
 		return err
 	}
-	files := maps.Clone(h.bundle.Files)
+	contents := maps.Clone(h.bundle.Files)
 	if !settings {
 		text, err := os.ReadFile(inEtc(prepare.EnvFile))
-		files[prepare.EnvFile] = h.withWantedJoin(text)
+		if err != nil && !errors.Is(err, os.ErrNotExist) {
+			return err
+		}
+		contents[prepare.EnvFile] = h.withWantedJoin(text)
 		if err != nil {
-			delete(files, prepare.EnvFile)
+			delete(contents, prepare.EnvFile)
 		}
 	}
-	return h.writeFiles(prepare.Etc, files)
+	return h.writeFiles(prepare.Etc, contents)
 }
 
 // withWantedJoin adds CLUSTER_JOIN, which forbids bootstrapping a cluster, to the installed environment file's
@@ -184,9 +188,9 @@ func (h *Host) prune() error {
 
 // writeFiles replaces the files that differ in content, owner or mode. It writes all before it renames any,
 // so that a full disk cannot leave a key that does not match its certificate.
-func (h *Host) writeFiles(dir string, files map[string][]byte) error {
+func (h *Host) writeFiles(dir string, contents map[string][]byte) error {
 	temporary := map[string]string{} // keyed by final path
-	for name, data := range files {
+	for name, data := range contents {
 		if err := h.makeDirs(dir, filepath.Dir(name)); err != nil {
 			return err
 		}
@@ -205,16 +209,11 @@ func (h *Host) writeFiles(dir string, files map[string][]byte) error {
 			return err
 		}
 	}
-	for path := range temporary {
-		parent, err := os.Open(filepath.Dir(path))
-		if err != nil {
-			return err
-		}
-		if err := errors.Join(parent.Sync(), parent.Close()); err != nil {
-			return err
-		}
+	parents := map[string]bool{}
+	for name := range contents { // also unchanged ones, since an earlier run may have failed to sync their names
+		parents[filepath.Dir(filepath.Join(dir, name))] = true
 	}
-	return nil
+	return files.Sync(slices.Collect(maps.Keys(parents))...)
 }
 
 // makeDirs creates root/below. It restricts each directory's permissions before it descends, because other
@@ -233,7 +232,7 @@ func (h *Host) makeDirs(root, below string) error {
 	if h.hasMode(path, os.ModeDir|dirMode) {
 		return nil
 	}
-	if err := os.MkdirAll(path, dirMode); err != nil {
+	if err := files.MakeDirs(path, dirMode); err != nil {
 		return err
 	}
 	return errors.Join(os.Chown(path, 0, int(h.account.Gid)), os.Chmod(path, dirMode))

@@ -7,6 +7,7 @@ import (
 	"crypto/sha256"
 	"encoding/json"
 	"encoding/pem"
+	"errors"
 	"fmt"
 	"maps"
 	"os"
@@ -23,6 +24,7 @@ import (
 	"ticketing.example/auth"
 	"ticketing.example/internal/apply/plan"
 	"ticketing.example/internal/credentials"
+	"ticketing.example/internal/files"
 	"ticketing.example/internal/prepare"
 	"ticketing.example/internal/setting"
 )
@@ -42,7 +44,8 @@ type observation struct {
 	target  prepare.Settings // the environment that the server would get from the bundle
 	loaded  loadedFiles      // startupFiles as the running server read them
 
-	settingsDiffer bool // between process and target
+	installed      prepare.Settings // the environment file as it is now
+	settingsDiffer bool             // between process and target
 }
 
 // observe fills in an observation; plan.Report explains most fields.
@@ -58,10 +61,18 @@ func (h *Host) observe() (*observation, error) {
 	if obs.process, err = environmentOf(u); err != nil {
 		return nil, err
 	}
-	obs.Revision, obs.OtherCA, obs.Changed = h.record.Revision, h.hasOtherCA(), h.changedFiles()
-	obs.Disk, obs.HasData = inspectDataDir(h.wanted["CLUSTER_DATA_DIR"])
+	if obs.installed, err = installedSettings(); err != nil {
+		return nil, err
+	}
+	if obs.OtherCA, err = h.hasOtherCA(obs.installed); err != nil {
+		return nil, err
+	}
+	if obs.Disk, obs.HasData, err = inspectDataDir(h.wanted["CLUSTER_DATA_DIR"]); err != nil {
+		return nil, err
+	}
+	obs.Revision, obs.Changed = h.record.Revision, h.changedFiles()
 	obs.Bootstrapped, obs.Answers = h.record.Bootstrapped, h.answers
-	obs.Joins, obs.Fresh = !installedSettings().Bootstraps(), true
+	obs.Joins, obs.Fresh = !obs.installed.Bootstraps(), true
 	obs.Running = obs.process["CLUSTER_NODE_ID"] == h.wanted["CLUSTER_NODE_ID"]
 	if obs.Running {
 		obs.loaded = h.loadedBy(obs)
@@ -69,7 +80,7 @@ func (h *Host) observe() (*observation, error) {
 		h.findOutdated(obs)
 	} else if obs.process != nil {
 		obs.OtherNode = obs.process["CLUSTER_NODE_ID"]
-	} else if installed := installedSettings()["CLUSTER_NODE_ID"]; obs.HasData && installed != h.wanted["CLUSTER_NODE_ID"] {
+	} else if installed := obs.installed["CLUSTER_NODE_ID"]; obs.HasData && installed != h.wanted["CLUSTER_NODE_ID"] {
 		obs.OtherNode = installed
 	}
 	return obs, nil
@@ -81,7 +92,7 @@ func environmentOf(u unit) (prepare.Settings, error) {
 		return nil, nil
 	}
 	data, err := os.ReadFile(fmt.Sprintf("/proc/%d/environ", u.pid()))
-	if os.IsPermission(err) && !isZombie(u.pid()) {
+	if err != nil && !hasExited(u.pid(), err) {
 		return nil, err
 	}
 	if len(data) == 0 { // the process has just exited
@@ -93,6 +104,14 @@ func environmentOf(u unit) (prepare.Settings, error) {
 		all[name] = value
 	}
 	return all, nil
+}
+
+// hasExited reports whether a process's exit explains why a read of its environment has failed.
+func hasExited(pid int, err error) bool {
+	if os.IsPermission(err) {
+		return isZombie(pid)
+	}
+	return errors.Is(err, os.ErrNotExist) || errors.Is(err, syscall.ESRCH)
 }
 
 func isZombie(pid int) bool {
@@ -179,11 +198,11 @@ func (h *Host) wantedFile(path string) []byte {
 
 // hasOtherCA reports whether the installed and the wanted peer CA files have no certificate in common. An
 // overlap is enough, because a CA is rotated through a file with both the old and the new one.
-func (h *Host) hasOtherCA() bool {
+func (h *Host) hasOtherCA(settings prepare.Settings) (bool, error) {
 	path := h.wanted["CLUSTER_TLS_CA_FILE"]
-	installed, _ := os.ReadFile(cmp.Or(installedSettings()["CLUSTER_TLS_CA_FILE"], path)) // a new host has none
+	installed, err := files.ReadOptional(cmp.Or(settings["CLUSTER_TLS_CA_FILE"], path)) // a new host has none
 	own, others := certificates(installed), certificates(h.wantedFile(path))
-	return own != nil && !slices.ContainsFunc(own, func(der string) bool { return slices.Contains(others, der) })
+	return own != nil && !slices.ContainsFunc(own, func(der string) bool { return slices.Contains(others, der) }), err
 }
 
 func certificates(text []byte) (all []string) {
@@ -195,23 +214,33 @@ func certificates(text []byte) (all []string) {
 
 // inspectDataDir returns the member ID in a data directory, and whether it has the data of a cluster. Every
 // member has a snapshot, since a cluster begins with one; a node that waits for its cluster has only a WAL.
-func inspectDataDir(dir string) (id string, hasData bool) {
-	snapshots, _ := fileutil.ReadDir(filepath.Join(dir, "snap"), fileutil.WithExt(".snap")) // Host.check reports damage
-	logs, _ := fileutil.ReadDir(filepath.Join(dir, "wal"), fileutil.WithExt(".wal"))
+func inspectDataDir(dir string) (id string, hasData bool, err error) {
+	snapshots, err := files.List(filepath.Join(dir, "snap"), ".snap")
+	if err != nil {
+		return "", false, err
+	}
+	logs, err := files.List(filepath.Join(dir, "wal"), ".wal")
+	if err != nil {
+		return "", false, err
+	}
 	for _, name := range logs { // try each segment, because a running node may delete or create one meanwhile
-		id = readMemberID(filepath.Join(dir, "wal", name))
-		if id != "" {
+		id, err = readMemberID(filepath.Join(dir, "wal", name))
+		if id != "" || err != nil {
 			break
 		}
 	}
-	return id, len(snapshots) > 0
+	return id, len(snapshots) > 0, err
 }
 
 // readMemberID reads the ID from a WAL segment's metadata record, which follows the initial checksum record.
-func readMemberID(path string) string {
+// It is empty if the segment is gone or damaged, which Host.check reports.
+func readMemberID(path string) (string, error) {
 	f, err := os.Open(path)
+	if errors.Is(err, os.ErrNotExist) {
+		return "", nil
+	}
 	if err != nil {
-		return ""
+		return "", err
 	}
 	defer f.Close()
 	var identity struct {
@@ -220,10 +249,13 @@ func readMemberID(path string) string {
 	var record walpb.Record
 	decoder := wal.NewDecoderAdvanced(true, fileutil.NewFileReader(f)) // tolerate checksum errors: the CRC continues from the previous segment
 	for range 2 {
-		_ = decoder.Decode(&record) // a damaged record fails the test below
+		err := decoder.Decode(&record)
+		if _, unread := errors.AsType[*os.PathError](err); unread { // a damaged record fails the test below
+			return "", err
+		}
 	}
 	if record.GetType() != wal.MetadataType || json.Unmarshal(record.Data, &identity) != nil {
-		return ""
+		return "", nil
 	}
-	return fmt.Sprintf("%016x", identity.ID)
+	return fmt.Sprintf("%016x", identity.ID), nil
 }

@@ -3,9 +3,11 @@
 package host
 
 import (
+	"errors"
 	"os"
 	"path/filepath"
 	"slices"
+	"syscall"
 	"testing"
 	"time"
 
@@ -50,5 +52,22 @@ func TestACopyWithAnOldModificationTimeIsNew(t *testing.T) {
 	}
 	if isOlder(path, now.Add(-24*time.Hour)) || !isOlder(path, now.Add(24*time.Hour)) {
 		t.Error("the change time does not decide")
+	}
+}
+
+// A node without data may bootstrap or be replaced. Here a link to itself makes one path unreadable, even for root.
+func TestUnreadableDataIsNotMissing(t *testing.T) {
+	for _, name := range []string{"snap", "wal", "wal/0.wal"} {
+		dir := t.TempDir()
+		if id, hasData, err := inspectDataDir(dir); id != "" || hasData || err != nil {
+			t.Fatalf("an empty directory: %q, %v, %v", id, hasData, err)
+		}
+		path := filepath.Join(dir, name)
+		if err := errors.Join(os.MkdirAll(filepath.Dir(path), 0o700), os.Symlink(path, path)); err != nil {
+			t.Fatal(err)
+		}
+		if _, _, err := inspectDataDir(dir); !errors.Is(err, syscall.ELOOP) {
+			t.Errorf("%s: %v", name, err)
+		}
 	}
 }

@@ -72,7 +72,7 @@ func (h *Host) restart(obs *observation, step plan.Step) error {
 		}
 		return err
 	}
-	previous := installedSettings()
+	previous := obs.installed
 	if step.Action == plan.Start && !obs.HasData { // old settings without CLUSTER_JOIN would bootstrap a second cluster
 		previous, h.record.Fallback = nil, nil
 	}

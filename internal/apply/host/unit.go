@@ -8,7 +8,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"maps"
-	"os"
 	"os/exec"
 	"os/user"
 	"regexp"
@@ -20,6 +19,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"ticketing.example/internal/files"
 	"ticketing.example/internal/prepare"
 )
 
@@ -135,9 +135,13 @@ func (u unit) environment(settings prepare.Settings) (prepare.Settings, error) {
 	for _, path := range u.environmentFiles() {
 		if path == inEtc(prepare.EnvFile) {
 			maps.Copy(all, settings)
-		} else if text, err := os.ReadFile(path); err == nil {
-			maps.Copy(all, prepare.ParseSettings(text))
+			continue
 		}
+		text, err := files.ReadOptional(path)
+		if err != nil {
+			return nil, err
+		}
+		maps.Copy(all, prepare.ParseSettings(text))
 	}
 	return all, err
 }
