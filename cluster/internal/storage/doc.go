@@ -1,6 +1,7 @@
 // Package storage owns CLUSTER_DATA_DIR: the write-ahead log, the snapshots and the node's identity.
 // It knows no peers and starts no goroutine. Package cluster calls it.
 //
-// Read disk.go and identity.go first. tail.go and reopen.go distinguish a crash from damage, check.go reads
-// without writing, fill.go makes syncs cheaper, and replace.go swaps in the data of a new cluster.
+// Read disk.go and identity.go first. tail.go and reopen.go distinguish a crash from damage, writeback.go makes up
+// for a failed sync, check.go reads without writing, fill.go makes syncs cheaper,
+// and replace.go swaps in the data of a new cluster.
 package storage
