@@ -1,6 +1,7 @@
 package clustertest
 
 import (
+	"io/fs"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -64,5 +65,37 @@ func mustRunTool(t *testing.T, args ...string) {
 	t.Helper()
 	if out, err := exec.Command(need.Tool(t, args[0]), args[1:]...).CombinedOutput(); err != nil {
 		t.Fatalf("%v: %v: %s", args, err, out)
+	}
+}
+
+// readTree returns the text of each file below dir, by its path.
+func readTree(t *testing.T, dir string) map[string]string {
+	t.Helper()
+	tree := map[string]string{}
+	mustSucceed(t, fs.WalkDir(os.DirFS(dir), ".", func(path string, entry fs.DirEntry, err error) error {
+		if err == nil && !entry.IsDir() {
+			tree[path] = readFile(t, filepath.Join(dir, path))
+		}
+		return err
+	}))
+	return tree
+}
+
+// wantTree requires dir to have the files of an earlier readTree.
+func wantTree(t *testing.T, dir string, want map[string]string) {
+	t.Helper()
+	have := readTree(t, dir)
+	for path, text := range want {
+		if have[path] != text {
+			t.Errorf("%s has changed or is gone", path)
+		}
+	}
+}
+
+// mustSucceed stops the test after an error.
+func mustSucceed(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
 	}
 }

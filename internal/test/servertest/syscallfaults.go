@@ -78,9 +78,27 @@ func (p *Process) StallingDisk(stall, period time.Duration) (end func(), err err
 	return func() { cancel(); stalling.Wait() }, nil
 }
 
+// FailCalls makes system calls of the process fail with an error such as "ENOMEM", until end is called.
+func (p *Process) FailCalls(calls, errno string) (end func(), err error) {
+	return p.inject(calls, "error="+errno)
+}
+
+// WithFailedCall returns a command like cmd, in which the nth use of a system call on path fails with EIO. strace
+// counts the uses of each thread apart.
+func WithFailedCall(cmd *exec.Cmd, call, path string, nth int) *exec.Cmd {
+	traced := exec.Command("strace", "-D", "-f", "-o", "/dev/null", "-P", path, "-e", "trace="+call,
+		"-e", fmt.Sprintf("inject=%s:error=EIO:when=%d", call, nth), cmd.Path)
+	traced.Args, traced.Env = append(traced.Args, cmd.Args[1:]...), cmd.Env
+	return traced
+}
+
 func (p *Process) delayCalls(calls string, by time.Duration, filters ...string) (end func(), err error) {
+	return p.inject(calls, fmt.Sprint("delay_enter=", by.Microseconds()), filters...)
+}
+
+func (p *Process) inject(calls, fault string, filters ...string) (end func(), err error) {
 	cmd := exec.Command("strace", "-f", "-o", "/dev/null", "-e", "trace="+calls,
-		"-e", fmt.Sprintf("inject=%s:delay_enter=%d", calls, by.Microseconds()), "-p", fmt.Sprint(p.Pid()))
+		"-e", "inject="+calls+":"+fault, "-p", fmt.Sprint(p.Pid()))
 	cmd.Args = append(cmd.Args, filters...)
 	said := &Log{}
 	cmd.Stderr = said
