@@ -1,10 +1,12 @@
 package storage
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -192,5 +194,42 @@ func TestWriteBackOnAFullDisk(t *testing.T) {
 		must(t, l.writeBackLog())
 		must(t, errors.Join(os.Truncate(v.Dir+"/ballast", 0), v.Sync(), v.CutPower()))
 		l.reopen(l.last())
+	})
+}
+
+// A power cut interrupts the write-back after any subset of its blocks. Each block is then as it was, or right.
+func TestPowerCutDuringWriteBack(t *testing.T) {
+	const lostBlocks = 4 // by loseWrite
+	onEachJournal(t, func(t *testing.T, v *servertest.Volume) {
+		for subset := range 1 << lostBlocks {
+			l := newTestLog(t, filepath.Join(v.Dir, fmt.Sprint(subset)))
+			l.grow(3, block)
+			synced := l.last()
+			l.loseWrite(t, v)
+			want := l.read(l.segmentPath())[:l.end()]
+			missing, err := differingBlocks(l.segmentPath(), bytes.NewReader(want))
+			if err != nil || len(missing) != lostBlocks {
+				t.Fatalf("missing blocks: %v, %v", missing, err)
+			}
+			var written, left []int
+			for i, at := range missing {
+				if subset&(1<<i) != 0 {
+					written = append(written, at)
+				} else {
+					left = append(left, at)
+				}
+			}
+			must(t, writeBlocks(l.segmentPath(), want, written))
+			must(t, v.CutPower())
+			missing, err = differingBlocks(l.segmentPath(), bytes.NewReader(want))
+			must(t, err)
+			for _, at := range missing {
+				if !slices.Contains(left, at) {
+					t.Fatalf("after a write of blocks %v, block %d is lost", written, at)
+				}
+			}
+			l.reopen(synced)
+			must(t, l.Close())
+		}
 	})
 }
