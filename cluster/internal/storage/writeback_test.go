@@ -233,3 +233,32 @@ func TestPowerCutDuringWriteBack(t *testing.T) {
 		}
 	})
 }
+
+// A real segment takes many reads to compare.
+func TestFailedSyncFarIntoASegment(t *testing.T) {
+	useSegmentsOf(t, 3*compareChunk)
+	onEachJournal(t, func(t *testing.T, v *servertest.Volume) {
+		l := newTestLog(t, v.Dir)
+		l.grow(1, 2*compareChunk-2*block) // the lost write spans the second and third read
+		l.loseWrite(t, v)
+		must(t, l.writeBackLog())
+		must(t, v.CutPower())
+		l.reopen(l.last())
+	})
+}
+
+// Damage in the cache must not replace the good copy on the disk.
+func TestOnlyAnIntactSnapshotIsWrittenBack(t *testing.T) {
+	onEachJournal(t, func(t *testing.T, v *servertest.Volume) {
+		l := newTestLog(t, v.Dir)
+		l.grow(5, 100)
+		s := snapshotAt(2, 1)
+		s.Data = text(2 * block)
+		must(t, l.SaveSnapshot(s))
+		must(t, l.Close())
+		failWriteback(t, v, only(t, l.snapDir()+"/*"), []byte("damage"), block)
+		l.wantRefusal("crc mismatch")
+		must(t, v.CutPower())
+		l.reopen(l.last())
+	})
+}
