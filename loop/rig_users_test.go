@@ -17,13 +17,18 @@ import (
 // "admin". more is TOML that follows the last user's table.
 func newPolicy(t testing.TB, more string, users ...string) *access.Policy {
 	t.Helper()
+	return newPolicyWithSecret(t, "admin", more, users...)
+}
+
+func newPolicyWithSecret(t testing.TB, authSecret, more string, users ...string) *access.Policy {
+	t.Helper()
 	dir, text := t.TempDir(), ""
 	for _, name := range users {
 		text += fmt.Sprintf("[users.%s]\nsecret_file = '%[1]s'\nprefixes = ['%[1]s/', 'shared/']\n", name)
 		os.WriteFile(filepath.Join(dir, name), []byte(name), 0o600)
 	}
 	os.WriteFile(dir+"/access.toml", []byte(text+more), 0o600)
-	admin, _ := auth.NewSecrets([]byte("admin"))
+	admin, _ := auth.NewSecrets([]byte(authSecret))
 	p, err := (&access.File{Path: dir + "/access.toml"}).Load(admin)
 	if err != nil {
 		t.Fatal(err)

@@ -226,7 +226,7 @@ func writeFile(t *testing.T, path, text string) string {
 
 func (c *caller) useTLS(ca *servertest.CA, own ...tls.Certificate) {
 	c.url = strings.Replace(c.url, "http:", "https:", 1)
-	c.client.Transport = &http.Transport{TLSClientConfig: &tls.Config{RootCAs: ca.Pool, Certificates: own}}
+	c.client.Transport = &http.Transport{TLSClientConfig: &tls.Config{RootCAs: ca.Pool, Certificates: own, ClientSessionCache: tls.NewLRUClientSessionCache(1)}}
 }
 
 func TestRotation(t *testing.T) {

@@ -6,6 +6,8 @@ import (
 	"testing"
 
 	"ticketing.example/internal/setting"
+	"ticketing.example/internal/test/need"
+	"ticketing.example/internal/test/servertest"
 )
 
 func TestResolve(t *testing.T) {
@@ -38,6 +40,26 @@ func TestResolve(t *testing.T) {
 }
 
 // A name that means nothing is the environment's fault, not bound anywhere.
+// A name is loopback only if all its addresses are. The test's network has no route to the other address.
+func TestResolveAName(t *testing.T) {
+	if !servertest.Isolate(t) {
+		return
+	}
+	dns, err := servertest.StartDNS(t.TempDir())
+	need.Require(t, err)
+	defer dns.Close()
+	for _, c := range []struct {
+		ips      []string
+		loopback bool
+	}{{[]string{"127.0.0.2", "127.0.0.3"}, true}, {[]string{"192.0.2.1"}, false}, {[]string{"127.0.0.2", "192.0.2.1"}, false}} {
+		dns.Point("localhost.cluster.test", c.ips...)
+		got, err := Resolve(t.Context(), "LISTEN_ADDR", "localhost.cluster.test:5225")
+		if err != nil || got.Loopback != c.loopback {
+			t.Errorf("%v: %+v, %v", c.ips, got, err)
+		}
+	}
+}
+
 func TestResolveUnknownHost(t *testing.T) {
 	ctx, cancel := context.WithCancel(context.Background())
 	cancel() // no resolver is asked

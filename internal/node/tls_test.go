@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"ticketing.example/internal/test/need"
 	"ticketing.example/internal/test/servertest"
 )
 
@@ -145,6 +146,32 @@ func TestRenewalWithoutASignal(t *testing.T) {
 	presents(notDue, young)
 	if !servertest.Until(func() bool { return !warns() }) {
 		t.Error("status still warns")
+	}
+}
+
+// A renewal builds on the last reload, or it would bring a removed CA back.
+func TestRenewalKeepsTheReloadedClientCA(t *testing.T) {
+	need.Slow(t)
+	t.Parallel()
+	ca, removed, now := servertest.NewCA(t), servertest.NewCA(t), time.Now()
+	due := ca.IssueFor("server", now.Add(-4*time.Hour), now.Add(time.Hour), servertest.Host)
+	s := servertest.Start(t, "TLS_CERT_FILE="+due.CertFile, "TLS_KEY_FILE="+due.KeyFile, "TLS_CLIENT_CA_FILE="+removed.File)
+	if err := os.Rename(ca.File, removed.File); err != nil {
+		t.Fatal(err)
+	}
+	s.Signal(syscall.SIGHUP)
+	at := s.Logs(0, "reload: certificates reloaded")
+	ca.IssueFor("server", now.Add(-time.Hour), now.Add(2*time.Hour), servertest.Host)
+	s.Logs(at, "renewed certificate loaded")
+	for issuer, admitted := range map[*servertest.CA]bool{ca: true, removed: false} {
+		// With TLS 1.2, the client learns of a refusal during the handshake.
+		c, err := tls.Dial("tcp", s.Client, &tls.Config{RootCAs: ca.Pool, MaxVersion: tls.VersionTLS12, Certificates: []tls.Certificate{issuer.Issue("client").Certificate}})
+		if err == nil {
+			c.Close()
+		}
+		if (err == nil) != admitted {
+			t.Errorf("the client's CA is trusted: %v; handshake: %v", admitted, err)
+		}
 	}
 }
 
