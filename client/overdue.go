@@ -121,6 +121,11 @@ func (s *session) postponeAcquire(k *call, now instant) bool {
 	return s.isFailFastTryLock(k) && s.pingAndPostpone(k, now) || k.postponeAfterStall(now)
 }
 
+// postponeResendable is postponeAcquire for the other requests, which all get more time while pings are answered.
+func (s *session) postponeResendable(k *call, now instant) bool {
+	return s.pingAndPostpone(k, now) || k.postponeAfterStall(now)
+}
+
 // tickResendable resends the overdue requests other than acquires, and fails those whose deadline has passed.
 func (s *session) tickResendable(result *tickResult, now instant) {
 	resendAll := result.hung || s.shouldResendAll(now)
@@ -130,7 +135,7 @@ func (s *session) tickResendable(result *tickResult, now instant) {
 			switch {
 			case k.state.Load() == callAbandoned:
 				// k is a tombstone, so no caller waits for it.
-			case !resendAll && (k.replyDeadline > now || s.pingAndPostpone(k, now)):
+			case !resendAll && (k.replyDeadline > now || s.postponeResendable(k, now)):
 				// k is not overdue, or has just been given more time.
 				result.next = min(result.next, k.replyDeadline)
 			case k.deadline > now:
@@ -190,7 +195,7 @@ func (s *session) shouldResendAll(now instant) bool {
 	for _, k := range s.resendable {
 		for ; k != nil; k = k.next {
 			resendDue := k.state.Load() != callAbandoned && k.replyDeadline <= now && now < k.deadline
-			if resendDue && s.isPingUnanswered(k) {
+			if resendDue && s.isPingUnanswered(k) && !k.needsStallGrace(now) {
 				return true
 			}
 		}
@@ -220,10 +225,18 @@ func (s *session) failAndAbandon(k *call, cause error) {
 	k.complete(outcomeIndeterminate, cause)
 }
 
-// postponeAfterStall gives an overdue acquire more time, once, if the tick is so late that this process must
-// have stalled: the reply may be unread in the socket. It reports whether it did.
-func (k *call) postponeAfterStall(now instant) bool {
+// needsStallGrace reports whether the tick is so late for k that this process must have stalled: the reply may be
+// unread in the socket. A call gets that grace period once, and an extension none that would reach its expiry (§3.6).
+func (k *call) needsStallGrace(now instant) bool {
 	if k.stallGraceUsed || now.sub(k.replyDeadline) < stallThreshold {
+		return false
+	}
+	return k.extends == nil || now.add(replyGrace) < k.extends.expiry()
+}
+
+// postponeAfterStall gives an overdue call its grace period after a stall, and reports whether it did.
+func (k *call) postponeAfterStall(now instant) bool {
+	if !k.needsStallGrace(now) {
 		return false
 	}
 	k.stallGraceUsed, k.replyDeadline = true, now.add(replyGrace)
@@ -261,6 +274,7 @@ func (s *session) pingAndPostpone(k *call, now instant) bool {
 	}
 	s.ping(now)
 	k.pingedAt, k.replyDeadline = now, min(k.deadline, now.add(s.resendTimeout(k)-pingAfter))
+	k.stallGraceUsed = false // another stall may hide the reply to this ping
 	return true
 }
 

@@ -94,3 +94,15 @@ func TestClient_2_12_APauseOfTheClientDoesNotCount(t *testing.T) {
 		}
 	}
 }
+
+// A Keep that waited beyond the expiry would report its outcome after the lock is gone.
+func TestClient_3_6_NoGracePeriodReachesTheExpiry(t *testing.T) {
+	ticket := &Ticket{}
+	ticket.expiresAt.Store(int64(30 * time.Second))
+	for left, want := range map[time.Duration]bool{replyGrace + 1: true, replyGrace: false, -time.Second: false} {
+		k := &call{request: request{kind: kindExtend, extends: ticket}}
+		if got := k.postponeAfterStall(ticket.expiry().add(-left)); got != want {
+			t.Errorf("%v before the expiry: postponed is %v, want %v", left, got, want)
+		}
+	}
+}

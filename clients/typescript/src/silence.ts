@@ -18,7 +18,7 @@ import { type Call, RESEND_AFTER, SECOND } from "./state.js";
 /** A reply may be this late (§2.7). */
 export const REPLY_GRACE = 250;
 /** A timer this late means that the process stalled (§2.7). */
-export const STALL_THRESHOLD = 50;
+const STALL_THRESHOLD = 50;
 const SILENCE_CHECK_INTERVAL = SECOND / 2;
 /** Silent checks until a probe; twice as many mean a hung server. */
 const HANG_CHECKS = 10;
@@ -26,6 +26,14 @@ const HANG_CHECKS = 10;
 const SUSPECT_CHECKS = 2;
 
 type Verdict = "suspected" | "hung";
+
+/** Postpone an overdue call, once, if this process has stalled: its reply may be unread in the socket (§3.6). */
+export function maybeWaitAfterStall(call: Call, now: number): void {
+  if (now - call.replyDeadline < STALL_THRESHOLD || call.stallGraceUsed) return;
+  if (call.kind === "tombstone" || now + REPLY_GRACE >= call.stallGraceLimit) return;
+  call.stallGraceUsed = true;
+  call.replyDeadline = now + REPLY_GRACE;
+}
 
 /** Judges the silence of one session, which sends the probes and pings, and acts on the verdict. */
 export class SilenceDetector {
@@ -95,6 +103,7 @@ export class SilenceDetector {
     if (now < call.replyDeadline || now >= call.deadline || this.lastReadAt < call.pingedAt) return;
     call.pingedAt = now;
     call.replyDeadline = Math.min(call.deadline, now + (RESEND_AFTER / 2) * 2 ** call.resendCount);
+    call.stallGraceUsed = false; // another stall may hide the reply to this ping
     ping();
   }
 

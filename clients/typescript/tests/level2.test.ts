@@ -166,3 +166,70 @@ test("a connect for which no caller waits gets no more time in a reconnect storm
     assert.equal(poll.closed, !accepted);
   }
 });
+
+const PONG = `H${codec.encodeToken(3600n)}1\n`;
+
+function connected(): [Core, Session] {
+  const core = newCore("a:1");
+  core.compensate("k", TOKEN, 0);
+  const session = connect(core, 0);
+  session.handleData(`R${TOKEN}k\n`, 0);
+  session.takeOutput();
+  return [core, session];
+}
+
+function advance(core: Core, ...times: number[]): void {
+  for (const now of times) core.advance(now);
+}
+
+test("a silent server is given up later only after a stall, and only once", () => {
+  for (const { before, last } of [
+    { before: [500, 999], last: 1000 },
+    { before: [500], last: 1049 },
+    { before: [500, 1050, 1299], last: 1300 },
+    { before: [600, 1200], last: 1800 },
+  ]) {
+    const [core, session] = connected();
+    core.release("k", TOKEN, 30_000, false, 0);
+    advance(core, 0, ...before);
+    assert.ok(core.connector.current === session, `before ${last}`);
+    advance(core, last);
+    assert.ok(core.connector.current !== session, `at ${last}`);
+  }
+});
+
+test("the grace period after a stall only reads", () => {
+  const [core, session] = connected();
+  const release = core.release("k", TOKEN, 30_000, false, 0);
+  advance(core, 0);
+  session.takeOutput();
+  advance(core, 5500, 5749);
+  assert.ok(!release.completed);
+  assert.equal(session.takeOutput(), "");
+  advance(core, 5750);
+  assert.ok(release.error);
+});
+
+test("each ping has its grace period", () => {
+  const [core, session] = connected();
+  core.release("k", TOKEN, 30_000, false, 0);
+  advance(core, 0, 600, 1200);
+  session.handleData(PONG, 1200);
+  advance(core, 1800, 2400);
+  assert.ok(core.connector.current === session);
+});
+
+test("no grace period reaches the expiry", () => {
+  for (const { resumed, expiry } of [
+    { resumed: 29_749, expiry: 40_000 },
+    { resumed: 29_750, expiry: 30_000 },
+    { resumed: 31_000, expiry: 30_000 },
+  ]) {
+    const [core, session] = connected();
+    const lease = new Lease("k", TOKEN, 30, 0);
+    core.startRenewing(lease, 3600);
+    advance(core, 10_000, resumed);
+    session.handleData(`K${TOKEN}k\n`, resumed);
+    assert.equal(lease.expiry, expiry);
+  }
+});
