@@ -19,6 +19,8 @@ import { type Call, RESEND_AFTER, SECOND } from "./state.js";
 export const REPLY_GRACE = 250;
 /** A timer this late means that the process stalled (§2.7). */
 const STALL_THRESHOLD = 50;
+/** The ping of checkPing may be this early. */
+const PING_ADVANCE = SECOND / 4;
 const SILENCE_CHECK_INTERVAL = SECOND / 2;
 /** Silent checks until a probe; twice as many mean a hung server. */
 const HANG_CHECKS = 10;
@@ -108,20 +110,23 @@ export class SilenceDetector {
   }
 
   /**
-   * Check that a NAT has not dropped the connection under a waiting first attempt (§8.4). The first run sends a ping.
-   * The next, 1 s later, sets pingCheckFailed if no input has arrived.
+   * Check that a NAT has not dropped the connection under a waiting first attempt (§8.4).
+   *
+   * A ping is due at pingCheckAt. If no input has arrived 1 s after that, this sets pingCheckFailed. So that calls
+   * share their ticks, any tick sends a ping that is nearly due, and ends a check that has had its input.
    */
   checkPing(call: Call, now: number, ping: () => void): void {
     if (call.pingedAt === 0) {
+      if (call.pingCheckAt > now + PING_ADVANCE) return;
       call.pingedAt = now;
-      call.pingCheckAt = now + SECOND;
+      call.pingCheckAt = Math.max(now, call.pingCheckAt) + SECOND;
       ping();
     } else if (this.lastReadAt >= call.pingedAt) {
       call.pingCheckAt = Infinity;
     } else if (now - call.pingCheckAt >= STALL_THRESHOLD && !call.stallGraceUsed) {
       call.stallGraceUsed = true; // this process has stalled, so the reply may be unread in the socket
       call.pingCheckAt = now + REPLY_GRACE;
-    } else {
+    } else if (call.pingCheckAt <= now) {
       call.pingCheckFailed = true;
     }
   }

@@ -233,3 +233,79 @@ test("no grace period reaches the expiry", () => {
     assert.equal(lease.expiry, expiry);
   }
 });
+
+/** Run a tick, as the deadline of another call would. */
+function tick(core: Core, now: number): void {
+  core.scheduleTick(0);
+  core.advance(now);
+}
+
+/** Confirm every renewal at once, and return their times by token. */
+function leadUntilMaxHold(leases: Lease[]): Map<string, number[]> {
+  const [core, session] = connected();
+  const renewals = new Map<string, number[]>();
+  for (const lease of leases) {
+    renewals.set(lease.token, []);
+    lease.leads = true;
+    core.applyExpiryMargin(lease);
+    core.startRenewing(lease, 100);
+  }
+  for (let now = 0; now !== Infinity; now = core.nextTickAt) {
+    core.advance(now);
+    for (const call of [...session.resendables.values()].flat()) {
+      renewals.get(call.id)!.push(now);
+      session.handleData(`K${call.id}k\n`, now);
+    }
+  }
+  return renewals;
+}
+
+test("leases are renewed together, but end as they would alone", () => {
+  const leases = Array.from({ length: 100 }, (_, i) => new Lease("k", codec.encodeOwner(i + 1), 30, i * 30));
+  const renewals = leadUntilMaxHold(leases);
+  for (let turn = 0; turn < 6; turn++) {
+    assert.ok(new Set([...renewals.values()].map((times) => times[turn])).size <= 7);
+  }
+  for (const lease of leases) {
+    const alone = new Lease("k", lease.token, 30, lease.grantedAfter);
+    leadUntilMaxHold([alone]);
+    assert.deepEqual([lease.expiry, lease.renewedUntil], [alone.expiry, alone.renewedUntil]);
+    const early = renewals.get(lease.token)!.map((sentAt, turn) => lease.grantedAfter + 9500 + turn * 10_000 - sentAt);
+    assert.ok(Math.min(...early) >= 0 && Math.max(...early) <= 500, `${early}`);
+    assert.equal(early.at(-1), 0);
+  }
+});
+
+test("a failed renewal is not retried early", () => {
+  const [core, session] = connected();
+  core.startRenewing(new Lease("k", TOKEN, 30, 0), 3600);
+  tick(core, 9500);
+  assert.ok(session.takeOutput());
+  session.handleData(`F${TOKEN}K${String.fromCharCode(codec.CANNOT_STORE)}k\n`, 9500);
+  tick(core, 10_499);
+  assert.equal(session.takeOutput(), "");
+  advance(core, 10_500);
+  assert.ok(session.takeOutput());
+});
+
+test("a kept key is not released early", () => {
+  const [core, session] = connected();
+  core.releaseLater(new Lease("k", TOKEN, 30, 0), 10_000);
+  tick(core, 9999);
+  assert.equal(session.takeOutput(), "");
+  advance(core, 10_000);
+  assert.equal(session.takeOutput(), codec.releaseFrame(TOKEN, "k"));
+});
+
+test("an early ping keeps its deadline", () => {
+  const [core, session] = connected();
+  const call = Object.assign(core.acquire("k", false, 30, 10_000), { retriesIndeterminate: true });
+  advance(core, 0);
+  session.takeOutput();
+  tick(core, 750);
+  assert.equal(session.takeOutput(), core.hello);
+  tick(core, 1999);
+  assert.ok(!call.completed);
+  advance(core, 2000);
+  assert.ok(call.error);
+});
