@@ -323,3 +323,12 @@ func TestClient_7_1_ClonesGetDifferentIDs(t *testing.T) {
 		t.Errorf("both clones have the id %x", ids[0])
 	}
 }
+
+func TestClient_8_5_TheFullLeaseCountsFromItsRequest(t *testing.T) {
+	withLevel1Server(t, func(r *rig) {
+		lateReply := scripted.Then(scripted.Hold(scripted.Honest()), scripted.After(700*ms, scripted.Flush(scripted.Silent())))
+		r.srv.Otherwise(onlyForOp(codec.OpExtend, lateReply))
+		ticket := r.mustAcquire("k", client.Lease(250*sec), client.ShortFirstLease())
+		wantDuration(r, time.Until(ticket.Deadline()), 250*sec-700*ms)
+	})
+}

@@ -2,6 +2,7 @@ package conform
 
 import (
 	"fmt"
+	"net"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -12,8 +13,8 @@ import (
 )
 
 // serverAt starts a server that allows lease extensions. level is that of its protocol extensions; 0 means none.
-func (r *run) serverAt(level int) *server {
-	s := r.server()
+func (r *run) serverAt(level int, wraps ...func(net.Conn) net.Conn) *server {
+	s := r.server(wraps...)
 	s.MaxHold(time.Hour)
 	switch level {
 	case 1:
