@@ -1,6 +1,6 @@
 """Benchmarks the Python and TypeScript clients against redis-py and ioredis, alternating within one run::
 
-    make compare-clients [ONLY=clients|semaphore]
+    make compare-clients [ONLY=clients|semaphore|busy]
 
 A pair is one `hold`, or the lock and unlock of the other library. The result goes into docs/reference/performance.md.
 """
@@ -11,6 +11,7 @@ import json
 import os
 import platform
 import re
+import socket
 import subprocess
 import sys
 import time
@@ -21,6 +22,11 @@ HERE = Path(__file__).parent
 ROOT = HERE.parents[1]
 PAGE = ROOT / "docs" / "reference" / "performance.md"
 SECONDS, ROUNDS = os.environ.get("SECONDS_EACH", "0.5"), os.environ.get("ROUNDS", "9")
+ENV = os.environ | {"PYTHONPATH": str(ROOT / "clients" / "python" / "src")}
+
+# The loads of busy.py and busy.mjs. Their calls begin evenly over 10 s, and are then measured for 10 s.
+BUSY_LOADS = {"holds": "held locks", "waits": "waits for ten held keys", "outage": "waits in an outage"}
+BUSY_CALLS = (1000, 3000, 10_000)
 
 # Each Ticketing client, with the Redis library that it is compared with.
 SUBJECTS = [
@@ -48,8 +54,7 @@ def measure(*addresses: str) -> dict[tuple[str, int], list[dict[str, float]]]:
     samples: dict[tuple[str, int], list[dict[str, float]]] = {}
     for program in ([sys.executable, "compare.py"], ["node", "compare.mjs"]):
         command = [*program, *addresses, SECONDS, ROUNDS]
-        env = os.environ | {"PYTHONPATH": str(ROOT / "clients" / "python" / "src")}
-        done = subprocess.run(command, cwd=HERE, env=env, check=True, stdout=subprocess.PIPE, text=True)
+        done = subprocess.run(command, cwd=HERE, env=ENV, check=True, stdout=subprocess.PIPE, text=True)
         for line in done.stdout.splitlines():
             sample = json.loads(line)
             samples.setdefault((sample["name"], sample["callers"]), []).append(sample)
@@ -83,6 +88,24 @@ def semaphore(*addresses: str) -> str:
     return subprocess.run(["node", "semaphore.mjs", *addresses], cwd=HERE, check=True, stdout=subprocess.PIPE, text=True).stdout
 
 
+def core_share(program: list[str], address: str, load: str, calls: int) -> str:
+    with socket.socket() as refusing:  # it does not listen
+        refusing.bind(("127.0.0.1", 0))
+        if load == "outage":
+            address = f"127.0.0.1:{refusing.getsockname()[1]}"
+        return subprocess.check_output([*program, address, load, str(calls)], cwd=HERE, env=ENV, text=True).strip()
+
+
+def busy(address: str, _redis: str) -> str:
+    heads = " | ".join(f"{calls:,} calls" for calls in BUSY_CALLS)
+    lines = [f"| share of a core | {heads} |", "|---|" + "---:|" * len(BUSY_CALLS)]
+    for load, description in BUSY_LOADS.items():
+        for name, program in (("asyncio", [sys.executable, "busy.py"]), ("Node", ["node", "busy.mjs"])):
+            shares = " | ".join(f"{core_share(program, address, load, calls)} %" for calls in BUSY_CALLS)
+            lines.append(f"| {name}, {description} | {shares} |")
+    return "\n".join(lines) + "\n"
+
+
 def publish(name: str, result: str) -> None:
     print(result)
     pattern = rf"(<!-- {name}:begin -->\n).*(<!-- {name}:end -->)"
@@ -90,7 +113,7 @@ def publish(name: str, result: str) -> None:
 
 
 def main() -> None:
-    parts = {"clients": pairs, "semaphore": semaphore}
+    parts = {"clients": pairs, "semaphore": semaphore, "busy": busy}
     for name in sys.argv[1:]:
         if name not in parts:
             sys.exit(f"ONLY is {name!r}, must be one of {', '.join(parts)}")
