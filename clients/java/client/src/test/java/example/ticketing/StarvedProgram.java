@@ -23,7 +23,8 @@ final class StarvedProgram {
 
   enum Scenario {
     FULL_HEAP, CLOSE_ON_FULL_HEAP, UNLOCK_ON_FULL_HEAP, KEEP_ON_FULL_HEAP,
-    NO_THREAD_TO_TELL, NO_THREAD_AND_A_BLOCKED_CALLBACK, NO_THREAD_AT_CLOSE, NO_THREAD_TO_RECONNECT, FULL_STACK
+    NO_THREAD_TO_TELL, NO_THREAD_AND_A_BLOCKED_CALLBACK, NO_THREAD_AT_CLOSE, NO_THREAD_TO_RECONNECT,
+    NO_THREAD_FOR_MANY_CALLS, FULL_STACK
   }
 
   private StarvedProgram(String address) {
@@ -46,6 +47,7 @@ final class StarvedProgram {
       case NO_THREAD_AND_A_BLOCKED_CALLBACK -> blockACallback();
       case NO_THREAD_AT_CLOSE -> closeWithoutThreads();
       case NO_THREAD_TO_RECONNECT -> reconnectWithoutThreads();
+      case NO_THREAD_FOR_MANY_CALLS -> queueWithoutThreads();
       case FULL_STACK -> overflowStack();
       default -> throw new AssertionError(scenario);
     }
@@ -172,6 +174,28 @@ final class StarvedProgram {
     check(Inspection.of(call.await()).holders() == 1, "the key is not held");
     ticket.close();
     engine.close();
+  }
+
+  private void queueWithoutThreads() throws Exception {
+    Engine engine = new Engine(new Settings(List.of(address), Secrets.of(null), null, null));
+    engine.run(engine.timer::maybeTick);
+    denyThreads();
+    long startedAt = Clock.now();
+    long before = countCreatedThreads();
+    List<Call> calls = Stream.generate(() -> new Call('I', engine.nextOwner(), "k", startedAt + 60 * Clock.SECOND))
+        .limit(100).map(engine::submit).toList();
+    Thread.sleep(1000);
+    long tries = countCreatedThreads() - before;
+    long ticks = (Clock.now() - startedAt) / Engine.TICK;
+    Shortage.allowThreads();
+    check(tries <= 2 * ticks, tries + " threads were tried in " + ticks + " ticks");
+    calls.forEach(Call::await);
+    engine.close();
+  }
+
+  @SuppressWarnings("deprecation") // Java 17 lacks threadId
+  private static long countCreatedThreads() {
+    return new Thread().getId();
   }
 
   private void overflowStack() throws Exception {
