@@ -1,0 +1,39 @@
+package example.ticketing;
+
+import static org.junit.jupiter.api.Assertions.assertEquals;
+
+import java.lang.management.ManagementFactory;
+import java.util.Set;
+import java.util.concurrent.atomic.AtomicInteger;
+import org.junit.jupiter.api.Test;
+
+/** The timer rests when it can, and its retries repeat no report. */
+class TimerTest extends Rig {
+  @Test
+  @SuppressWarnings("deprecation") // Java 17 lacks threadId
+  void anIdleClientDoesNotTick() throws Exception {
+    Set<Thread> earlier = Thread.getAllStackTraces().keySet();
+    client.hold("k").close();
+    long timer = Thread.getAllStackTraces().keySet().stream()
+        .filter(thread -> thread.getName().equals("ticketing-timer") && !earlier.contains(thread))
+        .findAny().orElseThrow().getId();
+    Server.until(() -> {
+      long before = countWaits(timer);
+      Threads.backOff(20 * Engine.TICK);
+      return countWaits(timer) == before;
+    });
+  }
+
+  @Test
+  void anErrandRunsOnce() {
+    AtomicInteger runs = new AtomicInteger();
+    Runnable errand = new Courier.Errand(Courier.Kind.CALLBACK, runs::incrementAndGet);
+    errand.run();
+    errand.run();
+    assertEquals(1, runs.get());
+  }
+
+  private static long countWaits(long threadId) {
+    return ManagementFactory.getThreadMXBean().getThreadInfo(threadId).getWaitedCount();
+  }
+}
