@@ -76,11 +76,12 @@ class AsyncCandidate(BaseCandidate):
 
     async def _campaign(self) -> None:
         while not self._stopped:
+            ticket = None
             try:
                 ticket = await self._elect()
                 rest = await self._lead(ticket) if ticket else 0
             except Exception as error:
-                rest = self._handle_election_error(error)
+                rest = self._handle_election_error(error, ticket)
             await self._wait_for_any(self._stopping, seconds=rest)
 
     async def _elect(self) -> AsyncTicket | None:
@@ -110,7 +111,10 @@ class AsyncCandidate(BaseCandidate):
         self._runner.core.on_lost(ticket._lease, lambda: _resolve(lost))
         self._runner.schedule_turn(self._loop)
         steps = self._loop.create_task(self._run_steps(ticket, term), name="ticketing-leader")
-        await self._wait_for_any(steps, self._stopping, lost)
+        try:
+            await self._wait_for_any(steps, self._stopping, lost)
+        except Exception:  # as for lack of memory; nothing else would tell the steps of a loss
+            ticket._resign()
         steps.cancel()
         while not steps.done():
             term.watch(self._stopped)
