@@ -276,6 +276,18 @@ test("leases are renewed together, but end as they would alone", () => {
   }
 });
 
+test("an extra renewal does not delay the last", () => {
+  const [core, session] = connected();
+  const lease = new Lease("k", TOKEN, 30, 0);
+  core.startRenewing(lease, 50);
+  advance(core, 10_000);
+  const resume = core.pauseRenewals(lease);
+  resume(10_000); // as after a refused keep, although a renewal is still in flight
+  advance(core, 10_000);
+  session.handleData(`K${TOKEN}k\n`.repeat(2), 10_000);
+  assert.equal(lease.dueAt, 20_000);
+});
+
 test("a failed renewal is not retried early", () => {
   const [core, session] = connected();
   core.startRenewing(new Lease("k", TOKEN, 30, 0), 3600);
