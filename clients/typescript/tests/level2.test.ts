@@ -276,6 +276,16 @@ test("leases are renewed together, but end as they would alone", () => {
   }
 });
 
+test("the plan counts from the renewal of a short first lease", () => {
+  const [core, session] = connected();
+  const lease = new Lease("k", TOKEN, 30, 0);
+  core.startRenewing(lease, 100);
+  core.renewFirstLease(lease, 90, 0);
+  advance(core, 0);
+  session.handleData(`K${TOKEN}k\n`, 0);
+  assert.equal(lease.dueAt, 30_000);
+});
+
 test("an extra renewal does not delay the last", () => {
   const [core, session] = connected();
   const lease = new Lease("k", TOKEN, 30, 0);
