@@ -31,6 +31,31 @@ func TestTimeLimitReachesEachDescendantOnce(t *testing.T) {
 	}
 }
 
+// The job goes on starting workers in other process groups while the guard lists its descendants.
+func TestTimeLimitReachesWorkersThatHaveJustStarted(t *testing.T) {
+	t.Parallel()
+	const job = `
+		$SIG{TERM} = sub { $stop = 1 };
+		for (1 .. 500) {
+			last if $stop;
+			unless (fork // die) {
+				setpgrp;
+				syswrite STDOUT, "started\n";
+				sleep 1 until $stop;
+				syswrite STDOUT, "stopped\n";
+				exit;
+			}
+			select undef, undef, undef, 0.004;
+		}
+		1 while wait > 0;`
+	cmd := servertest.ClientCommand(servertest.Start(t), nil, "lock", "k", "--max-runtime=2s", "--grace=20s", "--", need.Tool(t, "perl"), "-e", job)
+	stdout, _ := servertest.StartJob(t, cmd).Exits(exitOverran)
+	missed := strings.Count(stdout, "started") - strings.Count(stdout, "stopped")
+	if missed > 1 { // one fork can follow the signal
+		t.Errorf("%d workers got no SIGTERM", missed)
+	}
+}
+
 // The job fills a pipe that nobody reads, so the guard cannot write its warning either.
 func TestTimeLimitKillsAJobThatHangsOnStderr(t *testing.T) {
 	t.Parallel()
