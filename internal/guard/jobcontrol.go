@@ -3,7 +3,6 @@
 package guard
 
 import (
-	"cmp"
 	"syscall"
 	"time"
 )
@@ -14,7 +13,7 @@ import (
 // as su, top and a nested ticketing lock do.
 func (w *watcher) handleStop(by syscall.Signal) {
 	if by == syscall.SIGSTOP {
-		by = cmp.Or(w.witness.pendingStop(), by)
+		by = w.causeOfSIGSTOP()
 	}
 	w.witness.forgetStop()
 	foreground := w.tty.foreground()
@@ -31,6 +30,15 @@ func (w *watcher) handleStop(by syscall.Signal) {
 	case !needsTerminal:
 		w.child.signal(syscall.SIGCONT) // the kernel, too, ignores SIGTSTP in an orphaned group
 	}
+}
+
+// causeOfSIGSTOP returns the signal of job control that CMD seems to have answered with SIGSTOP, or else SIGSTOP.
+func (w *watcher) causeOfSIGSTOP() syscall.Signal {
+	pending := w.witness.pendingStop()
+	if pending == noSignal || readSignalSet(entryOf(w.child.pid), "SigIgn").has(pending) {
+		return syscall.SIGSTOP
+	}
+	return pending
 }
 
 // stopLockGroup stops ticketing lock's process group, so that the shell sees a stopped job and can continue
@@ -74,7 +82,7 @@ func (w *witness) stopChecks() <-chan time.Time {
 }
 
 // forgetOldStop discards a signal that CMD has not answered since the last call. Otherwise, after a Ctrl-Z that
-// CMD ignores, an operator's SIGSTOP would also stop ticketing lock, and with it the renewals.
+// CMD catches, an operator's SIGSTOP would also stop ticketing lock, and with it the renewals.
 func (w *witness) forgetOldStop() {
 	if w.hasOldStop {
 		w.forgetStop()
