@@ -101,6 +101,19 @@ func TestTimeLimitAndALostLock(t *testing.T) {
 	})
 }
 
+// CMD has exited 0 at the limit, and its child still cleans up. The guard must not take that for a success.
+func TestTimeLimitKeepsNoKeyIfLockIsKilled(t *testing.T) {
+	t.Parallel()
+	s := servertest.Start(t)
+	r := lockUp(t, s, []string{"--max-runtime=10s", "--grace=1m", "--keep=200s"}, "sh", "-c",
+		`trap "exit 0" TERM; (trap "" TERM; echo ready; while kill -0 $$; do sleep 0.1; done; echo orphaned; sleep 60) & wait`)
+	r.AwaitStdout(0, "orphaned\n")
+	r.Signal(syscall.SIGKILL)
+	if !servertest.Until(func() bool { return !s.Holds("k") }) {
+		t.Error("the key is kept")
+	}
+}
+
 func TestTheGuardPlansForTheEarlierOfLimitAndLease(t *testing.T) {
 	alarm, err := newAlarm()
 	need.Require(t, err)
