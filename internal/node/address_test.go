@@ -39,7 +39,6 @@ func TestResolve(t *testing.T) {
 	}
 }
 
-// A name that means nothing is the environment's fault, not bound anywhere.
 // A name is loopback only if all its addresses are. The test's network has no route to the other address.
 func TestResolveAName(t *testing.T) {
 	if !servertest.Isolate(t) {
@@ -60,6 +59,7 @@ func TestResolveAName(t *testing.T) {
 	}
 }
 
+// A name that means nothing is the environment's fault, not bound anywhere.
 func TestResolveUnknownHost(t *testing.T) {
 	ctx, cancel := context.WithCancel(context.Background())
 	cancel() // no resolver is asked
