@@ -97,7 +97,7 @@ var injectedBugs = []struct{ mistake, file, right, wrong, found string }{
 	{"a probe that is answered after a grant renews its lease", library + "/_session.py",
 		"if call.id not in self.acquires:", "if False:",
 		"a probe that is answered after a grant says nothing about that grant"},
-	{"renewals start only after 1 s", library + "/_runner.py",
+	{"renewals start only after 1 s", library + "/_runner_roles.py",
 		"_HELPER_INTERVAL = 0.05", "_HELPER_INTERVAL = 1",
 		"the shortest lease is renewed in time"},
 }
@@ -152,7 +152,7 @@ func injectBug(t *testing.T, program, file, right, wrong string) (argv []string)
 			t.Fatal(err)
 		}
 		argv = []string{"env", "PYTHONPATH=" + dir, program, driver, "asyncio"}
-		if filepath.Base(file) == "_runner.py" {
+		if filepath.Base(file) == "_runner_roles.py" {
 			argv[len(argv)-1] = "threads"
 		}
 	}
