@@ -219,6 +219,16 @@ test("each ping has its grace period", () => {
   assert.ok(core.connector.current === session);
 });
 
+test("each copy has its grace period", () => {
+  const [core] = connected();
+  const release = core.release("k", TOKEN, 30_000, false, 0);
+  advance(core, 0, 600, 1200, 1800);
+  const session = connect(core, 4900);
+  advance(core, 5500);
+  session.handleData(`R${TOKEN}k\n`, 5500);
+  assert.ok(release.confirmed);
+});
+
 test("no grace period reaches the expiry", () => {
   for (const { resumed, expiry } of [
     { resumed: 29_749, expiry: 40_000 },
@@ -273,6 +283,15 @@ test("leases are renewed together, but end as they would alone", () => {
     const early = renewals.get(lease.token)!.map((sentAt, turn) => lease.grantedAfter + 9500 + turn * 10_000 - sentAt);
     assert.ok(Math.min(...early) >= 0 && Math.max(...early) <= 500, `${early}`);
     assert.equal(early.at(-1), 0);
+  }
+});
+
+test("a renewal that ends within a second of MAX_HOLD is not early", () => {
+  for (const maxHold of [40, 41]) {
+    const [core, session] = connected();
+    core.startRenewing(new Lease("k", TOKEN, 30, 0), maxHold);
+    tick(core, 9999);
+    assert.equal(session.takeOutput() !== "", maxHold === 41);
   }
 });
 
