@@ -1,24 +1,45 @@
 package example.ticketing;
 
+import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertTrue;
+
 import java.io.IOException;
 import java.nio.file.Files;
 import java.nio.file.Path;
 import java.util.List;
 import java.util.concurrent.Semaphore;
+import java.util.concurrent.TimeUnit;
 
 /** Real shortages for a child JVM that has JVM_FLAGS. They affect no other process, and need no privileges. */
-final class Shortage {
+public final class Shortage {
   private static final long STACK_BYTES = 256 << 20;
-  static final List<String> JVM_FLAGS = List.of("-Xmx12m", "-Xss" + STACK_BYTES, "-XX:+UseSerialGC", "-Xlog:disable",
-      "-XX:TieredStopAtLevel=1", "-XX:-UsePerfData");
+  private static final List<String> JVM_FLAGS = List.of("-Xmx12m", "-Xss" + STACK_BYTES, "-XX:+UseSerialGC",
+      "-Xlog:disable", "-XX:TieredStopAtLevel=1", "-XX:-UsePerfData");
 
   private static Object[] ballast;
   private static Process limiter;
 
   private Shortage() {}
 
+  /** Runs main in such a JVM, with the server's address and the scenario as arguments. It must exit with 0. */
+  public static void runChild(Class<?> main, Server server, Enum<?> scenario, Path dir) throws Exception {
+    Path output = dir.resolve("output");
+    var builder = new ProcessBuilder(Path.of(System.getProperty("java.home"), "bin", "java").toString());
+    builder.command().addAll(JVM_FLAGS);
+    builder.command().addAll(List.of("-cp", System.getProperty("java.class.path"), main.getName(),
+        server.address, scenario.name()));
+    builder.environment().put("MALLOC_ARENA_MAX", "1"); // a further arena would take the last address space
+    Process program = builder.redirectErrorStream(true).redirectOutput(output.toFile()).start();
+    try {
+      assertTrue(program.waitFor(150, TimeUnit.SECONDS), scenario + " hangs: " + Files.readString(output));
+      assertEquals(0, program.exitValue(), scenario + ": " + Files.readString(output));
+    } finally {
+      program.destroyForcibly();
+    }
+  }
+
   /** Leaves no room for the smallest array. */
-  static void fillHeap() {
+  public static void fillHeap() {
     for (int length = 1 << 12; length > 0; length /= 16) {
       try {
         while (true) {
@@ -32,7 +53,7 @@ final class Shortage {
     }
   }
 
-  static void freeHeap() {
+  public static void freeHeap() {
     ballast = null;
   }
 
