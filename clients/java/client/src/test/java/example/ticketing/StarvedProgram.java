@@ -22,7 +22,7 @@ final class StarvedProgram {
   private final Options counted = SHORT.onLost(told::incrementAndGet);
 
   enum Scenario {
-    FULL_HEAP, CLOSE_ON_FULL_HEAP, UNLOCK_ON_FULL_HEAP, KEEP_ON_FULL_HEAP,
+    FULL_HEAP, CLOSE_ON_FULL_HEAP, UNLOCK_ON_FULL_HEAP, KEEP_ON_FULL_HEAP, WAIT_ON_FULL_HEAP,
     NO_THREAD_TO_TELL, NO_THREAD_AND_A_BLOCKED_CALLBACK, NO_THREAD_AT_CLOSE, NO_THREAD_TO_RECONNECT,
     NO_THREAD_FOR_MANY_CALLS, FULL_STACK
   }
@@ -43,6 +43,7 @@ final class StarvedProgram {
       case CLOSE_ON_FULL_HEAP -> closeOnFullHeap();
       case UNLOCK_ON_FULL_HEAP -> unlockOnFullHeap();
       case KEEP_ON_FULL_HEAP -> keepOnFullHeap();
+      case WAIT_ON_FULL_HEAP -> waitOnFullHeap();
       case NO_THREAD_TO_TELL -> loseWithoutThreads();
       case NO_THREAD_AND_A_BLOCKED_CALLBACK -> blockACallback();
       case NO_THREAD_AT_CLOSE -> closeWithoutThreads();
@@ -106,6 +107,23 @@ final class StarvedProgram {
     check(client.inspect(key).holders() == 1, "a key that was to be kept is released");
     ticket.close();
     check(client.inspect(key).kept(), "a second close does not keep the key");
+  }
+
+  /** The heap stays full until the caller returns. The server's reply comes too late to find memory. */
+  private void waitOnFullHeap() throws InterruptedException {
+    Engine engine = new Engine(new Settings(List.of(address), Secrets.of(null), null, null));
+    Ticket rival = client.hold("k", Rig.LONG);
+    Wait.toHold(engine, "other", Rig.LONG).run().close(); // connects
+    Wait wait = Wait.toHold(engine, "k", SHORT.waitUpTo(ofSeconds(4)));
+    Attempt attempt = engine.submit(new Attempt(wait, engine.nextOwner()));
+    try {
+      failsOnFullHeap(attempt::await);
+    } catch (TicketingException ignored) {
+      // The timer has found room to fail the call.
+    }
+    rival.close();
+    Wait.toHold(engine, "k", SHORT).run().close();
+    engine.close();
   }
 
   /** The call can succeed, if another thread frees memory at that moment. */
