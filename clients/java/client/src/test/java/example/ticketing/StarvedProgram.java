@@ -3,17 +3,20 @@ package example.ticketing;
 import static example.ticketing.Rig.awaitRenewal;
 import static java.time.Duration.ofSeconds;
 
+import java.time.Duration;
 import java.util.List;
 import java.util.concurrent.CopyOnWriteArrayList;
 import java.util.concurrent.CountDownLatch;
 import java.util.concurrent.FutureTask;
 import java.util.concurrent.Semaphore;
 import java.util.concurrent.atomic.AtomicInteger;
+import java.util.function.Consumer;
 import java.util.stream.Stream;
 
 /** The child process of ShortageTest. It runs one scenario, and exits with 0 if the client has behaved. */
 final class StarvedProgram {
   private static final Options SHORT = Options.defaults().lease(ofSeconds(6));
+  private static final Duration KEEP = ofSeconds(600);
 
   private final String address;
   private final TicketingClient client;
@@ -22,7 +25,7 @@ final class StarvedProgram {
   private final Options counted = SHORT.onLost(told::incrementAndGet);
 
   enum Scenario {
-    FULL_HEAP, CLOSE_ON_FULL_HEAP, UNLOCK_ON_FULL_HEAP, KEEP_ON_FULL_HEAP, WAIT_ON_FULL_HEAP,
+    FULL_HEAP, CLOSE_ON_FULL_HEAP, UNLOCK_ON_FULL_HEAP, KEEP_ON_FULL_HEAP, KEEP_FOR_ON_FULL_HEAP, WAIT_ON_FULL_HEAP,
     NO_THREAD_TO_TELL, NO_THREAD_AND_A_BLOCKED_CALLBACK, NO_THREAD_AT_CLOSE, NO_THREAD_TO_RECONNECT,
     NO_THREAD_FOR_MANY_CALLS, FULL_STACK
   }
@@ -42,7 +45,8 @@ final class StarvedProgram {
       case FULL_HEAP -> fillHeapBesideWork();
       case CLOSE_ON_FULL_HEAP -> closeOnFullHeap();
       case UNLOCK_ON_FULL_HEAP -> unlockOnFullHeap();
-      case KEEP_ON_FULL_HEAP -> keepOnFullHeap();
+      case KEEP_ON_FULL_HEAP -> keepOnFullHeap(Ticket::close);
+      case KEEP_FOR_ON_FULL_HEAP -> keepOnFullHeap(ticket -> ticket.keepFor(KEEP));
       case WAIT_ON_FULL_HEAP -> waitOnFullHeap();
       case NO_THREAD_TO_TELL -> loseWithoutThreads();
       case NO_THREAD_AND_A_BLOCKED_CALLBACK -> blockACallback();
@@ -95,13 +99,13 @@ final class StarvedProgram {
     lock.unlock();
   }
 
-  private void keepOnFullHeap() throws InterruptedException {
+  private void keepOnFullHeap(Consumer<Ticket> keep) throws InterruptedException {
     String key = "";
     Ticket ticket;
     do {
       key += "k";
-      ticket = client.hold(key, Rig.LONG.keep(ofSeconds(600)));
-    } while (!failsOnFullHeap(ticket::close));
+      ticket = client.hold(key, Rig.LONG.keep(KEEP));
+    } while (!failsOnFullHeap(keep, ticket));
     check(!ticket.isHeld(), "a closed ticket is held");
     awaitRenewal(client.hold("other", SHORT));
     check(client.inspect(key).holders() == 1, "a key that was to be kept is released");
@@ -124,6 +128,10 @@ final class StarvedProgram {
     rival.close();
     Wait.toHold(engine, "k", SHORT).run().close();
     engine.close();
+  }
+
+  private static boolean failsOnFullHeap(Consumer<Ticket> call, Ticket ticket) {
+    return failsOnFullHeap(() -> call.accept(ticket));
   }
 
   /** The call can succeed, if another thread frees memory at that moment. */

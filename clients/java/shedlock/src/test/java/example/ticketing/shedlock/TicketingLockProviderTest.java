@@ -8,6 +8,7 @@ import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import example.ticketing.Log;
+import example.ticketing.NotExecutedException;
 import example.ticketing.Server;
 import example.ticketing.TicketingClient;
 import example.ticketing.UnavailableException;
@@ -102,6 +103,17 @@ class TicketingLockProviderTest extends AbstractExtensibleLockProviderIntegratio
     long begun = System.nanoTime();
     client.close();
     assertTrue(System.nanoTime() - begun >= 900_000_000, "the job has had no time to return");
+  }
+
+  @Test
+  void unlockAfterAFailedOneOnlyWarns() {
+    SimpleLock lock = provider.lock(lockConfig("twice")).orElseThrow();
+    client.close();
+    assertThrows(NotExecutedException.class, lock::unlock);
+    try (Log log = new Log()) {
+      lock.unlock();
+      log.await("shedlock/twice\" is closed");
+    }
   }
 
   @Test
