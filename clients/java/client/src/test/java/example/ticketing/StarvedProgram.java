@@ -121,7 +121,8 @@ final class StarvedProgram {
     Wait wait = Wait.toHold(engine, "k", SHORT.waitUpTo(ofSeconds(4)));
     Attempt attempt = engine.submit(new Attempt(wait, engine.nextOwner()));
     try {
-      failsOnFullHeap(attempt::await);
+      boolean failed = failsOnFullHeap(attempt::await);
+      check(failed || attempt.reply != null, "a call returns without a reply");
     } catch (TicketingException ignored) {
       // The timer has found room to fail the call.
     }
