@@ -123,6 +123,7 @@ final class StarvedProgram {
     try {
       boolean failed = failsOnFullHeap(attempt::await);
       check(failed || attempt.reply != null, "a call returns without a reply");
+      check(attempt.shortage == null || Clock.now() >= attempt.deadline, "a caller is woken before its deadline");
     } catch (TicketingException ignored) {
       // The timer has found room to fail the call.
     }
