@@ -21,6 +21,7 @@ from ._state import Call
 
 _CONNECT_TIMEOUT = 5 * SECOND
 _CLUSTER_CONNECT_TIMEOUT = 2 * SECOND  # shorter, because there are other addresses to try
+_POSTPONEMENT = SECOND // 20  # the pause after a dial that could not begin
 _MAX_ABANDONED = 1024  # a session with this many abandoned acquires is retired: they may delay other waiters
 
 
@@ -124,6 +125,15 @@ class Connector:
         self._core.changed.append(session)
         self._core.schedule_tick(session.deadline)
         return session
+
+    def postpone_dial(self, session: Session, error: Exception, now: int) -> None:
+        """Discard a session whose dial could not begin. Its server has not failed, so the target and backoff stay."""
+        self.discard(session)
+        if session is self.current:
+            self._route.note_error(ConnectionError(f"{session.address}: {error}"))
+            self._retire_current(now)
+            self._connect_at = now + _POSTPONEMENT
+            self._core.schedule_tick(self._connect_at)
 
     # Events and questions of a session
 

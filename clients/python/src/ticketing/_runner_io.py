@@ -96,8 +96,7 @@ class RunnerIO(BaseRunner):
             if not is_thread_shortage(error):
                 raise
             self.faults.note(error)
-            session.handle_closed(error, clock())
-            self.core.schedule_tick(clock())  # the next turn dials again, after the usual backoff
+            self.core.connector.postpone_dial(session, error, clock())
 
     def _dial(self, session: Session) -> None:
         """Connect. This runs on its own thread, because a DNS lookup can be slow."""
