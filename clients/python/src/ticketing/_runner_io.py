@@ -20,7 +20,10 @@ from ._sync import Mutex, Runtime
 
 
 class RunnerIO(BaseRunner):
-    """The part of Runner that owns the sockets. `_poll`, `_send` and `_dial` run outside the mutex."""
+    """The part of Runner that owns the sockets.
+
+    `_poll`, `_send` and `_dial` run outside the mutex, and `_wake` may. The other methods need it.
+    """
 
     def __init__(self, core: Core, resolver: Resolver) -> None:
         super().__init__(core, resolver)

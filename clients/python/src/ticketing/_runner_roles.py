@@ -72,7 +72,10 @@ class RunnerRoles(RunnerIO):
             self._read_sockets([connection.socket.fileno() for connection in self._connections.values()])
 
     def _turn(self) -> None:
-        """Advance the core, apply its changes to the connections, and wake the callers of completed calls."""
+        """Advance the core, apply its changes to the connections, and wake the callers of completed calls.
+
+        The caller holds the mutex.
+        """
         core = self.core
         core.advance(clock())
         while core.changed:
