@@ -32,7 +32,6 @@ import (
 //	ignored            prints which signals it was told to ignore
 //	continues          at SIGCONT says whether it has the foreground, then exits
 //	reads              prints the lines of its stdin, each as "got LINE"
-//	suspends           is like reads, and answers SIGTSTP with SIGSTOP
 //	forks ARG...       has a process of its group be probe ARG..., and stays
 //	hides              forbids core dumps, as ssh-agent does, prints each SIGTERM, and stays
 //	adopts             lists its descendants while it adopts orphans, and says if one seems unlisted
@@ -84,13 +83,6 @@ func probe() {
 			}
 		}
 	case "reads":
-		probeReads()
-	case "suspends":
-		stops, _ := signals.Catch([]syscall.Signal{syscall.SIGTSTP})
-		go func() {
-			<-stops
-			syscall.Kill(os.Getpid(), syscall.SIGSTOP)
-		}()
 		probeReads()
 	case "forks":
 		child := exec.Command("/proc/self/exe", os.Args[2:]...)
