@@ -65,7 +65,7 @@ class Reports:
                 self._alarm.wait(lambda: dismissed.is_set() or bool(self._stranded))
                 for report in self._stranded.copy().values():
                     if report.due_at <= clock():
-                        self._run(report)
+                        self._run_on_spare(report)
                 if not self._stranded:
                     continue
             except Exception as error:
@@ -82,12 +82,19 @@ class Reports:
     def _run(self, report: _Report) -> None:
         while (left := report.due_at - clock()) > 0:
             threading.Event().wait(min(left / SECOND, 1))  # its clock may stop while the machine is suspended
-        inherited = self._pid != os.getpid()  # a greenlet survives a fork, but the lock stays the parent's
-        self._stranded.pop(report.lease, None)
-        if inherited or not report.lease.claim_report():
+        if self._claim(report):
+            report.tell()  # an error must leave Thread.run, where error trackers look for it
+
+    def _run_on_spare(self, report: _Report) -> None:
+        if not self._claim(report):
             return
         try:
             report.tell()
         except BaseException as error:  # handled as by a thread, but the spare lives on
             arguments = type(error), error, error.__traceback__, threading.current_thread()
             threading.excepthook(threading.ExceptHookArgs(arguments))
+
+    def _claim(self, report: _Report) -> bool:
+        inherited = self._pid != os.getpid()  # a greenlet survives a fork, but the lock stays the parent's
+        self._stranded.pop(report.lease, None)
+        return not inherited and report.lease.claim_report()
