@@ -4,8 +4,12 @@ import (
 	"errors"
 	"log/slog"
 	"os"
+	"path/filepath"
 	"strings"
+	"syscall"
 	"testing"
+
+	"ticketing.example/internal/test/servertest"
 )
 
 // The marker excuses only the truncation that it announces.
@@ -55,4 +59,21 @@ func TestShortLogWithoutAMarker(t *testing.T) {
 			t.Errorf("%d entries", len(k.Entries))
 		}
 	}
+}
+
+// A full XFS has no room for the marker, and does not give the segment its blocks back.
+func TestPowerCutAfterAStartOnAFullDisk(t *testing.T) {
+	v := newVolume(t, servertest.XFS)
+	l := newTestLog(t, v.Dir)
+	l.grow(5, block)
+	must(t, l.Close())
+	must(t, v.CutPower()) // or XFS would free the deleted spare segment later
+	useAllSpace(t, v.Dir)
+	must(t, v.Sync())
+	if _, _, err := Open(l.dir, l.log); !errors.Is(err, syscall.ENOSPC) {
+		t.Fatalf("the start on a full disk: %v", err)
+	}
+	must(t, v.CutPower())
+	must(t, os.Truncate(filepath.Join(v.Dir, "ballast"), 0))
+	l.reopen(l.last())
 }
