@@ -32,7 +32,8 @@ func TestShortLogAfterAnInterruptedStart(t *testing.T) {
 	}
 }
 
-// Release 0.1.0 sets no marker, so only the operator can tell its interrupted start from lost records.
+// Release 0.1.0 sets no marker, and a full disk has no room for one. Then only the operator can tell an interrupted
+// start from lost records.
 func TestShortLogWithoutAMarker(t *testing.T) {
 	log := slog.New(slog.DiscardHandler)
 	for lost, offered := range map[int64]bool{0: true, 8: false} {
@@ -46,6 +47,9 @@ func TestShortLogWithoutAMarker(t *testing.T) {
 		}
 		if !offered {
 			continue
+		}
+		if !strings.Contains(err.Error(), "a start on a full disk") {
+			t.Errorf("the advice omits the full disk: %v", err)
 		}
 		if err := os.Truncate(only(t, d.dir+"/wal/*.wal"), 32<<20); err != nil {
 			t.Fatal(err)
