@@ -130,7 +130,9 @@ class Connector:
         """Discard a session whose dial could not begin. Its server has not failed, so the target and backoff stay."""
         self.discard(session)
         if session is self.current:
-            self._route.note_error(ConnectionError(f"{session.address}: {error}"))
+            failure = ConnectionError(f"{session.address}: {error}")
+            failure.__cause__ = error
+            self._route.note_error(failure)
             self._retire_current(now)
             self._connect_at = now + _POSTPONEMENT
             self._core.schedule_tick(self._connect_at)
