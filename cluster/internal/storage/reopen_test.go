@@ -48,8 +48,8 @@ func TestShortLogWithoutAMarker(t *testing.T) {
 		if !offered {
 			continue
 		}
-		if !strings.Contains(err.Error(), "a start on a full disk") {
-			t.Errorf("the advice omits the full disk: %v", err)
+		if strings.Contains(err.Error(), "full disk") {
+			t.Errorf("a copy onto a full disk looks the same, and has lost records: %v", err)
 		}
 		if err := os.Truncate(only(t, d.dir+"/wal/*.wal"), 32<<20); err != nil {
 			t.Fatal(err)
