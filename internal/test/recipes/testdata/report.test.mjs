@@ -51,11 +51,11 @@ for (const [fault, work] of Object.entries({
   });
 }
 
-test("web.ts locks the same key whatever the query", async (t) => {
+test("web.ts locks the same key whatever the query or the escapes", async (t) => {
   const { server } = await runExample(t, "web", "began = true;", "return ticket.key;");
   t.after(() => server.close());
   if (!server.listening) await once(server, "listening");
-  for (const path of ["/7", "/7?page=2"]) {
+  for (const path of ["/7", "/7?page=2", "/%37"]) {
     const response = await fetch(`http://127.0.0.1:${server.address().port}${path}`);
     assert.equal(await response.text(), "customer/7");
   }
