@@ -69,7 +69,7 @@ python)
 	dns=$!
 	run hold python -W error -m unittest tests.test_hold tests.test_jobs & # they wait most of the time
 	hold=$!
-	run shortages python -W error -m unittest tests.test_shortages & # so do these
+	run shortages python -W error -m unittest tests.test_shortages tests.test_logging & # so do these
 	shortages=$!
 	run ruff ruff check .
 	run scripts ruff check --isolated --select F,B,E9 --ignore B904 ../compare ../example "$root/release/manual"
@@ -80,7 +80,7 @@ python)
 	run mypy mypy --cache-dir "$root/bin/mypy"
 	run twine twine check --strict "$temporary"/dist/*
 	# shellcheck disable=SC2010,SC2046 # the names are plain
-	run tests python -W error -m unittest $(ls tests/test_*.py | grep -v -e test_hold -e test_jobs -e test_shortages)
+	run tests python -W error -m unittest $(ls tests/test_*.py | grep -v -e test_hold -e test_jobs -e test_shortages -e test_logging)
 	wait $asyncio
 	wait $threads
 	wait $failover

@@ -1,0 +1,132 @@
+"""The program customizes its logging, or its log handler fails. Each case runs in a child."""
+
+from __future__ import annotations
+
+import subprocess
+import sys
+
+from .child import ChildTest
+
+
+class LogTest(ChildTest):
+    def test_on_lost_does_not_wait_for_a_handler(self) -> None:
+        self.succeeds("""
+unstuck = threading.Event()
+on_log(lambda _: unstuck.wait())
+with raises(LeaseExpiredError), client.hold(key, lease=3, on_lost=tell) as ticket:
+    lose(ticket)
+    until(lambda: told)
+unstuck.set()
+""")
+
+    def test_a_slow_handler_gets_every_line_before_exit(self) -> None:
+        result = self.succeeds("""
+import atexit
+exiting = threading.Event()
+atexit.register(exiting.set)
+on_log(lambda line: exiting.wait() and "is lost" in line and print(line))
+for name in "first", "second":
+    with raises(LeaseExpiredError), client.hold(key + name, lease=3, on_lost=lambda: told.append(name)) as ticket:
+        lose(ticket)
+        until(lambda: name in told)
+""")
+        self.assertRegex(result.stdout, r"^.*first.*\n.*second.*\n$")
+
+    def test_an_async_client_logs_in_its_event_loop_and_context(self) -> None:
+        self.succeeds("""
+request, seen = contextvars.ContextVar("request"), []
+on_log(lambda line: "is lost" in line and seen.append((asyncio.get_running_loop(), request.get())))
+async def main():
+    request.set("first")
+    with raises(LeaseExpiredError):
+        async with AsyncClient(address) as client, client.hold(key, lease=3) as ticket:
+            lose(ticket)
+            await asyncio.sleep(600)
+    assert seen == [(asyncio.get_running_loop(), "first")], seen
+asyncio.run(main())
+""")
+
+    def test_the_programs_logger_class_makes_the_records(self) -> None:
+        first = """
+import logging
+class Logger(logging.Logger):
+    fields = {}
+    def __new__(cls, name):
+        return super().__new__(cls)
+    def __init__(self, name):
+        super().__init__(name)
+        self.fields = {"service": "billing"}
+    def warning(self, *arguments):
+        super().warning(*arguments, extra=self.fields)
+    def makeRecord(self, *arguments):
+        record = super().makeRecord(*arguments)
+        record.zone = "west"
+        return record
+    def handle(self, record):
+        record.zone += " handled"
+        super().handle(record)
+def mark(record):
+    record.zone += " filtered"
+    return True
+logging.setLoggerClass(Logger)
+logging.getLogger("ticketing").addFilter(mark)
+logging.basicConfig(format="%(service)s %(zone)s %(name)s: %(message)s")
+"""
+        self.assertRegex(self.log_a_loss(first).stderr, "billing west handled filtered ticketing: .* is lost")
+
+    def log_a_loss(self, first: str) -> subprocess.CompletedProcess[str]:
+        program = """
+with raises(LeaseExpiredError), client.hold(key, lease=3, on_lost=tell) as ticket:
+    lose(ticket)
+    until(lambda: told)
+"""
+        return self.succeeds(program, first)
+
+    def test_a_wrapper_of_handle_sees_a_line_once(self) -> None:
+        """Monitoring agents such as SkyWalking collect lines this way."""
+        result = self.log_a_loss("""
+import logging
+def collect(logger, record, handle=logging.Logger.handle):
+    handle(logger, record)
+    print(record.getMessage())
+logging.Logger.handle = collect
+""")
+        self.assertEqual(result.stdout.count("is lost"), 1)
+
+    def test_a_logger_class_that_drops_repeats_keeps_the_first_line(self) -> None:
+        result = self.log_a_loss("""
+import logging
+class Logger(logging.Logger):
+    last = None
+    def filter(self, record):
+        previous, self.last = self.last, record.getMessage()
+        return self.last != previous and super().filter(record)
+logging.setLoggerClass(Logger)
+logging.basicConfig()
+""")
+        self.assertEqual(result.stderr.count("is lost"), 1)
+
+    def test_a_filter_may_drop_or_replace_a_record(self) -> None:
+        for verdict, expected in [("False", "^$"), ("copy", "replaced" if sys.version_info >= (3, 12) else "is lost")]:
+            result = self.log_a_loss(f"""
+import logging
+copy = logging.makeLogRecord(dict(msg="replaced", levelno=logging.WARNING))
+logging.getLogger("ticketing").addFilter(lambda record: {verdict})
+logging.basicConfig()
+""")
+            self.assertRegex(result.stderr, expected)
+
+    def test_a_handler_that_raises_hangs_no_call(self) -> None:
+        self.succeeds("""
+on_log(lambda _: 1 / 0)
+async def main():
+    with socket.create_server(("127.0.0.1", 0)) as silent:  # so the client's timer logs the outage
+        async with AsyncClient("127.0.0.1:%d" % silent.getsockname()[1]) as client:
+            leading = asyncio.create_task(client.lead(key, asyncio.sleep))
+            while not lines:
+                with raises(UnavailableError):
+                    await client.acquire(key, budget=0, wait=2)
+            leading.cancel()
+    assert len(lines) == 1 and "reaches no server" in lines[0], lines
+asyncio.run(main())
+""")
