@@ -1,5 +1,6 @@
 #!/usr/bin/env bash
 # check.sh python|typescript|java: lints, tests and packs a client, and runs the conformance kit against it.
+# check.sh python|typescript|java lint: runs only its compiler or type checker, and its linters.
 # check.sh python|typescript|java mild-faults: builds a client, and runs only TestMildFaults, which needs idle CPUs.
 # check.sh rust: lints the program that internal/test/clustertest runs.
 # What cannot be done here is skipped, with one line. With TEST_STRICT=1, nothing is skipped.
@@ -36,8 +37,33 @@ drive() {
 # failover DRIVER ARG...: kills the leader of a cluster while the client works, lets certificates expire, makes DNS fail, and tries CA files.
 failover() { drive failover 'TestYears|TestLeaderIsKilled|TestDNSOutage|TestCAFiles' "$@"; }
 
+lint_python() {
+	run ruff ruff check .
+	run scripts ruff check --isolated --select F,B,E9 --ignore B904 ../compare ../example "$root/release/manual"
+	# The harnesses share names with the manual's examples, which their tests insert.
+	run harnesses ruff check --isolated --no-cache --select F,B,E9 --ignore F401,F821 "$root/internal/test/recipes/testdata"
+	MYPYPATH=src run example mypy --config-file= --disable-error-code var-annotated --cache-dir "$root/bin/mypy-example" ../example
+	run format ruff format --check .
+	run mypy mypy --cache-dir "$root/bin/mypy"
+}
+
+lint_typescript() {
+	run lint npm run lint
+	run scripts npx biome lint --diagnostic-level=error --skip=suspicious/noAssignInExpressions \
+		--skip=suspicious/useIterableCallbackReturn ../compare/*.mjs
+	run dashboard env -C "$root/internal/admin/page" "$PWD/node_modules/.bin/biome" ci --error-on-warnings
+}
+
+# lint COMMAND ARG...: runs a client's linters, unless only mild faults are wanted. Exits if nothing else is.
+lint() {
+	[ "$only" = mild-faults ] || "$@"
+	[ "$only" != lint ] || { echo "ok  	lint/$client"; exit; }
+}
+
+maven() { MAVEN_OPTS="${quick[*]} ${MAVEN_OPTS:-}" mvn --batch-mode --quiet "$@"; }
+
 client=$1 only=${2:-}
-[[ $only =~ ^(mild-faults)?$ ]] || { echo "the second argument is $only, must be mild-faults or absent" >&2; exit 2; }
+[[ $only =~ ^(lint|mild-faults)?$ ]] || { echo "the second argument is $only, must be lint, mild-faults or absent" >&2; exit 2; }
 case $client in
 python)
 	python3 -c 'import sys; sys.exit(sys.version_info < (3, 10))' 2>/dev/null ||
@@ -50,6 +76,7 @@ python)
 			cp tools.txt "$tools" || skip "the Python client: pip cannot install the tools of clients/python/tools.txt"
 	fi
 	PATH=$tools/bin:$PATH
+	lint lint_python
 	run locked pip check
 	run build python -m build --no-isolation --outdir "$temporary/dist"
 	run install pip install --no-deps --no-index --target "$temporary/installed" "$temporary"/dist/*.whl
@@ -71,13 +98,6 @@ python)
 	hold=$!
 	run shortages python -W error -m unittest tests.test_shortages tests.test_logging & # so do these
 	shortages=$!
-	run ruff ruff check .
-	run scripts ruff check --isolated --select F,B,E9 --ignore B904 ../compare ../example "$root/release/manual"
-	# The harnesses share names with the manual's examples, which their tests insert.
-	run harnesses ruff check --isolated --no-cache --select F,B,E9 --ignore F401,F821 "$root/internal/test/recipes/testdata"
-	run example mypy --config-file= --disable-error-code var-annotated --cache-dir "$root/bin/mypy-example" ../example
-	run format ruff format --check .
-	run mypy mypy --cache-dir "$root/bin/mypy"
 	run twine twine check --strict "$temporary"/dist/*
 	# shellcheck disable=SC2010,SC2046 # the names are plain
 	run tests python -W error -m unittest $(ls tests/test_*.py | grep -v -e test_hold -e test_jobs -e test_shortages -e test_logging)
@@ -99,6 +119,7 @@ typescript)
 	done
 	run build npm run build
 	run types npx tsc
+	lint lint_typescript
 	if [ "$only" = mild-faults ]; then
 		drive mild TestMildFaults node "$PWD/build/tests/driver.js"
 		exit
@@ -108,10 +129,6 @@ typescript)
 	conform=$!
 	failover node "$PWD/build/tests/driver.js" &
 	failover=$!
-	run lint npm run lint
-	run scripts npx biome lint --diagnostic-level=error --skip=suspicious/noAssignInExpressions \
-		--skip=suspicious/useIterableCallbackReturn ../compare/*.mjs
-	run dashboard env -C "$root/internal/admin/page" "$PWD/node_modules/.bin/biome" ci --error-on-warnings
 	run tests node --test build/tests/*.test.js
 	run timers npm test --prefix tests/fake-timers
 	wait $conform
@@ -121,9 +138,10 @@ java)
 	command -v mvn >/dev/null && javac --release 17 --version >/dev/null 2>&1 ||
 		skip "the Java client: Maven, or a JDK 17 or newer, is not installed"
 	quick=(-XX:TieredStopAtLevel=1 -XX:+UseSerialGC) # short runs need half the CPU time with these
-	checks=(-Pcompare checkstyle:check)
+	lint run lint maven -Pcompare checkstyle:check test-compile
+	checks=(-Pcompare)
 	[ "$only" != mild-faults ] || checks=(-DskipTests)
-	MAVEN_OPTS="${quick[*]} ${MAVEN_OPTS:-}" run tests mvn --batch-mode --quiet "${checks[@]}" package dependency:build-classpath
+	run tests maven "${checks[@]}" package dependency:build-classpath
 	built=$PWD/client/target
 	# A JVM that cannot lock its file of performance counters warns on stdout, where the kit reads reports.
 	driver=(java "${quick[@]}" -XX:-UsePerfData -cp "$built/classes:$built/test-classes:$(cat "$built/classpath")" example.ticketing.Driver)

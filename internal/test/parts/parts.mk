@@ -23,6 +23,7 @@ OURS = {{if and .Module .Module.Main}}{{.ImportPath}}{{end}}
 
 # Each is a directory of clients/ and a case of clients/check.sh.
 CLIENTS = $(addprefix clients/,java python typescript rust)
+CLIENT_LINTERS = $(addprefix lint/,java python typescript)
 MILD_FAULTS = $(addprefix mild-faults/,go java python typescript)
 
 SCRIPTS = $(wildcard .ci/* clients/*.sh deploy/*/*.sh release/*.sh release/*/*.sh)
@@ -37,7 +38,7 @@ TEST = test $(TEST_JSON) -vet=off -toolexec="$(NICE)" -timeout=30m
 # The race detector needs a C compiler, and all dependencies once more, which is quicker without DWARF.
 RACE = $(if $(shell command -v gcc),CGO_ENABLED=1 go $(TEST) -race -gcflags=all=-dwarf=false,go $(TEST))
 
-.PHONY: no-results quick-parts slow-parts quick vet race system guard checked simulation all-mixes portable cross once compare-once dist-test mild-faults $(MILD_FAULTS) clients $(CLIENTS)
+.PHONY: no-results quick-parts lint-parts slow-parts quick vet race system guard checked simulation all-mixes portable cross once compare-once dist-test mild-faults $(MILD_FAULTS) clients $(CLIENTS) $(CLIENT_LINTERS)
 
 # A part is a target that can run beside others, with its log in RESULTS. SUMMARY sums up all that are there.
 RESULTS = bin/results
@@ -52,18 +53,20 @@ no-results:
 
 # Go commands that run at once would each compile what they share, so a part waits for the one that compiles it.
 part/quick part/simulation: part/build
-part/vet: part/compare-once
 part/portable: part/checked
 
 quick-parts: no-results
 	@TEST_ALL= $(MAKE) --jobs=2 part/quick part/simulation
+
+lint-parts:
+	@$(MAKE) --jobs=2 $(addprefix part/,vet $(CLIENT_LINTERS) clients/rust cross)
 
 # The parts race and system each test several packages at once, which keeps two processors busy. Beside other parts
 # they would save little time, and their TLS handshakes could take longer than the timeouts allow.
 # Each part of mild-faults runs alone, because it excuses a lost lock while the processors are busy.
 slow-parts:
 	@$(MAKE) --jobs=1 part/race part/system part/guard
-	@$(MAKE) --jobs=3 $(addprefix part/,checked $(CLIENTS) all-mixes portable vet cross once)
+	@$(MAKE) --jobs=3 $(addprefix part/,checked $(filter-out %/rust,$(CLIENTS)) all-mixes portable compare-once once)
 	@$(MAKE) --jobs=1 $(addprefix part/,$(MILD_FAULTS))
 
 quick:
@@ -115,6 +118,9 @@ clients: $(CLIENTS) ## lint, test and pack the clients in other languages
 
 $(CLIENTS): build
 	@clients/check.sh $(@F)
+
+$(CLIENT_LINTERS):
+	@clients/check.sh $(@F) lint
 
 mild-faults: ## each client keeps its lock through mild faults of real nodes; needs an idle machine
 	@$(MAKE) --jobs=1 --keep-going $(MILD_FAULTS)
