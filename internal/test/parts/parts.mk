@@ -72,8 +72,9 @@ slow-parts:
 quick:
 	go $(TEST) -p 4 $(filter-out $(addprefix %/,$(SLOW)),$(shell go list ./...))
 
-vet: formatted ## gofmt, go vet and staticcheck in every module, and shellcheck
-	$(NICE) go -C release/lint build -o "$(CURDIR)/bin/staticcheck" honnef.co/go/tools/cmd/staticcheck
+vet: formatted ## gofmt, go vet and staticcheck in every module, shellcheck and actionlint
+	$(NICE) go -C release/lint build -o "$(CURDIR)/bin/" honnef.co/go/tools/cmd/staticcheck github.com/rhysd/actionlint/cmd/actionlint
+	SHELLCHECK_OPTS=--severity=warning bin/actionlint .github/workflows/*.yml
 	for module in . perf/compare release release/lint; do \
 		(cd $$module && $(NICE) go vet ./... && $(NICE) "$(CURDIR)/bin/staticcheck" ./...) || exit; done
 	$(NICE) go vet -tags debug,portable $(TAGGED)

@@ -1,0 +1,23 @@
+# Finds what no push causes: a rare schedule, or a newly published vulnerability.
+name: weekly
+on:
+  schedule:
+    - cron: "23 3 * * 1"
+  workflow_dispatch:
+permissions:
+  contents: read
+jobs:
+  check:
+    strategy:
+      fail-fast: false
+      matrix:
+        target: [simulate, vulnerabilities]
+    runs-on: ubuntu-24.04
+    timeout-minutes: 90
+    steps:
+      - uses: actions/checkout@v6
+      - uses: actions/setup-go@v6
+        with:
+          go-version: 1.26.x
+          check-latest: true
+      - run: make ${{ matrix.target }} SIMULATE=20m
