@@ -21,6 +21,12 @@ var spec = sync.OnceValues(func() (*openapi3.T, error) {
 	if err != nil {
 		return nil, err
 	}
+	// The published schemas of replies are open, so that generated clients accept the fields of later releases.
+	for _, schema := range doc.Components.Schemas {
+		if schema.Value.Type.Is(openapi3.TypeObject) {
+			schema.Value.AdditionalProperties.Has = new(false)
+		}
+	}
 	return doc, doc.Validate(context.Background())
 })
 

@@ -1,0 +1,23 @@
+package gateway
+
+import (
+	"reflect"
+	"strings"
+	"testing"
+)
+
+// The check of each exchange misses an optional field that no test provokes.
+func TestOpenAPIHasEveryFieldOfAReply(t *testing.T) {
+	doc, err := spec()
+	if err != nil {
+		t.Fatal(err)
+	}
+	for schema, body := range map[string]any{"Grant": result{}, "Problem": problem{}} {
+		for _, field := range reflect.VisibleFields(reflect.TypeOf(body)) {
+			name, _, _ := strings.Cut(field.Tag.Get("json"), ",")
+			if doc.Components.Schemas[schema].Value.Properties[name] == nil {
+				t.Errorf("openapi.json: %s lacks %q, the field %s of %T", schema, name, field.Name, body)
+			}
+		}
+	}
+}
