@@ -10,6 +10,8 @@ import (
 	"net/url"
 	"slices"
 	"time"
+
+	"ticketing.example/internal/keyfiles"
 )
 
 // A renewal is read without an operator's request, so the files may be in any state. They are checked more
@@ -79,6 +81,18 @@ func (c Chain) riskyChange(old Chain, now time.Time) string {
 	return ""
 }
 
+// FollowRenewals makes cfg, a result of Load, read certificate and key for each connection. While they are
+// unusable or slow to read, it presents the last good pair, and calls warn once.
+func (c *ClientTLS) FollowRenewals(cfg *tls.Config, warn func(error)) {
+	if !c.Cert.Given {
+		return
+	}
+	pair := keyfiles.NewRenewingPair(&cfg.Certificates[0], c.renewal)
+	cfg.GetClientCertificate = func(request *tls.CertificateRequestInfo) (*tls.Certificate, error) {
+		return pair.Get(request, warn), nil
+	}
+}
+
 // renewal reads certificate and key again, and returns them if they are valid now, or the same as last.
 func (c *ClientTLS) renewal(last *tls.Certificate, now time.Time) (*tls.Certificate, error) {
 	pair, err := loadRenewal(pemFile{clientCert, c.Cert.Value}, pemFile{clientKey, c.Key.Value})
@@ -91,15 +105,15 @@ func (c *ClientTLS) renewal(last *tls.Certificate, now time.Time) (*tls.Certific
 	return pair, nil
 }
 
-// loadRenewal is loadPair, but refuses a damaged chain: crypto/tls skips a block that breaks off, and parses only the first.
+// loadRenewal is loadPair, but refuses a damaged chain.
 func loadRenewal(cert, key pemFile) (*tls.Certificate, error) {
 	read := readPair(cert, key)
 	pair, err := read.parse()
 	if err != nil {
 		return nil, err
 	}
-	if bytes.Count(read.certData, []byte("-----BEGIN CERTIFICATE-")) > len(parseAll(pair.Certificate)) {
-		return nil, cert.invalid(errors.New("a certificate in it is incomplete or damaged"), "a PEM certificate file")
+	if err := keyfiles.CheckComplete(&pair, read.certData); err != nil {
+		return nil, cert.invalid(err, "a PEM certificate file")
 	}
 	return &pair, nil
 }

@@ -7,16 +7,14 @@ package credentials
 import (
 	"bytes"
 	"errors"
-	"fmt"
-	"io"
 	"os"
 	"runtime"
 	"slices"
 	"strings"
-	"syscall"
 
 	"ticketing.example/auth"
 	"ticketing.example/internal/inflight"
+	"ticketing.example/internal/keyfiles"
 	"ticketing.example/internal/setting"
 )
 
@@ -125,32 +123,8 @@ func ReadText(path string, most int) ([]byte, error) {
 // HungReadEffect is the [inflight.Access] effect of every read of this package.
 const HungReadEffect = "the node uses what it has read before"
 
-// readSmall reads a regular file with a size limit in bytes. It opens the file without blocking, so that a
-// named pipe without a writer cannot stall a reload.
+// readSmall is [keyfiles.Read], listed among the accesses in flight.
 func readSmall(path string, most int) ([]byte, error) {
 	defer inflight.Begin(path, HungReadEffect)()
-	f, err := os.OpenFile(path, os.O_RDONLY|syscall.O_NONBLOCK, 0)
-	if err != nil {
-		var cause *os.PathError
-		if errors.As(err, &cause) {
-			err = cause.Err // the caller's message has the path
-		}
-		return nil, err
-	}
-	defer f.Close()
-	info, err := f.Stat()
-	if err != nil {
-		return nil, err
-	}
-	if !info.Mode().IsRegular() {
-		return nil, errors.New("not a regular file")
-	}
-	data, err := io.ReadAll(io.LimitReader(f, int64(most)+1))
-	if err != nil {
-		return nil, err
-	}
-	if len(data) > most {
-		return nil, fmt.Errorf("larger than %d bytes", most)
-	}
-	return data, nil
+	return keyfiles.Read(path, most)
 }
