@@ -9,6 +9,7 @@ cd "$(dirname "$0")/$1"
 
 root=$(cd ../.. && pwd)
 export TICKETING=$root/bin/ticketing
+unset TICKETING_ADDR AUTH_SECRET AUTH_SECRET_FILE TICKETING_TLS_CA TICKETING_TLS_CERT TICKETING_TLS_KEY # they may name a real cluster
 temporary=$(mktemp -d)
 trap 'wait; rm -rf "$temporary"' EXIT # a check that fails leaves no test running
 
