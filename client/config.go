@@ -15,6 +15,7 @@ import (
 )
 
 // Config says how to reach a server. Only Addrs is required. New copies it.
+// [ConfigFromEnv] fills one from the environment.
 type Config struct {
 	// Addrs are the servers, each as host:port; at least one. In a cluster, the client finds the leader.
 	Addrs []string
@@ -63,17 +64,11 @@ func (cfg Config) validate() (Config, error) {
 	if len(cfg.Addrs) == 0 {
 		return cfg, errors.New("ticketing: Config.Addrs is empty")
 	}
-	cfg.Addrs = strings.Split(strings.Join(cfg.Addrs, ","), ",")
-	for i, addr := range cfg.Addrs {
-		addr = strings.TrimSpace(addr)
-		cfg.Addrs[i] = addr
-		if err := checkAddr(addr); err != nil {
-			return cfg, fmt.Errorf("ticketing: Config.Addrs: %w", err)
-		}
-		if slices.Contains(cfg.Addrs[:i], addr) {
-			return cfg, fmt.Errorf("ticketing: Config.Addrs: duplicate address %q", addr)
-		}
+	addrs, err := splitAddrs(strings.Join(cfg.Addrs, ","))
+	if err != nil {
+		return cfg, fmt.Errorf("ticketing: Config.Addrs: %w", err)
 	}
+	cfg.Addrs = addrs
 	switch {
 	case cfg.Sessions == 0:
 		cfg.Sessions = defaultSessions
@@ -92,6 +87,21 @@ func (cfg Config) validate() (Config, error) {
 		cfg.TLS.DynamicRecordSizingDisabled = true // one record, one system call for a batch
 	}
 	return cfg, nil
+}
+
+// splitAddrs parses a comma-separated list of addresses.
+func splitAddrs(list string) (all []string, err error) {
+	for addr := range strings.SplitSeq(list, ",") {
+		addr = strings.TrimSpace(addr)
+		if err := checkAddr(addr); err != nil {
+			return nil, err
+		}
+		if slices.Contains(all, addr) {
+			return nil, fmt.Errorf("duplicate address %q", addr)
+		}
+		all = append(all, addr)
+	}
+	return slices.Clip(all), nil
 }
 
 // checkAddr accepts host:port with a numeric port.

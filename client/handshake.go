@@ -51,7 +51,7 @@ func (c *Client) open(ctx context.Context, addr string, limits timeouts) (*sessi
 		defer cancel()
 	}
 	encryption, report := c.certificates.configure(c.cfg.TLS)
-	s, err := c.handshake(dialing, addr, raw, encryption)
+	s, err := c.handshake(context.WithValue(dialing, loggerKey{}, c.log), addr, raw, encryption)
 	if err == nil {
 		err = s.login(ctx, limits.greeting)
 	}

@@ -11,21 +11,13 @@ import (
 )
 
 // TestCAFiles gives the same CA files to the command and to a driver. Both trust the server's CA, or neither does.
-// The Go client has no reader of its own: it takes a tls.Config.
 func TestCAFiles(t *testing.T) {
 	need.Slow(t)
 	t.Parallel()
 	authority := servertest.NewCA(t)
 	certificate := authority.Issue("server")
 	s := servertest.Start(t, "TLS_CERT_FILE="+certificate.CertFile, "TLS_KEY_FILE="+certificate.KeyFile)
-	read := func(path string) string {
-		data, err := os.ReadFile(path)
-		if err != nil {
-			t.Fatal(err)
-		}
-		return string(data)
-	}
-	ca, other := read(authority.File), read(servertest.NewCA(t).File)
+	ca, other := readFile(t, authority.File), readFile(t, servertest.NewCA(t).File)
 	prefixed := func(prefix string) string {
 		return prefix + strings.ReplaceAll(strings.TrimSpace(ca), "\n", "\n"+prefix) + "\n"
 	}
@@ -37,9 +29,9 @@ func TestCAFiles(t *testing.T) {
 		"second":                     other + ca,
 		"twice":                      ca + ca,
 		"CRLF":                       strings.ReplaceAll(other+ca, "\n", "\r\n"),
-		"UTF-16":                     "\xff\xfe" + strings.Join(strings.Split(ca, ""), "\x00") + "\x00",
+		"UTF-16":                     utf16Of(ca),
 		"with text":                  "# Zoë's CA - 2026\nsubject=x\n" + ca + "the end",
-		"with a key":                 read(certificate.KeyFile) + ca,
+		"with a key":                 readFile(t, certificate.KeyFile) + ca,
 		"spaces at line ends":        strings.ReplaceAll(ca, "\n", " \n"),
 		"joined with marks":          "\ufeff" + other + "\ufeff" + ca,
 		"joined without a newline":   strings.TrimSpace(other) + strings.TrimSpace(ca),
@@ -64,7 +56,7 @@ func TestCAFiles(t *testing.T) {
 		"another label":            other + strings.ReplaceAll(ca, "CERTIFICATE", "RETIRED CERTIFICATE"),
 		"empty":                    "\n",
 	}
-	var l worker
+	l := worker{argv: driverArgs(t)}
 	defer l.stopDriver()
 	for want, files := range map[bool]map[string]string{true: trusted, false: refused} {
 		for name, content := range files {
@@ -78,9 +70,7 @@ func TestCAFiles(t *testing.T) {
 				if out, err := cmd.CombinedOutput(); (err == nil) != want {
 					t.Errorf("%s: the command trusts the CA: %v, want %v\n%s", name, err == nil, want, out)
 				}
-				continue
 			}
-			l.argv = driverArgs(t)
 			o := l.try(Case{Core: true, run: func(r *run) {
 				rep := r.dispatch(request{Do: "open", Addresses: []string{s.Client}, CA: path}, "open").wantWithin(6*defaultTimeout, done, notExecuted)
 				if rep.Result == done {

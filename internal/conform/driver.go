@@ -26,6 +26,11 @@ type request struct {
 	Cert       string   `json:"cert,omitempty"`
 	CertKey    string   `json:"cert_key,omitempty"`
 
+	// open, only in this package's tests: the client reads the variables of its process, or else those of Env.
+	// In the first case, the driver then changes its directory, if it can. A report's Message has all chained causes.
+	FromEnv bool              `json:"from_env,omitempty"`
+	Env     map[string]string `json:"env,omitzero"`
+
 	// acquire
 	Key    *string  `json:"key,omitempty"`
 	Wait   *seconds `json:"wait,omitempty"`

@@ -7,8 +7,6 @@ package main
 import (
 	"bufio"
 	"context"
-	"crypto/tls"
-	"crypto/x509"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -49,6 +47,9 @@ type request struct {
 	Form       string   `json:"form"`
 	Step       string   `json:"step"`
 	Interval   *float64 `json:"interval"`
+
+	FromEnv bool              `json:"from_env"`
+	Env     map[string]string `json:"env"`
 }
 
 type report struct {
@@ -146,21 +147,7 @@ func (d *driver) control(q *request) report {
 		if d.client != nil {
 			d.client.Close()
 		}
-		cfg := client.Config{Addrs: q.Addresses, Secret: []byte(q.Secret), SecretFile: q.SecretFile, Name: q.Name}
-		if q.CA != "" {
-			pem, err := os.ReadFile(q.CA)
-			if err != nil {
-				return report{Result: "not_executed", Message: err.Error()}
-			}
-			cfg.TLS = &tls.Config{RootCAs: x509.NewCertPool()}
-			cfg.TLS.RootCAs.AppendCertsFromPEM(pem)
-		}
-		if q.Cert != "" {
-			if err := followRenewals(cfg.TLS, q.Cert, q.CertKey); err != nil {
-				return report{Result: "not_executed", Message: err.Error()}
-			}
-		}
-		c, err := client.New(cfg)
+		c, err := open(q)
 		if err != nil {
 			return report{Result: "not_executed", Message: err.Error()}
 		}

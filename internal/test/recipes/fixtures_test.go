@@ -107,16 +107,12 @@ func TestJavaFixtureIsATestOfTheClient(t *testing.T) {
 	}
 }
 
-// The conformance kit runs the examples that follow a renewed certificate.
-func TestCertificateExamplesAreInTheDrivers(t *testing.T) {
-	typescript := manual.Blocks(t, "../clients/typescript/README.md", "Clusters, secrets, TLS", "js")[1]
-	for path, example := range map[string]string{
-		"internal/conform/godriver/certificate.go": section(t, "go.md", "Renew a client certificate", "go"),
-		"clients/typescript/tests/driver.ts":       strings.TrimPrefix(typescript, "const tls = "),
-	} {
-		driver, err := os.ReadFile("../../../" + path)
-		if err != nil || example == "" || !strings.Contains(string(driver), example) {
-			t.Errorf("%s differs from the manual's example (%v):\n%s", path, err, example)
-		}
+// The conformance kit runs the example that follows a renewed certificate.
+func TestCertificateExampleIsInTheDriver(t *testing.T) {
+	const path = "clients/typescript/tests/driver.ts"
+	example := manual.Blocks(t, "../clients/typescript/README.md", "Clusters, secrets, TLS", "js")[1]
+	driver, err := os.ReadFile("../../../" + path)
+	if err != nil || !strings.Contains(string(driver), strings.TrimPrefix(example, "const tls = ")) {
+		t.Errorf("%s differs from the manual's example (%v):\n%s", path, err, example)
 	}
 }
