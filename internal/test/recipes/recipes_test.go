@@ -1,6 +1,7 @@
 package recipes
 
 import (
+	"encoding/json"
 	"errors"
 	"fmt"
 	"net/http"
@@ -147,7 +148,12 @@ func testRecipes(t *testing.T, way string) {
 			}
 		},
 		"A database transaction": func(t *testing.T, k *kitchen) { k.bank() },
-		"A lock in a script":     func(t *testing.T, k *kitchen) { k.script() },
+		"A lock in a script": func(t *testing.T, k *kitchen) {
+			const withAcquire, withKeep = 0, 1
+			k.script(withAcquire)
+			k.script(withKeep)
+			k.locksForAnHour(withKeep)
+		},
 	} {
 		r, ok := recipes[title]
 		if !ok {
@@ -482,7 +488,8 @@ func (k *kitchen) bank() {
 
 // script looks that the key is held during the work and free afterwards, and that the script fails
 // if it is interrupted or has lost the key.
-func (k *kitchen) script() {
+func (k *kitchen) script(block int) {
+	writeFile(k.T, k.dir+"/log", "")
 	const probe = "ticketing acquire deployment --wait=0s; echo \"held: $?\" >> log\n"
 	for i, c := range []struct {
 		then  string
@@ -494,17 +501,34 @@ func (k *kitchen) script() {
 		{`ticketing release deployment "$token"`, []int{12}},
 	} {
 		k.program("deploy", "#!/bin/sh\n"+probe+c.then+"\nexit 0\n")
-		cmd := k.command(0)
+		cmd := k.command(block)
 		cmd.Env = append(cmd.Env, "token=") // exports the script's variable to the work
 		out, err := cmd.CombinedOutput()
 		if !slices.Contains(c.codes, cmd.ProcessState.ExitCode()) || k.count("held: 10\n") != i+1 {
-			k.Errorf("%q: %v: %s\n%s", c.then, err, out, k.log())
+			k.Errorf("block %d, %q: %v: %s\n%s", block, c.then, err, out, k.log())
 		}
 		token, err := exec.Command("ticketing", "acquire", "deployment", "--wait=0s").Output()
 		if err != nil {
-			k.Fatalf("%q: the key is left locked: %v", c.then, err)
+			k.Fatalf("block %d, %q: the key is left locked: %v", block, c.then, err)
 		}
 		servertest.Release(k.T, nil, nil, "deployment", string(token))
+	}
+}
+
+// locksForAnHour checks that the script's work begins under a kept key, with most of an hour left.
+func (k *kitchen) locksForAnHour(block int) {
+	k.program("deploy", "#!/bin/sh\nticketing inspect deployment --json > log\n")
+	out, runErr := k.command(block).CombinedOutput()
+	var state struct {
+		Kept       bool  `json:"kept"`
+		LeftMillis int64 `json:"left_ms"`
+	}
+	if err := json.Unmarshal([]byte(k.log()), &state); err != nil {
+		k.Fatalf("%v in %q; the script: %v: %s", err, k.log(), runErr, out)
+	}
+	left := time.Duration(state.LeftMillis) * time.Millisecond
+	if !state.Kept || left < 50*time.Minute || left > 61*time.Minute {
+		k.Errorf("want a key that is kept for about an hour: %s", k.log())
 	}
 }
 
