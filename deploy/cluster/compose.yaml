@@ -10,7 +10,7 @@
 #
 # Create certificates and a secret, and a directory for each node:
 #
-#   docker run --rm -u $(id -u) -v "$PWD":/here -w /here ticketing certs n1=n1 n2=n2 n3=n3 --server=n1=n1,localhost --server=n2=n2,localhost --server=n3=n3,localhost
+#   docker run --rm --security-opt label=disable -u $(id -u) -v "$PWD":/here -w /here ticketing certs n1=n1 n2=n2 n3=n3 --server=n1=n1,localhost --server=n2=n2,localhost --server=n3=n3,localhost
 #   (umask 077; head -c 32 /dev/urandom | base64 > secrets)
 #   for n in n1 n2 n3; do mkdir -p $n; cp secrets certs/*-ca.crt $n; for f in crt key; do cp certs/$n.$f $n/node.$f; cp certs/$n-server.$f $n/server.$f; done; done
 #   sudo chown -R 65532 n? && sudo chmod -R go= n?
@@ -25,6 +25,8 @@
 #   docker compose exec n1 /ticketing lock hello --addr=n1:5225,n2:5225,n3:5225 -- /ticketing version
 #   docker compose exec n1 /ticketing cluster status
 #   curl -fsS --cacert certs/clients-ca.crt -H "Authorization: Bearer $(cat secrets)" https://localhost:5271/v1/acquire --json '{"key": "hello"}'
+#
+# Under SELinux, label=disable and the mount option z let the containers use these directories.
 #
 # The files certs/*-ca.key can sign new certificates: keep them somewhere else.
 # To renew a certificate, replace it and its key in the node's directory, with the same owner, and
@@ -67,7 +69,7 @@ services:
       CLUSTER_ADVERTISE_CLIENT: n1:5225
     volumes:
       - data1:/data
-      - ./n1:/config:ro
+      - ./n1:/config:ro,z
   n2:
     <<: *node
     hostname: n2
@@ -77,7 +79,7 @@ services:
       CLUSTER_ADVERTISE_CLIENT: n2:5225
     volumes:
       - data2:/data
-      - ./n2:/config:ro
+      - ./n2:/config:ro,z
   n3:
     <<: *node
     hostname: n3
@@ -87,7 +89,7 @@ services:
       CLUSTER_ADVERTISE_CLIENT: n3:5225
     volumes:
       - data3:/data
-      - ./n3:/config:ro
+      - ./n3:/config:ro,z
 
 volumes:
   data1:

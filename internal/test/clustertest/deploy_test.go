@@ -121,7 +121,7 @@ func TestQuickStart(t *testing.T) {
 var (
 	composeSetting = regexp.MustCompile(`^ +([A-Z_]+): (.+)$`)
 	composeService = regexp.MustCompile(`^  (n\d):$`)
-	composeVolume  = regexp.MustCompile(`^ +- \./(\S+):(/\S+):ro$`)
+	composeVolume  = regexp.MustCompile(`^ +- \./(\S+):(/\S+):ro,z$`)
 )
 
 // The settings of each service in compose.yaml pass `serve --check`, with certificates that are made as that file says.
