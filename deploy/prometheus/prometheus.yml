@@ -12,3 +12,6 @@ scrape_configs:
     static_configs:
       # ADMIN_ADDR of each node. By default it asks for no token: only the monitoring may reach it.
       - targets: ["127.0.0.1:5280"]
+        # Give each cluster or single node its own value. The alerts tell clusters apart only by the labels
+        # cluster and namespace, so with just another label, such as env, one hides or fires the alerts of another.
+        #labels: {cluster: prod}
