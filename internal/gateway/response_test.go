@@ -1,6 +1,7 @@
 package gateway
 
 import (
+	"net/http/httptest"
 	"reflect"
 	"strings"
 	"testing"
@@ -19,5 +20,14 @@ func TestOpenAPIHasEveryFieldOfAReply(t *testing.T) {
 				t.Errorf("openapi.json: %s lacks %q, the field %s of %T", schema, name, field.Name, body)
 			}
 		}
+	}
+}
+
+func TestReasonComesFirst(t *testing.T) {
+	const reason, shownByGuzzle = "the token does not hold exactly these keys, or the hold would exceed MAX_HOLD", 120
+	w := httptest.NewRecorder()
+	notHeld.because(reason).write(w)
+	if shown := w.Body.String()[:shownByGuzzle]; !strings.Contains(shown, reason) || !strings.Contains(shown, notHeld.Code) {
+		t.Errorf("the body begins with %s", shown)
 	}
 }
