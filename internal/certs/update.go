@@ -37,7 +37,7 @@ func Update(dir string, all []Certificate, validity time.Duration, renew bool) (
 				return nil, nil, err
 			}
 		default:
-			if err := files.Sync(path, d.path(w.file+".key")); err != nil { // the run that wrote them may have been killed
+			if err := files.Workstation.Sync(path, d.path(w.file+".key")); err != nil { // the run that wrote them may have been killed
 				return nil, nil, err
 			}
 			if leaf.NotAfter.Sub(d.now) < expiryWarningPeriod {
@@ -67,7 +67,7 @@ func (d *directory) snapshot(all []Certificate) (restore func() error, err error
 		for path, mode := range map[string]os.FileMode{d.path(w.file + ".crt"): 0o644, d.path(w.file + ".key"): 0o600} {
 			switch data, err := os.ReadFile(path); {
 			case err == nil:
-				steps = append(steps, func() error { return errors.Join(os.WriteFile(path, data, mode), files.Sync(path)) })
+				steps = append(steps, func() error { return errors.Join(os.WriteFile(path, data, mode), files.Workstation.Sync(path)) })
 			case errors.Is(err, os.ErrNotExist):
 				steps = append(steps, func() error { return os.Remove(path) })
 			default:
@@ -79,7 +79,7 @@ func (d *directory) snapshot(all []Certificate) (restore func() error, err error
 		for _, step := range steps {
 			err = errors.Join(err, step())
 		}
-		return errors.Join(err, files.Sync(d.dir))
+		return errors.Join(err, files.Workstation.Sync(d.dir))
 	}, nil
 }
 

@@ -119,7 +119,7 @@ func Run(r Request) (*Result, error) {
 
 // createSources creates the missing sources, and issues or updates the certificates.
 func (p *preparation) createSources() error {
-	if err := files.MakeDirs(p.Dir, 0o700); err != nil {
+	if err := files.Workstation.MakeDirs(p.Dir, 0o700); err != nil {
 		return err
 	}
 	for _, source := range []struct{ name, text, what string }{

@@ -109,7 +109,7 @@ func (r *Result) Save() error {
 	if err := saveJSON(filepath.Join(r.dir, recordFile), r.record, 0o600); err != nil {
 		return err
 	}
-	if err := files.Sync(r.dir); err != nil {
+	if err := files.Workstation.Sync(r.dir); err != nil {
 		return err
 	}
 	for _, f := range r.Nodes {
@@ -128,7 +128,7 @@ func (r *Result) syncFolders() error {
 			dirs[filepath.Join(r.dir, dir)] = true
 		}
 	}
-	return files.Sync(slices.Sorted(maps.Keys(dirs))...)
+	return files.Workstation.Sync(slices.Sorted(maps.Keys(dirs))...)
 }
 
 // Close rolls back the certificates that the run has issued, unless the result was saved.

@@ -213,7 +213,7 @@ func (h *Host) writeFiles(dir string, contents map[string][]byte) error {
 	for name := range contents { // also unchanged ones, since an earlier run may have failed to sync their names
 		parents[filepath.Dir(filepath.Join(dir, name))] = true
 	}
-	return files.Sync(slices.Collect(maps.Keys(parents))...)
+	return files.Server.Sync(slices.Collect(maps.Keys(parents))...)
 }
 
 // makeDirs creates root/below. It restricts each directory's permissions before it descends, because other
@@ -232,7 +232,7 @@ func (h *Host) makeDirs(root, below string) error {
 	if h.hasMode(path, os.ModeDir|dirMode) {
 		return nil
 	}
-	if err := files.MakeDirs(path, dirMode); err != nil {
+	if err := files.Server.MakeDirs(path, dirMode); err != nil {
 		return err
 	}
 	return errors.Join(os.Chown(path, 0, int(h.account.Gid)), os.Chmod(path, dirMode))

@@ -122,6 +122,52 @@ func TestFailedCallKeepsPreparedFiles(t *testing.T) {
 	wantTree(t, dir, want)
 }
 
+// Shared folders and exFAT refuse some syncs. That is no error for a workstation's files.
+func TestRefusedSyncOnAWorkstation(t *testing.T) {
+	need.Tool(t, "strace")
+	t.Parallel()
+	for _, c := range []struct {
+		errno, paths string // no paths: all
+		again, works bool   // again: the files exist, and are only opened for reading
+	}{
+		{errno: "ENOTTY", works: true},
+		{errno: "EINVAL", works: true},
+		{errno: "EBADF", paths: ". .. n1", works: true},
+		{errno: "EACCES", paths: ". .. n1", works: true},
+		{errno: "EACCES", paths: "nodes-ca.crt", again: true, works: true},
+		{errno: "EBADF", paths: "nodes-ca.crt", again: true},
+		{errno: "EACCES", paths: "nodes-ca.crt"},
+		{errno: "EIO", paths: "."},
+	} {
+		for _, command := range []string{"certs", "cluster prepare"} {
+			dir := filepath.Join(servertest.StateDir(t), "prod")
+			args := append(strings.Fields(command), "--dir="+dir)
+			if c.again {
+				servertest.Run(t, 0, append(args, "n0=127.0.0.2")...)
+			}
+			var paths []string
+			for name := range strings.FieldsSeq(c.paths) {
+				paths = append(paths, filepath.Join(dir, name))
+			}
+			cmd := exec.Command(servertest.Program(t), append(args, "n1=127.0.0.1")...)
+			cmd.Env = servertest.Environ()
+			if out, err := servertest.WithRefusedCall(cmd, "fsync", c.errno, paths...).CombinedOutput(); (err == nil) != c.works {
+				t.Errorf("%s with %+v: %v: %s", command, c, err, out)
+			}
+		}
+	}
+}
+
+func TestRefusedSyncStopsAServer(t *testing.T) {
+	need.Tool(t, "strace")
+	t.Parallel()
+	for _, errno := range []string{"EACCES", "EBADF", "ENOTTY"} {
+		parent := t.TempDir()
+		server := servertest.Command(servertest.Program(t), "STATE_DIR="+parent+"/state")
+		wantContains(t, servertest.Fails(t, 1, servertest.WithRefusedCall(server, "fsync", errno, parent)), "sync "+parent)
+	}
+}
+
 func TestFailedCallClosesNoPort(t *testing.T) {
 	need.Tool(t, "strace")
 	t.Parallel()

@@ -86,8 +86,21 @@ func (p *Process) FailCalls(calls, errno string) (end func(), err error) {
 // WithFailedCall returns a command like cmd, in which the nth use of a system call on path fails with EIO. strace
 // counts the uses of each thread apart.
 func WithFailedCall(cmd *exec.Cmd, call, path string, nth int) *exec.Cmd {
-	traced := exec.Command("strace", "-D", "-f", "-o", "/dev/null", "-P", path, "-e", "trace="+call,
-		"-e", fmt.Sprintf("inject=%s:error=EIO:when=%d", call, nth), cmd.Path)
+	return withFault(cmd, call, fmt.Sprint("error=EIO:when=", nth), path)
+}
+
+// WithRefusedCall returns a command like cmd, in which each use of a system call fails with an error such as
+// "EACCES". If there are paths, only the calls on those fail.
+func WithRefusedCall(cmd *exec.Cmd, call, errno string, paths ...string) *exec.Cmd {
+	return withFault(cmd, call, "error="+errno, paths...)
+}
+
+func withFault(cmd *exec.Cmd, call, fault string, paths ...string) *exec.Cmd {
+	traced := exec.Command("strace", "-D", "-f", "-o", "/dev/null", "-e", "trace="+call, "-e", "inject="+call+":"+fault)
+	for _, path := range paths {
+		traced.Args = append(traced.Args, "-P", path)
+	}
+	traced.Args = append(traced.Args, cmd.Path)
 	traced.Args, traced.Env = append(traced.Args, cmd.Args[1:]...), cmd.Env
 	return traced
 }
