@@ -3,9 +3,11 @@ package report
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"os"
 	"os/exec"
 	"testing"
+	"time"
 
 	"ticketing.example/client"
 )
