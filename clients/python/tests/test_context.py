@@ -1,0 +1,66 @@
+"""A loss is reported with the context variables of its holder, not of the caller that opened the connection."""
+
+from __future__ import annotations
+
+from .child import ChildTest
+
+TENANT = """
+tenant, logged = contextvars.ContextVar("tenant", default=None), []
+on_log(lambda line: "is lost" in line and logged.append(tenant.get()))
+tenant.set("bystander")
+"""
+
+
+class ContextTest(ChildTest):
+    def test_on_lost_and_the_warning(self) -> None:
+        for fault in "pass", "faults.enter_context(no_threads())", "on_log(lambda _: time.sleep(600))":
+            with self.subTest(fault):
+                self.succeeds(f"""{TENANT}
+def on_lost():
+    told.append(tenant.get())
+with client.hold(key + "first"):
+    tenant.set("holder")
+    with raises(LeaseExpiredError), client.hold(key, lease=3, on_lost=on_lost) as ticket:
+        with contextlib.ExitStack() as faults:
+            {fault}
+            lose(ticket)
+            until(lambda: told)
+until(lambda: logged)
+assert told == logged == ["holder"], (told, logged)
+""")
+
+    def test_the_warning_of_an_async_client(self) -> None:
+        self.succeeds(f"""{TENANT}
+async def request(client):
+    tenant.set("holder")
+    with raises(LeaseExpiredError):
+        async with client.hold(key, lease=3) as ticket:
+            lose(ticket)
+            await asyncio.sleep(600)
+async def main():
+    async with AsyncClient(address) as client, client.hold(key + "first"):
+        await asyncio.create_task(request(client))
+asyncio.run(main())
+assert logged == ["holder"], logged
+""")
+
+    def test_on_lost_is_not_nested_in_its_holders_blocks(self) -> None:
+        """A new thread usually gets the id of one that has just exited."""
+        for entry in "enter()", "thread = threading.Thread(target=enter); thread.start(); thread.join()":
+            with self.subTest(entry):
+                self.succeeds(f"""
+def on_lost():
+    with client.hold(key), raises(TicketingError) as failure, client.hold(key + "outer", wait=0):
+        pass
+    told.append(failure.exception)
+def enter():
+    global ticket
+    blocks.enter_context(client.hold(key + "outer"))
+    ticket = blocks.enter_context(client.hold(key, lease=3, on_lost=on_lost))
+other.inspect(key)
+with raises(LeaseExpiredError), contextlib.ExitStack() as blocks:
+    {entry}
+    lose(ticket)
+    until(lambda: told)
+assert isinstance(told[0], WaitTimeoutError), told
+""")
