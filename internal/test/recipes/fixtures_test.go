@@ -45,7 +45,7 @@ var pageTests = map[string]struct {
 			{"docs/guide/recipes.md", "Traces", "python"},
 		},
 		file: "test_recipes.py", tool: "python3",
-		run: `PYTHONPATH="$CLONE/clients/python/src" env/bin/python -B -m pytest test_recipes.py`, passed: " 9 passed",
+		run: `PYTHONPATH="$CLONE/clients/python/src" env/bin/python -B -m pytest test_recipes.py`, passed: " 11 passed",
 	},
 }
 
