@@ -131,6 +131,7 @@ typescript)
 	failover node "$PWD/build/tests/driver.js" &
 	failover=$!
 	run tests node --test build/tests/*.test.js
+	drive env TestFromEnv node "$PWD/build/tests/driver.js"
 	run timers npm test --prefix tests/fake-timers
 	wait $conform
 	wait $failover

@@ -52,7 +52,7 @@ func TestFromEnvReadsTheVariables(t *testing.T) {
 			rep := r.dispatch(request{Do: "open", FromEnv: true, Env: c.env}, name).wantWithin(6*defaultTimeout, done, notExecuted)
 			if rep.Result == done {
 				wait := map[envOutcome]seconds{envLocks: 20, envNoLock: 1}[c.want]
-				rep = r.dispatch(request{Do: "acquire", Key: new("k"), Shared: true, Wait: &wait, Lease: new(seconds(30))}, name).
+				rep = r.dispatch(request{Do: "acquire", Key: new("k"), Shared: true, Wait: &wait, Lease: new(seconds(30)), Budget: new(seconds)}, name).
 					wantWithin(6*defaultTimeout, granted, notExecuted)
 				got = map[string]envOutcome{granted: envLocks, notExecuted: envNoLock}[rep.Result]
 			}

@@ -15,7 +15,7 @@ import { readSecret } from "./settings.js";
 import { Source } from "./source.js";
 
 /** Bytes. The server has the same limit. */
-const MAX_FILE = 64 << 10;
+export const MAX_SECRET_FILE = 64 << 10;
 
 export class Secrets {
   /** Undefined if the secret never changes. */
@@ -94,13 +94,13 @@ export class Secrets {
 }
 
 function checkSize(path: string, data: Buffer): Buffer {
-  if (data.length > MAX_FILE)
-    throw new TypeError(`secretFile ${JSON.stringify(path)} is larger than ${MAX_FILE} bytes`);
+  if (data.length > MAX_SECRET_FILE)
+    throw new TypeError(`secretFile ${JSON.stringify(path)} is larger than ${MAX_SECRET_FILE} bytes`);
   return data;
 }
 
 function readFirst(path: string): Buffer {
-  const data = Buffer.alloc(MAX_FILE + 1);
+  const data = Buffer.alloc(MAX_SECRET_FILE + 1);
   const fd = openSync(path, "r");
   try {
     for (let size = 0; ; ) {
@@ -116,6 +116,6 @@ function readFirst(path: string): Buffer {
 async function readAgain(path: string): Promise<Buffer> {
   if (!(await stat(path)).isFile()) throw new Error("it is no longer a regular file");
   const chunks: Buffer[] = [];
-  for await (const chunk of createReadStream(path, { end: MAX_FILE })) chunks.push(chunk as Buffer);
+  for await (const chunk of createReadStream(path, { end: MAX_SECRET_FILE })) chunks.push(chunk as Buffer);
   return checkSize(path, Buffer.concat(chunks));
 }

@@ -8,6 +8,7 @@ import { readFile } from "node:fs/promises";
 import { createInterface } from "node:readline";
 import { PassThrough } from "node:stream";
 import { setTimeout as sleep } from "node:timers/promises";
+import { inspect } from "node:util";
 
 import {
   BusyError,
@@ -31,6 +32,8 @@ interface Request {
   addresses: string[];
   secret?: string;
   secret_file?: string;
+  from_env?: boolean;
+  env?: Record<string, string>;
   ca?: string;
   cert?: string;
   cert_key: string;
@@ -122,11 +125,14 @@ async function control(request: Request): Promise<Report> {
   await client.close();
   if (request.do === "open") {
     const tls = tlsOf(request);
-    const { secret, secret_file: secretFile, name } = request;
+    const { secret, secret_file: secretFile, from_env: fromEnv, env, name } = request;
     try {
-      client = new Client(request.addresses, { secret, secretFile, tls, name });
+      client = fromEnv
+        ? Client.fromEnv({ env, name })
+        : new Client(request.addresses, { secret, secretFile, tls, name });
+      if (fromEnv) process.chdir("/");
     } catch (error) {
-      return { result: "not_executed", message: String(error) };
+      return { result: "not_executed", message: inspect(error) };
     }
   }
   return {

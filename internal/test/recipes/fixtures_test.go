@@ -31,11 +31,14 @@ var pageTests = map[string]struct {
 		run:     "go test -v -vet=off -trimpath -buildvcs=false", passed: "--- PASS: TestReport",
 	},
 	"TypeScript": {
-		blocks: []block{{"clients/typescript/README.md", "Testing your program", "js"}},
-		file:   "report.test.mjs", tool: "npm",
+		blocks: []block{
+			{"clients/typescript/README.md", "Testing your program", "js"},
+			{"clients/typescript/README.md", "A client that is created at import", "js"},
+		},
+		file: "report.test.mjs", tool: "npm",
 		install: `npm install --prefix . --prefer-offline --ignore-scripts --no-audit --no-fund typescript@5.9.3`,
 		run:     `cp -r "$CLONE/clients/typescript/src" . && ` + schedulers["node-cron"].build + ` && node --test --test-reporter=tap report.test.mjs`,
-		passed:  "# pass 7\n",
+		passed:  "# pass 9\n",
 	},
 	"Python": {
 		blocks: []block{
@@ -71,7 +74,7 @@ func TestFixtures(t *testing.T) {
 				linkPython(t, dir)
 			}
 			for _, b := range p.blocks {
-				_, section, _ := strings.Cut(read(filepath.Join(clone, b.page)), "\n## "+b.section+"\n")
+				_, section, _ := strings.Cut(read(filepath.Join(clone, b.page)), "## "+b.section+"\n")
 				example += blocks(section, b.language)[0]
 			}
 			writeFile(t, filepath.Join(dir, p.file), strings.Replace(readTestdata(t, p.file), "EXAMPLE", example, 1))
@@ -110,7 +113,7 @@ func TestJavaFixtureIsATestOfTheClient(t *testing.T) {
 // The conformance kit runs the example that follows a renewed certificate.
 func TestCertificateExampleIsInTheDriver(t *testing.T) {
 	const path = "clients/typescript/tests/driver.ts"
-	example := manual.Blocks(t, "../clients/typescript/README.md", "Clusters, secrets, TLS", "js")[1]
+	example := manual.Blocks(t, "../clients/typescript/README.md", "Settings from elsewhere", "js")[0]
 	driver, err := os.ReadFile("../../../" + path)
 	if err != nil || !strings.Contains(string(driver), strings.TrimPrefix(example, "const tls = ")) {
 		t.Errorf("%s differs from the manual's example (%v):\n%s", path, err, example)

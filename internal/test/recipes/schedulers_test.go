@@ -104,7 +104,7 @@ func (s scheduler) prepare(t *testing.T, addr string) func(script string) *exec.
 	}
 	return func(script string) *exec.Cmd {
 		cmd := exec.Command("sh", "-c", script)
-		cmd.Dir, cmd.Env = dir, append(os.Environ(), "CLONE="+clone, "BROKER="+servertest.FreeAddr())
+		cmd.Dir, cmd.Env = dir, append(os.Environ(), "CLONE="+clone, "TICKETING_ADDR="+addr, "BROKER="+servertest.FreeAddr())
 		return cmd
 	}
 }

@@ -4,6 +4,10 @@ import { randomUUID } from "node:crypto";
 import { subscribe } from "node:diagnostics_channel";
 import { readFileSync, writeFileSync } from "node:fs";
 
+writeFileSync("app.mjs", 'import { Client } from "ticketing-client"; export const locks = Client.fromEnv();');
+for (const name of ["ADDR", "TLS_CA", "TLS_CERT", "TLS_KEY"]) process.env[`TICKETING_${name}`] = "of production";
+process.env.AUTH_SECRET = process.env.AUTH_SECRET_FILE = "of production";
+
 test("the server exits although a child outlives the test", { timeout: 60_000 }, async (t) => {
   let exited;
   subscribe("child_process", (message) => {
@@ -26,9 +30,9 @@ async function runExample(t, name, statement, replacement) {
   const text = readFileSync(`${process.env.CLONE}/clients/typescript/examples/${name}.ts`, "utf8");
   assert.ok(text.includes(statement));
   globalThis.locks = locks;
-  process.argv[3] = "0"; // any port
+  process.argv[2] = "0"; // any port
   const file = `./${randomUUID()}.mjs`;
-  const program = text.replace(statement, replacement).replace(/new Client\(.*\)/, "globalThis.locks");
+  const program = text.replace(statement, replacement).replace(/new Client\(.*\)|Client\.fromEnv\(\)/, "globalThis.locks");
   writeFileSync(file, program.replace("const server", "export const server"));
   return import(file);
 }
