@@ -1,20 +1,16 @@
 package example.ticketing;
 
-import static org.junit.jupiter.api.Assertions.assertEquals;
-import static org.junit.jupiter.api.Assertions.assertTrue;
-
 import java.io.IOException;
 import java.nio.file.Files;
 import java.nio.file.Path;
+import java.util.ArrayList;
 import java.util.List;
 import java.util.concurrent.Semaphore;
-import java.util.concurrent.TimeUnit;
 
 /** Real shortages for a child JVM that has JVM_FLAGS. They affect no other process, and need no privileges. */
 public final class Shortage {
   private static final long STACK_BYTES = 256 << 20;
-  private static final List<String> JVM_FLAGS = List.of("-Xmx12m", "-Xss" + STACK_BYTES, "-XX:+UseSerialGC",
-      "-Xlog:disable", "-XX:TieredStopAtLevel=1", "-XX:-UsePerfData");
+  static final List<String> JVM_FLAGS = List.of("-Xmx12m", "-Xss" + STACK_BYTES, "-Xlog:disable");
 
   private static Object[] ballast;
   private static Process limiter;
@@ -23,19 +19,9 @@ public final class Shortage {
 
   /** Runs main in such a JVM, with the server's address and the scenario as arguments. It must exit with 0. */
   public static void runChild(Class<?> main, Server server, Enum<?> scenario, Path dir) throws Exception {
-    Path output = dir.resolve("output");
-    var builder = new ProcessBuilder(Path.of(System.getProperty("java.home"), "bin", "java").toString());
-    builder.command().addAll(JVM_FLAGS);
-    builder.command().addAll(List.of("-cp", System.getProperty("java.class.path"), main.getName(),
-        server.address, scenario.name()));
-    builder.environment().put("MALLOC_ARENA_MAX", "1"); // a further arena would take the last address space
-    Process program = builder.redirectErrorStream(true).redirectOutput(output.toFile()).start();
-    try {
-      assertTrue(program.waitFor(150, TimeUnit.SECONDS), scenario + " hangs: " + Files.readString(output));
-      assertEquals(0, program.exitValue(), scenario + ": " + Files.readString(output));
-    } finally {
-      program.destroyForcibly();
-    }
+    List<String> java = new ArrayList<>(List.of(ChildJvm.JAVA));
+    java.addAll(JVM_FLAGS);
+    ChildJvm.run(java, main, server, scenario, dir);
   }
 
   /** Leaves no room for the smallest array. */
