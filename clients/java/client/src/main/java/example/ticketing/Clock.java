@@ -3,17 +3,25 @@ package example.ticketing;
 import java.io.IOException;
 import java.nio.file.Files;
 import java.nio.file.Path;
+import java.util.concurrent.atomic.AtomicLong;
 
-/** Monotonic nanoseconds that, on Linux, include time spent in suspend (§2.11). */
+/**
+ * Monotonic nanoseconds that, on Linux, include time spent in suspend (§2.11). The clock has no lock, because the timer
+ * shares it with virtual threads. A native image may initialize this class on its build host, whose clocks differ.
+ */
 final class Clock {
   static final long MILLISECOND = 1_000_000;
   static final long SECOND = 1000 * MILLISECOND;
 
   private static final long UPTIME_RESOLUTION = 10 * MILLISECOND;
   private static final long START = System.nanoTime();
-  private static final long START_UPTIME = uptime();
+  /** The instant of START: 31 years. Instants stay above 0, which means "at once", even if START lies ahead. */
+  private static final long ORIGIN = 1_000_000_000 * SECOND;
+  private static final long UNKNOWN = Long.MIN_VALUE;
+  /** Uptime minus running time, when the clock was first read. A suspend increases that difference. */
+  private static final AtomicLong FIRST_UPTIME_OFFSET = new AtomicLong(UNKNOWN);
+  private static final AtomicLong SUSPENDED = new AtomicLong(); // total time in suspend so far, rounded up
   private static volatile long wallOffset; // wall clock minus running time, at the last measureSuspend
-  private static volatile long suspended; // total time in suspend so far, rounded up
 
   private Clock() {}
 
@@ -25,21 +33,29 @@ final class Clock {
     long running = System.nanoTime() - START;
     long offset = System.currentTimeMillis() * MILLISECOND - running;
     if (Math.abs(offset - wallOffset) > 5 * UPTIME_RESOLUTION) {
-      measureSuspend(offset);
+      measureSuspend();
+      wallOffset = offset;
     }
-    return running + suspended;
+    return ORIGIN + running + SUSPENDED.get();
   }
 
   static long ceilDiv(long nanos, long unit) {
     return Math.max(0, nanos + unit - 1) / unit;
   }
 
-  private static synchronized void measureSuspend(long offset) {
-    long missed = uptime() - START_UPTIME - (System.nanoTime() - START);
-    if (START_UPTIME > 0 && missed > suspended + UPTIME_RESOLUTION) {
-      suspended = missed + UPTIME_RESOLUTION;
+  /** Takes the running time before and after it reads the uptime, so that a slow read does not count as a suspend. */
+  private static void measureSuspend() {
+    long before = System.nanoTime() - START;
+    long uptime = uptime();
+    long after = System.nanoTime() - START;
+    if (uptime == 0) {
+      return;
     }
-    wallOffset = offset;
+    FIRST_UPTIME_OFFSET.compareAndSet(UNKNOWN, uptime - before);
+    long missed = uptime - after - FIRST_UPTIME_OFFSET.get();
+    for (long known = SUSPENDED.get(); missed > known + UPTIME_RESOLUTION; known = SUSPENDED.get()) {
+      SUSPENDED.compareAndSet(known, missed + UPTIME_RESOLUTION);
+    }
   }
 
   /** Nanoseconds since boot, or 0 if unknown. */
