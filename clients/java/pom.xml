@@ -63,6 +63,8 @@
         <configuration>
           <compilerArgs>
             <arg>-Xlint:all,-try,-classfile</arg>
+            <!-- By default, a concatenation is linked at its first use. On Java 25, a full stack then breaks it for good. -->
+            <arg>-XDstringConcat=inline</arg>
           </compilerArgs>
         </configuration>
       </plugin>

@@ -1,7 +1,11 @@
 package example.ticketing;
 
+import static java.nio.charset.StandardCharsets.ISO_8859_1;
+import static org.junit.jupiter.api.Assertions.assertFalse;
+
 import example.ticketing.StarvedProgram.Scenario;
 import java.nio.file.Path;
+import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.condition.EnabledOnOs;
 import org.junit.jupiter.api.condition.OS;
 import org.junit.jupiter.api.io.TempDir;
@@ -15,5 +19,13 @@ class ShortageTest extends Rig {
   @EnumSource
   void workIsProtectedOrToldAndTheClientRecovers(Scenario scenario, @TempDir Path dir) throws Exception {
     Shortage.runChild(StarvedProgram.class, server, scenario, dir);
+  }
+
+  /** FULL_STACK hits the first use of one only by chance. A flag of the compiler removes them (see pom.xml). */
+  @Test
+  void noConcatenationIsLinkedAtRunTime() throws Exception {
+    try (var code = Call.class.getResourceAsStream("Call.class")) {
+      assertFalse(new String(code.readAllBytes(), ISO_8859_1).contains("StringConcatFactory"));
+    }
   }
 }
