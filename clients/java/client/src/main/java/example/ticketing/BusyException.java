@@ -4,7 +4,8 @@ package example.ticketing;
 public final class BusyException extends NotGrantedException {
   private static final long serialVersionUID = 1;
 
-  BusyException(String message) {
+  /** Creates the exception, for example for a mock to throw. */
+  public BusyException(String message) {
     super(message);
   }
 }

@@ -4,7 +4,8 @@ package example.ticketing;
 public final class DeniedException extends NotExecutedException {
   private static final long serialVersionUID = 1;
 
-  DeniedException(String message) {
+  /** Creates the exception, for example for a mock to throw. */
+  public DeniedException(String message) {
     super(message);
   }
 }

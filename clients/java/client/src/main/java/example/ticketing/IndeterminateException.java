@@ -4,7 +4,8 @@ package example.ticketing;
 public final class IndeterminateException extends TicketingException {
   private static final long serialVersionUID = 1;
 
-  IndeterminateException(String message) {
+  /** Creates the exception, for example for a mock to throw. */
+  public IndeterminateException(String message) {
     super(message);
   }
 }

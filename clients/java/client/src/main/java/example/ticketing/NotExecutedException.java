@@ -4,7 +4,8 @@ package example.ticketing;
 public class NotExecutedException extends TicketingException {
   private static final long serialVersionUID = 1;
 
-  NotExecutedException(String message) {
+  /** Creates the exception, for example for a mock to throw. */
+  public NotExecutedException(String message) {
     super(message);
   }
 }

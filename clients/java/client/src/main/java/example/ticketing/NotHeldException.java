@@ -4,7 +4,8 @@ package example.ticketing;
 public final class NotHeldException extends NotGrantedException {
   private static final long serialVersionUID = 1;
 
-  NotHeldException(String message) {
+  /** Creates the exception, for example for a mock to throw. */
+  public NotHeldException(String message) {
     super(message);
   }
 }

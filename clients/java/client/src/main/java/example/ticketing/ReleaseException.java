@@ -7,7 +7,8 @@ package example.ticketing;
 public final class ReleaseException extends TicketingException {
   private static final long serialVersionUID = 1;
 
-  ReleaseException(TicketingException cause) {
+  /** Creates the exception, for example for a mock to throw. */
+  public ReleaseException(TicketingException cause) {
     super("the work has run; " + cause.getMessage());
     initCause(cause);
   }

@@ -4,7 +4,8 @@ package example.ticketing;
 public final class UnavailableException extends NotExecutedException {
   private static final long serialVersionUID = 1;
 
-  UnavailableException(String message) {
+  /** Creates the exception, for example for a mock to throw. */
+  public UnavailableException(String message) {
     super(message);
   }
 }

@@ -4,7 +4,8 @@ package example.ticketing;
 public final class UnsupportedException extends NotExecutedException {
   private static final long serialVersionUID = 1;
 
-  UnsupportedException(String message) {
+  /** Creates the exception, for example for a mock to throw. */
+  public UnsupportedException(String message) {
     super(message);
   }
 }

@@ -4,7 +4,8 @@ package example.ticketing;
 public final class WaitTimeoutException extends NotGrantedException {
   private static final long serialVersionUID = 1;
 
-  WaitTimeoutException(String message) {
+  /** Creates the exception, for example for a mock to throw. */
+  public WaitTimeoutException(String message) {
     super(message);
   }
 }
