@@ -5,7 +5,8 @@ import java.util.Queue;
 
 /**
  * Runs callbacks and log calls, each once and on a new thread, because they may block or use the client. If a thread
- * cannot start, its errand waits here, and the {@link Timer} tries again. Any thread may use this class.
+ * cannot start, its errand waits here, and the {@link Timer} tries again. A virtual thread may use this class only
+ * under the engine's lock (see {@link Pinning}).
  *
  * <p>Work must learn of a loss even while no thread can start (§9.1). So a spare thread, which was started in advance,
  * then runs the callbacks in turn. One that blocks delays the others until the shortage is over, but no renewal. On a
@@ -28,7 +29,7 @@ final class Courier {
   enum Kind {
     /** Tells work to stop. The spare thread may run it. */
     CALLBACK,
-    /** Watches work that was told to stop, however long that takes. */
+    /** Watches work that was told to stop, or cleans up after it, however long that takes. */
     WATCH,
     /** Calls the logger. Closing the client waits for it. */
     LOG

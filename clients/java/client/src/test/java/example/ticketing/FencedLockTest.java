@@ -157,4 +157,26 @@ class FencedLockTest extends Rig {
       return thread.get() == null;
     });
   }
+
+  /** The thread that stays inside the map stands for a virtual thread without a carrier. */
+  @Test
+  void anExitedThreadIsForgottenWithoutDelayingRenewals() throws Exception {
+    var entries = engineOf(client).fencedLocks;
+    Ticket ticket = client.hold("renewed", SHORT);
+    Event mayExit = new Event();
+    Thread holder = new Task<>(() -> {
+      client.getLock("left").lock();
+      mayExit.await();
+      return null;
+    }).thread;
+    Server.until(() -> entries.containsKey(holder));
+    entries.compute(holder, (thread, own) -> {
+      mayExit.set();
+      Server.until(() -> !holder.isAlive());
+      awaitRenewal(ticket);
+      return own;
+    });
+    Server.until(entries::isEmpty);
+    ticket.close();
+  }
 }

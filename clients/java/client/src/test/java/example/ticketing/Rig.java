@@ -3,6 +3,7 @@ package example.ticketing;
 import static java.time.Duration.ofSeconds;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
+import java.lang.reflect.Field;
 import org.junit.jupiter.api.AfterEach;
 
 /** A server with two clients for each test. */
@@ -31,6 +32,12 @@ abstract class Rig {
   static void awaitRenewal(Ticket ticket) {
     long before = ticket.lease.expires();
     Server.until(() -> ticket.lease.expires() > before);
+  }
+
+  static Engine engineOf(TicketingClient client) throws ReflectiveOperationException {
+    Field engine = TicketingClient.class.getDeclaredField("engine");
+    engine.setAccessible(true);
+    return (Engine) engine.get(client);
   }
 
   static void assertSays(String text, Throwable failure) {

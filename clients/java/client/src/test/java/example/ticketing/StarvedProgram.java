@@ -7,6 +7,7 @@ import java.time.Duration;
 import java.util.List;
 import java.util.concurrent.CopyOnWriteArrayList;
 import java.util.concurrent.CountDownLatch;
+import java.util.concurrent.Executors;
 import java.util.concurrent.FutureTask;
 import java.util.concurrent.Semaphore;
 import java.util.concurrent.atomic.AtomicInteger;
@@ -37,7 +38,16 @@ final class StarvedProgram {
 
   public static void main(String[] args) throws Exception {
     Shortage.freeHeap(); // loads the class
-    new StarvedProgram(args[0]).run(Scenario.valueOf(args[1]));
+    StarvedProgram program = new StarvedProgram(args[0]);
+    Scenario scenario = Scenario.valueOf(args[1]);
+    if (Boolean.getBoolean("virtual")) {
+      Task.startVirtual(() -> {
+        program.run(scenario);
+        return null;
+      }).get();
+    } else {
+      program.run(scenario);
+    }
   }
 
   private void run(Scenario scenario) throws Exception {
@@ -234,9 +244,13 @@ final class StarvedProgram {
       holdAtEachDepth(keys);
       return null;
     });
-    Thread thread = new Thread(null, deep, "deep", 256 << 10);
-    thread.setDaemon(true);
-    thread.start();
+    if (Threads.isVirtual()) {
+      Task.startVirtual(Executors.callable(deep));
+    } else {
+      Thread thread = new Thread(null, deep, "deep", 256 << 10);
+      thread.setDaemon(true);
+      thread.start();
+    }
     Server.until(deep::isDone);
     deep.get();
     check(keys.get() > 2, "no hold has overflowed");

@@ -1,0 +1,52 @@
+package example.ticketing;
+
+import java.util.Arrays;
+import java.util.Set;
+import java.util.function.Supplier;
+import java.util.stream.Collectors;
+
+/**
+ * Keeps a virtual thread on its carrier while it waits for the engine's lock, or holds it.
+ *
+ * <p>A lock wakes one waiter at a time. If that is a virtual thread without a carrier, the others wait until it is
+ * scheduled, which in a busy program takes longer than a lease. Renewals and loss reports must not wait for that. So a
+ * virtual thread takes their locks, such as the courier's, only under the engine's lock, and never uses the socket.
+ *
+ * <p>Up to Java 23, a monitor pins by itself. Later versions have no API for it, but a native frame on the stack still
+ * pins, and StackWalker calls its function from one. VirtualThreadsTest fails on a JVM where it does not.
+ */
+final class Pinning {
+  private static final boolean MONITORS_PIN = Runtime.version().feature() < 24;
+  private static final StackWalker WALKER = createWalker();
+
+  static {
+    if (!MONITORS_PIN) {
+      run(() -> { }); // initializes the JDK's classes, which a full heap or stack would leave unusable
+    }
+  }
+
+  private Pinning() {}
+
+  static boolean isNeeded() {
+    return !MONITORS_PIN && Threads.isVirtual();
+  }
+
+  /** Needs memory, but only before the action begins. */
+  static <T> T get(Supplier<T> action) {
+    return WALKER.walk(frames -> action.get());
+  }
+
+  static void run(Runnable action) {
+    WALKER.walk(frames -> {
+      action.run();
+      return null;
+    });
+  }
+
+  /** Nobody reads the frames, so the walker fetches as little as it can. Java 17 lacks the option. */
+  private static StackWalker createWalker() {
+    Set<StackWalker.Option> options = Arrays.stream(StackWalker.Option.values())
+        .filter(option -> option.name().equals("DROP_METHOD_INFO")).collect(Collectors.toSet());
+    return StackWalker.getInstance(options, 1);
+  }
+}

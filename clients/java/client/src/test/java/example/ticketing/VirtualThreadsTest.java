@@ -1,0 +1,39 @@
+package example.ticketing;
+
+import static org.junit.jupiter.api.Assumptions.assumeTrue;
+
+import java.nio.file.Path;
+import java.util.ArrayList;
+import java.util.List;
+import org.junit.jupiter.api.condition.EnabledOnOs;
+import org.junit.jupiter.api.condition.OS;
+import org.junit.jupiter.api.io.TempDir;
+import org.junit.jupiter.params.ParameterizedTest;
+import org.junit.jupiter.params.provider.EnumSource;
+
+/** Programs with virtual threads. They run on this JVM if it is Java 25 or later, or else on java25 from make deps. */
+@EnabledOnOs(OS.LINUX)
+class VirtualThreadsTest extends Rig {
+  @ParameterizedTest
+  @EnumSource
+  void renewalsAndReportsWaitForNoVirtualThread(BusyProgram.Scenario scenario, @TempDir Path dir) throws Exception {
+    ChildJvm.run(List.of(findJava()), BusyProgram.class, server, scenario, dir);
+  }
+
+  @ParameterizedTest
+  @EnumSource(names = {"CLOSE_ON_FULL_HEAP", "UNLOCK_ON_FULL_HEAP", "KEEP_ON_FULL_HEAP", "FULL_STACK"})
+  void aVirtualThreadRecoversFromAShortage(StarvedProgram.Scenario scenario, @TempDir Path dir) throws Exception {
+    List<String> java = new ArrayList<>(List.of(findJava(), "-Dvirtual=true"));
+    java.addAll(Shortage.JVM_FLAGS);
+    java.add("-Xss256k"); // the stack of a waiting virtual thread must fit into the heap
+    ChildJvm.run(java, StarvedProgram.class, server, scenario, dir);
+  }
+
+  private static String findJava() throws Exception {
+    if (Runtime.version().feature() >= 25) {
+      return ChildJvm.JAVA;
+    }
+    assumeTrue(new ProcessBuilder("sh", "-c", "command -v java25").start().waitFor() == 0, "java25 is not installed");
+    return "java25";
+  }
+}
