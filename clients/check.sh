@@ -151,6 +151,8 @@ java)
 		drive mild TestMildFaults "${driver[@]}"
 		exit
 	fi
+	command -v java25 >/dev/null || javac --release 25 --version >/dev/null 2>&1 ||
+		"$root/.ci/skip" "the Java client on virtual threads: java25 is not installed"
 	failover "${driver[@]}" &
 	failover=$!
 	run conform "$TICKETING" conform -- "${driver[@]}"
