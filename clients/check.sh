@@ -102,6 +102,8 @@ python)
 	run twine twine check --strict "$temporary"/dist/*
 	# shellcheck disable=SC2010,SC2046 # the names are plain
 	run tests python -W error -m unittest $(ls tests/test_*.py | grep -v -e test_hold -e test_jobs -e test_shortages -e test_logging)
+	drive env-asyncio TestFromEnv "$tools/bin/python" "$PWD/tests/driver.py" asyncio
+	drive env-threads TestFromEnv "$tools/bin/python" "$PWD/tests/driver.py" threads
 	wait $asyncio
 	wait $threads
 	wait $failover

@@ -10,7 +10,7 @@ import asyncio
 import itertools
 import json
 import logging
-import runpy
+import os
 import signal
 import sys
 import threading
@@ -44,14 +44,13 @@ from ticketing import (
 
 Request = dict[str, Any]
 Report = dict[str, Any]
+_Client = TypeVar("_Client", Client, AsyncClient)
 _Candidate = TypeVar("_Candidate", Candidate, AsyncCandidate)
 
 REASONS: dict[type, str] = {WaitTimeoutError: "timeout", BusyError: "busy", NotHeldError: "not_held"}
 CLASSES = {NotGrantedError: "not_granted", NotExecutedError: "not_executed", IndeterminateError: "indeterminate"}
 OPENED = {"result": "ok", "extensions": True, "level": 2, "jobs": True, "hold_names": True, "certificates": True}
 OPENED["candidates"] = True
-
-RenewingContext = runpy.run_path(str(Path(__file__).parent / "../examples/renewing_context.py"))["RenewingContext"]
 
 
 class WorkError(Exception):
@@ -104,12 +103,29 @@ def failed(error: TicketingError) -> Report:
     return {"result": result, "reason": REASONS.get(type(error), ""), "message": str(error)}
 
 
-def settings(request: Request) -> dict[str, Any]:
-    secret = Path(request["secret_file"]) if "secret_file" in request else request.get("secret")
-    tls = request.get("ca")
+def with_causes(error: BaseException | None) -> str:
+    return f"{error} {with_causes(error.__cause__)} {with_causes(error.__context__)}".strip() if error else ""
+
+
+def open_client(kind: type[_Client], request: Request) -> _Client:
+    name = request.get("name")
+    if request.get("from_env"):
+        client = kind.from_env(env=request.get("env"), name=name)
+        if "env" not in request:
+            os.chdir("/")
+        return client
     if "cert" in request:
-        tls = RenewingContext(tls, request["cert"], request["cert_key"])
-    return {"secret": secret, "tls": tls, "name": request.get("name")}
+        env = {
+            "TICKETING_ADDR": ",".join(request["addresses"]),
+            "AUTH_SECRET": request.get("secret"),
+            "AUTH_SECRET_FILE": request.get("secret_file"),
+            "TICKETING_TLS_CA": request["ca"],
+            "TICKETING_TLS_CERT": request["cert"],
+            "TICKETING_TLS_KEY": request["cert_key"],
+        }
+        return kind.from_env(env=env, name=name)
+    secret = Path(request["secret_file"]) if "secret_file" in request else request.get("secret")
+    return kind(*request["addresses"], secret=secret, tls=request.get("ca"), name=name)
 
 
 def terms(request: Request) -> dict[str, Any]:
@@ -156,9 +172,9 @@ class AsyncDriver:
             await self.client.close()
         if request["do"] == "open":
             try:
-                self.client = AsyncClient(*request["addresses"], **settings(request))
+                self.client = open_client(AsyncClient, request)
             except (OSError, ValueError) as error:
-                return write(request, {"result": "not_executed", "message": str(error)})
+                return write(request, {"result": "not_executed", "message": with_causes(error)})
         write(request, {**OPENED, "differences": ["stops_by_exception"]})
 
     async def call(self, request: Request) -> None:
@@ -305,9 +321,9 @@ class ThreadDriver:
         self.client.close()
         if request["do"] == "open":
             try:
-                self.client = Client(*request["addresses"], **settings(request))
+                self.client = open_client(Client, request)
             except (OSError, ValueError) as error:
-                return {"result": "not_executed", "message": str(error)}
+                return {"result": "not_executed", "message": with_causes(error)}
         return {**OPENED, "differences": ["repeats_released_lead", "no_cancel"]}
 
     def take_output(self, ticket: Ticket, run: int, step: Request) -> Report:

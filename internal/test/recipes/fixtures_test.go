@@ -93,6 +93,22 @@ func TestFixtures(t *testing.T) {
 	}
 }
 
+func TestConftestReplacesTheVariables(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	installForPython(t, dir)
+	writeFile(t, dir+"/conftest.py", manual.Blocks(t, "../clients/python/README.md", "A client that is created at import", "py")[0])
+	writeFile(t, dir+"/test_import.py", readTestdata(t, "test_import.py"))
+	cmd := exec.Command(dir+"/env/bin/python", "-m", "pytest", "test_import.py")
+	cmd.Dir, cmd.Env = dir, os.Environ()
+	for _, name := range []string{"TICKETING_ADDR", "AUTH_SECRET", "AUTH_SECRET_FILE", "TICKETING_TLS_CA", "TICKETING_TLS_CERT", "TICKETING_TLS_KEY"} {
+		cmd.Env = append(cmd.Env, name+"=of production")
+	}
+	if out, err := cmd.CombinedOutput(); err != nil {
+		t.Errorf("%v\n%s", err, out)
+	}
+}
+
 // Maven runs the fixture of the Java client's page.
 func TestJavaFixtureIsATestOfTheClient(t *testing.T) {
 	page, err := os.ReadFile("../../../clients/java/README.md")

@@ -78,6 +78,7 @@ func TestTransactions(t *testing.T) {
 
 // check runs two processes of the service. In an election, the second one initializes lazily, and succeeds the first.
 func (d depositService) check(t *testing.T, s *servertest.Server, dir string, env []string) {
+	env = append(env, "TICKETING_ADDR="+s.Client)
 	banks := []bank{d.start(t, dir, env)}
 	if d.elects {
 		banks[0].job.AwaitStdout(0, springLeads)

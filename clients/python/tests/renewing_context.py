@@ -1,7 +1,4 @@
-"""Mutual TLS with a client certificate that is renewed on disk. Copy this file into your program::
-
-client = Client("lock1.example:5225", tls=RenewingContext("clients-ca.crt", "app-client.crt", "app-client.key"))
-"""
+"""The example that programs have copied from releases up to 0.14.0. It must keep working unchanged."""
 
 from __future__ import annotations
 
