@@ -78,6 +78,25 @@ func TestTenTicksGiveTenRuns(t *testing.T) {
 	}
 }
 
+func TestQueuedJob(t *testing.T) {
+	t.Parallel()
+	need.Tool(t, "redis-server")
+	s := servertest.Start(t, "MAX_HOLD=24h")
+	// The worker outlives pytest, so it must not inherit the pipe that is read here.
+	cmd := schedulers["Celery"].prepare(t, s.Client)("PYTHONPATH=src env/bin/python -m pytest --capture=fd test_queued_job.py")
+	faster := strings.NewReplacer("keep=3600", "keep=keep", "wait=3600", "wait=3600, lease=10")
+	writeHarness(t, cmd.Dir, "test_queued_job.py", faster.Replace(section(t, "schedulers.md", "From a request to a queued job", "python")), s)
+	writeFile(t, cmd.Dir+"/web.py", readTestdata(t, "web.py"))
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
+	out, err := cmd.CombinedOutput()
+	if cmd.Process != nil {
+		syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL)
+	}
+	if err != nil || !strings.Contains(string(out), " 8 passed") {
+		t.Errorf("%v\n%s", err, out)
+	}
+}
+
 // prepare writes the program into a new directory, and returns a shell for it.
 func (s scheduler) prepare(t *testing.T, addr string) func(script string) *exec.Cmd {
 	must := func(err error) {

@@ -43,12 +43,21 @@ def await_holders(count):
         time.sleep(0.1)
 
 
-def main():
+def start_broker() -> subprocess.Popen:
     host, port = BROKER.split(":")
     options = ["--bind", host, "--port", port, "--save", ""]
     redis = subprocess.Popen(["redis-server", *options], stdout=subprocess.PIPE)
     assert any(b"Ready to accept" in line for line in redis.stdout)
-    subprocess.Popen([sys.executable, *"-m celery -A tasks worker -c 3 --without-mingle".split()], stdout=sys.stderr)
+    return redis
+
+
+def start_worker(module: str) -> None:
+    subprocess.Popen([sys.executable, *f"-m celery -A {module} worker -c 3 --without-mingle".split()], stdout=sys.stderr)
+
+
+def main():
+    start_broker()
+    start_worker("tasks")
 
     with locks.hold("second"):  # a timeout in the work is a failure, and frees the key
         failing.touch()
