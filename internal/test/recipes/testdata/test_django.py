@@ -1,15 +1,19 @@
 import asyncio
+import tempfile
 import threading
+from collections.abc import Iterator
+from http.client import HTTPResponse
 
+import ticketing
 from asgiref.sync import sync_to_async
 from balance import committed_balance
 from django.db import transaction
 from django.db.models.signals import pre_save
 from django.dispatch import receiver
-from django.http import HttpResponse
+from django.http import FileResponse, HttpResponse
 from django.urls import path
-from django_bank import add, app, urlpatterns
-from web import observer, serve, succeeds, until
+from django_bank import add, app, locks, urlpatterns
+from web import observer, serve, status, succeeds, until
 
 reads = []
 may_save, cancelled = threading.Event(), threading.Event()
@@ -19,6 +23,12 @@ may_save, cancelled = threading.Event(), threading.Event()
 def pause_after_the_read(instance, **_):
     reads.append(instance)
     assert may_save.wait(60)
+
+
+def rows() -> Iterator[bytes]:
+    for _ in range(20):
+        assert observer.inspect("export").holders
+        yield b"x" * (1 << 20)
 
 
 # EXAMPLE
@@ -34,6 +44,7 @@ async def watched(request, account_id):
 
 
 urlpatterns.append(path("watched/<int:account_id>", watched))
+urlpatterns.append(path("export", export))
 send = serve(app)
 
 
@@ -46,3 +57,15 @@ def test_two_deposits_leave_two_although_a_browser_leaves():
     may_save.set()
     assert succeeds(second)
     assert committed_balance() == 2
+
+
+def test_a_download_frees_its_key_before_the_browser_reads() -> None:
+    with send("GET /export") as browser, HTTPResponse(browser) as reply:
+        reply.begin()
+        assert not observer.inspect("export").holders
+        assert len(reply.read()) == 20 << 20
+
+
+def test_busy_download() -> None:
+    with observer.hold("export"):
+        assert status(send("GET /export")) == 409

@@ -33,6 +33,11 @@ def serve(app):
     return send
 
 
-def succeeds(connection):
+def status(connection: socket.socket) -> int | None:
     with connection, connection.makefile("rb") as reply:
-        return reply.readline() == b"HTTP/1.1 200 OK\r\n"
+        line = reply.readline()
+        return int(line.split()[1]) if line else None
+
+
+def succeeds(connection):
+    return status(connection) == 200
