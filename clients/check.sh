@@ -35,8 +35,8 @@ drive() {
 	run "$1" go test -C "$root" -count=1 -vet=off -timeout=30m -v ./internal/conform -run "$2"
 }
 
-# failover DRIVER ARG...: kills the leader of a cluster while the client works, lets certificates expire, makes DNS fail, and tries CA files.
-failover() { drive failover 'TestYears|TestLeaderIsKilled|TestDNSOutage|TestCAFiles' "$@"; }
+# failover DRIVER ARG...: kills the leader of a cluster while the client works, lets certificates expire, makes DNS fail, and tries CA files and variables.
+failover() { drive failover 'TestYears|TestLeaderIsKilled|TestDNSOutage|TestCAFiles|TestFromEnv' "$@"; }
 
 lint_python() {
 	run ruff ruff check .
@@ -93,7 +93,7 @@ python)
 	threads=$!
 	failover "$tools/bin/python" "$PWD/tests/driver.py" asyncio &
 	failover=$!
-	drive dns 'TestDNSOutage|TestYearsOfCandidates' "$tools/bin/python" "$PWD/tests/driver.py" threads &
+	drive dns 'TestDNSOutage|TestYearsOfCandidates|TestFromEnv' "$tools/bin/python" "$PWD/tests/driver.py" threads &
 	dns=$!
 	run hold python -W error -m unittest tests.test_hold tests.test_jobs & # they wait most of the time
 	hold=$!
@@ -102,8 +102,6 @@ python)
 	run twine twine check --strict "$temporary"/dist/*
 	# shellcheck disable=SC2010,SC2046 # the names are plain
 	run tests python -W error -m unittest $(ls tests/test_*.py | grep -v -e test_hold -e test_jobs -e test_shortages -e test_logging)
-	drive env-asyncio TestFromEnv "$tools/bin/python" "$PWD/tests/driver.py" asyncio
-	drive env-threads TestFromEnv "$tools/bin/python" "$PWD/tests/driver.py" threads
 	wait $asyncio
 	wait $threads
 	wait $failover
@@ -133,7 +131,6 @@ typescript)
 	failover node "$PWD/build/tests/driver.js" &
 	failover=$!
 	run tests node --test build/tests/*.test.js
-	drive env TestFromEnv node "$PWD/build/tests/driver.js"
 	run timers npm test --prefix tests/fake-timers
 	wait $conform
 	wait $failover

@@ -73,6 +73,8 @@
         <version>3.5.4</version>
         <configuration>
           <argLine>-XX:TieredStopAtLevel=1 -XX:+UseSerialGC</argLine>
+          <!-- They may name a real cluster. -->
+          <excludedEnvironmentVariables>TICKETING_ADDR,AUTH_SECRET,AUTH_SECRET_FILE,TICKETING_TLS_CA,TICKETING_TLS_CERT,TICKETING_TLS_KEY</excludedEnvironmentVariables>
           <environmentVariables>
             <PATH>${project.basedir}/../../../bin${path.separator}${env.PATH}</PATH>
           </environmentVariables>

@@ -127,6 +127,8 @@ func envCases(t *testing.T) map[string]envCase {
 		"a key alone":                {mutual.without(envCert), envRefused, envCert},
 		"a pair without a CA":        {mutual.without(envCA), envRefused, envCA},
 		"a key as the CA":            {mutual.with(envCA, mutual[envKey]), envRefused, envCA},
+		"a CA in DER":                {mutual.with(envCA, file(string(own.Certificate.Certificate[0]))), envRefused, envCA},
+		"a certificate in DER":       {mutual.with(envCert, file(string(own.Certificate.Certificate[0]))), envRefused, envCert},
 		"a swapped pair":             {mutual.with(envCert, mutual[envKey]).with(envKey, mutual[envCert]), envRefused, envCert},
 		"another key":                {mutual.with(envKey, file(readFile(t, server.KeyFile))), envRefused, envKey},
 		"an encrypted key":           {mutual.with(envKey, file(encryptedKey)), envRefused, envKey},

@@ -128,7 +128,7 @@ func (c candidate) setUp(k *kitchen, addr string) (start func() *servertest.Job)
 	}
 	k.program("scheduler", stepScript)
 	for name, text := range c.files {
-		writeFile(k.T, filepath.Join(k.dir, name), strings.ReplaceAll(text, "127.0.0.1:5225", addr))
+		writeFile(k.T, filepath.Join(k.dir, name), text)
 	}
 	shell := func(script string) *exec.Cmd {
 		cmd := exec.Command("sh", "-c", script)

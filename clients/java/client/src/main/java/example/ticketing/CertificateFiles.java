@@ -8,8 +8,8 @@ import javax.net.ssl.TrustManager;
 
 /** The files of mutual TLS. The certificate and its key can be read again; the CA file is read once (§4.4). */
 final class CertificateFiles {
-  private final Path certFile;
-  private final Path keyFile;
+  private final PemFile certFile;
+  private final PemFile keyFile;
   private final boolean rereadable; // a pipe can be read only once
   private final TrustManager[] trust;
   private volatile Loaded loaded; // shared by the clients of one builder
@@ -17,6 +17,10 @@ final class CertificateFiles {
   private record Loaded(Pem.Pair pair, SSLContext context) {}
 
   CertificateFiles(Path caFile, Path certFile, Path keyFile) {
+    this(new PemFile.Given(caFile), new PemFile.Given(certFile), new PemFile.Given(keyFile));
+  }
+
+  CertificateFiles(PemFile caFile, PemFile certFile, PemFile keyFile) {
     this.certFile = certFile;
     this.keyFile = keyFile;
     rereadable = areRegular();
@@ -48,6 +52,6 @@ final class CertificateFiles {
   }
 
   private boolean areRegular() {
-    return Files.isRegularFile(certFile) && Files.isRegularFile(keyFile);
+    return Files.isRegularFile(certFile.path()) && Files.isRegularFile(keyFile.path());
   }
 }

@@ -3,7 +3,6 @@ package example.ticketing;
 import java.io.ByteArrayInputStream;
 import java.io.ByteArrayOutputStream;
 import java.io.IOException;
-import java.nio.file.Files;
 import java.nio.file.Path;
 import java.security.GeneralSecurityException;
 import java.security.InvalidKeyException;
@@ -61,10 +60,10 @@ final class Pem {
   }
 
   /** Reads a pair. If the files are unchanged since last, which may be null, it returns that object. */
-  static Pair pair(Path certFile, Path keyFile, Pair last) {
+  static Pair pair(PemFile certFile, PemFile keyFile, Pair last) {
     try {
-      byte[] certBytes = Files.readAllBytes(certFile);
-      byte[] keyBytes = Files.readAllBytes(keyFile);
+      byte[] certBytes = certFile.read();
+      byte[] keyBytes = keyFile.read();
       if (last != null && Arrays.equals(certBytes, last.certBytes()) && Arrays.equals(keyBytes, last.keyBytes())) {
         return last;
       }
@@ -85,9 +84,13 @@ final class Pem {
   }
 
   static TrustManager[] trust(Path caFile) {
+    return trust(new PemFile.Given(caFile));
+  }
+
+  static TrustManager[] trust(PemFile caFile) {
     try {
       KeyStore store = emptyStore();
-      for (Certificate certificate : certificates(caFile, Files.readAllBytes(caFile), false)) {
+      for (Certificate certificate : certificates(caFile, caFile.read(), false)) {
         store.setCertificateEntry("ca" + store.size(), certificate);
       }
       TrustManagerFactory trust = TrustManagerFactory.getInstance(TrustManagerFactory.getDefaultAlgorithm());
@@ -110,7 +113,7 @@ final class Pem {
    * Reads the CERTIFICATE blocks, as the command does. Only if there are none, tries other labels, PKCS #7 and DER.
    * Blocks with PEM headers are skipped in a CA file, but not in the client's own chain (isChain).
    */
-  private static List<Certificate> certificates(Path path, byte[] file, boolean isChain)
+  private static List<Certificate> certificates(PemFile path, byte[] file, boolean isChain)
       throws GeneralSecurityException {
     List<PemBlock> blocks = PemBlock.parse(file).stream().filter(block -> isChain || !block.hasHeaders()).toList();
     CertificateFactory factory = CertificateFactory.getInstance("X.509");
@@ -147,7 +150,7 @@ final class Pem {
   }
 
   /** Returns the private key that matches publicKey, or null. Labels can be wrong, so both encodings are tried. */
-  private static PrivateKey parseKey(Path path, byte[] file, PublicKey publicKey) throws GeneralSecurityException {
+  private static PrivateKey parseKey(PemFile path, byte[] file, PublicKey publicKey) throws GeneralSecurityException {
     List<PemBlock> blocks = PemBlock.parse(file).stream()
         .filter(block -> block.label().matches("(?!ENCRYPTED)(.* )?PRIVATE KEY") && !block.isEncrypted()).toList();
     if (blocks.isEmpty()) {

@@ -25,7 +25,7 @@ import java.util.function.Supplier;
  * <p>Only the connector's thread uses this class. A secret need not be UTF-8, so the strings hold one char per byte.
  */
 final class Secrets {
-  private static final int MAX_FILE_BYTES = 64 << 10; // the server's limit too
+  static final int MAX_FILE_BYTES = 64 << 10; // the server's limit too
   private static final String BYTE_ORDER_MARK = "\u00ef\u00bb\u00bf";
 
   private final Source<List<String>> source; // null if the secret never changes
@@ -46,6 +46,12 @@ final class Secrets {
 
   static Secrets from(Supplier<String> supplier) {
     Supplier<List<String>> source = () -> parse(supplier.get());
+    return new Secrets(source.get(), source);
+  }
+
+  /** The supplier gives the bytes of a secret file. */
+  static Secrets fromContents(Supplier<byte[]> contents) {
+    Supplier<List<String>> source = () -> parse(contents.get());
     return new Secrets(source.get(), source);
   }
 

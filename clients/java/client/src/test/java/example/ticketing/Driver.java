@@ -67,7 +67,7 @@ public final class Driver {
       String reason = e instanceof BusyException ? "busy" : e instanceof NotHeldException ? "not_held" : "timeout";
       report.putAll(Map.of("result", "not_granted", "reason", reason, "message", e.toString()));
     } catch (NotExecutedException | IllegalArgumentException e) {
-      report.putAll(Map.of("result", "not_executed", "message", e.toString()));
+      report.putAll(Map.of("result", "not_executed", "message", withCauses(e)));
     } catch (IndeterminateException | ReleaseException | InterruptedException e) {
       report.putAll(Map.of("result", "indeterminate", "message", e.toString()));
     }
@@ -149,6 +149,29 @@ public final class Driver {
 
   private void open(JsonObject q) {
     Optional.ofNullable(client).ifPresent(TicketingClient::close);
+    if (q.has("from_env") && !q.has("env") && !q.has("name")) {
+      client = TicketingClient.fromEnv();
+      return;
+    }
+    var builder = q.has("from_env") ? TicketingClient.builderFromEnv(variables(q)) : builder(q);
+    Optional.ofNullable(text(q, "name")).ifPresent(builder::name);
+    client = builder.build();
+  }
+
+  private static Map<String, String> variables(JsonObject q) {
+    if (!q.has("env")) {
+      return System.getenv();
+    }
+    Map<String, String> variables = new HashMap<>();
+    q.getAsJsonObject("env").asMap().forEach((name, value) -> variables.put(name, value.getAsString()));
+    return variables;
+  }
+
+  private static String withCauses(Throwable e) {
+    return e.getCause() == null ? e.toString() : e + "; caused by " + withCauses(e.getCause());
+  }
+
+  private static TicketingClient.Builder builder(JsonObject q) {
     var builder = TicketingClient.builder(String.join(",", texts(q, "addresses"))).secret(text(q, "secret"));
     Optional.ofNullable(text(q, "secret_file")).map(Path::of).ifPresent(builder::secretFile);
     if (q.has("cert")) {
@@ -156,8 +179,7 @@ public final class Driver {
     } else if (q.has("ca")) {
       builder.tls(Path.of(text(q, "ca")));
     }
-    Optional.ofNullable(text(q, "name")).ifPresent(builder::name);
-    client = builder.build();
+    return builder;
   }
 
   static Options options(JsonObject q) {
