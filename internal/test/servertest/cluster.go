@@ -11,6 +11,7 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+	"time"
 
 	"ticketing.example/cluster/replica"
 )
@@ -80,10 +81,11 @@ func FreeNetwork() string {
 
 // Cluster is a test's cluster. Its methods, and those of its nodes, fail the test on error.
 type Cluster struct {
-	Nodes    []*Node
-	Settings []string // applied to every node
-	Program  string   // the nodes' binary; empty means this build
-	CPUQuota CPUQuota // of each node
+	Nodes     []*Node
+	Settings  []string      // applied to every node
+	Program   string        // the nodes' binary; empty means this build
+	CPUQuota  CPUQuota      // of each node
+	SyncDelay time.Duration // added to each sync of the nodes that start from now on; it needs strace
 
 	t            testing.TB
 	network, dir string
@@ -128,6 +130,9 @@ func (n *Node) Command(settings ...string) *exec.Cmd {
 func (n *Node) Start(settings ...string) *Node {
 	n.c.t.Helper()
 	cmd := n.Command(settings...)
+	if n.c.SyncDelay > 0 {
+		cmd = WithSlowDisk(cmd, n.c.SyncDelay)
+	}
 	n.c.CPUQuota.apply(n.c.t, cmd)
 	n.Server = StartCommand(n.c.t, cmd)
 	return n

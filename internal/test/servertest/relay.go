@@ -20,9 +20,13 @@ type Route struct {
 
 // Relay is a TCP proxy for the connections of l, until the test finishes. It calls route for each, counting from 0.
 func Relay(t testing.TB, l net.Listener, route func(n int) Route) {
+	t.Cleanup(StartRelay(l, route))
+}
+
+// StartRelay is like [Relay], but runs until stop is called.
+func StartRelay(l net.Listener, route func(n int) Route) (stop func()) {
 	var all sync.WaitGroup
 	over := make(chan struct{})
-	t.Cleanup(func() { l.Close(); close(over); all.Wait() })
 	all.Go(func() {
 		for n := 0; ; n++ {
 			front, err := l.Accept()
@@ -33,6 +37,7 @@ func Relay(t testing.TB, l net.Listener, route func(n int) Route) {
 			all.Go(func() { r.serve(front, over) })
 		}
 	})
+	return func() { l.Close(); close(over); all.Wait() }
 }
 
 func (r Route) serve(front net.Conn, over <-chan struct{}) {
@@ -79,8 +84,10 @@ func (r Route) forward(to, from net.Conn, toServer bool) bool {
 			}
 		}
 	}()
+	var timer preciseTimer
+	defer timer.close()
 	for c := range chunks {
-		time.Sleep(time.Until(c.due))
+		timer.sleepUntil(c.due)
 		if _, err := to.Write(c.data); err != nil {
 			from.Close() // the destination is gone
 		}

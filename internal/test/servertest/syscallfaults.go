@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"syscall"
@@ -96,12 +97,25 @@ func WithRefusedCall(cmd *exec.Cmd, call, errno string, paths ...string) *exec.C
 }
 
 func withFault(cmd *exec.Cmd, call, fault string, paths ...string) *exec.Cmd {
-	traced := exec.Command("strace", "-D", "-f", "-o", "/dev/null", "-e", "trace="+call, "-e", "inject="+call+":"+fault)
+	options := []string{"-e", "trace=" + call, "-e", "inject=" + call + ":" + fault}
 	for _, path := range paths {
-		traced.Args = append(traced.Args, "-P", path)
+		options = append(options, "-P", path)
 	}
-	traced.Args = append(traced.Args, cmd.Path)
-	traced.Args, traced.Env = append(traced.Args, cmd.Args[1:]...), cmd.Env
+	return underStrace(cmd, options...)
+}
+
+// WithSlowDisk returns a command like cmd, a Go program, in which each sync is delayed. Unlike [Process.SlowDisk], it
+// slows no other system call, so it suits delays of a few milliseconds.
+func WithSlowDisk(cmd *exec.Cmd, by time.Duration) *exec.Cmd {
+	// strace stops a new thread at every call until the first traced one. Each thread of Go begins with sigaltstack.
+	return underStrace(cmd, "--seccomp-bpf", "-e", "trace=fsync,fdatasync,sigaltstack",
+		"-e", fmt.Sprint("inject=fsync,fdatasync:delay_enter=", by.Microseconds()))
+}
+
+// underStrace returns a command whose process is that of cmd. Its tracer exits with it.
+func underStrace(cmd *exec.Cmd, options ...string) *exec.Cmd {
+	traced := exec.Command("strace", slices.Concat([]string{"-D", "-f", "-o", "/dev/null"}, options, []string{cmd.Path}, cmd.Args[1:])...)
+	traced.Env = cmd.Env
 	return traced
 }
 
