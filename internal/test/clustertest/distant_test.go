@@ -17,15 +17,20 @@ import (
 func startDistantCluster(t testing.TB, roundTrip time.Duration) *servertest.Cluster {
 	c := servertest.NewCluster(t, 3)
 	for _, n := range c.Nodes {
-		l, err := net.Listen("tcp", n.PeerAddr())
-		if err != nil {
-			t.Fatal(err)
-		}
-		behind := net.JoinHostPort(n.Host, "5291")
-		servertest.Relay(t, l, func(int) servertest.Route { return servertest.Route{Addr: behind, Delay: roundTrip / 2} })
-		n.Start("CLUSTER_LISTEN=" + behind)
+		n.Start(delayPeerPort(t, n, roundTrip))
 	}
 	return c
+}
+
+// delayPeerPort starts a relay at a node's peer address, and returns the setting that puts the node behind it.
+func delayPeerPort(t testing.TB, n *servertest.Node, roundTrip time.Duration) (setting string) {
+	l, err := net.Listen("tcp", n.PeerAddr())
+	if err != nil {
+		t.Fatal(err)
+	}
+	behind := net.JoinHostPort(n.Host, "5291")
+	servertest.Relay(t, l, func(int) servertest.Route { return servertest.Route{Addr: behind, Delay: roundTrip / 2} })
+	return "CLUSTER_LISTEN=" + behind
 }
 
 // A follower's `cluster status` shows the leader's commit time, a long round trip, and its own lack of CPU.
