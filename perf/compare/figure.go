@@ -12,7 +12,8 @@ type figure struct {
 	Row    string
 	Column string // includes the unit
 	spread
-	isCount bool // the value is a whole number, and is printed as one
+	isCount    bool // the value is a whole number, and is printed as one
+	isFootnote bool // it has no Column, but is published below the table
 
 	target float64
 	sign   string // "≤" or "≥"; empty: it has no target
@@ -55,6 +56,23 @@ func (all *figures) cell(row, column string, value spread) *figure {
 
 // note adds a figure that is printed for developers, but not published.
 func (all *figures) note(what string, value spread) *figure { return all.cell(what, "", value) }
+
+// footnote adds a figure that is published below the table.
+func (all *figures) footnote(what string, value spread) { all.note(what, value).isFootnote = true }
+
+// footnotes returns a paragraph with the footnotes' medians, or nothing.
+func (all figures) footnotes() string {
+	text := ""
+	for _, f := range all {
+		if f.isFootnote {
+			text += f.Row + ": " + f.median() + ".\n"
+		}
+	}
+	if text == "" {
+		return ""
+	}
+	return "\n" + text
+}
 
 // table returns a Markdown table of the cells' medians, with rows and columns in order of appearance.
 func (all figures) table() string {

@@ -28,12 +28,14 @@ var parts = []struct {
 	{"pairs", measurePairs},
 	{"hand-overs", measureHandOvers},
 	{"cluster", measureCluster},
+	{"zones", measureZones},
 	{"failover", measureFailover},
 	{"disks", measureDiskFaults},
 	{"http", measureHTTP},
 	{"memory", measureMemory},
 	{"before", measureAgainstBefore},
 	{"cluster-before", measureClusterAgainstBefore},
+	{"zones-before", measureZonesAgainstBefore},
 	{"flushes", measureFlushes},
 	{"threads", measureThreads},
 	{"crowd", measureManyConnections},
@@ -43,7 +45,7 @@ var parts = []struct {
 }
 
 // partsOnStorage are the parts with clusters on options.storage, which is named beside their figures.
-var partsOnStorage = []string{"libraries", "client", "cluster", "failover", "disks", "cluster-before"}
+var partsOnStorage = []string{"libraries", "client", "cluster", "zones", "failover", "disks", "cluster-before", "zones-before"}
 
 // options holds the command line and the settings derived from it. A trial is one short measurement of one
 // server, and a pair is one acquire and its release.
@@ -55,6 +57,8 @@ type options struct {
 	shape    string   // the only loads to measure, separated by commas; empty: all
 	fs       string   // the -fs flag
 	storage  *storage
+	zones    delays        // what the parts zones and zones-before inject
+	injected delays        // what the clusters of the current part get
 	warmup   time.Duration // unmeasured start of each trial
 	duration time.Duration // measured part of each trial
 	rounds   int           // trials of each server per start
@@ -64,7 +68,7 @@ type options struct {
 
 func newOptions(binary string, quick bool) *options {
 	o := &options{
-		binary: binary, quick: quick,
+		binary: binary, quick: quick, zones: usualZones,
 		warmup: 40 * time.Millisecond, duration: 200 * time.Millisecond, rounds: 6, starts: 2,
 		logf: func(format string, args ...any) { fmt.Printf(format+"\n", args...) },
 	}
@@ -105,8 +109,13 @@ func (o *options) checkShapes(chosen []string) error {
 			known = append(known, outage.id)
 		}
 	}
+	if slices.Contains(chosen, "zones-before") {
+		for _, l := range zoneLoads {
+			known = append(known, l.id)
+		}
+	}
 	if known == nil {
-		return errors.New("-shape: only the parts pairs, before and flushes have a choice of loads")
+		return errors.New("-shape: only the parts pairs, before, zones-before and flushes have a choice of loads")
 	}
 	slices.Sort(known)
 	return checkNames("-shape", "load", strings.Split(o.shape, ","), slices.Compact(known))
@@ -170,6 +179,8 @@ func run() error {
 	shape := flag.String("shape", "", "only these loads, such as 1x1,16x64 in pairs and before, or 1on1,1x64,start-up in flushes; prints only")
 	fs := flag.String("fs", "", "the clusters' file system: ext4, xfs or ext4-no-journal on loop devices, or host; empty: one with a journal")
 	rounds := flag.Int("rounds", 0, "trials of each server; 0: as many as usual")
+	syncDelay := flag.Duration("sync", usualZones.sync, "the delay of each sync in zones and zones-before; another value prints only")
+	roundTrip := flag.Duration("round-trip", usualZones.roundTrip, "likewise, the delay of each round trip")
 	update := flag.Bool("update", false, "with -only: put those parts into the docs")
 	flag.Parse()
 	if flag.NArg() > 0 {
@@ -178,6 +189,9 @@ func run() error {
 	if *rounds < 0 {
 		return fmt.Errorf("-rounds %d: must be 0 or more", *rounds)
 	}
+	if *syncDelay < 0 || *roundTrip < 0 {
+		return fmt.Errorf("-sync %v, -round-trip %v: each must be 0 or more", *syncDelay, *roundTrip)
+	}
 	if *before != "" {
 		if _, err := exec.LookPath(*before); err != nil {
 			return fmt.Errorf("-before: must be a program's path, such as ./ticketing-0.9.0: %w", err)
@@ -185,7 +199,7 @@ func run() error {
 	}
 	o := newOptions(*binary, *quick)
 	o.before, o.shape, o.rounds = *before, *shape, cmp.Or(*rounds, o.rounds)
-	o.fs = *fs
+	o.fs, o.zones = *fs, delays{roundTrip: *roundTrip, sync: *syncDelay}
 	if *servers != "" {
 		*only, o.servers = "pairs", strings.Split(*servers, ",")
 	}
@@ -193,7 +207,8 @@ func run() error {
 		return o.withRig(func(r *rig) error { return profile(r, *loops, *profiles) })
 	}
 	// A partial run only prints, except -only with -update.
-	if *quick || *servers != "" || *shape != "" || *only != "" && !*update {
+	otherLoads := *servers != "" || *shape != "" || o.zones != usualZones
+	if *quick || otherLoads || *only != "" && !*update {
 		*docs = ""
 	}
 	chosen := names
@@ -250,7 +265,7 @@ func measure(o *options, chosen []string, docs string) error {
 			}
 		}
 		if table := all.table(); docs != "" && table != "" {
-			err := publish(docs, part.name, table+caption)
+			err := publish(docs, part.name, table+all.footnotes()+caption)
 			if err == nil && part.name == "libraries" { // only this part publishes the machine and versions: a run of another may find a different etcd
 				err = errors.Join(publish(docs, "machine", machine()), publishIn(filepath.Join(docs, "../../README.md"), "headlines", headlines(all)+caption))
 			}

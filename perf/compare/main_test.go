@@ -144,6 +144,24 @@ func TestLibrariesExclude(t *testing.T) {
 	}
 }
 
+// A grant of either server pays for the caller's round trip, one between nodes, and a sync.
+func TestDelaysAreInjected(t *testing.T) {
+	need.Tool(t, "strace")
+	need.Tool(t, "etcd")
+	o := shortOptions(t)
+	o.injected, o.rounds = delays{roundTrip: 20 * time.Millisecond, sync: 20 * time.Millisecond}, 1
+	o.duration = 300 * time.Millisecond
+	all, err := compete(o, holdIn(o.binary).calledBy(1, 1), library(etcdMutexAtLeader).calledBy(1, 1))
+	if err != nil {
+		t.Fatal(err)
+	}
+	for i, title := range []string{"Ticketing", "etcd"} {
+		if took := all[i].latencyMillis(.5).Median; took < 60 {
+			t.Errorf("%s grants in %v ms, want at least 60", title, took)
+		}
+	}
+}
+
 // A server that is not there is not measured as one that takes no time.
 func TestServerThatEnds(t *testing.T) {
 	o := shortOptions(t)
@@ -258,7 +276,8 @@ func TestCommandLine(t *testing.T) {
 		{"-only flush", `no part is called "flush"`, 1},
 		{"-only flushes -shape 1on1,start-up,1x1", `no load is called "1x1"`, 1},
 		{"-only pairs -shape 1on1", "must be one of 16x16, 16x64, 1x1, 64x1", 1},
-		{"-only cluster -shape 64x1", "only the parts pairs, before and flushes", 1},
+		{"-only zones -sync -1ms", "each must be 0 or more", 1},
+		{"-only cluster -shape 64x1", "only the parts pairs, before, zones-before and flushes", 1},
 		{"-servers floor,flor", `no installed server is called "flor"`, 1},
 		{"-servers floor -rounds -1", "must be 0 or more", 1},
 		{"-only flushes xfs", `unexpected argument "xfs"`, 1},

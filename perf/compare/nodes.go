@@ -38,10 +38,16 @@ func (r *rig) startNodes(count int, binary string, settings ...string) (*cluster
 	}
 	for _, m := range members {
 		own := append(m.Settings(servertest.Peers(members...)), "CLUSTER_NAME=compare")
-		p, err := r.launch("node "+m.Name, servertest.Command(binary, append(own, settings...)...))
+		listen, err := r.listenAddrs(m.ClientAddr(), m.PeerAddr())
 		if err != nil {
 			return nil, err
 		}
+		own = append(own, "LISTEN_ADDR="+listen.client, "CLUSTER_LISTEN="+listen.peer, "CLUSTER_ADVERTISE_CLIENT="+m.ClientAddr())
+		p, err := r.launch("node "+m.Name, r.withSyncDelay(servertest.Command(binary, append(own, settings...)...)))
+		if err != nil {
+			return nil, err
+		}
+		p.Client = m.ClientAddr()
 		c.nodes = append(c.nodes, p)
 	}
 	return c, c.findLeader()

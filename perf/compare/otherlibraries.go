@@ -57,14 +57,19 @@ func (r *rig) startEtcd(count int, flags ...string) ([]*process, *clientv3.Clien
 		}
 		name, peer, _ := strings.Cut(member, "=")
 		addr := servertest.FreeAddr()
-		cmd := exec.Command("etcd", "--name", name, "--data-dir", filepath.Join(dir, name),
-			"--listen-client-urls", "http://"+addr, "--advertise-client-urls", "http://"+addr, "--listen-peer-urls", peer,
-			"--initial-advertise-peer-urls", peer, "--initial-cluster", strings.Join(members, ","), "--log-level", "error", "--logger", "zap")
-		cmd.Args = append(cmd.Args, flags...)
-		p, err := r.launchAt(addr, cmd)
+		listen, err := r.listenAddrs(addr, strings.TrimPrefix(peer, "http://"))
 		if err != nil {
 			return nil, nil, err
 		}
+		cmd := exec.Command("etcd", "--name", name, "--data-dir", filepath.Join(dir, name),
+			"--listen-client-urls", "http://"+listen.client, "--advertise-client-urls", "http://"+addr, "--listen-peer-urls", "http://"+listen.peer,
+			"--initial-advertise-peer-urls", peer, "--initial-cluster", strings.Join(members, ","), "--log-level", "error", "--logger", "zap")
+		cmd.Args = append(cmd.Args, flags...)
+		p, err := r.launchAt(listen.client, r.withSyncDelay(cmd))
+		if err != nil {
+			return nil, nil, err
+		}
+		p.Client = addr
 		started, endpoints = append(started, p), append(endpoints, addr)
 	}
 	c, err := clientv3.New(clientv3.Config{Endpoints: endpoints, Logger: zap.NewNop()})
@@ -74,13 +79,30 @@ func (r *rig) startEtcd(count int, flags ...string) ([]*process, *clientv3.Clien
 	return started, c, err
 }
 
-// etcdMutex gives each caller its own session, because mutexes of the same session do not exclude each other.
+// etcdMutex spreads its requests over all members, as etcd's client does by default.
 func etcdMutex(r *rig) (func() (pairFunc, error), error) {
 	_, c, err := r.startEtcd(3)
+	return etcdCallers(c), err
+}
+
+// etcdMutexAtLeader sends all requests to the leader, which saves a round trip between members.
+func etcdMutexAtLeader(r *rig) (func() (pairFunc, error), error) {
+	members, c, err := r.startEtcd(3)
 	if err != nil {
 		return nil, err
 	}
+	leader, err := etcdLeader(c, members)
+	if err != nil {
+		return nil, err
+	}
+	c.SetEndpoints(members[leader].Client)
+	return etcdCallers(c), nil
+}
+
+// etcdCallers gives each caller its own session, because mutexes of the same session do not exclude each other.
+func etcdCallers(c *clientv3.Client) func() (pairFunc, error) {
 	return func() (pairFunc, error) {
+		var err error
 		var session *concurrency.Session
 		var m *concurrency.Mutex
 		servertest.Until(func() bool { session, err = concurrency.NewSession(c); return err == nil }) // until a leader is elected
@@ -97,7 +119,7 @@ func etcdMutex(r *rig) (func() (pairFunc, error), error) {
 				return abandonOn(m.Lock(ctx))
 			},
 			func(ctx context.Context, _ string) error { return abandonOn(m.Unlock(ctx)) }), err
-	}, nil
+	}
 }
 
 func (r *rig) connectRedis() (*redis.Client, error) {

@@ -24,6 +24,7 @@ type trial struct {
 	unfairness float64    // most grants of any connection divided by the fewest; only with contended keys
 	latePairs  int64      // pairs that callers finish after the trial, whose work is in disks too
 	disks      []diskWork // by node; only in the part flushes
+	log        logWork    // the leader's; only in the parts zones and zones-before
 }
 
 // A metric extracts one value from a trial. Times are in µs.
