@@ -12,6 +12,7 @@ import (
 
 // smallProject makes a repository without a remote. Its clients/check.sh is a mock, which runs a client's file "lint".
 const smallProject = `
+	unset $(git rev-parse --local-env-vars) # a hook or rebase --exec points these at the real repository
 	commit() { git add -A && git -c user.name=test -c user.email=test@example.org commit -q --allow-empty -m change; }
 	git init -q -b main
 	mkdir -p .ci clients/python docs api/testdata slow
@@ -60,6 +61,7 @@ func TestCheckOfChangedFiles(t *testing.T) {
 		cmd := exec.Command("bash", "-ec", smallProject+c.change+"\n.ci/changed slow")
 		cmd.Dir = t.TempDir()
 		cmd.Env = append(os.Environ(), "SCRIPT="+script, "BASE=", "GIT_CONFIG_GLOBAL=/dev/null")
+		cmd.Env = append(cmd.Env, "GIT_DIR=/dev/null") // stands for the repository of a hook, which must not be used
 		out, err := cmd.CombinedOutput()
 		if (err != nil) != c.fails || !strings.Contains(string(out), c.want) {
 			t.Errorf("%s: %v, want failure: %v, and %q in:\n%s", name, err, c.fails, c.want, out)
