@@ -92,7 +92,7 @@ func TestQueuedJob(t *testing.T) {
 	if cmd.Process != nil {
 		syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL)
 	}
-	if err != nil || !strings.Contains(string(out), " 8 passed") {
+	if err != nil || !strings.Contains(string(out), " 9 passed") {
 		t.Errorf("%v\n%s", err, out)
 	}
 }

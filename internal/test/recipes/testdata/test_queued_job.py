@@ -5,6 +5,7 @@ import os
 import signal
 import subprocess
 from collections.abc import Iterator
+from functools import partial
 from pathlib import Path
 
 import pytest
@@ -46,11 +47,16 @@ def import_account(account: str) -> None:
 
 
 @task_postrun.connect
-def note_the_end(args: list[str], **_: object) -> None:
-    note(args[0], "ended")
+def note_the_end(kwargs: dict[str, str], **_: object) -> None:
+    note(kwargs["account"], "ended")
 
 
 # EXAMPLE
+
+
+@app.task(base=ImportTask)
+def import_year(account: str, token: str, year: int) -> None:
+    import_account(account)
 
 
 @pytest.fixture(scope="module", autouse=True)
@@ -102,6 +108,12 @@ def test_ends_at_once(account: str) -> None:
         assert count(account, "begun") == run
 
 
+def test_has_another_argument(account: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(run_import, "delay", partial(import_year.delay, year=2000))
+    start_import(account)
+    assert_last(account, 1)
+
+
 def test_fails(account: str) -> None:
     start_import(account)
     assert_last(account, 1, "fail")
@@ -134,7 +146,7 @@ def test_outlasts_the_keep(account: str, monkeypatch: pytest.MonkeyPatch) -> Non
 
 
 def test_is_delivered_twice(account: str, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(run_import, "delay", lambda *args: [run_import.apply_async(args) for _ in range(2)])
+    monkeypatch.setattr(run_import, "delay", lambda **job: [run_import.apply_async(kwargs=job) for _ in range(2)])
     start_import(account)
     monkeypatch.undo()
     await_waiter(account)
