@@ -64,3 +64,6 @@ class SurfaceTest(unittest.TestCase):
         released = BASELINE.read_text().splitlines()
         self.assertIn("Client.lock", released)
         self.assertEqual([fact for fact in released if fact not in today], [])
+
+    def test_type_checkers_may_read_the_package(self) -> None:
+        self.assertTrue(Path(ticketing.__file__).with_name("py.typed").exists())
