@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"slices"
-	"strings"
 	"sync"
 	"syscall"
 	"testing"
@@ -16,8 +15,8 @@ import (
 	"ticketing.example/internal/test/servertest"
 )
 
-// With syncs of 1 to 4 ms, a leader alternates between inline and background writes (cluster/writer.go). No crash in
-// the middle of them loses a lock whose grant a client has seen.
+// With syncs of 1 to 4 ms, a leader alternates between inline and background writes (cluster/clouddisk_test.go). No
+// crash in the middle of them loses a lock whose grant a client has seen.
 func TestCrashesOnCloudDisksLoseNoLock(t *testing.T) {
 	need.Slow(t)
 	need.Tool(t, "strace")
@@ -82,11 +81,9 @@ func (c *cloudCluster) cutPower(nodes ...*servertest.Node) {
 // wantLocksSurvive calls crash under load, and requires each granted lock to be held afterwards. crash must leave a quorum running.
 func (c *cloudCluster) wantLocksSurvive(what string, crash func(leader *servertest.Node)) {
 	c.start(c.Nodes...)
-	c.AwaitLeader()
+	leader := c.AwaitLeader()
 	load := startLockCollector(c.t, c.Cluster)
 	defer load.stop()
-	c.awaitBothKindsOfWrite()
-	leader := c.AwaitLeader()
 	for range 50 { // the crash follows a grant at once
 		select {
 		case <-load.granted:
@@ -107,25 +104,6 @@ func (c *cloudCluster) wantLocksSurvive(what string, crash func(leader *serverte
 			return err == nil
 		})
 	}
-}
-
-// awaitBothKindsOfWrite samples the leader's stacks, because no metric tells an inline write from one in the background.
-func (c *cloudCluster) awaitBothKindsOfWrite() {
-	var inline, background bool
-	mayBeTooSlow := c.SyncDelay > 2*time.Millisecond // a busy machine can add enough for no write to be inline
-	c.Until("the leader writes inline and in the background", func() bool {
-		_, stacks, _ := c.AwaitLeader().Fetch("/debug/pprof/goroutine?debug=1") // a failure shows neither
-		for stack := range strings.SplitSeq(stacks, "\n\n") {
-			switch {
-			case !strings.Contains(stack, "(*writer).run"):
-			case strings.Contains(stack, "(*driver).loop"):
-				inline = true
-			default:
-				background = true
-			}
-		}
-		return background && (inline || mayBeTooSlow)
-	})
 }
 
 // lockCollector acquires new keys, and releases none. Its callers pause at random, so some commits overlap and some do not.
