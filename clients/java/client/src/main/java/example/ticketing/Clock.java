@@ -31,12 +31,22 @@ final class Clock {
    */
   static long now() {
     long running = System.nanoTime() - START;
-    long offset = System.currentTimeMillis() * MILLISECOND - running;
-    if (Math.abs(offset - wallOffset) > 5 * UPTIME_RESOLUTION) {
-      measureSuspend();
-      wallOffset = offset;
+    if (isJump(readWallOffset(running))) {
+      long offset = readWallOffset(System.nanoTime() - START); // the thread may have stalled between the two clocks
+      if (isJump(offset)) {
+        measureSuspend();
+        wallOffset = offset;
+      }
     }
     return ORIGIN + running + SUSPENDED.get();
+  }
+
+  private static long readWallOffset(long running) {
+    return System.currentTimeMillis() * MILLISECOND - running;
+  }
+
+  private static boolean isJump(long offset) {
+    return Math.abs(offset - wallOffset) > 5 * UPTIME_RESOLUTION;
   }
 
   static long ceilDiv(long nanos, long unit) {
