@@ -22,7 +22,7 @@ import javax.net.ssl.SSLSocket;
 
 /**
  * A socket to one server. The handshake is open, authenticate and negotiate, in that order; then a {@link Session}
- * uses the connection. Every I/O method but close may block, and is called without the engine's lock.
+ * uses the connection. Its I/O methods may block, so only {@link Engine#closeConnection} calls any under the lock.
  */
 final class Connection {
   private static final int TLS_ALERT = 0x15;

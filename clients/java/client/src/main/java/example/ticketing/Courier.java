@@ -28,11 +28,19 @@ final class Courier {
 
   enum Kind {
     /** Tells work to stop. The spare thread may run it. */
-    CALLBACK,
+    CALLBACK("lost"),
     /** Watches work that was told to stop, or cleans up after it, however long that takes. */
-    WATCH,
+    WATCH("lost"),
     /** Calls the logger. Closing the client waits for it. */
-    LOG
+    LOG("log"),
+    /** Closes a socket. Closing the client waits for it. */
+    CLOSE("close");
+
+    private final String role; // names the thread
+
+    Kind(String role) {
+      this.role = role;
+    }
   }
 
   /** Runs its body once, however often it is sent. So a sender that was interrupted by an Error can start over. */
@@ -106,9 +114,9 @@ final class Courier {
 
   private void start(Errand errand) {
     lacksThreads = false;
-    Thread thread = Threads.create(errand.kind == Kind.LOG ? "log" : "lost", errand);
+    Thread thread = Threads.create(errand.kind.role, errand);
     lacksThreads = true; // stays set if the start throws
-    if (errand.kind == Kind.LOG) {
+    if (errand.kind == Kind.LOG || errand.kind == Kind.CLOSE) {
       threads.startInternal(thread);
     } else {
       thread.start();

@@ -12,11 +12,14 @@ import java.util.stream.Collectors;
  * scheduled, which in a busy program takes longer than a lease. Renewals and loss reports must not wait for that. So a
  * virtual thread takes their locks, such as the courier's, only under the engine's lock, and never uses the socket.
  *
+ * <p>Pinned waiters can occupy every carrier. So the holder of the engine's lock would deadlock at any lock that the
+ * program's virtual threads take too. The JDK has such locks to read a jar, and to open or close a file or a socket.
+ *
  * <p>Up to Java 23, a monitor pins by itself. Later versions have no API for it, but a native frame on the stack still
  * pins, and StackWalker calls its function from one. VirtualThreadsTest fails on a JVM where it does not.
  */
 final class Pinning {
-  private static final boolean MONITORS_PIN = Runtime.version().feature() < 24;
+  static final boolean MONITORS_PIN = Runtime.version().feature() < 24;
   private static final StackWalker WALKER = createWalker();
 
   static {

@@ -8,12 +8,14 @@ import java.io.FilterOutputStream;
 import java.io.IOException;
 import java.io.OutputStream;
 import java.lang.reflect.Field;
+import java.net.Socket;
 import java.util.ArrayList;
 import java.util.List;
 import java.util.Set;
 import java.util.concurrent.Callable;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.CountDownLatch;
+import java.util.concurrent.Executors;
 import java.util.concurrent.Semaphore;
 import java.util.concurrent.TimeUnit;
 
@@ -24,7 +26,7 @@ final class BusyProgram {
   private final CountDownLatch told = new CountDownLatch(1);
   private final Ticket outer;
 
-  enum Scenario { MANY_TASKS, QUEUED_TO_SEND, QUEUED_TO_RUN, QUEUED_TO_GET, LONE_CALLER }
+  enum Scenario { MANY_TASKS, QUEUED_TO_SEND, QUEUED_TO_RUN, QUEUED_TO_GET, LONE_CALLER, BUSY_CLEANER }
 
   private BusyProgram(String address) throws Exception {
     client = TicketingClient.create(address);
@@ -48,6 +50,7 @@ final class BusyProgram {
       });
       case QUEUED_TO_GET -> queueAtTheLock(outer::isLost);
       case LONE_CALLER -> callAlone();
+      case BUSY_CLEANER -> disconnectBesideABusyCleaner();
       default -> throw new AssertionError(scenario);
     }
   }
@@ -102,6 +105,24 @@ final class BusyProgram {
     static {
       new Semaphore(0).acquireUninterruptibly();
     }
+  }
+
+  /** Each file and socket takes the cleaner's lock to open and to close. This thread stands for a virtual one there. */
+  private void disconnectBesideABusyCleaner() throws Exception {
+    Connection connection = engine.get(engine::session).connection;
+    Object cleaner = Class.forName("jdk.internal.ref.CleanerFactory").getMethod("cleaner").invoke(null);
+    synchronized (readField(readField(cleaner, "impl"), "activeList")) {
+      connection.halfClose(); // the server then closes its side
+      assertTrue(told.await(30, TimeUnit.SECONDS), "the loss is not reported");
+      new Task<>(Executors.callable(engine::close)).get(30, TimeUnit.SECONDS);
+    }
+    Server.until(((Socket) readField(connection, "socket"))::isClosed);
+  }
+
+  private static Object readField(Object owner, String name) throws ReflectiveOperationException {
+    Field field = owner.getClass().getDeclaredField(name);
+    field.setAccessible(true);
+    return field.get(owner);
   }
 
   /** A platform thread in this position would write its own requests. */

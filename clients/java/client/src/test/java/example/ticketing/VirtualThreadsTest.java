@@ -17,7 +17,9 @@ class VirtualThreadsTest extends Rig {
   @ParameterizedTest
   @EnumSource
   void renewalsAndReportsWaitForNoVirtualThread(BusyProgram.Scenario scenario, @TempDir Path dir) throws Exception {
-    ChildJvm.run(List.of(findJava()), BusyProgram.class, server, scenario, dir);
+    List<String> java = List.of(findJava(), "--add-opens=java.base/java.lang.ref=ALL-UNNAMED",
+        "--add-opens=java.base/jdk.internal.ref=ALL-UNNAMED");
+    ChildJvm.run(java, BusyProgram.class, server, scenario, dir);
   }
 
   @ParameterizedTest
