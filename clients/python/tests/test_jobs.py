@@ -145,6 +145,9 @@ class ThreadsTest(unittest.TestCase):
         stop = threading.Event()
         with Client(short.address) as client, self.assertLogs("ticketing") as logs:
             client.lead("blocking", lambda _: self.assertTrue(stop.wait(30)), lease=3, on_lost=stop.set)
+            deadline = time.monotonic() + 30
+            while not logs.output and time.monotonic() < deadline:  # on_lost can come first
+                time.sleep(0.01)
         self.assertIn("MAX_HOLD", logs.output[0])
 
     def test_the_release_after_max_hold_names_it(self) -> None:

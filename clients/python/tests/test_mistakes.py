@@ -80,9 +80,12 @@ class ThreadsTest(unittest.TestCase):
         gate = self.client.hold("again", wait=0, lease=3, on_lost=lost.set)
         with self.other.hold("again"), self.assertRaises(WaitTimeoutError), gate:
             self.fail("the key is held")
-        with self.assertLogs("ticketing"), self.assertRaises(LeaseExpiredError), gate as ticket:
+        with self.assertLogs("ticketing") as logs, self.assertRaises(LeaseExpiredError), gate as ticket:
             self.other.release("again", ticket.token)
             self.assertTrue(lost.wait(30))
+            deadline = time.monotonic() + 30
+            while not logs.output and time.monotonic() < deadline:  # on_lost can come first
+                time.sleep(0.01)
 
     def test_a_block_that_is_never_entered(self) -> None:
         for client in (self.client, AsyncClient(server.address)):
