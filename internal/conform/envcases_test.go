@@ -3,7 +3,6 @@ package conform
 import (
 	"crypto/ecdsa"
 	"crypto/x509"
-	"encoding/pem"
 	"maps"
 	"os"
 	"path/filepath"
@@ -80,7 +79,7 @@ func utf16Of(ascii string) string {
 	return "\xff\xfe" + strings.Join(strings.Split(ascii, ""), "\x00") + "\x00"
 }
 
-// envCases starts three servers, and returns the table for client-rules.md §4.5.
+// envCases starts servers, and returns the table for client-rules.md §4.5.
 func envCases(t *testing.T) map[string]envCase {
 	dir := filepath.Join(t.TempDir(), "my "+hidden)
 	check(t, os.MkdirAll(dir+"/a/b", 0o700))
@@ -134,8 +133,9 @@ func envCases(t *testing.T) map[string]envCase {
 		"an encrypted key":           {mutual.with(envKey, file(encryptedKey)), envRefused, envKey},
 		"a pair in one file":         {mutual.with(envCert, combined).with(envKey, combined), envLocks, ""},
 		"a certificate with its CA":  {mutual.with(envCert, file(cert+readFile(t, authority.File))), envLocks, ""},
-		"a key in SEC 1":             {mutual.with(envKey, file(string(pem.EncodeToMemory(&pem.Block{Type: "EC PRIVATE KEY", Bytes: sec1})))), envLocks, envKey},
+		"a key in SEC 1":             {mutual.with(envKey, file(pemOf("EC PRIVATE KEY", sec1))), envLocks, envKey},
 	}
+	maps.Copy(cases, ownCACases(t, file))
 	add := func(name string, base variables, variable, value string, want envOutcome) {
 		c := envCase{env: base.with(variable, value), want: want}
 		if want == envRefused {

@@ -71,7 +71,11 @@ function tlsOf(env: Env): ClientOptions["tls"] {
   }
   if (cert && !ca) throw new TypeError(`${CERT} is set without ${CA}, which turns TLS on`);
   if (!ca) return undefined;
-  const trust = { ca: checkCa(ca.readSync()), rejectUnauthorized: true }; // whatever NODE_TLS_REJECT_UNAUTHORIZED says
+  const trust = {
+    ca: checkCa(ca.readSync()),
+    allowPartialTrustChain: true, // the CA may be an intermediate
+    rejectUnauthorized: true, // whatever NODE_TLS_REJECT_UNAUTHORIZED says
+  };
   if (!cert || !key) return trust;
   const first = checkPair(cert.readSync(), key.readSync());
   blame(CERT, "the path of a certificate chain that Node.js can use", () => createSecureContext(first));
