@@ -11,6 +11,7 @@ import (
 	"crypto/x509/pkix"
 	"encoding/pem"
 	"net"
+	"strings"
 	"testing"
 	"time"
 
@@ -71,5 +72,7 @@ func ownCACases(t *testing.T, file func(string) string) map[string]envCase {
 		"a key of another type":     {base.with(envKey, file(ed.key)), envRefused, envKey},
 		"an intermediate as the CA": {base.with(envCA, file(middle.cert)), envLocks, ""},
 		"a chain in reverse":        {base.with(envCert, file(middle.cert+own.cert)), envRefused, envCert},
+		"a chain without newline":   {base.with(envCert, file(strings.TrimSpace(own.cert)+middle.cert)), envLocks, envCert},
+		"a chain from Windows":      {base.with(envCert, file("\ufeff"+own.cert+"\r\n\ufeff"+middle.cert)), envLocks, envCert},
 	}
 }

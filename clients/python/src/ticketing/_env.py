@@ -6,6 +6,7 @@ blocks: even ``from None`` would keep the original, with its file name, as ``__c
 
 from __future__ import annotations
 
+import codecs
 import os
 import ssl
 import stat
@@ -177,6 +178,7 @@ class TlsFiles:
             return
         context = _new_context(self._roots)  # a failed load_cert_chain can leave the old one without a key
         if self._pair:
+            _check_joints(contents[0])
             _load_pair(context, *self._pair)
         self._context = context
         self._contents = contents
@@ -189,6 +191,14 @@ def _new_context(roots: str) -> ssl.SSLContext:
     context.hostname_checks_common_name = False
     context.load_verify_locations(cadata=roots)
     return context
+
+
+def _check_joints(chain: bytes) -> None:
+    """OpenSSL misreads files that were concatenated like this: it names no cause, or drops a certificate."""
+    if b"----------BEGIN" in chain:
+        raise ValueError(f"{_CERT}: two PEM blocks share a line; add a line break before -----BEGIN")
+    if codecs.BOM_UTF8 in chain[1:]:
+        raise ValueError(f"{_CERT}: a byte order mark is in the middle of the file; save its parts without one")
 
 
 def _load_pair(context: ssl.SSLContext, cert: _File, key: _File) -> None:
