@@ -141,3 +141,62 @@ func TestFromEnvFollowsRotation(t *testing.T) {
 		r.release(job).wantWithin(6*defaultTimeout, released)
 	}))
 }
+
+// This is the table of certificates.md. The files change as in a mounted Secret: a link moves to a new directory.
+func TestFromEnvKeepsTheLastGoodPair(t *testing.T) {
+	need.Slow(t)
+	t.Parallel()
+	dir, authority, next := t.TempDir(), servertest.NewCA(t), servertest.NewCA(t)
+	mount := func(files map[string]string) {
+		version := t.TempDir()
+		for name, content := range files {
+			check(t, os.WriteFile(filepath.Join(version, name), []byte(content), 0o600))
+		}
+		check(t, os.Symlink(version, dir+"/..new"))
+		check(t, os.Rename(dir+"/..new", dir+"/..data"))
+	}
+	filesOf := func(pair *servertest.Certificate) map[string]string {
+		return map[string]string{"crt": readFile(t, pair.CertFile), "key": readFile(t, pair.KeyFile)}
+	}
+	check(t, os.Symlink("..data/crt", dir+"/crt"))
+	check(t, os.Symlink("..data/key", dir+"/key"))
+	first, renewed := filesOf(authority.Issue("client")), filesOf(next.Issue("client"))
+	unusable := map[string]map[string]string{
+		"missing files":      nil,
+		"empty files":        {"crt": "", "key": ""},
+		"half a certificate": {"crt": renewed["crt"][:200], "key": renewed["key"]},
+		"only the new key":   {"crt": first["crt"], "key": renewed["key"]},
+	}
+	if isPython := strings.Contains(os.Getenv(driverVariable), "driver.py"); !isPython {
+		unusable["a pair that is not yet valid"] = filesOf(authority.IssueFor("client", time.Now().Add(30*time.Minute), time.Now().Add(time.Hour), servertest.Host))
+		unusable["a pair that the server refuses"] = filesOf(servertest.NewCA(t).Issue("client"))
+	}
+
+	own := authority.Issue("server")
+	trusting := func(clients *servertest.CA) []string {
+		return []string{"TLS_CERT_FILE=" + own.CertFile, "TLS_KEY_FILE=" + own.KeyFile, "TLS_CLIENT_CA_FILE=" + clients.File}
+	}
+	s := servertest.Start(t, trusting(authority)...)
+	mount(first)
+	check(t, startRun(t, driverArgs(t)).catch(func(r *run) {
+		reconnect := func(name string, files map[string]string, clients *servertest.CA) {
+			mount(files)
+			s.Kill()
+			s = s.Restart(trusting(clients)...)
+			var rep report
+			connected := servertest.Until(func() bool {
+				rep = r.dispatch(request{Do: "inspect", Key: new("k")}, name).report(6 * defaultTimeout)
+				return rep.Result == done
+			})
+			if !connected {
+				r.fail("no connection with %s: %s %s", name, rep.Result, rep.Message)
+			}
+		}
+		r.openWith(request{FromEnv: true, Env: variables{envAddr: s.Client, envCA: authority.File, envCert: dir + "/crt", envKey: dir + "/key"}})
+		reconnect("the first pair", first, authority)
+		for name, files := range unusable {
+			reconnect(name, files, authority)
+		}
+		reconnect("a renewed pair", renewed, next)
+	}))
+}
