@@ -5,6 +5,10 @@ import { type AddressInfo, connect, createServer, type Socket } from "node:net";
 import { createInterface } from "node:readline";
 import { fileURLToPath } from "node:url";
 
+// These may name a real cluster, and the commands that tests start would read them.
+const tlsVariables = ["TICKETING_TLS_CA", "TICKETING_TLS_CERT", "TICKETING_TLS_KEY"];
+for (const name of ["TICKETING_ADDR", "AUTH_SECRET", "AUTH_SECRET_FILE", ...tlsVariables]) delete process.env[name];
+
 /** The repository, from build/tests. */
 export const root = new URL("../../../../", import.meta.url);
 export const program = process.env.TICKETING ?? fileURLToPath(new URL("bin/ticketing", root));
