@@ -50,7 +50,7 @@ function secretOf(env: Env): ClientOptions["secret"] {
   const secret = variableOf(env, SECRET);
   const file = fileOf(env, SECRET_FILE, MAX_SECRET_FILE);
   if (secret !== undefined && file) {
-    const advice = `if ${SECRET} belongs to your application, leave it out of the option env`;
+    const advice = `if ${SECRET} belongs to your application, pass env: { ...process.env, ${SECRET}: undefined }`;
     throw new TypeError(`${SECRET} and ${SECRET_FILE} are both set: use only one; ${advice}`);
   }
   if (secret !== undefined) return blame(SECRET, "a secret, or unset", () => checkSecret(secret));

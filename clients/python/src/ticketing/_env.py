@@ -51,7 +51,7 @@ def secret_of(env: Env) -> SecretSetting:
     if file:
         raise ValueError(
             f"{_SECRET} and {_SECRET_FILE} are both set: use only one; "
-            f"if {_SECRET} belongs to your application, leave it out of the argument env"
+            f"if {_SECRET} belongs to your application, pass env={{**os.environ, '{_SECRET}': None}}"
         )
     if not _has_secret(secret):
         raise ValueError(f"{_SECRET} is empty, only comments, or not valid text: set a secret, or leave it unset")
@@ -208,7 +208,7 @@ def _load_pair(context: ssl.SSLContext, cert: _File, key: _File) -> None:
     except OSError as error:
         why = error.strerror
     raise ValueError(
-        f"{_CERT} and {_KEY}: {why}; must be the paths of a certificate and its key, as PEM in ASCII or UTF-8"
+        f"{_CERT} and {_KEY}: {why}; must be the paths of a certificate and the matching key, as PEM in ASCII or UTF-8"
     )
 
 

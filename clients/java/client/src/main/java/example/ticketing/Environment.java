@@ -38,7 +38,7 @@ final class Environment {
       throw new IllegalArgumentException(ADDR + " is not set, or empty: set it to the server or the cluster that all"
           + " hosts share, as host:port,host:port,...; 127.0.0.1:5225 is only for one machine");
     }
-    return blame(ADDR, "host:port, or a comma-separated list without duplicates", () -> split(list));
+    return blame(ADDR, "one address, or a comma-separated list without duplicates", () -> split(list));
   }
 
   private static String[] split(String list) {
