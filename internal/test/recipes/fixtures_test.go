@@ -32,13 +32,13 @@ var pageTests = map[string]struct {
 	},
 	"TypeScript": {
 		blocks: []block{
-			{"clients/typescript/README.md", "Testing your program", "js"},
 			{"clients/typescript/README.md", "A client that is created at import", "js"},
+			{"clients/typescript/README.md", "Testing your program", "js"},
 		},
 		file: "report.test.mjs", tool: "npm",
 		install: `npm install --prefix . --prefer-offline --ignore-scripts --no-audit --no-fund typescript@5.9.3`,
 		run:     `cp -r "$CLONE/clients/typescript/src" . && ` + schedulers["node-cron"].build + ` && node --test --test-reporter=tap report.test.mjs`,
-		passed:  "# pass 9\n",
+		passed:  "# pass 10\n",
 	},
 	"Python": {
 		blocks: []block{

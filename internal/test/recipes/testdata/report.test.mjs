@@ -1,5 +1,3 @@
-// EXAMPLE
-
 import { randomUUID } from "node:crypto";
 import { subscribe } from "node:diagnostics_channel";
 import { readFileSync, writeFileSync } from "node:fs";
@@ -7,6 +5,10 @@ import { readFileSync, writeFileSync } from "node:fs";
 writeFileSync("app.mjs", 'import { Client } from "ticketing-client"; export const locks = Client.fromEnv();');
 for (const name of ["ADDR", "TLS_CA", "TLS_CERT", "TLS_KEY"]) process.env[`TICKETING_${name}`] = "of production";
 process.env.AUTH_SECRET = process.env.AUTH_SECRET_FILE = "of production";
+
+// EXAMPLE
+
+test("a second test of the application", () => app.locks.hold("report", () => {}));
 
 test("the server exits although a child outlives the test", { timeout: 60_000 }, async (t) => {
   let exited;
