@@ -72,7 +72,7 @@ func (c *caller) post(ctx context.Context, op, body string) (a answer) {
 		return answer{problem: problem{Code: "proxy"}}
 	}
 	if err := checkExchange(op, body, resp, text, a.Code); err != nil {
-		c.t.Errorf("%s %.200s: %s: %v", op, body, text, err)
+		c.t.Errorf("%s %.200s: %s disagrees with openapi.json: %.200v", op, body, text, err)
 	}
 	a.Code = cmp.Or(a.Code, "ok")
 	return a
