@@ -13,5 +13,5 @@ scrape_configs:
       # ADMIN_ADDR of each node. By default it asks for no token: only the monitoring may reach it.
       - targets: ["127.0.0.1:5280"]
         # Give each cluster or single node its own value. The alerts tell clusters apart only by the labels
-        # cluster and namespace, so with just another label, such as env, one hides or fires the alerts of another.
+        # cluster and namespace. Clusters that differ only in another label, such as env, hide or fire each other's alerts.
         #labels: {cluster: prod}
