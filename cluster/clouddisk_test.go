@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"bytes"
+	"context"
 	"fmt"
 	"maps"
 	"math/rand/v2"
@@ -11,21 +12,22 @@ import (
 	"testing"
 	"time"
 
+	"go.etcd.io/raft/v3/raftpb"
+
 	"ticketing.example/cluster/core"
 	"ticketing.example/cluster/internal/backlog"
 	"ticketing.example/internal/test/servertest"
 )
 
 // On cloud disks, a leader writes a lone grant inline, and one that overlaps another in the background. Either is
-// confirmed only when a quorum has synced it.
+// confirmed only when a quorum has synced it. The test is not parallel, because a starved inline write moves to the
+// background.
 func TestLeaderOnCloudDisksUsesBothKindsOfWrite(t *testing.T) {
-	t.Parallel()
 	const enough = 20
 	r := startCluster(t, 3)
 	disks := r.restartOnCloudDisks()
 	newKey := func() string { return fmt.Sprintf("%016x", rand.Uint64()) }
-	grant := func() {
-		key := newKey()
+	grant := func(key string) {
 		r.mustGrant(key)
 		if copies := disks.copiesOf(key); copies < 2 {
 			t.Fatalf("a grant is confirmed while %d of 3 disks have it", copies)
@@ -33,16 +35,19 @@ func TestLeaderOnCloudDisksUsesBothKindsOfWrite(t *testing.T) {
 	}
 
 	writesInline := servertest.Until(func() bool {
-		grant()
+		grant(newKey())
 		return disks.inline.Load() >= enough
 	})
 	if !writesInline {
 		t.Fatal("lone grants are not written inline")
 	}
 	writesInBackground := servertest.Until(func() bool {
-		r.awaitLeader().submitGrant(newKey())
-		time.Sleep(maxAckDelay / 2) // so that the two are not one entry
-		grant()
+		first, second := newKey(), newKey()
+		pause := disks.pauseAcksUntil(second)
+		r.awaitLeader().submitGrant(first)
+		// Otherwise the two could be one entry.
+		servertest.Until(func() bool { return disks.copiesOf(first) > 0 || pause.Err() != nil })
+		grant(second)
 		return disks.background.Load() >= enough
 	})
 	if !writesInBackground {
@@ -53,9 +58,29 @@ func TestLeaderOnCloudDisksUsesBothKindsOfWrite(t *testing.T) {
 // cloudDisks delays each write of a cluster by maxAckDelay to maxInlineWrite, and records it.
 type cloudDisks struct {
 	inline, background atomic.Int64 // a leader's writes that follow one of such a duration
+	pause              atomic.Pointer[ackPause]
 
 	mu     sync.Mutex
 	synced map[string][]byte // the data of each node's entries
+}
+
+// ackPause keeps the followers' writes from returning, until the leader begins to write the key.
+type ackPause struct {
+	context.Context
+	end context.CancelFunc
+	key string
+}
+
+// pauseAcksUntil starts a pause. It has a time limit, because a new leader needs acknowledgements before any grant.
+func (d *cloudDisks) pauseAcksUntil(key string) *ackPause {
+	ctx, end := context.WithTimeout(context.Background(), time.Second)
+	pause := &ackPause{Context: ctx, end: end, key: key}
+	d.pause.Store(pause)
+	return pause
+}
+
+func (p *ackPause) isEndedBy(w *backlog.Write) bool {
+	return slices.ContainsFunc(w.Entries, func(e *raftpb.Entry) bool { return bytes.Contains(e.GetData(), []byte(p.key)) })
 }
 
 func (r *testCluster) restartOnCloudDisks() *cloudDisks {
@@ -74,8 +99,12 @@ func (r *testCluster) restartOnCloudDisks() *cloudDisks {
 }
 
 func (d *cloudDisks) save(n *Node, w *backlog.Write) (ok bool) {
-	if n.view.Load().Role == core.Leading {
+	leads, pause := n.view.Load().Role == core.Leading, d.pause.Load()
+	if leads {
 		d.countKind(&n.writer)
+		if pause != nil && pause.isEndedBy(w) {
+			pause.end()
+		}
 	}
 	delay := maxAckDelay + rand.N(maxInlineWrite-maxAckDelay)
 	time.Sleep(delay)
@@ -83,6 +112,9 @@ func (d *cloudDisks) save(n *Node, w *backlog.Write) (ok bool) {
 		return false
 	}
 	d.record(n.cfg.Node, w)
+	if !leads && pause != nil {
+		<-pause.Done()
+	}
 
 	// The writer must not see the time that a busy machine or its real disk has added.
 	n.writer.mu.Lock()
