@@ -208,7 +208,8 @@ func run() error {
 	}
 	// A partial run only prints, except -only with -update.
 	otherLoads := *servers != "" || *shape != "" || o.zones != usualZones
-	if *quick || otherLoads || *only != "" && !*update {
+	partial := *only != "" && !*update
+	if *quick || otherLoads || partial {
 		*docs = ""
 	}
 	chosen := names
