@@ -33,12 +33,22 @@ final class Clock {
     long running = System.nanoTime() - START;
     if (isJump(readWallOffset(running))) {
       long offset = readWallOffset(System.nanoTime() - START); // the thread may have stalled between the two clocks
-      if (isJump(offset)) {
+      if (isJump(offset) && Pinning.mayOpenFile()) {
         measureSuspend();
         wallOffset = offset;
       }
     }
     return ORIGIN + running + SUSPENDED.get();
+  }
+
+  /**
+   * Counts a suspend before its caller takes the engine's lock, under which the uptime may be out of reach. A later
+   * suspend then has the same effect as one just after the lock is released.
+   */
+  static void catchUp() {
+    if (!Pinning.MONITORS_PIN) {
+      now();
+    }
   }
 
   private static long readWallOffset(long running) {

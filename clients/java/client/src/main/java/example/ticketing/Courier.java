@@ -83,9 +83,10 @@ final class Courier {
     startAll(queue);
   }
 
-  synchronized void retry() {
-    if (!isIdle() && Clock.now() >= retryAt) {
-      retryAt = Clock.now() + RETRY_DELAY;
+  /** Reading the clock can open a file, so it must not happen under this monitor (see Pinning). */
+  synchronized void retry(long now) {
+    if (!isIdle() && now >= retryAt) {
+      retryAt = now + RETRY_DELAY;
       startAll(callbacks.isEmpty() ? others : callbacks);
     }
   }

@@ -1,7 +1,10 @@
 package example.ticketing;
 
+import java.lang.ref.WeakReference;
 import java.util.Arrays;
+import java.util.Queue;
 import java.util.Set;
+import java.util.concurrent.ConcurrentLinkedQueue;
 import java.util.function.Supplier;
 import java.util.stream.Collectors;
 
@@ -21,6 +24,8 @@ import java.util.stream.Collectors;
 final class Pinning {
   static final boolean MONITORS_PIN = Runtime.version().feature() < 24;
   private static final StackWalker WALKER = createWalker();
+  /** The locks of all engines; empty if monitors pin. */
+  private static final Queue<WeakReference<Object>> LOCKS = new ConcurrentLinkedQueue<>();
 
   static {
     if (!MONITORS_PIN) {
@@ -32,6 +37,26 @@ final class Pinning {
 
   static boolean isNeeded() {
     return !MONITORS_PIN && Threads.isVirtual();
+  }
+
+  static Object createEngineLock() {
+    Object lock = new Object();
+    if (!MONITORS_PIN) {
+      LOCKS.removeIf(each -> each.refersTo(null));
+      LOCKS.add(new WeakReference<>(lock));
+    }
+    return lock;
+  }
+
+  /** Whether this thread can open a file without the risk of a deadlock. Too slow for a frequent call. */
+  static boolean mayOpenFile() {
+    for (WeakReference<Object> each : LOCKS) {
+      Object lock = each.get();
+      if (lock != null && Thread.holdsLock(lock)) {
+        return false;
+      }
+    }
+    return true;
   }
 
   /** Needs memory, but only before the action begins. */

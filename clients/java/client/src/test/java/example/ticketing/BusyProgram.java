@@ -2,6 +2,7 @@ package example.ticketing;
 
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertFalse;
+import static org.junit.jupiter.api.Assertions.assertNotEquals;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import java.io.FilterOutputStream;
@@ -26,7 +27,10 @@ final class BusyProgram {
   private final CountDownLatch told = new CountDownLatch(1);
   private final Ticket outer;
 
-  enum Scenario { MANY_TASKS, QUEUED_TO_SEND, QUEUED_TO_RUN, QUEUED_TO_GET, LONE_CALLER, BUSY_CLEANER }
+  enum Scenario {
+    MANY_TASKS, QUEUED_TO_SEND, QUEUED_TO_RUN, QUEUED_TO_GET, LONE_CALLER, BUSY_CLEANER, JUMP_UNDER_LOCK,
+    JUMP_BEFORE_LOCK
+  }
 
   private BusyProgram(String address) throws Exception {
     client = TicketingClient.create(address);
@@ -51,6 +55,8 @@ final class BusyProgram {
       case QUEUED_TO_GET -> queueAtTheLock(outer::isLost);
       case LONE_CALLER -> callAlone();
       case BUSY_CLEANER -> disconnectBesideABusyCleaner();
+      case JUMP_UNDER_LOCK -> jumpUnderTheLock();
+      case JUMP_BEFORE_LOCK -> jumpBeforeTheLock();
       default -> throw new AssertionError(scenario);
     }
   }
@@ -107,16 +113,45 @@ final class BusyProgram {
     }
   }
 
-  /** Each file and socket takes the cleaner's lock to open and to close. This thread stands for a virtual one there. */
   private void disconnectBesideABusyCleaner() throws Exception {
     Connection connection = engine.get(engine::session).connection;
-    Object cleaner = Class.forName("jdk.internal.ref.CleanerFactory").getMethod("cleaner").invoke(null);
-    synchronized (readField(readField(cleaner, "impl"), "activeList")) {
+    synchronized (findCleanerLock()) {
       connection.halfClose(); // the server then closes its side
       assertTrue(told.await(30, TimeUnit.SECONDS), "the loss is not reported");
       new Task<>(Executors.callable(engine::close)).get(30, TimeUnit.SECONDS);
     }
     Server.until(((Socket) readField(connection, "socket"))::isClosed);
+  }
+
+  private void jumpUnderTheLock() throws Exception {
+    Callable<Long> jump = () -> engine.get(() -> {
+      ClockTest.advanceWallClock();
+      return Clock.now();
+    });
+    new Task<>(jump).get(); // loads the classes
+    long before = Clock.now();
+    synchronized (findCleanerLock()) {
+      assertTrue(new Task<>(jump).get(30, TimeUnit.SECONDS) >= before);
+    }
+  }
+
+  /** The code under the lock must not judge a lease by the time before a suspend. */
+  private void jumpBeforeTheLock() {
+    client.close(); // so that no other thread reads the clock
+    Call call = new Call('R', 1, "k", 0);
+    List<Runnable> entrances =
+        List.of(() -> engine.run(engine::problem), () -> engine.get(engine::problem), () -> engine.submit(call));
+    for (Runnable entrance : entrances) {
+      long unnoticed = ClockTest.advanceWallClock();
+      entrance.run();
+      assertNotEquals(unnoticed, ClockTest.readWallOffset());
+    }
+  }
+
+  /** Each file and socket takes this lock to open and to close. A test holds it in place of a virtual thread. */
+  private static Object findCleanerLock() throws ReflectiveOperationException {
+    Object cleaner = Class.forName("jdk.internal.ref.CleanerFactory").getMethod("cleaner").invoke(null);
+    return readField(readField(cleaner, "impl"), "activeList");
   }
 
   private static Object readField(Object owner, String name) throws ReflectiveOperationException {

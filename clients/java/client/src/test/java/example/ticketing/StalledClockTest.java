@@ -2,7 +2,6 @@ package example.ticketing;
 
 import static org.junit.jupiter.api.Assertions.assertEquals;
 
-import java.lang.reflect.Field;
 import java.nio.file.Path;
 import java.util.List;
 import org.junit.jupiter.api.Test;
@@ -10,7 +9,7 @@ import org.junit.jupiter.api.condition.EnabledOnOs;
 import org.junit.jupiter.api.condition.OS;
 import org.junit.jupiter.api.io.TempDir;
 
-/** A jump of the wall clock makes Clock open a file, perhaps under the engine's lock. A mere stall must not. */
+/** A jump of the wall clock makes Clock open a file, which can wait for other threads. A mere stall must not. */
 @EnabledOnOs(OS.LINUX)
 class StalledClockTest extends Rig {
   enum Signal { STOP }
@@ -21,17 +20,15 @@ class StalledClockTest extends Rig {
   }
 
   public static void main(String[] args) throws Exception {
-    Field offset = Clock.class.getDeclaredField("wallOffset");
-    offset.setAccessible(true);
     Clock.now();
     Clock.now(); // corrects the first reading, if that has stalled
-    long before = offset.getLong(null);
+    long before = ClockTest.readWallOffset();
     String stalls = "for i in $(seq 20); do sleep 0.02; kill -$0 $PPID; sleep 0.08; kill -CONT $PPID; done";
     Process shell = new ProcessBuilder("sh", "-c", stalls, args[1]).start();
     while (shell.isAlive()) {
       Clock.now();
     }
     assertEquals(0, shell.exitValue());
-    assertEquals(before, offset.getLong(null));
+    assertEquals(before, ClockTest.readWallOffset());
   }
 }
