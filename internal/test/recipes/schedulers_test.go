@@ -85,7 +85,7 @@ func TestQueuedJob(t *testing.T) {
 	// The worker outlives pytest, so it must not inherit the pipe that is read here.
 	cmd := schedulers["Celery"].prepare(t, s.Client)("PYTHONPATH=src env/bin/python -m pytest --capture=fd test_queued_job.py")
 	faster := strings.NewReplacer("keep=3600", "keep=keep", "wait=3600", "wait=3600, lease=10")
-	writeHarness(t, cmd.Dir, "test_queued_job.py", faster.Replace(section(t, "schedulers.md", "From a request to a queued job", "python")), s)
+	writeHarness(t, cmd.Dir, "test_queued_job.py", faster.Replace(section(t, "schedulers.md", "From a request to a queued job", "python")))
 	writeFile(t, cmd.Dir+"/web.py", readTestdata(t, "web.py"))
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	out, err := cmd.CombinedOutput()

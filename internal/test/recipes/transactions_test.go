@@ -65,7 +65,7 @@ func TestTransactions(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			dir := t.TempDir()
 			s := servertest.Start(t, "MAX_HOLD=1h")
-			service.write(t, dir, s)
+			service.write(t, dir)
 			service.build(t, dir)
 			for database, startDatabase := range map[string]func(*testing.T) []string{"MariaDB": bankOnMariaDB, "PostgreSQL": bankOnPostgres} {
 				t.Run(database, func(t *testing.T) {
@@ -165,10 +165,10 @@ func checkSpringTerm(t *testing.T, leader *servertest.Job) {
 }
 
 // write puts the service's source into dir. Its example is the first block of the section.
-func (d depositService) write(t *testing.T, dir string, s *servertest.Server) {
-	writeHarness(t, dir, "deposits/"+d.harness, manual.Blocks(t, "guide/"+d.page, d.title, d.language)[0], s)
+func (d depositService) write(t *testing.T, dir string) {
+	writeHarness(t, dir, "deposits/"+d.harness, manual.Blocks(t, "guide/"+d.page, d.title, d.language)[0])
 	if d.elects {
-		writeHarness(t, dir, "deposits/Election.java", section(t, "leader-election.md", "Spring", "java"), s)
+		writeHarness(t, dir, "deposits/Election.java", section(t, "leader-election.md", "Spring", "java"))
 	}
 }
 
