@@ -9,7 +9,6 @@ import java.net.URL;
 import java.net.URLClassLoader;
 import java.time.Duration;
 import java.util.List;
-import java.util.concurrent.Callable;
 import java.util.concurrent.CopyOnWriteArrayList;
 import java.util.concurrent.CountDownLatch;
 import java.util.stream.Stream;
@@ -18,19 +17,21 @@ import org.junit.jupiter.api.Test;
 /** A class loader shares its locks with virtual threads, so it must not run under the engine's lock (see Pinning). */
 class ClassLoadingTest {
   @Test
-  void noClassIsReadUnderTheEnginesLock() throws Exception {
+  void noClassIsLoadedUnderTheEnginesLock() throws Exception {
     List<String> late = new CopyOnWriteArrayList<>();
     URL[] path = {locationOf(Engine.class), locationOf(Program.class)};
     try (var loader = new URLClassLoader(path, ClassLoader.getPlatformClassLoader()) {
       @Override
-      protected Class<?> findClass(String name) throws ClassNotFoundException {
+      protected Class<?> loadClass(String name, boolean resolve) throws ClassNotFoundException {
         if (holdsTheEnginesLock()) {
           late.add(name);
         }
-        return super.findClass(name);
+        return super.loadClass(name, resolve);
       }
-    }) {
-      ((Callable<?>) loader.loadClass(Program.class.getName()).getConstructor().newInstance()).call();
+    }; Server server = new Server("MAX_HOLD=1h")) {
+      AutoCloseable kill = server::kill;
+      loader.loadClass(Program.class.getName()).getMethod("run", String.class, AutoCloseable.class)
+          .invoke(null, server.address, kill);
     }
     assertEquals(List.of(), late);
   }
@@ -46,20 +47,32 @@ class ClassLoadingTest {
         .anyMatch(frame -> frame != null && frame.getClassName().equals(Engine.class.getName()));
   }
 
-  /** Connects, keeps a key, loses another with its server, and closes. */
-  public static final class Program implements Callable<Void> {
-    @Override
-    public Void call() throws Exception {
-      try (Server server = new Server("MAX_HOLD=1h")) {
-        TicketingClient client = server.client();
-        CountDownLatch told = new CountDownLatch(1);
+  /** Uses no rig, which would load the JDK's classes before the client does. */
+  public static final class Program {
+    private Program() {}
+
+    /** Connects, keeps a key, gives up two waits, loses a key with its server, and closes. */
+    public static void run(String address, AutoCloseable server) throws Exception {
+      try (TicketingClient client = TicketingClient.create(address)) {
         client.inspect("k");
+        client.hold("released").close();
         client.hold("kept").keepFor(Duration.ofSeconds(60));
+        failToHold(client, "kept");
+        CountDownLatch told = new CountDownLatch(1);
         client.hold("k", Options.defaults().lease(Duration.ofSeconds(3)).onLost(told::countDown));
-        server.kill();
+        server.close();
         told.await();
+        failToHold(client, "unreachable");
       }
-      return null;
+    }
+
+    private static void failToHold(TicketingClient client, String key) throws Exception {
+      try {
+        client.hold(key, Options.defaults().waitUpTo(Duration.ofSeconds(1)));
+      } catch (TicketingException expected) {
+        return;
+      }
+      throw new AssertionError(key + " is granted");
     }
   }
 }
