@@ -1,10 +1,11 @@
 package example.ticketing;
 
+import java.lang.ref.Reference;
+import java.lang.ref.ReferenceQueue;
 import java.lang.ref.WeakReference;
 import java.util.Arrays;
-import java.util.Queue;
 import java.util.Set;
-import java.util.concurrent.ConcurrentLinkedQueue;
+import java.util.concurrent.ConcurrentHashMap;
 import java.util.function.Supplier;
 import java.util.stream.Collectors;
 
@@ -16,7 +17,7 @@ import java.util.stream.Collectors;
  * virtual thread takes their locks, such as the courier's, only under the engine's lock, and never uses the socket.
  *
  * <p>Pinned waiters can occupy every carrier. So the holder of the engine's lock would deadlock at any lock that the
- * program's virtual threads take too. The JDK has such locks to read a jar, and to open or close a file or a socket.
+ * program's virtual threads take too. The JDK has such locks to load a class, and to open or close a file or socket.
  *
  * <p>Up to Java 23, a monitor pins by itself. Later versions have no API for it, but a native frame on the stack still
  * pins, and StackWalker calls its function from one. VirtualThreadsTest fails on a JVM where it does not.
@@ -25,7 +26,8 @@ final class Pinning {
   static final boolean MONITORS_PIN = Runtime.version().feature() < 24;
   private static final StackWalker WALKER = createWalker();
   /** The locks of all engines; empty if monitors pin. */
-  private static final Queue<WeakReference<Object>> LOCKS = new ConcurrentLinkedQueue<>();
+  private static final Set<WeakReference<Object>> LOCKS = ConcurrentHashMap.newKeySet();
+  private static final ReferenceQueue<Object> COLLECTED = new ReferenceQueue<>();
 
   static {
     if (!MONITORS_PIN) {
@@ -42,8 +44,10 @@ final class Pinning {
   static Object createEngineLock() {
     Object lock = new Object();
     if (!MONITORS_PIN) {
-      LOCKS.removeIf(each -> each.refersTo(null));
-      LOCKS.add(new WeakReference<>(lock));
+      for (Reference<?> gone = COLLECTED.poll(); gone != null; gone = COLLECTED.poll()) {
+        LOCKS.remove(gone);
+      }
+      LOCKS.add(new WeakReference<>(lock, COLLECTED));
     }
     return lock;
   }
