@@ -123,21 +123,26 @@ final class BusyProgram {
     Server.until(((Socket) readField(connection, "socket"))::isClosed);
   }
 
+  /** The jump is left to the next reading outside the lock. */
   private void jumpUnderTheLock() throws Exception {
+    stopTheClientsThreads();
+    new Engine(engine.settings).close(); // a later client must not displace this one's lock
     Callable<Long> jump = () -> engine.get(() -> {
-      ClockTest.advanceWallClock();
-      return Clock.now();
+      long unnoticed = ClockTest.advanceWallClock();
+      Clock.now();
+      return unnoticed;
     });
     new Task<>(jump).get(); // loads the classes
-    long before = Clock.now();
+    Clock.now();
     synchronized (findCleanerLock()) {
-      assertTrue(new Task<>(jump).get(30, TimeUnit.SECONDS) >= before);
+      long unnoticed = new Task<>(jump).get(30, TimeUnit.SECONDS);
+      assertEquals(unnoticed, ClockTest.readWallOffset());
     }
   }
 
   /** The code under the lock must not judge a lease by the time before a suspend. */
-  private void jumpBeforeTheLock() {
-    client.close(); // so that no other thread reads the clock
+  private void jumpBeforeTheLock() throws Exception {
+    stopTheClientsThreads();
     Call call = new Call('R', 1, "k", 0);
     List<Runnable> entrances =
         List.of(() -> engine.run(engine::problem), () -> engine.get(engine::problem), () -> engine.submit(call));
@@ -146,6 +151,13 @@ final class BusyProgram {
       entrance.run();
       assertNotEquals(unnoticed, ClockTest.readWallOffset());
     }
+  }
+
+  /** They would read the clock too. */
+  private void stopTheClientsThreads() throws Exception {
+    outer.close();
+    client.close();
+    engine.threads.join(Long.MAX_VALUE);
   }
 
   /** Each file and socket takes this lock to open and to close. A test holds it in place of a virtual thread. */
