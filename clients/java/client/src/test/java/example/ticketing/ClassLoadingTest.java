@@ -55,6 +55,8 @@ class ClassLoadingTest {
     public static void run(String address, AutoCloseable server) throws Exception {
       try (TicketingClient client = TicketingClient.create(address)) {
         client.inspect("k");
+        // Before any hold, which loads some of the same classes outside the lock.
+        client.acquire("plain", Duration.ofSeconds(10), Options.defaults().lease(Duration.ofSeconds(60))).close();
         client.hold("released").close();
         client.hold("kept").keepFor(Duration.ofSeconds(60));
         failToHold(client, "kept");
