@@ -27,7 +27,7 @@ final class StarvedProgram {
 
   enum Scenario {
     FULL_HEAP, CLOSE_ON_FULL_HEAP, UNLOCK_ON_FULL_HEAP, KEEP_ON_FULL_HEAP, KEEP_FOR_ON_FULL_HEAP, WAIT_ON_FULL_HEAP,
-    NO_THREAD_TO_TELL, NO_THREAD_AND_A_BLOCKED_CALLBACK, NO_THREAD_AT_CLOSE, NO_THREAD_TO_RECONNECT,
+    RENEW_ON_FULL_HEAP, NO_THREAD_TO_TELL, NO_THREAD_AND_A_BLOCKED_CALLBACK, NO_THREAD_AT_CLOSE, NO_THREAD_TO_RECONNECT,
     NO_THREAD_FOR_MANY_CALLS, FULL_STACK
   }
 
@@ -58,6 +58,7 @@ final class StarvedProgram {
       case KEEP_ON_FULL_HEAP -> keepOnFullHeap(Ticket::close);
       case KEEP_FOR_ON_FULL_HEAP -> keepOnFullHeap(ticket -> ticket.keepFor(KEEP));
       case WAIT_ON_FULL_HEAP -> waitOnFullHeap();
+      case RENEW_ON_FULL_HEAP -> renewOnFullHeap();
       case NO_THREAD_TO_TELL -> loseWithoutThreads();
       case NO_THREAD_AND_A_BLOCKED_CALLBACK -> blockACallback();
       case NO_THREAD_AT_CLOSE -> closeWithoutThreads();
@@ -140,6 +141,25 @@ final class StarvedProgram {
     rival.close();
     Wait.toHold(engine, "k", SHORT).run().close();
     engine.close();
+  }
+
+  /** The JVM's first renewal finds a little more memory at each try, and so fails at one allocation after another. */
+  private void renewOnFullHeap() throws Exception {
+    Lease lease = client.hold("k", SHORT).lease;
+    byte[][] reserve = new byte[1000][32];
+    Rig.engineOf(client).run(() -> {
+      Shortage.fillHeap();
+      for (int i = 0; i < reserve.length; i++) {
+        try {
+          lease.tick(lease.expires() - Clock.SECOND);
+          break;
+        } catch (VirtualMachineError expected) {
+          reserve[i] = null;
+        }
+      }
+      Shortage.freeHeap();
+    });
+    awaitRenewal(client.hold("other", SHORT));
   }
 
   private static boolean failsOnFullHeap(Consumer<Ticket> call, Ticket ticket) {

@@ -1,0 +1,44 @@
+package example.ticketing;
+
+import java.io.ByteArrayOutputStream;
+import java.lang.invoke.MethodHandles;
+import java.util.HashMap;
+import java.util.Iterator;
+import java.util.LinkedHashMap;
+import java.util.List;
+import java.util.Objects;
+import java.util.concurrent.locks.LockSupport;
+import java.util.concurrent.locks.ReentrantLock;
+import java.util.function.BiFunction;
+import java.util.function.BinaryOperator;
+
+/** Loads and initializes classes when the first client is created, because doing so at their first use could fail. */
+final class Classes {
+  private Classes() {}
+
+  static void prepare() {
+    // A holder may first need these classes, or their nested ones, to renew, reconnect, stop or keep. By then a
+    // deployment may have overwritten the jar, so load them now.
+    List.of(Connector.class, Courier.class, Extension.class, JvmExit.class, Lease.class, Session.class, Timer.class,
+        Wire.class).forEach(Class::getNestMembers);
+    // These are first used under the engine's lock, where a thread must not call the class loader (see Pinning).
+    List.of(DeniedException.class, Inbox.class, Outbox.class).forEach(Class::getNestMembers);
+    List.of(BiFunction.class, BinaryOperator.class, ByteArrayOutputStream.class, HashMap.class, Iterator.class,
+        LinkedHashMap.class, Long.class, Objects.class, ReentrantLock.class).forEach(Class::getName);
+    new Nesting().hasAny("k"); // also links the hashCode of its record
+    // The first use of a class needs memory, and these are used when there is none.
+    List.of(LockSupport.class, VirtualMachineError.class).forEach(Class::getName);
+    Pinning.isNeeded();
+    // A static initializer that fails on a full heap or stack leaves its class unusable until the JVM exits.
+    List.of(Clock.class, Courier.Kind.class, JvmExit.class, Lease.State.class, Options.class, Wire.Mode.class)
+        .forEach(Classes::initialize);
+  }
+
+  private static void initialize(Class<?> type) {
+    try {
+      MethodHandles.lookup().ensureInitialized(type);
+    } catch (IllegalAccessException e) {
+      throw new AssertionError(type + " is in this package", e);
+    }
+  }
+}
