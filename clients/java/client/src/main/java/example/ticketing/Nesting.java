@@ -13,7 +13,18 @@ import java.util.concurrent.ConcurrentHashMap;
 final class Nesting {
   private final Map<Claim, Set<Lease>> claims = new ConcurrentHashMap<>();
 
-  private record Claim(Thread thread, String key) {}
+  /** Generated methods would initialize JDK classes at their first call, which a full heap can leave unusable. */
+  private record Claim(Thread thread, String key) {
+    @Override
+    public boolean equals(Object other) {
+      return other instanceof Claim claim && thread.equals(claim.thread) && key.equals(claim.key);
+    }
+
+    @Override
+    public int hashCode() {
+      return 31 * thread.hashCode() + key.hashCode();
+    }
+  }
 
   void check(String keys, int limit) {
     for (String key : keys.split(" ")) {

@@ -2,6 +2,7 @@ package example.ticketing;
 
 import static java.nio.charset.StandardCharsets.ISO_8859_1;
 import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertFalse;
 
 import java.nio.file.Files;
 import java.nio.file.Path;
@@ -18,12 +19,21 @@ class InitializerTest extends Rig {
 
   @Test
   void aNewClientHasRunEveryInitializer(@TempDir Path dir) throws Exception {
-    Path log = dir.resolve("log");
-    ChildJvm.run(List.of(ChildJvm.JAVA, "-Xlog:class+init:file=" + log), Program.class, server, Program.CREATE, dir);
-    String events = Files.readString(log);
+    String events = traceInitializers(Program.CREATE, dir);
     Set<String> late = findClassesWithInitializers();
     late.removeIf(name -> events.contains("Initializing 'example/ticketing/" + name + "'"));
     assertEquals(FOR_CERTIFICATES, late);
+  }
+
+  @Test
+  void aReleaseLinksNoGeneratedMethodOfARecord(@TempDir Path dir) throws Exception {
+    assertFalse(traceInitializers(Program.RELEASE, dir).contains("Initializing 'java/lang/runtime/ObjectMethods'"));
+  }
+
+  private String traceInitializers(Program program, Path dir) throws Exception {
+    Path log = dir.resolve("log");
+    ChildJvm.run(List.of(ChildJvm.JAVA, "-Xlog:class+init:file=" + log), Program.class, server, program, dir);
+    return Files.readString(log);
   }
 
   private static Set<String> findClassesWithInitializers() throws Exception {
@@ -41,10 +51,13 @@ class InitializerTest extends Rig {
 
   /** Uses no rig, which would initialize some of the client's classes. */
   enum Program {
-    CREATE;
+    CREATE, RELEASE;
 
-    public static void main(String[] args) {
-      TicketingClient.create(args[0]);
+    public static void main(String[] args) throws InterruptedException {
+      TicketingClient client = TicketingClient.create(args[0]);
+      if (valueOf(args[1]) == RELEASE) {
+        client.hold("k").close();
+      }
     }
   }
 }
