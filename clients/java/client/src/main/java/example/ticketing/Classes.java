@@ -30,15 +30,15 @@ final class Classes {
     List.of(LockSupport.class, VirtualMachineError.class).forEach(Class::getName);
     Pinning.isNeeded();
     // A static initializer that fails on a full heap or stack leaves its class unusable until the JVM exits.
-    List.of(Clock.class, Courier.Kind.class, JvmExit.class, Lease.State.class, Options.class, Wire.Mode.class)
-        .forEach(Classes::initialize);
+    List.of(Clock.class, Courier.Kind.class, JvmExit.class, Lease.State.class, Options.class, Wire.Mode.class,
+        System.Logger.Level.class).forEach(Classes::initialize);
   }
 
   private static void initialize(Class<?> type) {
     try {
       MethodHandles.lookup().ensureInitialized(type);
     } catch (IllegalAccessException e) {
-      throw new AssertionError(type + " is in this package", e);
+      throw new AssertionError(type + " must be public, or in this package", e);
     }
   }
 }

@@ -3,6 +3,7 @@ package example.ticketing;
 import static java.nio.charset.StandardCharsets.ISO_8859_1;
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertFalse;
+import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import java.nio.file.Files;
 import java.nio.file.Path;
@@ -23,6 +24,7 @@ class InitializerTest extends Rig {
     Set<String> late = findClassesWithInitializers();
     late.removeIf(name -> events.contains("Initializing 'example/ticketing/" + name + "'"));
     assertEquals(FOR_CERTIFICATES, late);
+    assertTrue(events.contains("Initializing 'java/lang/System$Logger$Level'"), "each warning needs a level");
   }
 
   @Test
