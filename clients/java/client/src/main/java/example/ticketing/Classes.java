@@ -25,7 +25,7 @@ final class Classes {
     List.of(DeniedException.class, Inbox.class, Outbox.class).forEach(Class::getNestMembers);
     List.of(BiFunction.class, BinaryOperator.class, ByteArrayOutputStream.class, HashMap.class, Iterator.class,
         LinkedHashMap.class, Long.class, Objects.class, ReentrantLock.class).forEach(Class::getName);
-    new Nesting().hasAny("k");
+    new Nesting().hasAny("k"); // loads Claim
     // The first use of a class needs memory, and these are used when there is none.
     List.of(LockSupport.class, VirtualMachineError.class).forEach(Class::getName);
     Pinning.isNeeded();
