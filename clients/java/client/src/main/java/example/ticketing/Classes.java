@@ -1,14 +1,10 @@
 package example.ticketing;
 
-import java.io.ByteArrayOutputStream;
 import java.lang.invoke.MethodHandles;
-import java.util.HashMap;
 import java.util.Iterator;
-import java.util.LinkedHashMap;
 import java.util.List;
 import java.util.Objects;
 import java.util.concurrent.locks.LockSupport;
-import java.util.concurrent.locks.ReentrantLock;
 import java.util.function.BiFunction;
 import java.util.function.BinaryOperator;
 
@@ -19,12 +15,11 @@ final class Classes {
   static void prepare() {
     // A holder may first need these classes, or their nested ones, to renew, reconnect, stop or keep. By then a
     // deployment may have overwritten the jar, so load them now.
-    List.of(Connector.class, Courier.class, Extension.class, JvmExit.class, Lease.class, Session.class, Timer.class,
-        Wire.class).forEach(Class::getNestMembers);
+    List.of(Connector.class, Courier.class, Extension.class, Inbox.class, JvmExit.class, Lease.class, Outbox.class,
+        Session.class, Timer.class, Wire.class).forEach(Class::getNestMembers);
     // These are first used under the engine's lock, where a thread must not call the class loader (see Pinning).
-    List.of(DeniedException.class, Inbox.class, Outbox.class).forEach(Class::getNestMembers);
-    List.of(BiFunction.class, BinaryOperator.class, ByteArrayOutputStream.class, HashMap.class, Iterator.class,
-        LinkedHashMap.class, Long.class, Objects.class, ReentrantLock.class).forEach(Class::getName);
+    List.of(BiFunction.class, BinaryOperator.class, DeniedException.class, Iterator.class, Long.class, Objects.class)
+        .forEach(Class::getName);
     new Nesting().hasAny("k"); // loads Claim
     // The first use of a class needs memory, and these are used when there is none.
     List.of(LockSupport.class, VirtualMachineError.class).forEach(Class::getName);

@@ -4,9 +4,9 @@ import java.util.LinkedList;
 import java.util.Queue;
 
 /**
- * Runs callbacks and log calls, each once and on a new thread, because they may block or use the client. If a thread
- * cannot start, its errand waits here, and the {@link Timer} tries again. A virtual thread may use this class only
- * under the engine's lock (see {@link Pinning}).
+ * Runs callbacks and log calls, each once and on a new thread, because they may block or use the client. An errand
+ * waits here for the {@link Timer} if it was sent under the engine's lock (see {@link Threads}), or if its thread
+ * cannot start. A virtual thread may use this class only under that lock (see {@link Pinning}).
  *
  * <p>Work must learn of a loss even while no thread can start (§9.1). So a spare thread, which was started in advance,
  * then runs the callbacks in turn. One that blocks delays the others until the shortage is over, but no renewal. On a
@@ -16,15 +16,14 @@ final class Courier {
   /** Longer than a tick, because the JVM prints a warning for each thread that it cannot start. */
   private static final long RETRY_DELAY = 200 * Clock.MILLISECOND;
 
-  private final Threads threads;
-  private final Timer timer;
+  private final Engine engine;
   // An ArrayDeque would lose its elements if it failed to grow.
   private final Queue<Errand> callbacks = new LinkedList<>();
   private final Queue<Errand> others = new LinkedList<>();
   private Thread spare;
   private boolean lacksThreads; // the latest thread was created, but did not start
-  private boolean closed;
-  private long retryAt;
+  private boolean closed; // the timer takes no more errands
+  private long dueAt; // when the timer may next try the queued errands; 0 means at once
 
   enum Kind {
     /** Tells work to stop. The spare thread may run it. */
@@ -66,63 +65,112 @@ final class Courier {
     }
   }
 
-  Courier(Threads threads, Timer timer) {
-    this.threads = threads;
-    this.timer = timer;
+  Courier(Engine engine) {
+    this.engine = engine;
   }
 
-  synchronized void startSpare() {
+  Thread createSpare() {
+    return Threads.create("spare", this::runSpare);
+  }
+
+  synchronized void maybeStartSpare(Thread created) {
     if (spare == null) {
-      spare = threads.startInternal(Threads.create("spare", this::runSpare));
+      spare = engine.threads.startInternal(created);
     }
   }
 
-  synchronized void send(Errand errand) {
-    Queue<Errand> queue = errand.kind == Kind.CALLBACK ? callbacks : others;
-    queue.add(errand);
-    startAll(queue);
-  }
-
-  /** Reading the clock can open a file, so it must not happen under this monitor (see Pinning). */
-  synchronized void retry(long now) {
-    if (!isIdle() && now >= retryAt) {
-      retryAt = now + RETRY_DELAY;
-      startAll(callbacks.isEmpty() ? others : callbacks);
+  void send(Errand errand) {
+    if (engine.holdsLock()) {
+      sendUnderLock(errand);
+    } else if (!tryStart(errand, true)) {
+      enqueue(errand);
     }
   }
 
-  synchronized boolean isIdle() {
-    return callbacks.isEmpty() && others.isEmpty();
+  /** Starts the queued errands, callbacks first, if they are due. The timer calls it without the engine's lock. */
+  void maybeStartQueued(long now) {
+    if (!tryBeginRound(now)) {
+      return;
+    }
+    for (Errand errand = peek(); errand != null; errand = peek()) {
+      if (!tryStart(errand, true)) {
+        return;
+      }
+      dequeue(errand);
+    }
   }
 
-  /** Lets the spare thread exit once it has nothing to do. */
-  synchronized void close() {
-    closed = true;
-    notifyAll();
+  /** When the timer should next call maybeStartQueued. */
+  synchronized long dueAt() {
+    return peek() == null ? Timer.NEVER : dueAt;
   }
 
-  private void startAll(Queue<Errand> queue) {
+  /** Lets the timer and the spare thread exit, unless an errand is still queued. */
+  synchronized boolean tryClose() {
+    if (peek() == null) {
+      closed = true;
+      notifyAll();
+    }
+    return closed;
+  }
+
+  private synchronized void sendUnderLock(Errand errand) {
+    if (closed) {
+      tryStart(errand, false);
+    } else {
+      enqueue(errand);
+    }
+  }
+
+  private synchronized void enqueue(Errand errand) {
+    queueOf(errand).add(errand);
+    dueAt = 0;
+    engine.timer.wake();
+  }
+
+  private synchronized void dequeue(Errand errand) {
+    queueOf(errand).remove(errand); // the spare thread may have taken it
+  }
+
+  private synchronized Errand peek() {
+    return callbacks.isEmpty() ? others.peek() : callbacks.peek();
+  }
+
+  private Queue<Errand> queueOf(Errand errand) {
+    return errand.kind == Kind.CALLBACK ? callbacks : others;
+  }
+
+  private synchronized boolean tryBeginRound(long now) {
+    if (now < dueAt()) {
+      return false;
+    }
+    dueAt = now + RETRY_DELAY;
+    return true;
+  }
+
+  private boolean tryStart(Errand errand, boolean inherits) {
+    Thread thread = null;
     try {
-      while (!queue.isEmpty()) {
-        start(queue.peek());
-        queue.remove();
+      thread = Threads.create(errand.kind.role, errand, inherits);
+      if (errand.kind == Kind.LOG || errand.kind == Kind.CLOSE) {
+        engine.threads.startInternal(thread);
+      } else {
+        thread.start();
       }
     } catch (OutOfMemoryError e) {
-      notifyAll();
-      timer.noteError(e);
+      setLacksThreads(thread != null);
+      engine.timer.noteError(e);
+      return false;
     }
+    setLacksThreads(false);
+    return true;
   }
 
-  private void start(Errand errand) {
-    lacksThreads = false;
-    Thread thread = Threads.create(errand.kind.role, errand);
-    lacksThreads = true; // stays set if the start throws
-    if (errand.kind == Kind.LOG || errand.kind == Kind.CLOSE) {
-      threads.startInternal(thread);
-    } else {
-      thread.start();
+  private synchronized void setLacksThreads(boolean lacks) {
+    lacksThreads = lacks;
+    if (lacks) {
+      notifyAll();
     }
-    lacksThreads = false;
   }
 
   private void runSpare() {

@@ -103,7 +103,7 @@ class MomentsTest extends Rig {
       try (var peer = mute.accept()) {
         peer.getOutputStream().write("none no_nonce\n".getBytes(UTF_8));
         greeted.get();
-        engine.run(() -> engine.adopt(connection)); // this session gets the first copy
+        engine.run(() -> engine.adopt(new Session(engine, connection))); // this session gets the first copy
         ticket.release();
       }
       assertFalse(ticket.releaseConfirmed());
@@ -126,7 +126,7 @@ class MomentsTest extends Rig {
     var waiter = new Task<>(() -> Wait.toHold(engine, "k", LONG).run());
     try (Server successor = new Server("MAX_HOLD=1h")) {
       whileWaiting(attempt -> {
-        engine.adopt(connect(successor));
+        engine.adopt(new Session(engine, connect(successor)));
         awaitWaiters(0);
       });
       holder.release(); // a stall may send the waiter back
@@ -145,7 +145,7 @@ class MomentsTest extends Rig {
           engine.submit(new Attempt(wait, engine.nextOwner()));
           Server.until(() -> holders() == 1);
           engine.session().close("the grant is lost", true);
-          engine.adopt(connection); // this session gets the cancel
+          engine.adopt(new Session(engine, connection)); // this session gets the cancel
           Session redirected = engine.session();
           if (announced) {
             engine.retire(redirected); // simulates a leader hint (L)

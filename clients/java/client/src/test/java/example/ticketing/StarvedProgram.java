@@ -236,7 +236,7 @@ final class StarvedProgram {
 
   private void queueWithoutThreads() throws Exception {
     Engine engine = new Engine(new Settings(List.of(address), Secrets.of(null), null, null));
-    engine.run(engine.timer::maybeTick);
+    engine.timer.maybeStart();
     denyThreads();
     long startedAt = Clock.now();
     long before = countCreatedThreads();

@@ -1,0 +1,75 @@
+package example.ticketing;
+
+import static java.time.Duration.ofSeconds;
+import static org.junit.jupiter.api.Assertions.assertEquals;
+
+import java.util.List;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.CopyOnWriteArrayList;
+import java.util.concurrent.CountDownLatch;
+import java.util.concurrent.TimeUnit;
+import org.junit.jupiter.api.AfterEach;
+import org.junit.jupiter.api.Test;
+
+/** Callbacks inherit the values of an InheritableThreadLocal, but its childValue never runs under a lock. */
+class InheritedValuesTest extends Rig {
+  private final Engine engine = engineOf(client);
+  private final List<String> createdUnderALock = new CopyOnWriteArrayList<>();
+  private final CompletableFuture<String> seen = new CompletableFuture<>();
+  private final ThreadLocal<String> context = new InheritableThreadLocal<>() {
+    @Override
+    protected String childValue(String parent) {
+      if (engine.holdsLock() || Thread.holdsLock(engine.courier) || Thread.holdsLock(engine.threads)) {
+        createdUnderALock.add(List.of(new Throwable().getStackTrace()).toString());
+      }
+      return parent;
+    }
+  };
+  private final Options reporting = Options.defaults().lease(ofSeconds(6)).onLost(() -> seen.complete(context.get()));
+
+  InheritedValuesTest() throws ReflectiveOperationException {}
+
+  @AfterEach
+  void checkLocks() {
+    assertEquals(List.of(), createdUnderALock);
+  }
+
+  @Test
+  void onLostHasTheValueOfTheFirstCaller() throws Exception {
+    context.set("first");
+    other.release("k", client.hold("k", reporting).token());
+    assertEquals("first", seen.get(60, TimeUnit.SECONDS));
+  }
+
+  @Test
+  void aCandidatesOnLostHasTheValueOfItsCreator() throws Exception {
+    context.set("first");
+    client.inspect("k");
+    context.set("creator");
+    Candidate candidate = client.candidate("k", reporting, ticket -> new CountDownLatch(1).await());
+    Server.until(candidate::isLeader);
+    candidate.close();
+    assertEquals("creator", seen.get(60, TimeUnit.SECONDS));
+  }
+
+  @Test
+  void aReconnectAndACloseKeepTheValue() throws Exception {
+    context.set("first");
+    client.inspect("k");
+    server.kill();
+    server.start();
+    client.hold("k", reporting);
+    client.close();
+    assertEquals("first", seen.get(60, TimeUnit.SECONDS));
+  }
+
+  @Test
+  void aClosedClientStillReports() throws Exception {
+    context.set("first");
+    client.inspect("k");
+    client.close();
+    engine.threads.join(Long.MAX_VALUE);
+    engine.run(() -> engine.courier.send(new Courier.Errand(Courier.Kind.CALLBACK, () -> seen.complete("told"))));
+    assertEquals("told", seen.get(60, TimeUnit.SECONDS));
+  }
+}
