@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+import sys
+import unittest
+
 from .child import ChildTest
 
 TENANT = """
@@ -10,12 +13,21 @@ on_log(lambda line: "is lost" in line and logged.append(tenant.get()))
 tenant.set("bystander")
 """
 
+# Like a tracer, or a free-threaded Python.
+INHERITING_THREADS = """
+def start(thread, start=threading.Thread.start):
+    context, run = contextvars.copy_context(), thread.run
+    thread.run = lambda: context.run(run)
+    start(thread)
+threading.Thread.start = start
+"""
+
+BLOCKED_HANDLER = "on_log(lambda _: time.sleep(600))"
+
 
 class ContextTest(ChildTest):
-    def test_on_lost_and_the_warning(self) -> None:
-        for fault in "pass", "faults.enter_context(no_threads())", "on_log(lambda _: time.sleep(600))":
-            with self.subTest(fault):
-                self.succeeds(f"""{TENANT}
+    def report_a_loss(self, first: str, fault: str, expected: str) -> None:
+        self.succeeds(f"""{first}{TENANT}
 def on_lost():
     told.append(tenant.get())
 with client.hold(key + "first"):
@@ -26,8 +38,20 @@ with client.hold(key + "first"):
             lose(ticket)
             until(lambda: told)
 until(lambda: logged)
-assert told == logged == ["holder"], (told, logged)
+assert logged == ["holder"] and told == [{expected}], (told, logged)
 """)
+
+    @unittest.skipIf(getattr(sys.flags, "thread_inherit_context", False), "all threads inherit their context")
+    def test_only_the_warning_gets_the_holders_variables(self) -> None:
+        """With them, on_lost would share the work's database session in Flask, and its busy thread in Django."""
+        for fault in "pass", "faults.enter_context(no_threads())", BLOCKED_HANDLER:
+            with self.subTest(fault):
+                self.report_a_loss("", fault, "None")
+
+    def test_on_lost_inherits_what_a_thread_of_the_holder_would(self) -> None:
+        for fault in "pass", BLOCKED_HANDLER:
+            with self.subTest(fault):
+                self.report_a_loss(INHERITING_THREADS, fault, "'holder'")
 
     def test_the_warning_of_an_async_client(self) -> None:
         self.succeeds(f"""{TENANT}
@@ -48,7 +72,7 @@ assert logged == ["holder"], logged
         """A new thread usually gets the id of one that has just exited."""
         for entry in "enter()", "thread = threading.Thread(target=enter); thread.start(); thread.join()":
             with self.subTest(entry):
-                self.succeeds(f"""
+                self.succeeds(f"""{INHERITING_THREADS}
 def on_lost():
     with client.hold(key), raises(TicketingError) as failure, client.hold(key + "outer", wait=0):
         pass
