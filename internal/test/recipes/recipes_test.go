@@ -153,6 +153,7 @@ func testRecipes(t *testing.T, way string) {
 			k.script(withAcquire)
 			k.script(withKeep)
 			k.locksForAnHour(withKeep)
+			k.skipsAHeldKey(withKeep)
 		},
 	} {
 		r, ok := recipes[title]
@@ -530,6 +531,23 @@ func (k *kitchen) locksForAnHour(block int) {
 	if !state.Kept || left < 50*time.Minute || left > 61*time.Minute {
 		k.Errorf("want a key that is kept for about an hour: %s", k.log())
 	}
+}
+
+// skipsAHeldKey adds -E 0 to the script's lock, which then succeeds without a token if the key is held.
+func (k *kitchen) skipsAHeldKey(block int) {
+	token, err := exec.Command("ticketing", "acquire", "deployment").Output()
+	if err != nil {
+		k.Fatal(err)
+	}
+	defer servertest.Release(k.T, nil, nil, "deployment", string(token))
+	writeFile(k.T, k.dir+"/log", "")
+	k.program("deploy", "#!/bin/sh\necho begin >> log\n")
+	cmd := exec.Command("sh", "-c", strings.Replace(k.shell[block], " -- ", " --wait=0s -E 0 -- ", 1))
+	cmd.Dir, cmd.Env = k.dir, k.environ()
+	if out, err := cmd.CombinedOutput(); err != nil {
+		k.Errorf("with -E 0: %v: %s", err, out)
+	}
+	k.wants("begin", 0)
 }
 
 func writeFile(t *testing.T, path, text string) {
