@@ -38,17 +38,17 @@ with client.hold(key + "first"):
             lose(ticket)
             until(lambda: told)
 until(lambda: logged)
-assert logged == ["holder"] and told == [{expected}], (told, logged)
+assert logged == told == [{expected}], (told, logged)
 """)
 
     @unittest.skipIf(getattr(sys.flags, "thread_inherit_context", False), "all threads inherit their context")
-    def test_only_the_warning_gets_the_holders_variables(self) -> None:
-        """With them, on_lost would share the work's database session in Flask, and its busy thread in Django."""
+    def test_a_report_does_not_get_the_holders_variables(self) -> None:
+        """A handler or on_lost would share the work's database session in Flask, and its busy thread in Django."""
         for fault in "pass", "faults.enter_context(no_threads())", BLOCKED_HANDLER:
             with self.subTest(fault):
                 self.report_a_loss("", fault, "None")
 
-    def test_on_lost_inherits_what_a_thread_of_the_holder_would(self) -> None:
+    def test_a_report_inherits_what_a_thread_of_the_holder_would(self) -> None:
         for fault in "pass", BLOCKED_HANDLER:
             with self.subTest(fault):
                 self.report_a_loss(INHERITING_THREADS, fault, "'holder'")
