@@ -2,6 +2,7 @@ package example.ticketing;
 
 import static java.time.Duration.ofSeconds;
 import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertNull;
 
 import java.util.List;
 import java.util.concurrent.CompletableFuture;
@@ -22,10 +23,12 @@ class InheritedValuesTest extends Rig {
       if (engine.holdsLock() || Thread.holdsLock(engine.courier) || Thread.holdsLock(engine.threads)) {
         createdUnderALock.add(List.of(new Throwable().getStackTrace()).toString());
       }
+      beforeInheriting.run();
       return parent;
     }
   };
   private final Options reporting = Options.defaults().lease(ofSeconds(6)).onLost(() -> seen.complete(context.get()));
+  private volatile Runnable beforeInheriting = () -> { };
 
   InheritedValuesTest() throws ReflectiveOperationException {}
 
@@ -53,7 +56,7 @@ class InheritedValuesTest extends Rig {
   }
 
   @Test
-  void aReconnectAndACloseKeepTheValue() throws Exception {
+  void aReconnectAndACloseCreateTheirThreadsOutsideTheLock() throws Exception {
     context.set("first");
     client.inspect("k");
     server.kill();
@@ -69,7 +72,26 @@ class InheritedValuesTest extends Rig {
     client.inspect("k");
     client.close();
     engine.threads.join(Long.MAX_VALUE);
-    engine.run(() -> engine.courier.send(new Courier.Errand(Courier.Kind.CALLBACK, () -> seen.complete("told"))));
-    assertEquals("told", seen.get(60, TimeUnit.SECONDS));
+    ClassLoader loader = new ClassLoader("application", null) { };
+    Thread.currentThread().setContextClassLoader(loader);
+    Runnable report = () -> seen.complete(Thread.currentThread().getContextClassLoader().getName());
+    engine.run(() -> engine.courier.send(new Courier.Errand(Courier.Kind.CALLBACK, report)));
+    Thread.currentThread().setContextClassLoader(getClass().getClassLoader());
+    assertEquals("application", seen.get(60, TimeUnit.SECONDS));
+  }
+
+  /** The timer keeps its first caller's value long after that caller's request is over. */
+  @Test
+  void aValueThatCanNoLongerBeInheritedStopsNothing() throws Exception {
+    context.set("first");
+    client.inspect("k");
+    beforeInheriting = () -> {
+      throw new IllegalStateException("the request is over");
+    };
+    context.remove();
+    server.kill();
+    server.start();
+    other.release("k", new Task<>(() -> client.hold("k", reporting)).get(30, TimeUnit.SECONDS).token());
+    assertNull(seen.get(60, TimeUnit.SECONDS));
   }
 }
