@@ -100,6 +100,10 @@ final class Courier {
     }
   }
 
+  synchronized int countQueued() {
+    return callbacks.size() + others.size();
+  }
+
   /** When the timer should next call maybeStartQueued. */
   synchronized long dueAt() {
     return peek() == null ? Timer.NEVER : dueAt;

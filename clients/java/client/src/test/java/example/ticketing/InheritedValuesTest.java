@@ -3,12 +3,16 @@ package example.ticketing;
 import static java.time.Duration.ofSeconds;
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertNull;
+import static org.junit.jupiter.api.Assertions.assertTrue;
+import static org.junit.jupiter.api.Assumptions.assumeTrue;
 
 import java.util.List;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CopyOnWriteArrayList;
 import java.util.concurrent.CountDownLatch;
 import java.util.concurrent.TimeUnit;
+import java.util.concurrent.atomic.AtomicInteger;
+import java.util.concurrent.atomic.AtomicLong;
 import org.junit.jupiter.api.AfterEach;
 import org.junit.jupiter.api.Test;
 
@@ -93,5 +97,24 @@ class InheritedValuesTest extends Rig {
     server.start();
     other.release("k", new Task<>(() -> client.hold("k", reporting)).get(30, TimeUnit.SECONDS).token());
     assertNull(seen.get(60, TimeUnit.SECONDS));
+  }
+
+  /** A slow childValue takes the place of thousands of leases. */
+  @Test
+  void closeWaitsWhileCallbacksAreStillBeingStarted() throws Exception {
+    context.set("first");
+    for (int i = 0; i < 40; i++) {
+      client.hold("k" + i, LONG.onLost(() -> { }));
+    }
+    AtomicInteger created = new AtomicInteger();
+    AtomicLong lastAt = new AtomicLong(System.nanoTime());
+    beforeInheriting = () -> {
+      Threads.backOffUninterruptibly(100 * Clock.MILLISECOND);
+      lastAt.set(System.nanoTime());
+      created.incrementAndGet();
+    };
+    client.close();
+    assumeTrue(System.nanoTime() - lastAt.get() < Clock.SECOND / 2 || created.get() >= 40, "the timer has stalled");
+    assertTrue(created.get() >= 40, created + " of 40 callbacks have a thread");
   }
 }
