@@ -1,9 +1,12 @@
 package example.ticketing;
 
 import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import java.lang.management.ManagementFactory;
 import java.util.Set;
+import java.util.concurrent.Semaphore;
+import java.util.concurrent.TimeUnit;
 import java.util.concurrent.atomic.AtomicInteger;
 import org.junit.jupiter.api.Test;
 
@@ -22,6 +25,18 @@ class TimerTest extends Rig {
       Threads.backOff(20 * Engine.TICK);
       return countWaits(timer) == before;
     });
+  }
+
+  @Test
+  void anErrandWakesAnIdleTimer() throws Exception {
+    Engine engine = engineOf(client);
+    engine.timer.maybeStart();
+    Semaphore runs = new Semaphore(0);
+    for (int i = 0; i < 3; i++) {
+      Threads.backOff(4 * Engine.TICK); // lets the timer park
+      engine.run(() -> engine.courier.send(new Courier.Errand(Courier.Kind.CALLBACK, runs::release)));
+      assertTrue(runs.tryAcquire(60, TimeUnit.SECONDS));
+    }
   }
 
   @Test
