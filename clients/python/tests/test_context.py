@@ -1,4 +1,4 @@
-"""A loss is reported with the context variables of its holder, not of the caller that opened the connection."""
+"""A loss report inherits from its holder, not from the caller that opened the connection."""
 
 from __future__ import annotations
 
