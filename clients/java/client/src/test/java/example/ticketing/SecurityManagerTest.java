@@ -33,6 +33,9 @@ class SecurityManagerTest extends Rig {
       try (TicketingClient client = TicketingClient.create(args[0])) {
         client.hold("k").close();
       }
+      if (!Threads.create("test", () -> { }).isDaemon()) {
+        throw new AssertionError("the client's threads would keep the JVM alive");
+      }
     }
   }
 }
