@@ -22,7 +22,8 @@ import (
 // In a paused session, the request and all later input wait, and TCP applies backpressure (§4.3). A paused acquire thus
 // delays its connection's later releases. That cannot deadlock, because permits return without any lock being released.
 // The session joins the queue of its userBudget. When permits return, each loop resumes the budgets round robin, and the
-// sessions of each in FIFO order.
+// sessions of each in FIFO order. If another loop takes the last permit while a session is being resumed, that session
+// queues again at the back.
 //
 // With ACCESS_FILE, one user must not be able to exhaust a budget for the others. So each tenant (usually one
 // user) counts the permits that it holds, and gets another only while that count is less than the number still

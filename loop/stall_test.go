@@ -220,8 +220,13 @@ func TestTheLaneIsFair(t *testing.T) {
 	}
 	before := waiting(here)
 	resume := stallLoop(t, there)
+	resumeThird := stallLoop(t, third) // in a race for the permit, the loser would queue again at the back
 	srv.freeReleasePermits(1)
 	awaitTrue(t, "the first goes on", func() bool { return slices.Equal(waiting(here), before[1:]) })
+	resumeThird()
+	if n := len(waiting(third)); n != 1 {
+		t.Fatalf("%d sessions wait on the third loop while the permit is in use, want 1", n)
+	}
 	resume()
 	for _, p := range clients {
 		p.wantReply(codec.OpNotHeld)
