@@ -203,7 +203,8 @@ func TestHalfClosedClientInTheLane(t *testing.T) {
 	q.wantEOF()
 }
 
-// §4.3: sessions that wait for the release budget go on one for each permit, in order of arrival within each loop.
+// Sessions that wait for the release lane (§4.3) go on one for each permit. Unless another loop competes for the
+// permit, those of one loop go on in order of arrival.
 func TestTheLaneIsFair(t *testing.T) {
 	srv := startServer(t, func(c *Config) { c.Loops = 3 })
 	here, there, third := srv.loops[0], srv.loops[1], srv.loops[2]
