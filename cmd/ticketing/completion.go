@@ -21,9 +21,10 @@ type completionCmd struct {
 
 // Help is shown by --help.
 func (completionCmd) Help() string {
-	return "bash: source <(ticketing completion bash)\n" +
-		"zsh:  source <(ticketing completion zsh), after compinit\n" +
-		"fish: ticketing completion fish | source\n\n" +
+	return "To load it:\n\n" +
+		"  bash: source <(ticketing completion bash)\n" +
+		"  zsh:  source <(ticketing completion zsh), after compinit\n" +
+		"  fish: ticketing completion fish | source\n\n" +
 		"Packages install it for all users."
 }
 
@@ -64,6 +65,9 @@ type suggestion struct{ word, meaning string }
 func suggest(node *kong.Node, words []string) (all []suggestion) {
 	if len(words) == 0 {
 		words = []string{""}
+	}
+	if len(words) > 1 && words[0] == "help" {
+		words = words[1:]
 	}
 	last := words[len(words)-1]
 	var valueOf *kong.Value // the flag whose value comes next, if any

@@ -48,6 +48,7 @@ func TestSuggestions(t *testing.T) {
 		"comp":                      "completion",
 		"cluster ":                  "status add remove transfer prepare apply install import recover",
 		"cluster a":                 "add apply",
+		"help cluster a":            "add apply",
 		"release KEY ":              "",
 		"completion ":               "bash zsh fish",
 		"serve --log-f":             "--log-format",
