@@ -17,7 +17,7 @@ import (
 	"ticketing.example/internal/test/servertest"
 )
 
-// TestDNSOutage checks client-rules.md §4.2 through the resolver of the driver's runtime. These are no
+// TestDNSOutage checks client-rules.md §4.2, and absolute names, through the resolver of the driver's runtime. These are no
 // cases of the kit, because a name server needs namespaces of its own.
 func TestDNSOutage(t *testing.T) {
 	t.Parallel()
@@ -41,6 +41,7 @@ func TestDNSOutage(t *testing.T) {
 	add("recovered", (*namedServer).returnsToTheFirstAddress)
 	add("balancer", (*namedServer).staysWithTheBalancer)
 	add("balancers", (*namedServer).leavesABalancerOfFollowers)
+	add("absolute.test", (*namedServer).verifiesAnAbsoluteName)
 	err := Run(t.Context(), driverArgs(t), cases, Options{Parallelism: 4, Retry: true}, func(o Outcome) {
 		for _, err := range o.Retried {
 			t.Logf("%s was retried: %v", o.Name, err)
@@ -271,5 +272,20 @@ func (n *namedServer) leavesABalancerOfFollowers() {
 	second.Otherwise(scripted.Silent())
 	n.dns.Point(n.host, "127.0.0.1", "127.0.0.2")
 	n.open(addr)
+	n.lock("k", defaultParams)
+}
+
+// A name that ends with a dot skips the resolver's search list. Neither a handshake nor a certificate has that dot.
+func (n *namedServer) verifiesAnAbsoluteName() {
+	ca := n.certify()
+	n.s = n.server(func(conn net.Conn) net.Conn { return tls.Server(conn, n.config.Load()) })
+	openAt := func(host string) {
+		n.dns.Point(host, "127.0.0.1")
+		n.openWith(request{Addresses: []string{strings.Replace(n.s.addr, "127.0.0.1", host+".", 1)}, CA: ca})
+	}
+	openAt("not-" + n.host)
+	n.acquireFor("k", acquireParams{wait: 200, lease: 30}).want(notExecuted)
+	n.wantNothingSent(n.s)
+	openAt(n.host)
 	n.lock("k", defaultParams)
 }
