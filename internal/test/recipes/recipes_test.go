@@ -195,7 +195,7 @@ func blocks(section, language string) (all []string) {
 // wholeProgram wraps a Go recipe, which is the body of a function, in a main package.
 func wholeProgram(body string) string {
 	imports := ""
-	for _, pkg := range []string{"errors", "fmt", "net/http", "time"} {
+	for _, pkg := range []string{"errors", "net/http", "time"} {
 		if regexp.MustCompile(`\b` + filepath.Base(pkg) + `\.[A-Z]`).MatchString(body) {
 			imports += fmt.Sprintf("import %q\n", pkg)
 		}
@@ -476,13 +476,13 @@ func (k *kitchen) bank() {
 		out, _ := run(exec.Command("sqlite3", "bank.db", "SELECT balance FROM account"))
 		return out
 	}
-	if out, err := run(k.command(1)); err != nil || k.way == "shell" && out != "1\n" || balance() != "90\n" {
+	if out, err := run(k.command(1)); err != nil || out != "1\n" || balance() != "90\n" {
 		k.Errorf("%v: %q; balance %s", err, out, balance())
 	}
 	if out, err := run(exec.Command("sqlite3", "bank.db", "UPDATE account SET fence = 9000000000000000000")); err != nil {
 		k.Fatalf("%v: %s", err, out)
 	}
-	if out, err := run(k.command(1)); (err == nil) != (k.way == "shell") || k.way == "shell" && out != "0\n" || balance() != "90\n" {
+	if out, err := run(k.command(1)); err != nil || out != "0\n" || balance() != "90\n" {
 		k.Errorf("an old token: %v: %q; balance %s", err, out, balance())
 	}
 }
