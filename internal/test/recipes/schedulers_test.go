@@ -84,15 +84,17 @@ func TestQueuedJob(t *testing.T) {
 	s := servertest.Start(t, "MAX_HOLD=24h")
 	// The worker outlives pytest, so it must not inherit the pipe that is read here.
 	cmd := schedulers["Celery"].prepare(t, s.Client)("PYTHONPATH=src env/bin/python -m pytest --capture=fd test_queued_job.py")
-	faster := strings.NewReplacer("keep=3600", "keep=keep", "wait=3600", "wait=3600, lease=10")
-	writeHarness(t, cmd.Dir, "test_queued_job.py", faster.Replace(section(t, "schedulers.md", "From a request to a queued job", "python")))
+	const work = "        import_account(account)\n"
+	const variant = "        if allows_one_more(account):\n            allow_next(account, token)\n"
+	adapted := strings.NewReplacer("keep=3600", "keep=keep", "wait=3600", "wait=3600, lease=10", work, variant+work)
+	writeHarness(t, cmd.Dir, "test_queued_job.py", adapted.Replace(section(t, "schedulers.md", "From a request to a queued job", "python")))
 	writeFile(t, cmd.Dir+"/web.py", readTestdata(t, "web.py"))
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	out, err := cmd.CombinedOutput()
 	if cmd.Process != nil {
 		syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL)
 	}
-	if err != nil || !strings.Contains(string(out), " 9 passed") {
+	if err != nil || !strings.Contains(string(out), " 13 passed") {
 		t.Errorf("%v\n%s", err, out)
 	}
 }

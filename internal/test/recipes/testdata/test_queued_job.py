@@ -27,6 +27,11 @@ def count(account: str, event: str) -> int:
     return Path(account, "log").read_text().split().count(event)
 
 
+def allows_one_more(account: str) -> bool:
+    """Whether the job is the variant "One running, and one more waiting"."""
+    return count(account, "variant") > 0
+
+
 def import_account(account: str) -> None:
     """Runs until the test says how it ends."""
     with Path(account, "running").open("w") as running:
@@ -34,6 +39,7 @@ def import_account(account: str) -> None:
             fcntl.flock(running, fcntl.LOCK_EX | fcntl.LOCK_NB)
         except BlockingIOError:
             note(account, "overlap")
+        note(account, f"saw-{count(account, 'change')}")
         note(account, "begun")
         order = Path(account, str(count(account, "begun")))
         until(lambda: order.exists() and order.read_text())
@@ -155,6 +161,45 @@ def test_is_delivered_twice(account: str, monkeypatch: pytest.MonkeyPatch) -> No
     end(account, 2)
     until(lambda: count(account, "ended") == 2)
     assert_last(account, 3)  # the copy has not freed the next job's key
+
+
+def test_reaches_its_soft_time_limit(account: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(run_import, "delay", lambda **job: run_import.apply_async(kwargs=job, soft_time_limit=2))
+    start_import(account)
+    until(lambda: not is_queued(account))
+
+
+def change(account: str) -> bool:
+    """Commits a change, and returns whether its request is accepted."""
+    note(account, "change")
+    try:
+        start_import(account)
+    except ticketing.WaitTimeoutError:
+        return False
+    return True
+
+
+@pytest.mark.parametrize("how", ["succeed", "fail"])
+def test_one_more_waits_and_sees_the_last_change(account: str, how: str) -> None:
+    note(account, "variant")
+    assert change(account)
+    until(lambda: count(account, "begun"))
+    assert [change(account) for _ in range(99)] == [True] + 98 * [False]
+    await_waiter(account)
+    end(account, 1, how)
+    end(account, 2)
+    until(lambda: count(account, "ended") == 2)
+    assert (count(account, "saw-1"), count(account, "saw-100")) == (1, 1)
+    assert not is_queued(account)
+
+
+def test_one_more_that_never_begins_frees_its_key(account: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    note(account, "variant")
+    monkeypatch.setattr(run_import, "delay", lambda **job: run_import.apply_async(kwargs=job, soft_time_limit=2))
+    with locks.hold(ticketing.key(f"import/{account}")):
+        start_import(account)
+        until(lambda: not is_queued(account))  # only after_return can have freed it
+    assert not count(account, "begun")
 
 
 def test_broker_is_down(account: str, broker: subprocess.Popen) -> None:  # must be the last test
