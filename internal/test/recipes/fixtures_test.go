@@ -9,6 +9,7 @@ import (
 
 	"ticketing.example/internal/test/manual"
 	"ticketing.example/internal/test/need"
+	"ticketing.example/internal/test/servertest"
 )
 
 // block is the first code block of a language in a section of a page.
@@ -37,8 +38,10 @@ var pageTests = map[string]struct {
 		},
 		file: "report.test.mjs", tool: "npm",
 		install: `npm install --prefix . --prefer-offline --ignore-scripts --no-audit --no-fund typescript@5.9.3`,
-		run:     `cp -r "$CLONE/clients/typescript/src" . && ` + schedulers["node-cron"].build + ` && node --test --test-reporter=tap report.test.mjs`,
-		passed:  "# pass 10\n",
+		run: `cp -r "$CLONE/clients/typescript/src" . && ` + schedulers["node-cron"].build + ` &&
+			OVERRIDE=$TICKETING_ADDR node --test --test-reporter=tap report.test.mjs | grep -c "has loaded another address" &&
+			node --test --test-reporter=tap report.test.mjs`,
+		passed: "# pass 12\n",
 	},
 	"Python": {
 		blocks: []block{
@@ -78,9 +81,11 @@ func TestFixtures(t *testing.T) {
 				example += blocks(section, b.language)[0]
 			}
 			writeFile(t, filepath.Join(dir, p.file), strings.Replace(readTestdata(t, p.file), "EXAMPLE", example, 1))
+			other := startBystander(t)
 			shell := func(script string) ([]byte, error) {
 				cmd := exec.Command("sh", "-c", script)
 				cmd.Dir, cmd.Env = dir, append(os.Environ(), "CLONE="+clone, "STATE_DIR=/of/a/real/server")
+				cmd.Env = append(cmd.Env, "TICKETING_ADDR="+other.Client, "ADMIN_ADDR="+other.Admin)
 				return cmd.CombinedOutput()
 			}
 			if out, err := shell(p.install); err != nil {
@@ -93,19 +98,52 @@ func TestFixtures(t *testing.T) {
 	}
 }
 
-func TestConftestReplacesTheVariables(t *testing.T) {
+// startBystander starts a server that stands for a developer's real one, and has one key.
+// The test fails if that is not its only key in the end.
+func startBystander(t *testing.T) *servertest.Server {
+	s := servertest.Start(t, "MAX_HOLD=24h")
+	servertest.Run(t, 0, "lock", "of-production", "--keep=1h", "--addr="+s.Client, "--", "true")
+	t.Cleanup(func() {
+		out, err := exec.Command("ticketing", "keys", "--admin-addr="+s.Admin).CombinedOutput()
+		if err != nil || !strings.Contains(string(out), "held keys: 1\n") || !strings.Contains(string(out), "of-production") {
+			t.Errorf("the tests have reached another server: %v\n%s", err, out)
+		}
+	})
+	return s
+}
+
+// The README's conftest.py serves a whole suite, although the variables and a .env file name another server.
+func TestSuiteWithAClientCreatedAtImport(t *testing.T) {
 	t.Parallel()
-	dir := t.TempDir()
-	installForPython(t, dir)
-	writeFile(t, dir+"/conftest.py", manual.Blocks(t, "../clients/python/README.md", "A client that is created at import", "py")[0])
-	writeFile(t, dir+"/test_import.py", readTestdata(t, "test_import.py"))
-	cmd := exec.Command(dir+"/env/bin/python", "-m", "pytest", "test_import.py")
-	cmd.Dir, cmd.Env = dir, os.Environ()
-	for _, name := range []string{"TICKETING_ADDR", "AUTH_SECRET", "AUTH_SECRET_FILE", "TICKETING_TLS_CA", "TICKETING_TLS_CERT", "TICKETING_TLS_KEY"} {
-		cmd.Env = append(cmd.Env, name+"=of production")
-	}
-	if out, err := cmd.CombinedOutput(); err != nil {
-		t.Errorf("%v\n%s", err, out)
+	const page = "../clients/python/README.md"
+	const pytest = "env/bin/python -m pytest test_import.py test_export.py"
+	const asModule = `mv conftest.py lock_server.py && echo "from lock_server import free_keys" | tee conftest.py >settings.py && `
+	const loadsDotenv = "import dotenv\ndotenv.load_dotenv(override=True)\n"
+	export := manual.Blocks(t, "guide/frameworks.md", "FastAPI", "python")[1] + section(t, "frameworks.md", "Streaming with FastAPI", "python")
+	for name, c := range map[string]struct{ prelude, run, want string }{
+		"conftest": {loadsDotenv, pytest, " 12 passed"},
+		// Like pytest-django, -p imports the settings and the application before conftest.py.
+		"settings":       {loadsDotenv, asModule + "echo 'import app' >>settings.py && " + pytest + " -p settings", " 12 passed"},
+		"another loader": {"import os, dotenv\nos.environ.update(dotenv.dotenv_values())\n", "! " + pytest, " 12 errors"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			dir, other := t.TempDir(), startBystander(t)
+			installForPython(t, dir)
+			writeFile(t, dir+"/conftest.py", manual.Blocks(t, page, "A client that is created at import", "py")[0])
+			writeFile(t, dir+"/app.py", c.prelude+"import ticketing\nlocks = ticketing.Client.from_env()\n")
+			writeFile(t, dir+"/.env", "TICKETING_ADDR="+other.Client+"\n")
+			writeFile(t, dir+"/web.py", readTestdata(t, "web.py"))
+			writeHarness(t, dir, "test_import.py", manual.Blocks(t, page, "Testing your program", "py")[0])
+			writeHarness(t, dir, "test_export.py", export)
+			cmd := exec.Command("sh", "-c", c.run)
+			cmd.Dir, cmd.Env = dir, append(os.Environ(), "TICKETING_ADDR="+other.Client, "ADMIN_ADDR="+other.Admin)
+			for _, variable := range []string{"AUTH_SECRET", "AUTH_SECRET_FILE", "TICKETING_TLS_CA", "TICKETING_TLS_CERT", "TICKETING_TLS_KEY", "ADMIN_TOKEN_FILE"} {
+				cmd.Env = append(cmd.Env, variable+"=of production")
+			}
+			if out, err := cmd.CombinedOutput(); err != nil || !strings.Contains(string(out), c.want) {
+				t.Errorf("%v\n%s", err, out)
+			}
+		})
 	}
 }
 

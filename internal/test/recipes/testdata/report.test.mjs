@@ -2,13 +2,26 @@ import { randomUUID } from "node:crypto";
 import { subscribe } from "node:diagnostics_channel";
 import { readFileSync, writeFileSync } from "node:fs";
 
-writeFileSync("app.mjs", 'import { Client } from "ticketing-client"; export const locks = Client.fromEnv();');
+const override = process.env.OVERRIDE ? `process.env.TICKETING_ADDR = "${process.env.OVERRIDE}";` : ""; // as a .env file can
+writeFileSync("app.mjs", `import { Client } from "ticketing-client"; ${override} export const locks = Client.fromEnv();`);
 for (const name of ["ADDR", "TLS_CA", "TLS_CERT", "TLS_KEY"]) process.env[`TICKETING_${name}`] = "of production";
-process.env.AUTH_SECRET = process.env.AUTH_SECRET_FILE = "of production";
+process.env.AUTH_SECRET = process.env.AUTH_SECRET_FILE = process.env.ADMIN_TOKEN_FILE = "of production";
 
 // EXAMPLE
 
-test("a second test of the application", () => app.locks.hold("report", () => {}));
+for (const turn of [1, 2, 3]) {
+  test(`test ${turn} of the application starts with free keys, and leaves every kind of hold`, async () => {
+    const terms = { budgetMs: 0, waitMs: 0, leaseMs: 250_000 };
+    await app.locks.acquire("report", terms);
+    await app.locks.acquire("--help", terms);
+    await app.locks.hold("kept", { waitMs: 0, keepMs: 3_600_000 }, () => {});
+    await app.locks.acquireSet(["a", "b"], terms);
+    for (let permit = 0; permit < 3; permit++) await app.locks.acquire("permits", { ...terms, limit: 3 });
+    await new Promise((holding, reject) => {
+      app.locks.hold("unfinished", { waitMs: 0 }, () => new Promise(() => holding())).catch(reject);
+    });
+  });
+}
 
 test("the server exits although a child outlives the test", { timeout: 60_000 }, async (t) => {
   let exited;
