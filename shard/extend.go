@@ -120,7 +120,7 @@ func (s *Shard) extend(now lease.Instant, i uint32, e *entry, x *Extension) {
 	if keep {
 		e.flags |= kept
 		if s.groups != nil {
-			s.countHoldInGroup(now, e, false)
+			s.countHoldInGroup(now, e, s.groups.Index(s.keys.keyOf(e)), false)
 		}
 	}
 	if deadline != former || e.flags&scheduled == 0 { // else each renewal would add a valid item to the expiry heap

@@ -95,14 +95,14 @@ func (s *Shard) Abandon(now lease.Instant) {
 	c := s.counters
 	j := *s.journal
 	quotas := s.quotas
-	groups, groupCounters := s.groups, s.groupCounters
+	groups, groupCounters, shortHolds := s.groups, s.groupCounters, s.shortHolds
 	*s = *New(Config{
 		MaxWaiters: int(s.maxWaiters), Budgets: s.budgets, Loops: len(s.sessions), MaxHold: s.maxHold,
 		Journal: true, Gate: j.gate, Index: s.self, Locator: s.locator, Observer: s.observer,
 	}, now)
 	s.sweepOne = s.sweepEntry // New has bound it to the temporary shard
 	s.counters, s.quotas = c, quotas
-	s.groups, s.groupCounters = groups, groupCounters
+	s.groups, s.groupCounters, s.shortHolds = groups, groupCounters, shortHolds
 	s.counters.Abandoned = c.Granted + c.Loaded - c.Released - c.Expiries - c.Unknown // all holds that did not end otherwise
 	s.counters.Left += uint64(waiters)
 	s.journal.grants, s.journal.started = j.grants, j.grants

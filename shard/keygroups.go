@@ -14,12 +14,12 @@ import (
 func (s *Shard) GroupCounters() []keygroup.Counters { return s.groupCounters }
 
 // countHoldInGroup counts a hold at its first keep, or else at its end.
-func (s *Shard) countHoldInGroup(at lease.Instant, e *entry, expired bool) {
+func (s *Shard) countHoldInGroup(at lease.Instant, e *entry, group int, expired bool) {
 	if e.flags&counted != 0 {
 		return
 	}
 	e.flags |= counted
-	c := &s.groupCounters[s.groups.Index(s.keys.keyOf(e))]
+	c := &s.groupCounters[group]
 	switch {
 	case e.flags&kept != 0:
 		c.Kept++

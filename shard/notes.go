@@ -22,7 +22,7 @@ const (
 )
 
 // notableDuration is how long a hold, or the wait for it, must last to get a Note after a normal release.
-// A cancelled wait must last as long.
+// A cancelled wait must last as long. shortholds.go has the exception.
 const notableDuration = time.Second
 
 // Note describes a finished hold or wait for the history that operators can query. It omits the token.
@@ -35,20 +35,21 @@ type Note struct {
 	Held       time.Duration // until At
 	Limit      uint16        // above 1 for a shared hold
 	Kept       bool          // left locked by a holder that had finished
+	Short      bool          // noted only because the key is listed in KEY_GROUPS
 	Ending     Ending
 }
 
 // Observer receives notes on the shard's goroutine. It must not block or call the shard.
 type Observer interface{ Observe(Note) }
 
-func (s *Shard) noteHold(at lease.Instant, i uint32, e *entry, how Ending) {
+func (s *Shard) noteHold(at lease.Instant, i uint32, e *entry, how Ending, short bool) {
 	if s.observer == nil {
 		return
 	}
 	t := s.termsOf(i, e)
 	s.observer.Observe(Note{
 		Keys: s.keysOf(e), Name: t.Client.Name(), Connection: s.entries.holders.At(i).connection,
-		At: at, Waited: s.readExtra(e).waited, Held: at.Sub(e.granted), Limit: t.Limit, Kept: t.Kept, Ending: how,
+		At: at, Waited: s.readExtra(e).waited, Held: at.Sub(e.granted), Limit: t.Limit, Kept: t.Kept, Short: short, Ending: how,
 	})
 }
 

@@ -10,12 +10,14 @@ import (
 	"ticketing.example/lease"
 )
 
-// observedShards is the shards of a single node, with mail that arrives at once. It records the cancelled waits.
+// observedShards is the shards of a single node, with mail that arrives at once. It records the cancelled waits
+// and the short holds.
 type observedShards struct {
 	now            lease.Instant
 	shards         []*Shard
 	owners         uint64
 	cancelledWaits []string
+	shortHolds     []string      // their keys
 	waitedBefore   time.Duration // Attempt.Waited of each acquire
 }
 
@@ -30,6 +32,9 @@ func newObservedShards() *observedShards {
 }
 
 func (o *observedShards) Observe(n Note) {
+	if n.Short {
+		o.shortHolds = append(o.shortHolds, string(n.Keys))
+	}
 	if n.Ending == WaitCancelled {
 		o.cancelledWaits = append(o.cancelledWaits, fmt.Sprintf("%s waited %v for %s", n.Name, n.Waited, n.Keys))
 	}

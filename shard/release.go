@@ -118,11 +118,17 @@ func (s *Shard) endHold(at lease.Instant, i uint32, e *entry, how Ending) {
 		e.granted = at
 	}
 	s.counters.HoldNanos.Observe(int64(at.Sub(e.granted)))
+	notable := how != ByRelease || max(at.Sub(e.granted), s.readExtra(e).waited) >= notableDuration
 	if s.groups != nil {
-		s.countHoldInGroup(at, e, how == ByExpiry)
+		key := s.keys.keyOf(e)
+		group := s.groups.Index(key)
+		s.countHoldInGroup(at, e, group, how == ByExpiry)
+		if ration := &s.shortHolds[group]; !notable && ration.allows(at, key) {
+			s.noteShortHold(at, i, e, ration)
+		}
 	}
-	if how != ByRelease || max(at.Sub(e.granted), s.readExtra(e).waited) >= notableDuration {
-		s.noteHold(at, i, e, how)
+	if notable {
+		s.noteHold(at, i, e, how, false)
 	}
 	if s.journal != nil {
 		s.record(&replica.Record{Kind: record, Token: e.token, Key: s.keys.keyOf(e)})

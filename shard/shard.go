@@ -45,6 +45,7 @@ type Shard struct {
 
 	groups        *keygroup.Table     // may be nil
 	groupCounters []keygroup.Counters // in the order of groups.All
+	shortHolds    []shortHoldRation   // likewise
 
 	keys        keyStore
 	extras      slab.Slab[extra] // the entries' rarely needed fields
@@ -101,6 +102,7 @@ func New(cfg Config, now lease.Instant) *Shard {
 
 		groups:        cfg.Groups,
 		groupCounters: make([]keygroup.Counters, len(cfg.Groups.All())),
+		shortHolds:    newShortHoldRations(cfg.Groups),
 	}
 	s.index.init()
 	s.byOwner.init()

@@ -140,6 +140,17 @@ func BenchmarkFull(b *testing.B) {
 	}
 	for b.Loop() {
 		before, r := heap(), newRecorder(1)
+		var groups []keygroup.Group
+		for i := range keygroup.MaxGroups {
+			groups = append(groups, keygroup.Group{Prefix: fmt.Sprintf("j%0127d", i)})
+		}
+		r.cfg.Groups = keygroup.NewTable(groups...)
+		for _, g := range groups {
+			for range 2 * maxPerListedKey {
+				r.note(0, g.Prefix, shard.Note{Name: strings.Repeat("n", 128)})
+				r.note(0, g.Prefix, shard.Note{Name: strings.Repeat("n", 128), Ending: shard.ByTimeout})
+			}
+		}
 		for i := range 200_000 {
 			r.note(i/40, fmt.Sprintf("%0128d", i), shard.Note{Name: strings.Repeat("n", 128), Waited: time.Second})
 		}

@@ -2,8 +2,9 @@
 //
 // A shard emits a note (shard.Note) when a hold or wait of interest is over. Each event loop writes its notes
 // to its own ring buffer, and drops them if that is full. A collector goroutine moves them to the store of
-// events (store.go) and to the wait totals (top.go). The package never sees a fencing token, and never blocks
-// a loop. A loop allocates only for the keys that an operator frees (freed.go).
+// events (store.go), to the newest events of listed keys (listed.go) and to the wait totals (top.go). The package
+// never sees a fencing token, and never blocks a loop. A loop allocates only for the keys that an operator frees
+// (freed.go).
 package history
 
 import (
@@ -26,7 +27,7 @@ import (
 	"ticketing.example/shard"
 )
 
-// With the longest keys and names, these limits add up to about 9 MB.
+// With the longest keys and names, these limits add up to about 10 MB, and listed keys add up to 3 MB.
 const (
 	ringSlots       = 8192 // divided among the loops; one per event
 	collectInterval = 100 * time.Millisecond
@@ -58,6 +59,7 @@ type Recorder struct {
 
 	mu          sync.Mutex // guards the fields below, and makes its holder the rings' only reader
 	store       store
+	listed      listedKeys
 	top         topKeys
 	slotCancels slotCancels
 	added       uint64 // notes collected so far
@@ -110,6 +112,7 @@ func (s *slot) fill(r *record, connection uint32, key []byte) {
 // New returns an empty Recorder, whose history begins at now.
 func New(cfg Config, now time.Time) *Recorder {
 	r := &Recorder{cfg: cfg, started: now, rings: make([]ring, cfg.Loops), store: store{partitions: map[string]*partition{}, series: map[seriesID]*series{}}}
+	r.listed = listedKeys{}
 	for i := range r.rings {
 		r.rings[i].slots = make([]slot, ringSlots/cfg.Loops)
 	}
@@ -128,7 +131,7 @@ func (r *Recorder) Observe(loop int, at time.Time, n shard.Note) {
 	q, space := &r.rings[loop], []byte{' '}
 	rec := record{
 		name: n.Name, at: at.UnixNano(), waited: n.Waited, held: n.Held, limit: n.Limit, kept: n.Kept, ending: n.Ending,
-		keys: uint8(bytes.Count(n.Keys, space) + 1), steadyAt: r.steady(at).UnixNano(),
+		keys: uint8(bytes.Count(n.Keys, space) + 1), steadyAt: r.steady(at).UnixNano(), short: n.Short,
 	}
 	next, size := q.written.Load(), uint64(len(q.slots))
 	if n.Ending == shard.WaitCancelled && next-q.read.Load() >= size/4 { // these come in bursts, and matter least
@@ -223,11 +226,7 @@ func (r *Recorder) add(s *slot) {
 	if r.cfg.User != nil {
 		s.user = r.cfg.User(s.connection)
 	}
-	var prefix string
-	if q := r.quotas.Load().Find(s.key[:s.keyLen]); q != nil {
-		prefix = q.Prefix
-	}
-	r.store.add(prefix, key, s.record)
+	r.remember(key, s)
 	if r.cfg.Log == nil {
 		return
 	}
@@ -238,6 +237,21 @@ func (r *Recorder) add(s *slot) {
 	} else {
 		r.cfg.Log.Write(line)
 	}
+}
+
+func (r *Recorder) remember(key string, s *slot) {
+	e := &entry{record: s.record}
+	if r.cfg.Groups.Lists(s.key[:s.keyLen]) {
+		r.listed.add(key, e)
+	}
+	if e.short { // it must not evict other keys' events
+		return
+	}
+	var prefix string
+	if q := r.quotas.Load().Find(s.key[:s.keyLen]); q != nil {
+		prefix = q.Prefix
+	}
+	r.store.add(prefix, key, e)
 }
 
 // Query selects events by key, holder and a period that their wait or hold overlaps. Except for Limit, a zero
@@ -254,6 +268,11 @@ func (q *Query) Matches(key, name string, begin, end time.Time) bool {
 	return q.hasKey(key) && strings.Contains(name, q.Holder) && !end.Before(q.Since) && (q.Until.IsZero() || !begin.After(q.Until))
 }
 
+func (q *Query) selects(key string, r *record) bool {
+	end := time.Unix(0, r.at)
+	return q.Matches(key, r.name, end.Add(-r.held-r.waited), end)
+}
+
 func (q *Query) hasKey(key string) bool {
 	return (q.Key == "" || key == q.Key) && strings.HasPrefix(key, q.Prefix)
 }
@@ -264,9 +283,14 @@ func (r *Recorder) Events(q Query) api.Events {
 	defer r.mu.Unlock()
 	r.collectLocked()
 	found, evictedUpTo := r.store.find(q, r.quotas.Load())
+	found = r.listed.find(&q, found)
+	sortNewestFirst(found)
+	if r.cfg.Groups.Lists([]byte(q.Key)) {
+		evictedUpTo = r.listed.lostUpTo(q.Key)
+	}
 	answer := api.Events{Matching: len(found), Events: []api.Event{}, Coverage: r.coverage(time.Unix(0, evictedUpTo))}
 	for _, e := range found[:min(len(found), q.Limit)] {
-		answer.Events = append(answer.Events, e.event(e.series.key, r.cfg.Node))
+		answer.Events = append(answer.Events, e.event(e.key, r.cfg.Node))
 	}
 	return answer
 }
@@ -285,7 +309,7 @@ func (r *Recorder) Top(now time.Time, q Query) api.Top {
 	rows := []api.TopKey{}
 	found, evictedUpTo := r.store.find(q, r.quotas.Load()) // r.top has no holder names, so sum the stored events
 	for _, e := range found {
-		if row, counts := e.topRow(e.series.key); counts && e.steadyAt >= steadySince.UnixNano() {
+		if row, counts := e.topRow(e.key); counts && e.steadyAt >= steadySince.UnixNano() {
 			rows = append(rows, row)
 		}
 	}

@@ -20,6 +20,7 @@ type record struct {
 	limit        uint16 // how many holders may share the key; see api.ModeOf
 	keys         uint8  // number of keys; above 1 for a set
 	kept         bool   // the holder finished its work, and left the lease to expire
+	short        bool   // see shard.Note.Short
 	ending       shard.Ending
 }
 
@@ -81,14 +82,27 @@ type series struct {
 
 type entry struct {
 	record
-	series *series
+	series *series       // nil if the store does not have the event
 	next   *list.Element // the next newer event of the series
+	listed *listedKey    // nil unless the key is listed
+}
+
+func (e *entry) isInStore() bool { return e.series != nil }
+
+// match is an event that a query has selected.
+type match struct {
+	key string
+	*record
+}
+
+func sortNewestFirst(found []match) {
+	slices.SortStableFunc(found, func(a, b match) int { return cmp.Compare(b.at, a.at) })
 }
 
 func entryOf(e *list.Element) *entry { return e.Value.(*entry) }
 
-func (s *store) add(prefix, key string, r record) {
-	id := seriesID{key, r.ending == shard.ByTimeout, r.ending == shard.WaitCancelled}
+func (s *store) add(prefix, key string, added *entry) {
+	id := seriesID{key, added.ending == shard.ByTimeout, added.ending == shard.WaitCancelled}
 	own := s.series[id]
 	if own == nil {
 		if s.partitions[prefix] == nil {
@@ -97,7 +111,8 @@ func (s *store) add(prefix, key string, r record) {
 		own = &series{seriesID: id, partition: s.partitions[prefix]}
 		s.series[id] = own
 	}
-	e := own.partition.PushBack(&entry{record: r, series: own})
+	added.series = own
+	e := own.partition.PushBack(added)
 	if own.length++; own.length == 1 {
 		own.oldest = e
 	} else {
@@ -133,10 +148,14 @@ func (s *store) evictOldest(of *series) {
 	if of.length--; of.length == 0 {
 		delete(s.series, of.seriesID)
 	}
+	e.series, e.next = nil, nil
+	if e.listed != nil {
+		e.listed.noteEviction(e)
+	}
 }
 
-// find returns all matches, newest first, and the time up to which some may have been evicted.
-func (s *store) find(q Query, quotas *quota.Table) (found []*entry, evictedUpTo int64) {
+// find returns all matches, and the time up to which some may have been evicted.
+func (s *store) find(q Query, quotas *quota.Table) (found []match, evictedUpTo int64) {
 	within := quotas.Find([]byte(cmp.Or(q.Key, q.Prefix))) // the one quota that covers the query, or nil
 	for prefix, p := range s.partitions {
 		if within == nil || within.Prefix == prefix {
@@ -144,20 +163,18 @@ func (s *store) find(q Query, quotas *quota.Table) (found []*entry, evictedUpTo 
 		}
 		found, evictedUpTo = p.find(&q, found, evictedUpTo)
 	}
-	slices.SortStableFunc(found, func(a, b *entry) int { return cmp.Compare(b.at, a.at) })
 	return found, evictedUpTo
 }
 
-func (p *partition) find(q *Query, found []*entry, evictedUpTo int64) ([]*entry, int64) {
+func (p *partition) find(q *Query, found []match, evictedUpTo int64) ([]match, int64) {
 	for at := p.Back(); at != nil; at = at.Prev() {
 		e := entryOf(at)
 		if !q.hasKey(e.series.key) {
 			continue
 		}
 		evictedUpTo = max(evictedUpTo, e.series.evictedUpTo)
-		end := time.Unix(0, e.at)
-		if q.Matches(e.series.key, e.name, end.Add(-e.held-e.waited), end) {
-			found = append(found, e)
+		if q.selects(e.series.key, &e.record) {
+			found = append(found, match{e.series.key, &e.record})
 		}
 	}
 	return found, evictedUpTo

@@ -33,6 +33,9 @@ func TestLongestPrefixWins(t *testing.T) {
 			if got := table.Find([]byte(key)); got != want {
 				t.Fatalf("seed %d: %q is in %q, want %q of %v", seed, key, got.Prefix, want.Prefix, groups)
 			}
+			if got := table.Lists([]byte(key)); got != (key == want.Prefix) {
+				t.Fatalf("seed %d: %q is listed in %v: %t", seed, key, groups, got)
+			}
 		}
 	}
 }

@@ -1,0 +1,76 @@
+package history
+
+import (
+	"slices"
+
+	"ticketing.example/shard"
+)
+
+// maxPerListedKey is how many holds, and separately timeouts, a listed key has beyond the limits of the store.
+const maxPerListedKey = 20
+
+// listedKey keeps the newest events of a key that equals an entry of KEY_GROUPS, such as that of a scheduled job,
+// so that other keys cannot evict them. It shares its entries with the store, except for short holds, which
+// only it has. An event is lost once neither has it.
+type listedKey struct {
+	holds, timeouts []*entry // oldest first
+	lostUpTo        int64    // time of the newest lost event
+}
+
+// listedKeys has at most one element for each group, by key.
+type listedKeys map[string]*listedKey
+
+func (l listedKeys) add(key string, e *entry) {
+	k := l[key]
+	if k == nil {
+		k = &listedKey{}
+		l[key] = k
+	}
+	e.listed = k
+	switch e.ending {
+	case shard.WaitCancelled: // left to the store
+	case shard.ByTimeout:
+		k.timeouts = k.push(k.timeouts, e)
+	default:
+		k.holds = k.push(k.holds, e)
+	}
+}
+
+func (k *listedKey) push(newest []*entry, e *entry) []*entry {
+	if len(newest) == maxPerListedKey {
+		if oldest := newest[0]; !oldest.isInStore() {
+			k.lostUpTo = max(k.lostUpTo, oldest.at)
+		}
+		newest = slices.Delete(newest, 0, 1)
+	}
+	return append(newest, e)
+}
+
+// noteEviction is called when the store evicts an event of the key.
+func (k *listedKey) noteEviction(e *entry) {
+	if !slices.Contains(k.holds, e) && !slices.Contains(k.timeouts, e) {
+		k.lostUpTo = max(k.lostUpTo, e.at)
+	}
+}
+
+// find appends the matches that the store does not have.
+func (l listedKeys) find(q *Query, found []match) []match {
+	for key, k := range l {
+		for _, newest := range [][]*entry{k.holds, k.timeouts} {
+			for _, e := range slices.Backward(newest) {
+				if !e.isInStore() && q.selects(key, &e.record) {
+					found = append(found, match{key, &e.record})
+				}
+			}
+		}
+	}
+	return found
+}
+
+// lostUpTo returns the time up to which events of a listed key may be missing, or 0.
+func (l listedKeys) lostUpTo(key string) int64 {
+	if k := l[key]; k != nil {
+		return k.lostUpTo
+	}
+	return 0
+}

@@ -1,0 +1,50 @@
+package shard
+
+import (
+	"time"
+
+	"ticketing.example/internal/keygroup"
+	"ticketing.example/lease"
+)
+
+// A hold that is released within notableDuration usually gets no Note. That of a listed key (keygroup.Table.Lists)
+// does, because it may be a scheduled job that failed at once. Such a key may also be taken in a tight loop, so
+// these notes are rationed.
+const (
+	shortHoldsPerPeriod = 10
+	shortHoldPeriod     = time.Minute
+)
+
+// shortHoldRation counts the noted short holds of one group's listed key. A period begins with its first hold.
+type shortHoldRation struct {
+	periodEnd lease.Instant
+	keyLen    int32 // of the listed key, which tells it from the group's other keys; 0 for the keys without a group
+	left      int32 // notes until periodEnd
+}
+
+// newShortHoldRations returns a ration for each of groups.All.
+func newShortHoldRations(groups *keygroup.Table) []shortHoldRation {
+	rations := make([]shortHoldRation, len(groups.All()))
+	for i, g := range groups.All() {
+		rations[i].keyLen = int32(len(g.Stem()))
+	}
+	return rations
+}
+
+// allows reports whether a key of the group is the listed one, and has a note left.
+func (r *shortHoldRation) allows(now lease.Instant, key []byte) bool {
+	return len(key) == int(r.keyLen) && (r.left > 0 || now >= r.periodEnd)
+}
+
+// noteShortHold notes a hold that r allows, unless it is that of a set.
+func (s *Shard) noteShortHold(now lease.Instant, i uint32, e *entry, r *shortHoldRation) {
+	if s.setOf(e) != nil {
+		return
+	}
+	if now >= r.periodEnd {
+		r.periodEnd = now.Add(shortHoldPeriod)
+		r.left = shortHoldsPerPeriod
+	}
+	r.left--
+	s.noteHold(now, i, e, ByRelease, true)
+}
