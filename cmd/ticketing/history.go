@@ -167,9 +167,13 @@ func writeEvents(out io.Writer, all *api.Events) {
 				granted, held = e.Granted.Local().Format(time.DateTime), printable.Seconds(e.HeldSeconds)
 			}
 			ended, waited := e.Time.Local().Format(time.DateTime), printable.Seconds(e.WaitedSeconds)
-			if e.Ended == "" && e.Granted.IsZero() {
+			switch {
+			case e.Ended != "":
+			case e.Granted.IsZero():
 				ended, e.Ended = "-", "waiting"
-			} else if e.Ended == "" {
+			case e.Kept:
+				ended, waited, e.Ended = "-", "-", "kept"
+			default:
 				ended, waited, e.Ended = "-", "-", "holding"
 			}
 			row(granted, ended, e.Key, waited, held, e.Ended,

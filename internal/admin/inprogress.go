@@ -52,7 +52,7 @@ func (s *Server) addInProgress(ctx context.Context, q *history.Query, all *api.E
 		if name := s.holderName(h.Name, h.Connection); isGranted(h) && q.Matches(string(h.Key), name, h.Granted, now) {
 			add(api.Event{
 				Time: now.UTC(), Key: string(h.Key), Name: name, User: h.User, Granted: h.Granted.UTC(),
-				HeldSeconds: max(0, now.Sub(h.Granted).Seconds()), Mode: api.ModeOf(h.Limit), SetSize: len(h.Set),
+				HeldSeconds: max(0, now.Sub(h.Granted).Seconds()), Mode: api.ModeOf(h.Limit), SetSize: len(h.Set), Kept: h.Kept,
 			})
 		}
 	}

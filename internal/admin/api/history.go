@@ -8,8 +8,8 @@ import (
 )
 
 // Event records a finished hold (a granted lock) or a wait without a grant. A normal release or a cancelled wait is
-// recorded only if the hold or the wait lasted at least a second. Keys that were locked together, as a set, have
-// one event each.
+// recorded only if the hold or the wait lasted at least a second; a key that is an entry of KEY_GROUPS also has
+// some shorter holds. Keys that were locked together, as a set, have one event each.
 type Event struct {
 	Time time.Time `json:"time"` // when it ended
 	Key  string    `json:"key"`
@@ -21,6 +21,7 @@ type Event struct {
 	WaitedSeconds float64   `json:"waited_seconds"`
 	HeldSeconds   float64   `json:"held_seconds"`
 	Granted       time.Time `json:"granted,omitzero"` // zero for a timeout or a cancelled wait
+	Kept          bool      `json:"kept,omitempty"`   // only in progress: the work is done, and the key stays locked
 	Mode
 	SetSize int    `json:"set_size,omitempty"`
 	Node    string `json:"node,omitempty"`

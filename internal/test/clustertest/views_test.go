@@ -90,3 +90,21 @@ func TestViewsAcrossLeaders(t *testing.T) {
 	awaitCommandOutput(t, second.Server, "keys k", `^k is held by `+escapedOddName+`((, last)? at \S+)?\n`)
 	awaitCommandOutput(t, second.Server, "history", first.Name+`: unreachable`)
 }
+
+// A node records the short holds of a listed key in each of its terms, and every node shows a kept key as such.
+func TestHistoryOfAListedKeyAcrossLeaders(t *testing.T) {
+	t.Parallel()
+	c := servertest.NewCluster(t, 3, "MAX_HOLD=1h", "KEY_GROUPS=job")
+	first := c.StartAll()
+	c.Until("names are replicated", func() bool { return c.AwaitLeader().Status().ExtendedRecords })
+	lock := []string{"lock", "job", "--keep=10m", "--addr=" + strings.Join(c.ClientAddrs(), ",")}
+	for i, next := range []*servertest.Node{c.Follower(first), first, c.Follower(first)} {
+		servertest.Run(t, 1, append(lock, fmt.Sprint("--name=host-", i), "--", "false")...)
+		c.Run("transfer", next.Name)
+		c.AwaitLeader()
+	}
+	servertest.Run(t, 0, append(lock, "--name=host-3", "--", "true")...)
+	for _, n := range c.Nodes {
+		awaitCommandOutput(t, n.Server, "history job", `(?s)kept +exclusive +host-3\n.*host-2\n.*host-1\n.*released +exclusive +host-0\n`)
+	}
+}
