@@ -392,7 +392,7 @@ func TestPageWithoutALeaderInABrowser(t *testing.T) {
 	url, _ := listen(t, newClusterServer(t, f))
 	dom := browse(t, path, url, "--dump-dom")
 	for _, want := range []string{
-		`class="state leaderless" role="status">no leader<`, `<title>no leader – Ticketing</title>`,
+		`class="state leaderless" role="status">no leader<`, `<title>ticketing – no leader – Ticketing</title>`,
 		`class="level-critical">CRITICAL: n1 reaches no other member`, `a quorum needs 2 of 2 voters, and only 1 can be reached`,
 	} {
 		if !strings.Contains(dom, want) {

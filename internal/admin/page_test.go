@@ -183,6 +183,30 @@ func TestSharesAndHistoryInABrowser(t *testing.T) {
 	}
 }
 
+func TestKeptKeyInABrowser(t *testing.T) {
+	path, source := chromium(t), newFake()
+	source.locks = []loop.Lock{{Key: []byte("job"), Token: 1, Name: "host-1", Granted: time.Now(), Kept: true}}
+	s := newServer(t, source)
+	s.history = history.New(history.Config{Loops: 1}, time.Now())
+	url, _ := listen(t, s)
+	timeline := regexp.MustCompile(`<tbody id="timeline">.*?</tbody>`).FindString(browse(t, path, url+"/#job", "--dump-dom"))
+	if !strings.Contains(timeline, ">kept</td>") {
+		t.Errorf("timeline: %s", timeline)
+	}
+}
+
+func TestClusterNameInABrowser(t *testing.T) {
+	path, f := chromium(t), &fakeCluster{status: busyCluster()}
+	f.status.Cluster = "staging"
+	url, _ := listen(t, newClusterServer(t, f))
+	dom := browse(t, path, url, "--dump-dom")
+	for _, want := range []string{`<h1>Ticketing <span id="cluster-name">staging</span></h1>`, `<title>staging – `} {
+		if !strings.Contains(dom, want) {
+			t.Errorf("the page lacks %s", want)
+		}
+	}
+}
+
 func TestPageOfADrainingServerInABrowser(t *testing.T) {
 	path := chromium(t)
 	source := newFake()

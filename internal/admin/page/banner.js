@@ -1,4 +1,4 @@
-// The node's state at the top of the page.
+// The cluster's name and the node's state at the top of the page.
 
 import { byId, duration, setText } from "./text.js";
 
@@ -7,11 +7,13 @@ export function setState(name, text) {
   byId("state").className = `state ${name}`;
   document.body.classList.toggle("stale", name === "unreachable");
   const title = name === "leaderless" ? text : name;
-  document.title = name === "ready" ? "Ticketing" : `${title} – Ticketing`;
+  const cluster = byId("cluster-name").textContent;
+  document.title = [cluster, name !== "ready" && title, "Ticketing"].filter(Boolean).join(" – ");
 }
 
 /** @param {object} status of this node @param {{verdict: string, findings: {code: string}[]}} health */
 export function showBanner(status, health) {
+  setText(byId("cluster-name"), status.cluster?.cluster ?? "");
   const has = (code) => health.findings.some((f) => f.code === code);
   if (status.ready && status.paused_until) {
     const until = new Date(status.paused_until);
