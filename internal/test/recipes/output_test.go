@@ -63,6 +63,23 @@ func TestOutputOfKeysAndHistory(t *testing.T) {
 	manual.Compare(t, free.output, printed)
 }
 
+func TestOutputOfAJobsHistory(t *testing.T) {
+	t.Parallel()
+	s := servertest.Start(t, "MAX_HOLD=24h", "KEY_GROUPS=nightly-report=45m")
+	run := func(arguments string) *servertest.Job {
+		return servertest.StartJob(t, shell(s, "ticketing lock nightly-report --keep=10m -E 0 "+arguments))
+	}
+	run("--name=web-1 -- false").Exits(1)
+	run("--name=web-2 -- true").Exits(0)
+	run("--name=web-3 --wait=1s -- false").Exits(0)
+	examples(t, "guide/debug.md", "Why did last night's job not run?")[0].await(t, s)
+
+	printed, _ := servertest.StartJob(t, shell(s, "ticketing history nightly-report --json")).Exits(0)
+	if !strings.Contains(printed, `"ended": ""`) || strings.Count(printed, `"kept": true`) != 1 {
+		t.Errorf("want one hold in progress that is kept:\n%s", printed)
+	}
+}
+
 func TestOutputOfASingleNode(t *testing.T) {
 	t.Parallel()
 	dir := servertest.StateDir(t)
