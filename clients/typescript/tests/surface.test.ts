@@ -8,6 +8,7 @@ type Optional<T> = { [K in keyof T]?: T[K] | undefined };
 type Secret = string | Uint8Array;
 type SecretOptions = { secret: Secret | (() => Secret | PromiseLike<Secret>); secretFile: string | URL };
 type ClientOptions = Optional<SecretOptions & { tls: boolean | ConnectionOptions; name: string }>;
+type FromEnvOptions = Optional<{ env: Readonly<Record<string, string | undefined>>; name: string }>;
 type LeadOptions = Optional<{ leaseMs: number; signal: AbortSignal }>;
 type NamedOptions = LeadOptions & Optional<{ name: string }>;
 type Terms = { waitMs: number; extend: boolean; slots: number; longWaitMs: number; limit: number; shared: boolean };
@@ -73,6 +74,7 @@ api.Client satisfies new (
   addresses: string | readonly string[],
   options?: ClientOptions,
 ) => Client;
+api.Client.fromEnv satisfies (options?: FromEnvOptions) => Client;
 api.Ticket.prototype satisfies Ticket;
 api.Candidate.prototype satisfies Candidate;
 api.key satisfies (text: string) => string;
@@ -82,6 +84,7 @@ api.key satisfies (text: string) => string;
 export type OptionNames = [
   Pick<api.CandidateOptions, keyof CandidateOptions>,
   Pick<api.ClientOptions, keyof ClientOptions>,
+  Pick<api.FromEnvOptions, keyof FromEnvOptions>,
   Pick<api.HoldOptions, keyof HoldOptions>,
   Pick<api.KeyInfo, keyof KeyInfo>,
   Pick<api.LeadOptions, keyof NamedOptions>,
