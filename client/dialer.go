@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
@@ -18,9 +19,16 @@ const (
 	lookupTimeout = 250 * time.Millisecond
 	// dialStagger is the head start that an address of a host has over the next one.
 	dialStagger = 250 * time.Millisecond
+	// firstConnectTimeout bounds each TCP connect of a client's first dial, if it has several addresses (§4). The
+	// kernel of even a busy server accepts at once, and a lost SYN is repeated only after 1 s.
+	firstConnectTimeout = 400 * time.Millisecond
 )
 
-var errResolving = errors.New("the DNS look-up has not finished in time")
+var (
+	errResolving = errors.New("the DNS look-up has not finished in time")
+	// errFirstConnect is the errConnecting that firstConnectTimeout causes.
+	errFirstConnect = fmt.Errorf("%w", errConnecting)
+)
 
 // dialer is the default Config.DialContext. It keeps the client connected through DNS trouble (§4.2): a slow
 // look-up outlives the dial that began it and serves a later one, and the previous answer is used meanwhile. If
@@ -29,6 +37,7 @@ type dialer struct {
 	c          *Client
 	lookupHost func(ctx context.Context, host string) ([]string, error)
 	tcp        net.Dialer
+	hasDialed  atomic.Bool
 
 	// Guarded by Client.mu.
 	lookups map[string]*lookup // latest look-up, by host
@@ -96,9 +105,24 @@ func lookupWith(r *net.Resolver) func(context.Context, string) ([]string, error)
 }
 
 func (d *dialer) dial(ctx context.Context, network, addr string) (net.Conn, error) {
+	hasDialed := d.hasDialed.Swap(true)
+	if hasDialed || len(d.c.cfg.Addrs) < 2 {
+		return d.dialHost(ctx, &d.tcp, network, addr)
+	}
+	tcp := d.tcp
+	tcp.Timeout = firstConnectTimeout
+	conn, err := d.dialHost(ctx, &tcp, network, addr)
+	if op, ok := err.(*net.OpError); ok && op.Timeout() { // it could pass for the caller's context.DeadlineExceeded
+		return nil, fmt.Errorf("%s: %w", addr, errFirstConnect)
+	}
+	return conn, err
+}
+
+// dialHost resolves the host of addr, and connects to one of its IP addresses with tcp.
+func (d *dialer) dialHost(ctx context.Context, tcp *net.Dialer, network, addr string) (net.Conn, error) {
 	host, port, _ := net.SplitHostPort(addr)
 	if _, err := netip.ParseAddr(host); err == nil {
-		return d.tcp.DialContext(ctx, network, addr)
+		return tcp.DialContext(ctx, network, addr)
 	}
 	d.c.noteProgress(fmt.Errorf("%s: %w", addr, errResolving))
 	ips, err := d.resolve(ctx, host)
@@ -109,7 +133,7 @@ func (d *dialer) dial(ctx context.Context, network, addr string) (net.Conn, erro
 	d.c.mu.Lock()
 	ips = startAfter(ips, d.failed[addr])
 	d.c.mu.Unlock()
-	conn, ip, err := d.dialFirst(ctx, network, ips, port)
+	conn, ip, err := dialAny(ctx, tcp, network, ips, port)
 	if err == nil {
 		d.c.mu.Lock()
 		d.reached[addr] = ip
@@ -207,8 +231,8 @@ func (d *dialer) startLookup(host string) *lookup {
 	return l
 }
 
-// dialFirst returns the first connection that one of the addresses accepts, and that address.
-func (d *dialer) dialFirst(ctx context.Context, network string, ips []string, port string) (net.Conn, string, error) {
+// dialAny returns the first connection that one of the addresses accepts, and that address.
+func dialAny(ctx context.Context, tcp *net.Dialer, network string, ips []string, port string) (net.Conn, string, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	conns, errs := make([]net.Conn, len(ips)), make([]error, len(ips))
@@ -217,7 +241,7 @@ func (d *dialer) dialFirst(ctx context.Context, network string, ips []string, po
 		done := make(chan struct{})
 		wg.Go(func() {
 			defer close(done)
-			if conns[i], errs[i] = d.tcp.DialContext(ctx, network, net.JoinHostPort(ip, port)); errs[i] == nil {
+			if conns[i], errs[i] = tcp.DialContext(ctx, network, net.JoinHostPort(ip, port)); errs[i] == nil {
 				cancel()
 			}
 		})

@@ -169,7 +169,7 @@ func (c *Client) learnMaxHold(ctx context.Context) (time.Duration, error) {
 		return maxHold, nil
 	}
 	c.mu.Lock()
-	addr := c.route.target
+	addr, epoch := c.route.target, c.route.epoch
 	c.mu.Unlock()
 	for index := slices.Index(c.cfg.Addrs, addr); ; {
 		maxHold, next, err := c.queryMaxHold(ctx, addr)
@@ -178,6 +178,9 @@ func (c *Client) learnMaxHold(ctx context.Context) (time.Duration, error) {
 			return maxHold, nil
 		}
 		c.mu.Lock()
+		if errors.Is(err, errFirstConnect) { // or the first session would wait there for the usual timeout
+			c.route.dialFailed(epoch, err)
+		}
 		switch next {
 		case "":
 			err = c.dialer.handleFailureLocked(addr, err)

@@ -1,0 +1,87 @@
+package client_test
+
+import (
+	"context"
+	"errors"
+	"net"
+	"os"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"ticketing.example/client"
+	"ticketing.example/client/scripted"
+)
+
+// The conformance kit tests the first dial's limit. These are the parts that only Go has.
+
+// deadHost returns an address whose accept queue is full, so the kernel drops every SYN.
+func deadHost(t *testing.T) string {
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { l.Close() })
+	raw, err := l.(*net.TCPListener).SyscallConn()
+	if err != nil {
+		t.Fatal(err)
+	}
+	if failed := raw.Control(func(fd uintptr) { err = syscall.Listen(int(fd), 0) }); failed != nil || err != nil {
+		t.Fatal(failed, err)
+	}
+	filler, err := net.Dial("tcp", l.Addr().String())
+	if err != nil {
+		t.Fatal(err)
+	}
+	filler.Close()
+	return l.Addr().String()
+}
+
+func TestTheFirstDialsTimeoutIsNoContextError(t *testing.T) {
+	t.Parallel()
+	c := mustNewClient(t, client.Config{Addrs: []string{deadHost(t), deadHost(t)}})
+	_, err := c.Acquire(t.Context(), "k", 0, client.Wait(time.Second))
+	if !errors.Is(err, client.ErrUnavailable) || errors.Is(err, context.DeadlineExceeded) || !strings.Contains(err.Error(), "not established in time") {
+		t.Errorf("got %v", err)
+	}
+}
+
+func TestACustomDialerKeepsItsTimeAndItsError(t *testing.T) {
+	t.Parallel()
+	own := &net.OpError{Op: "dial", Net: "tcp", Err: os.ErrDeadlineExceeded}
+	inVirtualTime(t, func(cfg *client.Config) {
+		cfg.Addrs = []string{"a:1", "b:1"}
+		cfg.DialContext = func(ctx context.Context, _, _ string) (net.Conn, error) {
+			if deadline, _ := ctx.Deadline(); time.Until(deadline) != 2*time.Second {
+				t.Errorf("the dial has %v, want 2 s", time.Until(deadline))
+			}
+			return nil, own
+		}
+	}, func(r *rig) {
+		if _, err := r.client.Acquire(r.ctx, "k", 0, client.Wait(time.Second)); !errors.Is(err, own) {
+			t.Errorf("got %v, want the dialer's error", err)
+		}
+	})
+}
+
+// MaxHold has a connection of its own, and "ticketing lock" calls it first if it has several keys.
+func TestASessionSkipsTheDeadHostThatMaxHoldHasFound(t *testing.T) {
+	t.Parallel()
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	srv := scripted.New()
+	defer srv.Close()
+	defer l.Close()
+	srv.MaxHold(time.Hour)
+	go srv.Serve(l)
+	c := mustNewClient(t, client.Config{Addrs: []string{deadHost(t), l.Addr().String()}})
+	if _, err := c.MaxHold(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	if target := c.Target(); target != l.Addr().String() {
+		t.Errorf("the first session would dial %s, want %s", target, l.Addr())
+	}
+}
