@@ -19,6 +19,7 @@ from ._state import NEVER
 from ._tls import Tls
 
 _TLS_TIMEOUT = 5 * SECOND
+_FIRST_TLS_TIMEOUT = 3 * SECOND  # shorter, so that a call with a wait of 0 gets past a frozen node
 _GREETING_TIMEOUT = 3 * SECOND
 _NUDGE_DELAY = 250 * MILLISECOND  # without a greeting by then, _maybe_nudge tests whether the server expects TLS
 
@@ -47,6 +48,7 @@ class DialPlan(NamedTuple):
     takeover_only: bool = False
     failed_peer: object = None
     had_live_lease: bool = False
+    is_first_dial: bool = False
 
 
 class Connection(ABC):
@@ -76,6 +78,7 @@ class Connection(ABC):
         self.is_poll = plan.is_poll  # a poll asks whether its server leads, and sends only the first hello (_search.py)
         self.failed_peer = plan.failed_peer  # the peer of the last failed session to this address
         self.had_live_lease = plan.had_live_lease  # the client held a lease when the session was dialled
+        self.is_first_dial = plan.is_first_dial  # the client has several addresses, and has dialled none before (§4)
         self._core = core
         self._out: list[bytes] = []
 
@@ -101,7 +104,7 @@ class Connection(ABC):
         self.connected = True
         self.deadline = now + _GREETING_TIMEOUT
         if self._core.tls is not None:
-            self.deadline = now + _TLS_TIMEOUT
+            self.deadline = now + (_FIRST_TLS_TIMEOUT if self.is_first_dial else _TLS_TIMEOUT)
             self._tls = Tls(self._core.tls, check_address(self.address)[0])
             self._core.changed.append(self)
         elif not self._core.secrets.pick():  # a server that expects a secret would reject the nudge as a wrong one

@@ -119,6 +119,7 @@ class Connector:
             takeover_only=stale_channel is not None,
             failed_peer=self._route.failed_peers.get(address),
             had_live_lease=self._core.has_live_lease(now),
+            is_first_dial=generation == 1 and len(self._route.addresses) > 1,
         )
         session = Session(self._core, self, plan, now)
         self.sessions.add(session)
