@@ -33,6 +33,7 @@ export interface DialPlan {
   isPoll: boolean;
   takeoverOnly: boolean;
   failedPeer: string | undefined;
+  isFirstDial: boolean;
 }
 
 export abstract class Connection {
@@ -45,6 +46,8 @@ export abstract class Connection {
   peer: string | undefined;
   /** The peer of the last failed session to this address. */
   readonly failedPeer: string | undefined;
+  /** The client has several addresses, and has dialled none before (first-dial.ts). */
+  readonly isFirstDial: boolean;
   /** The TCP connection is established. While it is pending, Node.js cannot exit. */
   tcpConnected = false;
   /** The TLS handshake, if any, is done too. */
@@ -83,6 +86,7 @@ export abstract class Connection {
     this.generation = plan.generation;
     this.isPoll = plan.isPoll;
     this.failedPeer = plan.failedPeer;
+    this.isFirstDial = plan.isFirstDial;
   }
 
   protected abstract match(reply: codec.Reply, now: number): void;

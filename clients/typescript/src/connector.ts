@@ -112,6 +112,7 @@ export class Connector implements SessionSupervisor {
       isPoll,
       takeoverOnly: staleChannel !== undefined,
       failedPeer: this.route.failedPeers.get(address),
+      isFirstDial: generation === 1 && this.route.addresses.length > 1,
     };
     const session = new Session(this.core, this, plan, now);
     this.sessions.add(session);

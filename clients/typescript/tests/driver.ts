@@ -69,6 +69,7 @@ interface Report {
   candidates?: boolean;
   certificates?: boolean;
   certificate_fallback?: boolean;
+  first_dial?: boolean;
   differences?: string[];
   run?: number;
   held?: boolean;
@@ -144,6 +145,7 @@ async function control(request: Request): Promise<Report> {
     candidates: true,
     certificates: true,
     certificate_fallback: true,
+    first_dial: true,
     differences: ["repeats_released_lead", "cancel_ends_held"],
   };
 }

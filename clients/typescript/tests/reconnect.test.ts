@@ -1,6 +1,8 @@
 /** What a new connection asks for: the secret from a function, and the address. The kit tests secret files. */
 import assert from "node:assert/strict";
 import dns from "node:dns";
+import { once } from "node:events";
+import { type AddressInfo, createServer } from "node:net";
 import { after, test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { inspect } from "node:util";
@@ -78,4 +80,25 @@ test("only verified TLS vouches for an unknown host", (t) => {
   t.after(() => delete process.env.NODE_TLS_REJECT_UNAUTHORIZED);
   process.env.NODE_TLS_REJECT_UNAUTHORIZED = "0";
   assert.ok(!verifiesHost({}));
+});
+
+test("a blocked event loop does not send the first dial elsewhere", async () => {
+  let detours = 0;
+  const second = createServer((socket) => {
+    detours++;
+    socket.destroy();
+  }).listen(0, "127.0.0.1");
+  await once(second, "listening");
+  after(() => second.close());
+  const addresses = [server.address, `127.0.0.1:${(second.address() as AddressInfo).port}`];
+  const block = () => Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 500);
+  // The block comes before the SYN, and then right after the start of the timer.
+  for (const schedule of [process.nextTick, (then: () => void) => process.nextTick(() => setImmediate(then))]) {
+    await using client = new Client(addresses, { secret: "s3cret" });
+    await sleep(1);
+    const used = use(client);
+    schedule(block);
+    await used;
+  }
+  assert.equal(detours, 0);
 });
