@@ -29,12 +29,15 @@ final class Connection {
   private static final int MAX_GREETING_BYTES = 64;
   /** Can be short, because the kernel of even a busy server accepts connections at once. */
   private static final int MAX_CONNECT_MILLIS = 1500;
+  /** For the first dial of a client that has several addresses (§4). */
+  private static final int FIRST_CONNECT_MILLIS = 400;
 
   final String address;
   final InetSocketAddress remote;
   int level; // the level of protocol extensions that the server supports: 0, 1 or 2
   long maxHoldNanos; // the server's MAX_HOLD, its limit on a lock's total duration; 0 if unset or unknown
   String user = "";
+  boolean isFirstDial; // the client has several addresses, and has dialled none before
 
   private final Socket socket = new QuietWriteSocket();
   private final ByteBuffer input = ByteBuffer.allocate(16_384).flip();
@@ -81,7 +84,7 @@ final class Connection {
   Wire.Greeting open(SSLContext tls, int timeoutMillis) throws IOException {
     socket.setTcpNoDelay(true);
     socket.setKeepAlive(true);
-    socket.connect(remote, Math.min(timeoutMillis / 2, MAX_CONNECT_MILLIS));
+    socket.connect(remote, isFirstDial ? FIRST_CONNECT_MILLIS : Math.min(timeoutMillis / 2, MAX_CONNECT_MILLIS));
     socket.setSoTimeout(timeoutMillis);
     Socket stream = tls == null ? socket : startTls(tls);
     in = stream.getInputStream();

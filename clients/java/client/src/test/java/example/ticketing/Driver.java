@@ -82,7 +82,8 @@ public final class Driver {
       case "open" -> {
         open(q);
         return Map.of("extensions", true, "level", 2, "min_level", 1, "jobs", true, "hold_names", true,
-            "candidates", true, "certificates", true, "certificate_fallback", true, "differences", DIFFERENCES);
+            "candidates", true, "certificates", true, "certificate_fallback", true, "first_dial", true,
+            "differences", DIFFERENCES);
       }
       case "acquire" -> {
         return granted(id, client.acquire(keys, time(q, "budget"), options(q)));
