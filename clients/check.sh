@@ -24,7 +24,7 @@ run() {
 	shift
 	"$@" >"$log" 2>&1 || { grep -v '^ok ' "$log" || :; echo "failed: clients/$client, $name: $*"; exit 1; }
 	# The kit lets other drivers skip these cases.
-	! grep -E 'the driver does not support (jobs|candidates)' "$log" || exit 1
+	! grep -E 'the driver does not support (jobs|candidates|a short first dial)' "$log" || exit 1
 	grep -o 'missing prerequisite: .*' "$log" || :
 }
 
@@ -35,8 +35,8 @@ drive() {
 	run "$1" go test -C "$root" -count=1 -vet=off -timeout=30m -v ./internal/conform -run "$2"
 }
 
-# failover DRIVER ARG...: kills the leader of a cluster while the client works, lets certificates expire, makes DNS fail, and tries CA files and variables.
-failover() { drive failover 'TestYears|TestLeaderIsKilled|TestDNSOutage|TestCAFiles|TestFromEnv' "$@"; }
+# failover DRIVER ARG...: kills the leader of a cluster while the client works, lets certificates expire, makes DNS fail, and tries first dials, CA files and variables.
+failover() { drive failover 'TestYears|TestLeaderIsKilled|TestDNSOutage|TestFirstDial|TestCAFiles|TestFromEnv' "$@"; }
 
 lint_python() {
 	run ruff ruff check .
@@ -93,7 +93,7 @@ python)
 	threads=$!
 	failover "$tools/bin/python" "$PWD/tests/driver.py" asyncio &
 	failover=$!
-	drive dns 'TestDNSOutage|TestYearsOfCandidates|TestFromEnv' "$tools/bin/python" "$PWD/tests/driver.py" threads &
+	drive dns 'TestDNSOutage|TestFirstDial|TestYearsOfCandidates|TestFromEnv' "$tools/bin/python" "$PWD/tests/driver.py" threads &
 	dns=$!
 	run hold python -W error -m unittest tests.test_hold tests.test_jobs & # they wait most of the time
 	hold=$!

@@ -42,7 +42,12 @@ func TestDNSOutage(t *testing.T) {
 	add("balancer", (*namedServer).staysWithTheBalancer)
 	add("balancers", (*namedServer).leavesABalancerOfFollowers)
 	add("absolute.test", (*namedServer).verifiesAnAbsoluteName)
-	err := Run(t.Context(), driverArgs(t), cases, Options{Parallelism: 4, Retry: true}, func(o Outcome) {
+	runOwnCases(t, cases, 4)
+}
+
+// runOwnCases runs cases that are not in the kit against the driver. None may be skipped.
+func runOwnCases(t *testing.T, cases []Case, parallelism int) {
+	err := Run(t.Context(), driverArgs(t), cases, Options{Parallelism: parallelism, Retry: true}, func(o Outcome) {
 		for _, err := range o.Retried {
 			t.Logf("%s was retried: %v", o.Name, err)
 		}

@@ -78,6 +78,7 @@ type report struct {
 	Differences []string `json:"differences"` // permitted deviations from the rules for jobs (client-rules.md §9.8)
 	HoldNames   bool     `json:"hold_names"`  // hold and lead take a name
 	Candidates  bool     `json:"candidates"`  // a job may have the form candidate
+	FirstDial   bool     `json:"first_dial"`  // the client's first dial has a short limit (client-rules.md §4)
 
 	Certificates        bool `json:"certificates"`         // open takes a client certificate, and the client follows its renewals
 	CertificateFallback bool `json:"certificate_fallback"` // the client also survives one that is not valid now, or refused

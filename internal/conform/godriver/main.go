@@ -67,6 +67,7 @@ type report struct {
 	Jobs        bool     `json:"jobs,omitempty"`
 	Differences []string `json:"differences,omitempty"`
 	HoldNames   bool     `json:"hold_names,omitempty"`
+	FirstDial   bool     `json:"first_dial,omitempty"`
 	Candidates  bool     `json:"candidates,omitempty"`
 	Log         []string `json:"log,omitempty"`
 	Signalled   *bool    `json:"signalled,omitempty"`
@@ -152,7 +153,7 @@ func (d *driver) control(q *request) report {
 			return report{Result: "not_executed", Message: err.Error()}
 		}
 		d.client = c
-		return report{Result: "ok", Extensions: true, Level: 2, Jobs: true, HoldNames: true, Candidates: true, Certificates: true, CertificateFallback: true, Differences: differences}
+		return report{Result: "ok", Extensions: true, Level: 2, Jobs: true, HoldNames: true, Candidates: true, Certificates: true, CertificateFallback: true, FirstDial: true, Differences: differences}
 	case "close":
 		d.client.Close()
 	case "cancel":
