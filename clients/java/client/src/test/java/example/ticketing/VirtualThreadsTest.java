@@ -1,7 +1,5 @@
 package example.ticketing;
 
-import static org.junit.jupiter.api.Assumptions.assumeTrue;
-
 import java.nio.file.Path;
 import java.util.ArrayList;
 import java.util.List;
@@ -11,13 +9,13 @@ import org.junit.jupiter.api.io.TempDir;
 import org.junit.jupiter.params.ParameterizedTest;
 import org.junit.jupiter.params.provider.EnumSource;
 
-/** Programs with virtual threads. They run on this JVM if it is Java 25 or later, or else on java25 from make deps. */
+/** Programs with virtual threads. */
 @EnabledOnOs(OS.LINUX)
 class VirtualThreadsTest extends Rig {
   @ParameterizedTest
   @EnumSource
   void renewalsAndReportsWaitForNoVirtualThread(BusyProgram.Scenario scenario, @TempDir Path dir) throws Exception {
-    List<String> java = List.of(findJava(), "--add-opens=java.base/java.lang.ref=ALL-UNNAMED",
+    List<String> java = List.of(ChildJvm.findJava25(), "--add-opens=java.base/java.lang.ref=ALL-UNNAMED",
         "--add-opens=java.base/jdk.internal.ref=ALL-UNNAMED");
     ChildJvm.run(java, BusyProgram.class, server, scenario, dir);
   }
@@ -25,17 +23,9 @@ class VirtualThreadsTest extends Rig {
   @ParameterizedTest
   @EnumSource(names = {"CLOSE_ON_FULL_HEAP", "UNLOCK_ON_FULL_HEAP", "KEEP_ON_FULL_HEAP", "FULL_STACK"})
   void aVirtualThreadRecoversFromAShortage(StarvedProgram.Scenario scenario, @TempDir Path dir) throws Exception {
-    List<String> java = new ArrayList<>(List.of(findJava(), "-Dvirtual=true"));
+    List<String> java = new ArrayList<>(List.of(ChildJvm.findJava25(), "-Dvirtual=true"));
     java.addAll(Shortage.JVM_FLAGS);
     java.add("-Xss256k"); // the stack of a waiting virtual thread must fit into the heap
     ChildJvm.run(java, StarvedProgram.class, server, scenario, dir);
-  }
-
-  private static String findJava() throws Exception {
-    if (Runtime.version().feature() >= 25) {
-      return ChildJvm.JAVA;
-    }
-    assumeTrue(new ProcessBuilder("sh", "-c", "command -v java25").start().waitFor() == 0, "java25 is not installed");
-    return "java25";
   }
 }
