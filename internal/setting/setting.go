@@ -72,6 +72,9 @@ func Decode(ctx *kong.DecodeContext, parse func(text, allowed string) bool) erro
 	}
 	token, err := ctx.Scan.PopValue(ctx.Value.Name)
 	given := fmt.Sprint(token.Value)
+	if namesPath(ctx.Value) && isPEM(given) {
+		return refusePEM(displayName(ctx.Value))
+	}
 	text := trimValue(given)
 	if ctx.Value.Target.Type() == reflect.TypeFor[Secret]() || ctx.Value.Tag.PlaceHolder == "TEXT" {
 		text = given
@@ -105,10 +108,13 @@ const notUTF8 = "must be UTF-8"
 // in JSON, and so must be UTF-8.
 func DecodeVerbatim(ctx *kong.DecodeContext, target reflect.Value) error {
 	token, err := ctx.Scan.PopValue("string")
+	given := fmt.Sprint(token.Value)
+	if namesPath(ctx.Value) && isPEM(given) {
+		return refusePEM(displayName(ctx.Value))
+	}
 	if err != nil {
 		return err
 	}
-	given := fmt.Sprint(token.Value)
 	if !utf8.ValidString(given) && !ctx.Value.Passthrough && ctx.Value.Tag.PlaceHolder != "FILE" {
 		return Refuse(displayName(ctx.Value), given, notUTF8)
 	}
