@@ -11,6 +11,10 @@ type finale struct {
 	maxGap time.Duration // the longest time without a grant; 0 before the finale
 }
 
+// finaleDelay follows the random faults. For so long, a slow write of theirs counts against a successor
+// (leadership's slowWriteCountsFor).
+const finaleDelay = 10 * time.Second
+
 const (
 	promptGap   = 300 * time.Millisecond
 	electionGap = 7 * time.Second // the leader's lag, a failed transfer, and an election with split votes
