@@ -46,6 +46,10 @@ lint_python() {
 	MYPYPATH=src run example mypy --config-file= --disable-error-code var-annotated --cache-dir "$root/bin/mypy-example" ../example
 	run format ruff format --check .
 	run mypy mypy --cache-dir "$root/bin/mypy"
+	local model=$root/cluster/core/leasemodel
+	run model ruff check --no-cache "$model"
+	run model-format ruff format --no-cache --check "$model"
+	run model-types mypy --cache-dir "$root/bin/mypy-model" --ignore-missing-imports "$model" # z3 has no type hints
 }
 
 lint_typescript() {

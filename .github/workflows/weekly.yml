@@ -1,4 +1,4 @@
-# Finds what no push causes: a rare schedule, or a newly published vulnerability.
+# Finds what no push causes: a rare schedule, or a newly published vulnerability. Also runs the lease model's slow table.
 name: weekly
 on:
   schedule:
@@ -11,7 +11,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        target: [simulate, vulnerabilities]
+        target: [simulate, lease-model, vulnerabilities]
     runs-on: ubuntu-24.04
     timeout-minutes: 90
     steps:
@@ -20,4 +20,4 @@ jobs:
         with:
           go-version: 1.26.x
           check-latest: true
-      - run: make ${{ matrix.target }} SIMULATE=20m
+      - run: make ${{ matrix.target }} SIMULATE=20m TABLE=1

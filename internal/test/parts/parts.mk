@@ -26,7 +26,7 @@ CLIENTS = $(addprefix clients/,java python typescript rust)
 CLIENT_LINTERS = $(addprefix lint/,java python typescript)
 MILD_FAULTS = $(addprefix mild-faults/,go java python typescript)
 
-SCRIPTS = $(wildcard .ci/* clients/*.sh deploy/*/*.sh release/*.sh release/*/*.sh)
+SCRIPTS = $(wildcard .ci/* clients/*.sh cluster/core/*/*.sh deploy/*/*.sh release/*.sh release/*/*.sh)
 
 # Compilers and linkers give way to tests that run: a test that waits for 20 s on a busy
 # machine must not spend them waiting for a processor. They give way a little only, or they would
@@ -59,7 +59,7 @@ quick-parts: no-results
 	@TEST_ALL= $(MAKE) --jobs=2 part/quick part/simulation
 
 lint-parts:
-	@$(MAKE) --jobs=2 $(addprefix part/,vet $(CLIENT_LINTERS) clients/rust cross)
+	@$(MAKE) --jobs=2 $(addprefix part/,vet $(CLIENT_LINTERS) clients/rust cross lease-model)
 
 # The parts race and system each test several packages at once, which keeps two processors busy. Beside other parts
 # they would save little time, and their TLS handshakes could take longer than the timeouts allow.
