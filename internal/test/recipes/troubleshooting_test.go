@@ -53,6 +53,8 @@ var mistakes = map[string]mistake{
 	"the server's certificate is not accepted":    {withTLS, "TICKETING_TLS_CA=$DIR/other/clients-ca.crt " + tryLock},
 	"the server may have reached MAX_CONNECTIONS": {"MAX_CONNECTIONS=1", "ticketing lock outer -- " + tryLock},
 
+	"needs a path, but has the contents of a PEM file": {"", `TICKETING_TLS_KEY="$(cat $DIR/certs/n1-server.key)" ` + tryLock},
+
 	"timed out waiting for the lock":   {"", held + tryLock},
 	"no_leader":                        {withPeers, untilItSays("no_leader", tryLock)},
 	"it was never sent":                {withPeers, untilItSays("it was never sent", tryLock)},
