@@ -8,7 +8,7 @@ import (
 	"ticketing.example/internal/keygroup"
 )
 
-var testGroups = keygroup.NewTable(keygroup.Group{Prefix: "a"}, keygroup.Group{Prefix: "b"})
+var testGroups = keygroup.NewTable(keygroup.Group{Prefix: "a"}, keygroup.Group{Prefix: "b*", Wildcard: true})
 
 // checkGroupCounters compares the groups' counters with the shard's own, once all holds have ended. It skips a shard
 // that has been through a crash or a failover.
