@@ -105,17 +105,26 @@ func lookupWith(r *net.Resolver) func(context.Context, string) ([]string, error)
 }
 
 func (d *dialer) dial(ctx context.Context, network, addr string) (net.Conn, error) {
-	hasDialed := d.hasDialed.Swap(true)
-	if hasDialed || len(d.c.cfg.Addrs) < 2 {
+	deadline, _ := ctx.Deadline()
+	if !d.claimFirstDial(deadline) {
 		return d.dialHost(ctx, &d.tcp, network, addr)
 	}
 	tcp := d.tcp
 	tcp.Timeout = firstConnectTimeout
 	conn, err := d.dialHost(ctx, &tcp, network, addr)
-	if op, ok := err.(*net.OpError); ok && op.Timeout() { // it could pass for the caller's context.DeadlineExceeded
-		return nil, fmt.Errorf("%s: %w", addr, errFirstConnect)
+	if op, ok := err.(*net.OpError); ok && op.Timeout() && time.Now().Before(deadline) {
+		return nil, fmt.Errorf("%s: %w", addr, errFirstConnect) // err would match context.DeadlineExceeded
 	}
 	return conn, err
+}
+
+// claimFirstDial reports whether a dial gets firstConnectTimeout. One with an earlier deadline, which the caller of
+// MaxHold can set, cannot tell a dead host from a distant one. It leaves the claim to the next.
+func (d *dialer) claimFirstDial(deadline time.Time) bool {
+	if len(d.c.cfg.Addrs) < 2 || time.Until(deadline) < firstConnectTimeout {
+		return false
+	}
+	return d.hasDialed.CompareAndSwap(false, true)
 }
 
 // dialHost resolves the host of addr, and connects to one of its IP addresses with tcp.

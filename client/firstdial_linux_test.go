@@ -78,7 +78,13 @@ func TestASessionSkipsTheDeadHostThatMaxHoldHasFound(t *testing.T) {
 	srv.MaxHold(time.Hour)
 	go srv.Serve(l)
 	c := mustNewClient(t, client.Config{Addrs: []string{deadHost(t), l.Addr().String()}})
-	if _, err := c.MaxHold(t.Context()); err != nil {
+	first := c.Target()
+	hurried, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
+	defer cancel()
+	if _, err := c.MaxHold(hurried); err == nil || c.Target() != first {
+		t.Fatalf("a query of 0.1 s gave %v, and the next address is %s; want an error, and %s", err, c.Target(), first)
+	}
+	if _, err := c.MaxHold(t.Context()); err != nil { // this dial is the short one
 		t.Fatal(err)
 	}
 	if target := c.Target(); target != l.Addr().String() {
