@@ -2,6 +2,7 @@
 import assert from "node:assert/strict";
 import dns from "node:dns";
 import { once } from "node:events";
+import { stat } from "node:fs/promises";
 import { type AddressInfo, createServer } from "node:net";
 import { after, test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
@@ -95,7 +96,7 @@ test("a blocked event loop does not send the first dial elsewhere", async () => 
   // The block comes before the SYN, and then right after the start of the timer.
   for (const schedule of [process.nextTick, (then: () => void) => process.nextTick(() => setImmediate(then))]) {
     await using client = new Client(addresses, { secret: "s3cret" });
-    await sleep(1);
+    await stat("."); // timers run next, before the loop polls again
     const used = use(client);
     schedule(block);
     await used;
