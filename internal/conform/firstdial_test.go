@@ -26,6 +26,7 @@ func TestFirstDial(t *testing.T) {
 	dns := startDNS(t)
 	cases := []Case{
 		{Name: "a redirect", run: (*run).returnsToTheDeadHost},
+		{Name: "a distant host", run: (*run).allowsForALongRoundTrip},
 		{Name: "a sole address", run: (*run).waitsForItsSoleAddress},
 		{Name: "a busy node", run: (*run).waitsForABusyNode},
 		{Name: "a frozen node", run: (*run).passesAFrozenNodeWithoutAWait},
@@ -84,6 +85,18 @@ func (r *run) returnsToTheDeadHost() {
 	acquire.want(granted)
 }
 
+func (r *run) allowsForALongRoundTrip() {
+	r.warmUpFirstDial()
+	dead, second := r.deadHost("127.0.0.1:0"), r.server()
+	r.open(dead.Addr().String(), second.addr)
+	acquire := r.acquire("k")
+	r.until("the second address is dialled", func() bool { return len(second.Conns()) > 0 })
+	if took := time.Since(acquire.startedAt); took < 380*time.Millisecond {
+		r.fail("the client has left its first address after %v, want 0.4 s", took)
+	}
+	acquire.want(granted)
+}
+
 func (r *run) waitsForItsSoleAddress() {
 	dead := r.deadHost("127.0.0.1:0")
 	r.open(dead.Addr().String())
@@ -130,9 +143,12 @@ func (r *run) passesAFrozenNodeWithoutAWait() {
 }
 
 func (r *run) failsIfAllHostsAreDead() {
-	r.open(r.deadHost("127.0.0.1:0").Addr().String(), r.deadHost("127.0.0.1:0").Addr().String())
+	first := r.deadHost("127.0.0.1:0").Addr().String()
+	r.open(first, r.deadHost("127.0.0.1:0").Addr().String())
 	acquire := r.acquireFor("k", acquireParams{wait: 1, lease: 30})
-	acquire.want(notExecuted)
+	if message := acquire.want(notExecuted).Message; strings.Contains(message, first+": "+first) {
+		r.fail("the error repeats the address: %s", message)
+	}
 	if took := time.Since(acquire.startedAt); took < time.Second {
 		r.fail("a call with a wait of 1 s has failed after %v", took)
 	}
