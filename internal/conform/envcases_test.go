@@ -131,6 +131,7 @@ func envCases(t *testing.T) map[string]envCase {
 		"a swapped pair":             {mutual.with(envCert, mutual[envKey]).with(envKey, mutual[envCert]), envRefused, envCert},
 		"another key":                {mutual.with(envKey, file(readFile(t, server.KeyFile))), envRefused, envKey},
 		"an encrypted key":           {mutual.with(envKey, file(encryptedKey)), envRefused, envKey},
+		"text behind a key":          {mutual.with(envKey, file(strings.TrimSpace(key)+"%")), envRefused, envKey},
 		"a pair in one file":         {mutual.with(envCert, combined).with(envKey, combined), envLocks, ""},
 		"a certificate with its CA":  {mutual.with(envCert, file(cert+readFile(t, authority.File))), envLocks, ""},
 		"a key in SEC 1":             {mutual.with(envKey, file(pemOf("EC PRIVATE KEY", sec1))), envLocks, envKey},

@@ -110,7 +110,8 @@ function checkPair(certFile: Buffer, keyFile: Buffer): { cert: Buffer; key: Buff
 /** Return the first block of a kind. Deno fails on a file that has more, even the blank line that `readPem` adds. */
 function firstBlock(file: Buffer, kind: string): string {
   const text = String(file);
-  return new RegExp(`^-----BEGIN ([A-Z0-9 ]*${kind})-----.*?^-----END \\1-----`, "ms").exec(text)?.[0] ?? text;
+  const block = new RegExp(`^-----BEGIN ([A-Z0-9 ]*${kind})-----.*?^-----END \\1-----(?=[ \\t]*$)`, "ms");
+  return block.exec(text)?.[0] ?? text;
 }
 
 /** Return a source that gives `first` at once, so that the client begins with a value, and later blocks nothing. */
