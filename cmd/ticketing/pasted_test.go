@@ -24,7 +24,7 @@ var pastedBase64 = base64.StdEncoding.EncodeToString([]byte(pastedKey))
 // pastedForms are a key as shells, CI systems and Kubernetes Secrets deliver it.
 var pastedForms = []string{
 	pastedKey, `"` + pastedKey + `"`, strings.ReplaceAll(pastedKey, "\n", `\n`), strings.ReplaceAll(pastedKey, "\n", " "),
-	"Bag Attributes\n" + pastedKey, pastedBase64, "'" + pastedBase64 + "'\n",
+	"Bag Attributes\n" + pastedKey, pastedBase64, "'" + pastedBase64 + "'\n", "\ufeff \u00a0" + pastedBase64,
 }
 
 // wantKeyHidden checks that a message has the text, and nothing of the pasted key.
@@ -127,7 +127,7 @@ func TestHostSettingsRefuseAPastedKey(t *testing.T) {
 
 func TestPrepareRefusesAPastedKey(t *testing.T) {
 	t.Parallel()
-	for i, f := range pathFlags(childOf(model(t), "serve")) {
+	for i, f := range slices.Concat(pathFlags(childOf(model(t), "serve")), pathFlags(childOf(model(t), "inspect"))) {
 		dir := t.TempDir()
 		writeFile(t, dir+"/common.env", f.Envs[0]+"="+pastedValues[i%len(pastedValues)])
 		command := servertest.ClientCommand(nil, nil, "cluster", "prepare", "--dir="+dir, "n1=127.0.0.1", "n2=127.0.0.2", "n3=127.0.0.3")

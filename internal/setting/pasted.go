@@ -3,6 +3,7 @@ package setting
 import (
 	"regexp"
 	"strings"
+	"unicode"
 
 	"github.com/alecthomas/kong"
 )
@@ -22,8 +23,11 @@ func namesPath(value *kong.Value) bool {
 
 // isPEM reports whether a value is the contents of a PEM file. It may have an opening quote without a closing one.
 func isPEM(value string) bool {
-	return strings.Contains(value, pemStart) || strings.HasPrefix(strings.TrimLeft(value, " \t\r\n\"'"), pemStartBase64)
+	return strings.Contains(value, pemStart) || strings.HasPrefix(strings.TrimLeftFunc(value, isPadding), pemStartBase64)
 }
+
+// isPadding reports whether r is a space, a quote or a byte order mark.
+func isPadding(r rune) bool { return unicode.IsSpace(r) || strings.ContainsRune("\"'\ufeff", r) }
 
 func refusePEM(name string) *Error {
 	return &Error{Name: name, Problem: "needs a path, but has the contents of a PEM file: save them to a file, and give its path"}
