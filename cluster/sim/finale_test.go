@@ -21,10 +21,18 @@ const (
 	outage      = 13 * time.Second
 )
 
-func (w *world) beginFinale() {
+// requireLeader returns the leader, or fails the run and returns nil.
+func (w *world) requireLeader() *node {
 	leader := w.leader()
 	if leader == nil {
 		w.judge.wrong("no node leads after the faults")
+	}
+	return leader
+}
+
+func (w *world) beginFinale() {
+	leader := w.requireLeader()
+	if leader == nil {
 		return
 	}
 	var followers []*node
