@@ -179,11 +179,11 @@ class Model:
     # The log
 
     def propose(self, s: State, i: int) -> Step:
-        """cluster/core/clock.go:stamp. The entries of any leader but the newest are never committed."""
+        """cluster/core/clock.go:stamp."""
         node = s.nodes[i]
         stamp = If(node.role == LEADING, node.reading, node.log_clock) if Rule.STAMP in self.rules else node.reading
         after = replace(s, highest_stamp=larger(s.highest_stamp, stamp), last_heard_at=s.now)
-        return Step(f"{i} proposes", And(s.newest_leader == i, node.role != FOLLOWER), after)
+        return Step(f"{i} proposes", And(node.role != FOLLOWER, self._usually(s.newest_leader == i)), after)
 
     def apply_as_leader(self, s: State, i: int, stamp: Number) -> Step:
         """cluster/core/apply.go:apply leaves a serving leader's clock alone.
@@ -191,7 +191,7 @@ class Model:
         Such a node never applies a successor's entries; cluster/core/pass.go:Ready says why.
         """
         node = s.nodes[i]
-        allowed = And(_is_in_log(s, stamp), node.role == LEADING, node.has_applied, s.newest_leader == i)
+        allowed = And(_is_in_log(s, stamp), node.role == LEADING, node.has_applied, self._usually(s.newest_leader == i))
         return Step(f"{i} applies its own entry", allowed, s.with_node(i, replace(node, log_clock=stamp)))
 
     def apply(self, s: State, i: int, stamp: Number) -> Step:
@@ -214,7 +214,15 @@ class Model:
     def _is_told(self, s: State, i: int, stamp: Number) -> Condition:
         """Another node can tell node i that the entry is committed (cluster/core/early.go:enforceMargin)."""
         others = (node for j, node in enumerate(s.nodes) if j != i)
-        return Or([And(n.has_applied, stamp <= n.log_clock, self._may(Rule.HIDE, s, n.paused_until)) for n in others])
+        tells = [And(n.has_applied, stamp <= n.log_clock, self._may(Rule.HIDE, s, n.paused_until)) for n in others]
+        return self._usually(Or(tells))
+
+    def _usually(self, condition: Condition) -> Condition:
+        """A condition of orderly runs, which the margins rely on. The promises are proved without it.
+
+        So the proof also covers a message that arrives very late, a replaced leader that goes on, and a replayed log.
+        """
+        return True if self.origin.is_promised else condition
 
     def _may(self, rule: Rule, s: State, paused_until: Number) -> Condition:
         """The rule does not hold a node back, because its margin is over."""
@@ -247,8 +255,7 @@ class Model:
         return Step(f"{i} is deposed", s.nodes[i].role == LEADING, _stop_serving(s, i, ELECTED))
 
     def win_after_timeout(self, s: State, i: int) -> Step:
-        """An ordinary election. What is promised must hold without its timeout."""
-        has_waited = True if self.origin.is_promised else s.now >= s.last_heard_at + LEADERSHIP_VALID_FOR
+        has_waited = self._usually(s.now >= s.last_heard_at + LEADERSHIP_VALID_FOR)
         return Step(f"{i} wins after the timeout", And(s.nodes[i].role == FOLLOWER, has_waited), _elect(s, i))
 
     def win_early(self, s: State, i: int) -> Step:
