@@ -20,4 +20,4 @@ jobs:
         with:
           go-version: 1.26.x
           check-latest: true
-      - run: make ${{ matrix.target }} SIMULATE=20m TABLE=1
+      - run: make ${{ matrix.target }} SIMULATE=20m TABLE=1 TEST_STRICT=1

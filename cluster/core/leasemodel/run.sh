@@ -11,6 +11,6 @@ if ! cmp -s requirements.txt "$tools/requirements.txt" || ! "$tools/bin/python" 
 		python3 -m venv --clear "$tools" &&
 		"$tools/bin/pip" install --quiet --disable-pip-version-check --no-deps --only-binary=:all: -r requirements.txt &&
 		cp requirements.txt "$tools" ||
-		exec "$root/.ci/skip" "the lease clock's model: z3 cannot be installed; it needs Python 3.10 or newer, with venv"
+		exec "$root/.ci/skip" "the lease clock's model: z3 cannot be installed; it needs Python 3.10 or newer with venv, and pip must reach PyPI"
 fi
 exec "$tools/bin/python" -B check.py "$@"
