@@ -39,6 +39,7 @@ type mildFault struct {
 	named     bool    // clients have one DNS name for all nodes
 	alsoWaits bool    // the holder waits for another key
 	disk      bool    // a fault of the leader's disk, which `ticketing lock` and an HTTP caller must survive too
+	command   bool    // `ticketing lock` must survive it too, with and without TLS
 	cause     func(*site)
 }
 
@@ -46,13 +47,13 @@ type mildFault struct {
 var mildFaults = [][]mildFault{{
 	{name: "reset", lease: 10, cause: func(s *site) { s.breakConnections(reject) }},
 	{name: "silent drop", lease: 10, cause: func(s *site) { s.breakConnections("drop") }},
-	{name: "frozen follower", lease: 10, tlsLease: 20, cause: (*site).freezeNextAddress},
+	{name: "frozen follower", lease: 10, tlsLease: 20, command: true, cause: (*site).freezeNextAddress},
 }, {
 	{name: "lost host", lease: 10, cause: func(s *site) { s.partition(s.nodes[0].Host, "0.0.0.0/0") }},
 	{name: "one name", lease: 10, named: true, cause: func(s *site) { s.partition(s.nodes[0].Host, s.network+".0/24") }},
 	{name: "silent drop of a holder that waits", lease: 10, alsoWaits: true, cause: func(s *site) { s.breakConnections("drop") }},
 }, {
-	{name: "cut-off client", lease: 30, cause: (*site).cutOffClients},
+	{name: "cut-off client", lease: 30, command: true, cause: (*site).cutOffClients},
 }, {
 	{name: "balancer", lease: 30, balanced: true, cause: (*site).stopBalancer},
 }, {
@@ -203,9 +204,11 @@ func (s *site) survive(f mildFault, key string) {
 	}
 	s.openClients(f)
 	var others *otherHolders
-	if f.disk && s.ca == "" && os.Getenv(driverVariable) == "" { // they do not depend on the driver
-		others = s.startOtherHolders(key)
+	hasOthers := f.command || f.disk && s.ca == ""
+	if hasOthers && os.Getenv(driverVariable) == "" { // they do not depend on the driver
+		others = s.startOtherHolders(key, lease, f.disk)
 		defer others.stop()
+		time.Sleep((others.lease - lease.duration()) / 3) // so the fault also meets the command's first renewal
 	}
 	job := s.holder.hold(request{Keys: []string{key}}, 60, lease)
 	job.wantWithin(6*defaultTimeout, granted)

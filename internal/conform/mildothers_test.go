@@ -14,30 +14,36 @@ import (
 	"ticketing.example/internal/test/servertest"
 )
 
-// The shortest leases of docs/guide/guarantees.md.
-const (
-	commandLease = 16 * time.Second
-	httpLease    = 10 * time.Second
-)
+// commandLeases is the table of docs/guide/guarantees.md: the lease of `ticketing lock` for each lease of hold.
+var commandLeases = map[seconds]seconds{10: 16, 20: 28, 30: 38}
+
+const httpLease = 10 * time.Second
 
 func httpAddr(n *servertest.Node) string { return n.Host + ":5270" }
 
 // otherHolders are the holders of TestMildFaults that use no library: `ticketing lock`, and an HTTP caller of a follower.
 type otherHolders struct {
 	command  *servertest.Job
+	lease    time.Duration // the command's
 	stopHTTP context.CancelFunc
 	httpErr  chan error // gets the result of holdByHTTP
 }
 
-func (s *site) startOtherHolders(key string) *otherHolders {
-	cmd := exec.Command(servertest.Program(s.t), "lock", key+"-command", "--lease="+commandLease.String(),
+func (s *site) startOtherHolders(key string, holdLease seconds, withHTTP bool) *otherHolders {
+	lease := commandLeases[holdLease].duration()
+	cmd := exec.Command(servertest.Program(s.t), "lock", key+"-command", "--lease="+lease.String(),
 		"--addr="+strings.Join(s.cluster.ClientAddrs(), ","), "--", "sh", "-c", "echo running; exec sleep 600")
 	cmd.Env = servertest.Environ()
-	o := &otherHolders{command: servertest.StartJob(s.t, cmd), httpErr: make(chan error, 1)}
+	if s.ca != "" {
+		cmd.Env = append(cmd.Env, "TICKETING_TLS_CA="+s.ca)
+	}
+	o := &otherHolders{command: servertest.StartJob(s.t, cmd), lease: lease, httpErr: make(chan error, 1)}
 	ctx, stop := context.WithCancel(s.t.Context())
 	o.stopHTTP = stop
-	url := "http://" + httpAddr(s.nodes[1]) + "/v1/"
-	go func() { o.httpErr <- holdByHTTP(ctx, url, key+"-http") }()
+	if withHTTP {
+		url := "http://" + httpAddr(s.nodes[1]) + "/v1/"
+		go func() { o.httpErr <- holdByHTTP(ctx, url, key+"-http") }()
+	}
 	o.command.AwaitStdout(0, "running")
 	return o
 }
@@ -49,7 +55,7 @@ func (o *otherHolders) outlastLeases() error {
 		return fmt.Errorf("ticketing lock has exited: %s", o.command.Err)
 	case err := <-o.httpErr:
 		return fmt.Errorf("the HTTP caller: %w", err)
-	case <-time.After(commandLease):
+	case <-time.After(o.lease):
 		return nil
 	}
 }
