@@ -123,8 +123,9 @@ func TestSuiteWithAClientCreatedAtImport(t *testing.T) {
 	for name, c := range map[string]struct{ prelude, run, want string }{
 		"conftest": {loadsDotenv, pytest, " 12 passed"},
 		// Like pytest-django, -p imports the settings and the application before conftest.py.
-		"settings":       {loadsDotenv, asModule + "echo 'import app' >>settings.py && " + pytest + " -p settings", " 12 passed"},
-		"another loader": {"import os, dotenv\nos.environ.update(dotenv.dotenv_values())\n", "! " + pytest, " 12 errors"},
+		"settings":              {loadsDotenv, asModule + "echo 'import app' >>settings.py && " + pytest + " -p settings", " 12 passed"},
+		"workers that are left": {"", "! env/bin/python -m pytest test_workers.py", "workers that still take keys"},
+		"another loader":        {"import os, dotenv\nos.environ.update(dotenv.dotenv_values())\n", "! " + pytest, " 12 errors"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			dir, other := t.TempDir(), startBystander(t)
@@ -135,6 +136,7 @@ func TestSuiteWithAClientCreatedAtImport(t *testing.T) {
 			writeFile(t, dir+"/web.py", readTestdata(t, "web.py"))
 			writeHarness(t, dir, "test_import.py", manual.Blocks(t, page, "Testing your program", "py")[0])
 			writeHarness(t, dir, "test_export.py", export)
+			writeFile(t, dir+"/test_workers.py", readTestdata(t, "test_workers.py"))
 			cmd := exec.Command("sh", "-c", c.run)
 			cmd.Dir, cmd.Env = dir, append(os.Environ(), "TICKETING_ADDR="+other.Client, "ADMIN_ADDR="+other.Admin)
 			for _, variable := range []string{"AUTH_SECRET", "AUTH_SECRET_FILE", "TICKETING_TLS_CA", "TICKETING_TLS_CERT", "TICKETING_TLS_KEY", "ADMIN_TOKEN_FILE"} {
