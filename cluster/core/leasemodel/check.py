@@ -33,8 +33,9 @@ def judge(model: Model) -> tuple[str, Run | None]:
 
 
 def show(run: Run) -> None:
-    for time, name in run.steps:
-        print(f"{time:10.3f} s  {name}")
+    print(f"{'real time':>13}" + "".join(f"{f'clock of {i}':>13}" for i in NODES) + "  after this step")
+    for moment in run.moments:
+        print("".join(f"{value:13.3f}" for value in (moment.now, *moment.readings)) + f"  {moment.step}")
     print(f"    The lease ends as if it had begun at {run.lease_began_at:.3f} s.")
 
 
@@ -49,7 +50,7 @@ def check_proof(rules: frozenset[Rule]) -> bool:
     for origin in Origin.REQUEST, Origin.COMMIT:
         model = Model(origin, rules)
         verdict, counterexample = judge(model)
-        print(f"No lease ends early, counted from the {origin.value}: {verdict}")
+        print(f"No lease ends early, counted from the {origin.value}: {PROVED if verdict == PROVED else 'NOT PROVED'}")
         if counterexample:
             show(counterexample)
         is_reached = find_run(model, successor_serves) is not None

@@ -14,8 +14,11 @@ from z3 import And, If, Implies, Not, Or, Q
 from state import ELECTED, FOLLOWER, LEADING, NODES, PROPOSER, Condition, Number, State, larger, smaller
 
 # leasemodel_test.go compares these with the Go constants. Q(a, b) is the exact fraction a / b.
+# What an expiry includes for the commit:
 AGREE_WITHIN = Q(500, 1000)
+# For how long a quorum's answer shows that no other node has been elected:
 LEADERSHIP_VALID_FOR = Q(450, 1000)
+# The margin: for how long a node pauses its clock after it has won an election without the election timeout:
 EARLY_MARGIN = Q(500, 1000)
 
 
@@ -121,7 +124,11 @@ class Model:
         return And(facts)
 
     def advance(self, s: State, now: Number) -> State:
-        """Real time passes before each step (cluster/core/clock.go:advance)."""
+        """Real time passes before each step (cluster/core/clock.go:advance).
+
+        Until node 0 has confirmed E, its clock stops at AGREE_WITHIN. The rule PAUSE does that until the node has
+        applied E, and LIMIT afterwards.
+        """
         nodes = tuple(
             replace(node, reading=node.reading + larger(0, now - larger(s.now, node.paused_until))) for node in s.nodes
         )
@@ -171,7 +178,11 @@ class Model:
         return Step("0 applies and confirms E", And(applying.allowed, is_prompt), after)
 
     def confirm_after_proof(self, s: State) -> Step:
-        """cluster/core/proof.go:handleReadState. No quorum answers node 0 after it has elected another node."""
+        """cluster/core/proof.go:handleReadState.
+
+        A proof is a quorum's answer. The last one can be given just before the next election, and counts for
+        LEADERSHIP_VALID_FOR.
+        """
         has_proof = Or(Not(s.replaced), s.now <= s.replaced_at + LEADERSHIP_VALID_FOR)
         allowed = And(_may_confirm(s), s.nodes[PROPOSER].has_applied, has_proof)
         return Step("0 has its proof, and confirms E", allowed, replace(s, confirmed=True, confirmed_at=s.now))
@@ -181,8 +192,8 @@ class Model:
     def propose(self, s: State, i: int) -> Step:
         """cluster/core/clock.go:stamp."""
         node = s.nodes[i]
-        stamp = If(node.role == LEADING, node.reading, node.log_clock) if Rule.STAMP in self.rules else node.reading
-        after = replace(s, highest_stamp=larger(s.highest_stamp, stamp), last_heard_at=s.now)
+        written = If(node.role == LEADING, node.reading, node.log_clock) if Rule.STAMP in self.rules else node.reading
+        after = replace(s, highest_stamp=larger(s.highest_stamp, written), last_heard_at=s.now)
         return Step(f"{i} proposes", And(node.role != FOLLOWER, self._usually(s.newest_leader == i)), after)
 
     def apply_as_leader(self, s: State, i: int, stamp: Number) -> Step:
@@ -277,7 +288,10 @@ class Model:
         return And(leads, Not(owes_reply), self._may(Rule.TRANSFER, s, node.paused_until))
 
     def serve(self, s: State, i: int) -> Step:
-        """cluster/core/leadership.go:serve. The node takes the expiry minus its clock, and counts that down."""
+        """cluster/core/leadership.go:serve. The node takes the expiry minus its clock, and counts that down.
+
+        It counts in real time, so it adds the rest of its margin, in which the clock would not run.
+        """
         node = s.nodes[i]
         expiry = AGREE_WITHIN if Rule.AGREE in self.rules else 0  # cluster/state/apply.go:leaseEnd
         clock = node.reading - larger(0, node.paused_until - s.now)  # cluster/core/clock.go:Clock

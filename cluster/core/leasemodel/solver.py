@@ -23,8 +23,15 @@ class Transition:
 
 
 @dataclass(frozen=True)
+class Moment:
+    step: str  # the step that has led to it
+    now: float
+    readings: list[float]  # of each node's clock
+
+
+@dataclass(frozen=True)
 class Run:
-    steps: list[tuple[float, str]]  # the real time and the name of each step
+    moments: list[Moment]
     lease_began_at: float
 
 
@@ -41,6 +48,7 @@ def find_run(model: Model, goal: Callable[[State], Condition]) -> Run | None:
     """Return a shortest run that reaches the goal, if there is one of up to MAX_STEPS."""
     solver, state = z3.Solver(), unknown_state(0)
     solver.add(model.initial(state))
+    first = state
     path: list[tuple[Transition, State]] = []
     for label in range(1, MAX_STEPS + 1):
         before, state = state, unknown_state(label)
@@ -48,7 +56,7 @@ def find_run(model: Model, goal: Callable[[State], Condition]) -> Run | None:
         solver.add(transition.formula)
         path.append((transition, state))
         if _is_possible(solver, goal(state)):
-            return _read_run(solver.model(), path)
+            return _read_run(solver.model(), first, path)
     return None
 
 
@@ -70,10 +78,14 @@ def _is_possible(solver: z3.Solver, *facts: Condition) -> bool:
     return bool(answer == z3.sat)
 
 
-def _read_run(solution: z3.ModelRef, path: list[tuple[Transition, State]]) -> Run:
+def _read_run(solution: z3.ModelRef, first: State, path: list[tuple[Transition, State]]) -> Run:
     def seconds(value: Number) -> float:
         return float(solution.eval(value, model_completion=True).as_fraction())
 
-    steps = [(seconds(state.now), step.names[solution[step.choice].as_long()]) for step, state in path]
+    def moment(step: str, state: State) -> Moment:
+        return Moment(step, seconds(state.now), [seconds(node.reading) for node in state.nodes])
+
+    moments = [moment("0 proposes E", first)]
+    moments += [moment(step.names[solution[step.choice].as_long()], state) for step, state in path]
     _, last = path[-1]
-    return Run(steps, seconds(last.lease_began_at))
+    return Run(moments, seconds(last.lease_began_at))
