@@ -125,6 +125,7 @@ func TestSuiteWithAClientCreatedAtImport(t *testing.T) {
 		// Like pytest-django, -p imports the settings and the application before conftest.py.
 		"settings":              {loadsDotenv, asModule + "echo 'import app' >>settings.py && " + pytest + " -p settings", " 12 passed"},
 		"workers that are left": {"", "! env/bin/python -m pytest test_workers.py", "workers that still take keys"},
+		"an early import":       {"", "! env -u AUTH_SECRET -u AUTH_SECRET_FILE -u TICKETING_TLS_CA -u TICKETING_TLS_CERT -u TICKETING_TLS_KEY " + pytest + " -p app", "imported too early"},
 		"another loader":        {"import os, dotenv\nos.environ.update(dotenv.dotenv_values())\n", "! " + pytest, " 12 errors"},
 	} {
 		t.Run(name, func(t *testing.T) {
