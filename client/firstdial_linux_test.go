@@ -91,3 +91,20 @@ func TestASessionSkipsTheDeadHostThatMaxHoldHasFound(t *testing.T) {
 		t.Errorf("the first session would dial %s, want %s", target, l.Addr())
 	}
 }
+
+func TestACallersDeadlineDoesNotMarkTheFirstHostAsDead(t *testing.T) {
+	t.Parallel()
+	slowLookup := func(context.Context, string) ([]string, error) {
+		time.Sleep(300 * time.Millisecond)
+		return []string{"127.0.0.1"}, nil
+	}
+	first := strings.Replace(deadHost(t), "127.0.0.1", "slow.test", 1)
+	for timeout, want := range map[time.Duration]bool{500 * time.Millisecond: false, time.Minute: true} {
+		c := mustNewClient(t, client.Config{Addrs: []string{first, "127.0.0.1:1"}})
+		ctx, cancel := context.WithTimeout(t.Context(), timeout)
+		if got := c.FindsDeadHost(ctx, slowLookup); got != want {
+			t.Errorf("with a deadline in %v, the host counts as dead: %v", timeout, got)
+		}
+		cancel()
+	}
+}
