@@ -31,8 +31,12 @@ type otherHolders struct {
 
 func (s *site) startOtherHolders(key string, holdLease seconds, withHTTP bool) *otherHolders {
 	lease := commandLeases[holdLease].duration()
+	var addrs []string // in the order that the faults expect
+	for _, n := range s.nodes {
+		addrs = append(addrs, n.ClientAddr())
+	}
 	cmd := exec.Command(servertest.Program(s.t), "lock", key+"-command", "--lease="+lease.String(),
-		"--addr="+strings.Join(s.cluster.ClientAddrs(), ","), "--", "sh", "-c", "echo running; exec sleep 600")
+		"--addr="+strings.Join(addrs, ","), "--", "sh", "-c", "echo running; exec sleep 600")
 	cmd.Env = servertest.Environ()
 	if s.ca != "" {
 		cmd.Env = append(cmd.Env, "TICKETING_TLS_CA="+s.ca)
