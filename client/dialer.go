@@ -98,7 +98,9 @@ func lookupWith(r *net.Resolver) func(context.Context, string) ([]string, error)
 	return func(ctx context.Context, host string) (ips []string, err error) {
 		found, err := r.LookupIPAddr(ctx, host)
 		for _, ip := range found {
-			ips = append(ips, ip.String())
+			if !slices.Contains(ips, ip.String()) { // startAfter could not get past a duplicate
+				ips = append(ips, ip.String())
+			}
 		}
 		return ips, err
 	}

@@ -37,7 +37,8 @@ func TestDNSOutage(t *testing.T) {
 	add("tls", func(n *namedServer) { n.carriesAll(servertest.NoSuchHost, true) })
 	add("stranger", (*namedServer).waitsOnBesideAStranger)
 	add("idle", (*namedServer).needsATicket)
-	add("isolated", (*namedServer).passesANodeWithoutLeader)
+	add("isolated", func(n *namedServer) { n.passesANodeWithoutLeader("127.0.0.1", "127.0.0.2") })
+	add("repeated", func(n *namedServer) { n.passesANodeWithoutLeader("127.0.0.1", "127.0.0.1", "127.0.0.2") })
 	add("recovered", (*namedServer).returnsToTheFirstAddress)
 	add("balancer", (*namedServer).staysWithTheBalancer)
 	add("balancers", (*namedServer).leavesABalancerOfFollowers)
@@ -201,9 +202,9 @@ func (n *namedServer) serveSecondAddress() *server {
 }
 
 // A node without a quorum accepts connections and greets, so neither shows that its address works.
-func (n *namedServer) passesANodeWithoutLeader() {
+func (n *namedServer) passesANodeWithoutLeader(ips ...string) {
 	n.start(false)
-	n.dns.Point(n.host, "127.0.0.1", "127.0.0.2")
+	n.dns.Point(n.host, ips...)
 	n.s.Greeting(auth.OpenGreeting + string(codec.AppendError(nil, codec.ReasonNoLeader)))
 	n.s.Otherwise(scripted.Silent())
 	n.serveSecondAddress()

@@ -16,7 +16,7 @@ export const FIRST_DIAL_OPTIONS = { autoSelectFamilyAttemptTimeout: FIRST_CONNEC
 
 /** Call `timedOut` if the connect to the last of `ips`, which the socket is about to try, takes too long. */
 export function limitLastAttempt(socket: Socket, ips: string[], timedOut: () => void): void {
-  let remaining = new Set(ips).size;
+  let remaining = ips.length;
   if (remaining === 1) {
     limitAttempt(socket, timedOut);
     return;

@@ -31,6 +31,11 @@ export function startAfter(found: LookupAddress[], failed: string | undefined): 
   return [...found.slice(next), ...found.slice(0, next)].sort((a, b) => rank(a) - rank(b));
 }
 
+/** A hosts file can list an IP address twice, and startAfter could not get past it. */
+function withoutDuplicates(found: LookupAddress[]): LookupAddress[] {
+  return [...new Map(found.map((one) => [one.address, one])).values()];
+}
+
 type Answer = LookupAddress[] | UnknownHostError;
 
 export class Resolver {
@@ -58,7 +63,7 @@ export class Resolver {
   private query(host: string, options: dns.LookupOptions): Promise<Answer> {
     return new Promise((resolve, reject) => {
       dns.lookup(host, { ...options, all: true }, (error, found) => {
-        let answer = error ? this.previous.get(host) : found;
+        let answer = error ? this.previous.get(host) : withoutDuplicates(found);
         if (error) error.message = `the DNS look-up failed: ${error.message}`;
         if (!answer) return reject(error);
         if (error?.code === "ENOTFOUND" && Array.isArray(answer)) answer = new UnknownHostError(error.message, answer);
