@@ -100,15 +100,16 @@ function isCertificate(block: string | Buffer): boolean {
 /** Node.js takes an empty file, or a key of another type, and then presents no certificate. */
 function checkPair(certFile: Buffer, keyFile: Buffer): { cert: Buffer; key: Buffer } {
   const [cert, key] = [readPem(certFile), readPem(keyFile)];
-  const [leafBlock, keyBlock] = [firstBlock(cert, "CERTIFICATE"), firstBlock(key, "PRIVATE KEY")];
+  const [leafBlock, keyBlock] = [parsable(cert, "CERTIFICATE"), parsable(key, "PRIVATE KEY")];
   const leaf = blame(CERT, "the path of a PEM certificate file", () => new X509Certificate(leafBlock));
   const own = blame(KEY, "the path of an unencrypted PEM key", () => createPrivateKey(keyBlock));
   if (!leaf.checkPrivateKey(own)) throw new TypeError(`${KEY}: the key does not match the certificate of ${CERT}`);
   return { cert, key };
 }
 
-/** Return the first block of a kind. Deno fails on a file that has more, even the blank line that `readPem` adds. */
-function firstBlock(file: Buffer, kind: string): string {
+/** Deno gets the first block of a kind, because it fails on more, even on the blank line that `readPem` adds. */
+function parsable(file: Buffer, kind: string): Buffer | string {
+  if (!("Deno" in globalThis)) return file;
   const text = String(file);
   const block = new RegExp(`^-----BEGIN ([A-Z0-9 ]*${kind})-----.*?^-----END \\1-----(?=[ \\t]*$)`, "ms");
   return block.exec(text)?.[0] ?? text;

@@ -1,7 +1,7 @@
-/** The option `tls` as a function. The kit tests renewals, and the fallback to an earlier certificate. */
+/** Client certificates. The kit tests renewals, and the fallback to an earlier certificate. */
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
-import { mkdtempSync, readFileSync, rmSync } from "node:fs";
+import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, test } from "node:test";
@@ -37,6 +37,19 @@ test("a plain or an async function gives the certificate, and printing the clien
     await use(client);
     assert.doesNotMatch(inspect(client, { depth: null, showHidden: true }), /PRIVATE/);
   }
+});
+
+test("fromEnv skips a block of another format in the key's file, as Node.js does", async () => {
+  const other = "-----BEGIN OPENSSH PRIVATE KEY-----\nAAAA\n-----END OPENSSH PRIVATE KEY-----\n";
+  writeFileSync(join(dir, "both.key"), other + files("a").key);
+  const env = {
+    TICKETING_ADDR: server.address,
+    TICKETING_TLS_CA: join(dir, "clients-ca.crt"),
+    TICKETING_TLS_CERT: join(dir, "a-client.crt"),
+    TICKETING_TLS_KEY: join(dir, "both.key"),
+  };
+  await using client = Client.fromEnv({ env });
+  await use(client);
 });
 
 test("a function without a first result is an error, and never means plaintext", async () => {
