@@ -19,16 +19,9 @@ const (
 	lookupTimeout = 250 * time.Millisecond
 	// dialStagger is the head start that an address of a host has over the next one.
 	dialStagger = 250 * time.Millisecond
-	// firstConnectTimeout bounds each TCP connect of a client's first dial, if it has several addresses (§4). The
-	// kernel of even a busy server accepts at once, and a lost SYN is repeated only after 1 s.
-	firstConnectTimeout = 400 * time.Millisecond
 )
 
-var (
-	errResolving = errors.New("the DNS look-up has not finished in time")
-	// errFirstConnect is the errConnecting that firstConnectTimeout causes.
-	errFirstConnect = fmt.Errorf("%w", errConnecting)
-)
+var errResolving = errors.New("the DNS look-up has not finished in time")
 
 // dialer is the default Config.DialContext. It keeps the client connected through DNS trouble (§4.2): a slow
 // look-up outlives the dial that began it and serves a later one, and the previous answer is used meanwhile. If
@@ -106,34 +99,26 @@ func lookupWith(r *net.Resolver) func(context.Context, string) ([]string, error)
 	}
 }
 
+// connectFunc opens a TCP connection to one IP address.
+type connectFunc func(ctx context.Context, network, addr string) (net.Conn, error)
+
 func (d *dialer) dial(ctx context.Context, network, addr string) (net.Conn, error) {
 	deadline, _ := ctx.Deadline()
 	if !d.claimFirstDial(deadline) {
-		return d.dialHost(ctx, &d.tcp, network, addr)
+		return d.dialHost(ctx, d.tcp.DialContext, network, addr)
 	}
-	tcp := d.tcp
-	tcp.Timeout = firstConnectTimeout
-	conn, err := d.dialHost(ctx, &tcp, network, addr)
-	if op, ok := err.(*net.OpError); ok && op.Timeout() && time.Now().Before(deadline) {
-		return nil, fmt.Errorf("%s: %w", addr, errFirstConnect) // err would match context.DeadlineExceeded
+	conn, err := d.dialHost(ctx, d.connectFirst, network, addr)
+	if errors.Is(err, errFirstConnect) {
+		return nil, fmt.Errorf("%s: %w", addr, err)
 	}
 	return conn, err
 }
 
-// claimFirstDial reports whether a dial gets firstConnectTimeout. One with an earlier deadline, which the caller of
-// MaxHold can set, cannot tell a dead host from a distant one. It leaves the claim to the next.
-func (d *dialer) claimFirstDial(deadline time.Time) bool {
-	if len(d.c.cfg.Addrs) < 2 || time.Until(deadline) < firstConnectTimeout {
-		return false
-	}
-	return d.hasDialed.CompareAndSwap(false, true)
-}
-
-// dialHost resolves the host of addr, and connects to one of its IP addresses with tcp.
-func (d *dialer) dialHost(ctx context.Context, tcp *net.Dialer, network, addr string) (net.Conn, error) {
+// dialHost resolves the host of addr, and connects to one of its IP addresses.
+func (d *dialer) dialHost(ctx context.Context, connect connectFunc, network, addr string) (net.Conn, error) {
 	host, port, _ := net.SplitHostPort(addr)
 	if _, err := netip.ParseAddr(host); err == nil {
-		return tcp.DialContext(ctx, network, addr)
+		return connect(ctx, network, addr)
 	}
 	d.c.noteProgress(fmt.Errorf("%s: %w", addr, errResolving))
 	ips, err := d.resolve(ctx, host)
@@ -144,7 +129,7 @@ func (d *dialer) dialHost(ctx context.Context, tcp *net.Dialer, network, addr st
 	d.c.mu.Lock()
 	ips = startAfter(ips, d.failed[addr])
 	d.c.mu.Unlock()
-	conn, ip, err := dialAny(ctx, tcp, network, ips, port)
+	conn, ip, err := dialAny(ctx, connect, network, ips, port)
 	if err == nil {
 		d.c.mu.Lock()
 		d.reached[addr] = ip
@@ -243,7 +228,7 @@ func (d *dialer) startLookup(host string) *lookup {
 }
 
 // dialAny returns the first connection that one of the addresses accepts, and that address.
-func dialAny(ctx context.Context, tcp *net.Dialer, network string, ips []string, port string) (net.Conn, string, error) {
+func dialAny(ctx context.Context, connect connectFunc, network string, ips []string, port string) (net.Conn, string, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	conns, errs := make([]net.Conn, len(ips)), make([]error, len(ips))
@@ -252,7 +237,7 @@ func dialAny(ctx context.Context, tcp *net.Dialer, network string, ips []string,
 		done := make(chan struct{})
 		wg.Go(func() {
 			defer close(done)
-			if conns[i], errs[i] = tcp.DialContext(ctx, network, net.JoinHostPort(ip, port)); errs[i] == nil {
+			if conns[i], errs[i] = connect(ctx, network, net.JoinHostPort(ip, port)); errs[i] == nil {
 				cancel()
 			}
 		})

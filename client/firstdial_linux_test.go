@@ -5,7 +5,9 @@ import (
 	"errors"
 	"net"
 	"os"
+	"runtime"
 	"strings"
+	"sync"
 	"syscall"
 	"testing"
 	"time"
@@ -17,8 +19,10 @@ import (
 // The conformance kit tests the first dial's limit. These are the parts that only Go has.
 
 // deadHost returns an address whose accept queue is full, so the kernel drops every SYN.
-func deadHost(t *testing.T) string {
-	l, err := net.Listen("tcp", "127.0.0.1:0")
+func deadHost(t *testing.T) string { return deadHostAt(t, "127.0.0.1") }
+
+func deadHostAt(t *testing.T, ip string) string {
+	l, err := net.Listen("tcp", net.JoinHostPort(ip, "0"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -106,5 +110,65 @@ func TestACallersDeadlineDoesNotMarkTheFirstHostAsDead(t *testing.T) {
 			t.Errorf("with a deadline in %v, the host counts as dead: %v", timeout, got)
 		}
 		cancel()
+	}
+}
+
+func TestOnlyAnUnansweredConnectCountsAsConnecting(t *testing.T) {
+	t.Parallel()
+	for _, host := range []string{"127.0.0.1", "::1"} {
+		l, err := net.Listen("tcp", net.JoinHostPort(host, "0"))
+		if err != nil {
+			t.Skipf("no loopback address %s: %v", host, err)
+		}
+		defer l.Close()
+		var socket syscall.RawConn
+		wantNotConnecting := func(state string) {
+			if client.IsConnecting(socket) {
+				t.Errorf("%s: a socket that is %s counts as connecting", host, state)
+			}
+		}
+		tcp := net.Dialer{Control: func(_, _ string, raw syscall.RawConn) error {
+			socket = raw
+			wantNotConnecting("new")
+			return nil
+		}}
+		conn, err := tcp.Dial("tcp", l.Addr().String())
+		if err != nil {
+			t.Fatal(err)
+		}
+		wantNotConnecting("connected")
+		conn.Close()
+		wantNotConnecting("closed")
+
+		c := mustNewClient(t, client.Config{Addrs: []string{deadHostAt(t, host), "127.0.0.1:1"}})
+		ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
+		if !c.FindsDeadHost(ctx, nil) {
+			t.Errorf("%s: the first dial has outlasted its limit", host)
+		}
+		cancel()
+	}
+}
+
+// The kernel connects at once, but the dialing goroutine then waits for its turn for longer than the limit.
+func TestABusyProgramDoesNotTakeALiveHostForDead(t *testing.T) {
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer l.Close()
+	c := mustNewClient(t, client.Config{Addrs: []string{l.Addr().String(), "127.0.0.1:1"}})
+	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
+	var spinners sync.WaitGroup
+	defer spinners.Wait()
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	for range 50 { // each runs for at least 10 ms before it is preempted
+		spinners.Go(func() {
+			for ctx.Err() == nil {
+			}
+		})
+	}
+	if c.FindsDeadHost(ctx, nil) {
+		t.Error("the first dial has given up")
 	}
 }
