@@ -33,7 +33,8 @@ func (d *dialer) connectFirst(ctx context.Context, network, addr string) (net.Co
 	tcp := d.tcp
 	tcp.Control = func(_, _ string, socket syscall.RawConn) error {
 		timer := time.AfterFunc(firstConnectTimeout, func() {
-			if isConnecting(socket) {
+			// After a pause, an earlier deadline of the caller may be due too, and that says nothing about the host.
+			if deadline, _ := ctx.Deadline(); time.Now().Before(deadline) && isConnecting(socket) {
 				cancel(errFirstConnect)
 			}
 		})

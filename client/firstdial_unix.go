@@ -7,8 +7,10 @@ import "syscall"
 // isConnecting reports whether a connect has begun, which gives the socket a port, and has not succeeded.
 func isConnecting(socket syscall.RawConn) (connecting bool) {
 	_ = socket.Control(func(fd uintptr) { // fails if the socket is closed
-		_, err := syscall.Getpeername(int(fd))
-		connecting = err != nil && hasPort(int(fd))
+		if hasPort(int(fd)) {
+			_, err := syscall.Getpeername(int(fd))
+			connecting = err != nil
+		}
 	})
 	return connecting
 }
