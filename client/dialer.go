@@ -237,7 +237,8 @@ func dialAny(ctx context.Context, connect connectFunc, network string, ips []str
 		done := make(chan struct{})
 		wg.Go(func() {
 			defer close(done)
-			if conns[i], errs[i] = connect(ctx, network, net.JoinHostPort(ip, port)); errs[i] == nil {
+			conns[i], errs[i] = connect(ctx, network, net.JoinHostPort(ip, port))
+			if errs[i] == nil {
 				cancel()
 			}
 		})
