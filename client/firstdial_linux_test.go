@@ -19,14 +19,17 @@ import (
 // The conformance kit tests the first dial's limit. These are the parts that only Go has.
 
 // deadHost returns an address whose accept queue is full, so the kernel drops every SYN.
-func deadHost(t *testing.T) string { return deadHostAt(t, "127.0.0.1") }
-
-func deadHostAt(t *testing.T, ip string) string {
-	l, err := net.Listen("tcp", net.JoinHostPort(ip, "0"))
+func deadHost(t *testing.T) string {
+	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { l.Close() })
+	fillAcceptQueue(t, l)
+	return l.Addr().String()
+}
+
+func fillAcceptQueue(t *testing.T, l net.Listener) {
 	raw, err := l.(*net.TCPListener).SyscallConn()
 	if err != nil {
 		t.Fatal(err)
@@ -39,7 +42,6 @@ func deadHostAt(t *testing.T, ip string) string {
 		t.Fatal(err)
 	}
 	filler.Close()
-	return l.Addr().String()
 }
 
 func TestTheFirstDialsTimeoutIsNoContextError(t *testing.T) {
@@ -113,18 +115,40 @@ func TestACallersDeadlineDoesNotMarkTheFirstHostAsDead(t *testing.T) {
 	}
 }
 
+// forEachFamily runs a test with a listener for IPv4, and with one for IPv6.
+func forEachFamily(t *testing.T, test func(*testing.T, net.Listener)) {
+	for _, ip := range []string{"127.0.0.1", "::1"} {
+		t.Run(ip, func(t *testing.T) {
+			l, err := net.Listen("tcp", net.JoinHostPort(ip, "0"))
+			if err != nil {
+				t.Skipf("no such loopback address: %v", err)
+			}
+			defer l.Close()
+			test(t, l)
+		})
+	}
+}
+
+func TestTheFirstDialFindsADeadHost(t *testing.T) {
+	t.Parallel()
+	forEachFamily(t, func(t *testing.T, l net.Listener) {
+		fillAcceptQueue(t, l)
+		c := mustNewClient(t, client.Config{Addrs: []string{l.Addr().String(), "127.0.0.1:1"}})
+		ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
+		defer cancel()
+		if !c.FindsDeadHost(ctx, nil) {
+			t.Error("the first dial has outlasted its limit")
+		}
+	})
+}
+
 func TestOnlyAnUnansweredConnectCountsAsConnecting(t *testing.T) {
 	t.Parallel()
-	for _, host := range []string{"127.0.0.1", "::1"} {
-		l, err := net.Listen("tcp", net.JoinHostPort(host, "0"))
-		if err != nil {
-			t.Skipf("no loopback address %s: %v", host, err)
-		}
-		defer l.Close()
+	forEachFamily(t, func(t *testing.T, l net.Listener) {
 		var socket syscall.RawConn
 		wantNotConnecting := func(state string) {
 			if client.IsConnecting(socket) {
-				t.Errorf("%s: a socket that is %s counts as connecting", host, state)
+				t.Errorf("a socket that is %s counts as connecting", state)
 			}
 		}
 		tcp := net.Dialer{Control: func(_, _ string, raw syscall.RawConn) error {
@@ -139,14 +163,7 @@ func TestOnlyAnUnansweredConnectCountsAsConnecting(t *testing.T) {
 		wantNotConnecting("connected")
 		conn.Close()
 		wantNotConnecting("closed")
-
-		c := mustNewClient(t, client.Config{Addrs: []string{deadHostAt(t, host), "127.0.0.1:1"}})
-		ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
-		if !c.FindsDeadHost(ctx, nil) {
-			t.Errorf("%s: the first dial has outlasted its limit", host)
-		}
-		cancel()
-	}
+	})
 }
 
 // The kernel connects at once, but the dialing goroutine then waits for its turn for longer than the limit.
