@@ -115,6 +115,29 @@ func TestACallersDeadlineDoesNotMarkTheFirstHostAsDead(t *testing.T) {
 	}
 }
 
+// pausedContext imitates a process that resumes after a pause: the deadline has passed, but its timer has not yet run.
+type pausedContext struct {
+	context.Context
+	resumesAt time.Time
+}
+
+func (c pausedContext) Deadline() (time.Time, bool) {
+	if time.Now().After(c.resumesAt) {
+		return c.resumesAt, true
+	}
+	return c.Context.Deadline()
+}
+
+func TestAnOverdueDeadlineDoesNotMarkTheFirstHostAsDead(t *testing.T) {
+	t.Parallel()
+	c := mustNewClient(t, client.Config{Addrs: []string{deadHost(t), "127.0.0.1:1"}})
+	ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+	defer cancel()
+	if c.FindsDeadHost(pausedContext{ctx, time.Now().Add(300 * time.Millisecond)}, nil) {
+		t.Error("the first dial's limit has won over the caller's earlier deadline")
+	}
+}
+
 // forEachFamily runs a test with a listener for IPv4, and with one for IPv6.
 func forEachFamily(t *testing.T, test func(*testing.T, net.Listener)) {
 	for _, ip := range []string{"127.0.0.1", "::1"} {
