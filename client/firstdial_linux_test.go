@@ -46,10 +46,14 @@ func fillAcceptQueue(t *testing.T, l net.Listener) {
 
 func TestTheFirstDialsTimeoutIsNoContextError(t *testing.T) {
 	t.Parallel()
-	c := mustNewClient(t, client.Config{Addrs: []string{deadHost(t), deadHost(t)}})
+	first := deadHost(t)
+	c := mustNewClient(t, client.Config{Addrs: []string{first, deadHost(t)}})
 	_, err := c.Acquire(t.Context(), "k", 0, client.Wait(time.Second))
-	if !errors.Is(err, client.ErrUnavailable) || errors.Is(err, context.DeadlineExceeded) || !strings.Contains(err.Error(), "not established in time") {
-		t.Errorf("got %v", err)
+	if !errors.Is(err, client.ErrUnavailable) || errors.Is(err, context.DeadlineExceeded) {
+		t.Fatalf("got %v", err)
+	}
+	if want := first + ": the connection was not established in time"; !strings.Contains(err.Error(), want) {
+		t.Errorf("got %v, want %q in it", err, want)
 	}
 }
 
