@@ -167,7 +167,7 @@ func TestFromEnvKeepsTheLastGoodPair(t *testing.T) {
 		"half a certificate": {"crt": renewed["crt"][:200], "key": renewed["key"]},
 		"only the new key":   {"crt": first["crt"], "key": renewed["key"]},
 	}
-	if isPython := strings.Contains(os.Getenv(driverVariable), "driver.py"); !isPython {
+	if !drivesPython() {
 		unusable["a pair that is not yet valid"] = filesOf(authority.IssueFor("client", time.Now().Add(30*time.Minute), time.Now().Add(time.Hour), servertest.Host))
 		unusable["a pair that the server refuses"] = filesOf(servertest.NewCA(t).Issue("client"))
 	}

@@ -29,6 +29,8 @@ func driverArgs(t testing.TB) []string {
 	return []string{GoDriver(t)}
 }
 
+func drivesPython() bool { return strings.Contains(os.Getenv(driverVariable), "driver.py") }
+
 // GoDriver builds the driver of the Go client and returns its path.
 func GoDriver(t testing.TB) string {
 	program := filepath.Join(t.TempDir(), "godriver")

@@ -19,7 +19,6 @@ from ._state import NEVER
 from ._tls import Tls
 
 _TLS_TIMEOUT = 5 * SECOND
-_FIRST_TLS_TIMEOUT = 3 * SECOND  # shorter, so that a call with a wait of 0 gets past a frozen node
 _GREETING_TIMEOUT = 3 * SECOND
 _NUDGE_DELAY = 250 * MILLISECOND  # without a greeting by then, _maybe_nudge tests whether the server expects TLS
 
@@ -104,7 +103,7 @@ class Connection(ABC):
         self.connected = True
         self.deadline = now + _GREETING_TIMEOUT
         if self._core.tls is not None:
-            self.deadline = now + (_FIRST_TLS_TIMEOUT if self.is_first_dial else _TLS_TIMEOUT)
+            self.deadline = now + _TLS_TIMEOUT
             self._tls = Tls(self._core.tls, check_address(self.address)[0])
             self._core.changed.append(self)
         elif not self._core.secrets.pick():  # a server that expects a secret would reject the nudge as a wrong one
