@@ -1,8 +1,8 @@
 /**
- * The short limit on a client's first dial (client-rules.md §4). Each IP address gets it for its TCP connect.
+ * The short limit on the TCP connect of a client's first dial (client-rules.md §4).
  *
- * Node.js tries the addresses of a name one after another, and limits every attempt but the last. So this module
- * limits the last one.
+ * Node.js tries the addresses of a name one after another, and limits every attempt but the last, with a timeout that
+ * the program can set. So this module limits only the last one.
  */
 import type { Socket } from "node:net";
 
@@ -10,9 +10,6 @@ import { clearTimeout, setImmediate, setTimeout } from "./timers.js";
 
 /** In milliseconds. The kernel of even a busy server accepts at once. */
 const FIRST_CONNECT_TIMEOUT = 400;
-
-/** The socket options that limit the attempts before the last. */
-export const FIRST_DIAL_OPTIONS = { autoSelectFamilyAttemptTimeout: FIRST_CONNECT_TIMEOUT };
 
 /** Call `timedOut` if the connect to the last of `ips`, which the socket is about to try, takes too long. */
 export function limitLastAttempt(socket: Socket, ips: string[], timedOut: () => void): void {

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import dns from "node:dns";
 import { once } from "node:events";
 import { stat } from "node:fs/promises";
-import { type AddressInfo, createServer } from "node:net";
+import net, { type AddressInfo, createServer } from "node:net";
 import { after, test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { inspect } from "node:util";
@@ -18,6 +18,7 @@ const server = await startServer({ AUTH_SECRET: "s3cret" });
 after(() => server.stop());
 
 const use = (client: Client) => client.lock("k", { budgetMs: 0 }, () => {});
+const block = () => Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 500);
 const sealed = () => {
   throw new Error("sealed");
 };
@@ -92,7 +93,6 @@ test("a blocked event loop does not send the first dial elsewhere", async () => 
   await once(second, "listening");
   after(() => second.close());
   const addresses = [server.address, `127.0.0.1:${(second.address() as AddressInfo).port}`];
-  const block = () => Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 500);
   // The block comes before the SYN, and then right after the start of the timer.
   for (const schedule of [process.nextTick, (then: () => void) => process.nextTick(() => setImmediate(then))]) {
     await using client = new Client(addresses, { secret: "s3cret" });
@@ -102,4 +102,20 @@ test("a blocked event loop does not send the first dial elsewhere", async () => 
     await used;
   }
   assert.equal(detours, 0);
+});
+
+test("the first dial keeps the program's timeout for a name's earlier IP addresses", async (t) => {
+  const usual = net.getDefaultAutoSelectFamilyAttemptTimeout();
+  t.after(() => net.setDefaultAutoSelectFamilyAttemptTimeout(usual));
+  net.setDefaultAutoSelectFamilyAttemptTimeout(60_000);
+  const found = ["127.0.0.1", "127.0.0.2"].map((address) => ({ address, family: 4 }));
+  t.mock.method(dns, "lookup", async (_host: string, _: unknown, done: (...args: unknown[]) => void) => {
+    await stat("."); // timers run next, before the loop polls again
+    done(null, found);
+    setImmediate(block); // to Node.js, this looks like a slow connect
+  });
+  const connect = t.mock.method(net.Socket.prototype, "connect");
+  await using client = new Client([server.address.replace("127.0.0.1", "two"), "127.0.0.1:1"], { secret: "s3cret" });
+  await use(client);
+  assert.deepEqual(connect.mock.calls[0]?.result?.autoSelectFamilyAttemptedAddresses, [server.address]);
 });
