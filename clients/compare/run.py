@@ -24,7 +24,7 @@ PAGE = ROOT / "docs" / "reference" / "performance.md"
 SECONDS, ROUNDS = os.environ.get("SECONDS_EACH", "0.5"), os.environ.get("ROUNDS", "9")
 ENV = os.environ | {"PYTHONPATH": str(ROOT / "clients" / "python" / "src")}
 
-# The loads of busy.py and busy.mjs. Their calls begin evenly over 10 s, and are then measured for 10 s.
+# The loads of busy.py and busy.mjs. Their calls begin evenly over 10 s, and are measured for 10 s after a warm-up.
 BUSY_LOADS = {"holds": "held locks", "waits": "waits for ten held keys", "outage": "waits in an outage"}
 BUSY_CALLS = (1000, 3000, 10_000)
 
