@@ -94,7 +94,7 @@ func (t *Ticket) RenewalErr() error {
 	case loss != nil || !renewing:
 		return loss
 	case t.AtMaxHold():
-		maxHold, _ := t.c.knownMaxHold()
+		maxHold, _ := t.appliedMaxHold()
 		return maxHoldReached(maxHold)
 	case t.c.untilClose.Err() != nil:
 		return ErrClosed

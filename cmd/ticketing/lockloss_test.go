@@ -3,6 +3,7 @@ package main
 import (
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -36,6 +37,27 @@ func TestLockNamesARevokedSecret(t *testing.T) {
 	start(t, []string{"MAX_HOLD=1h", "AUTH_SECRET=the-new-secret-of-this-server", "LISTEN_ADDR=" + s.Client})
 	if _, stderr := job.Exits(exitLeaseExpired); !strings.Contains(stderr, "the secret is wrong") {
 		t.Errorf("stderr %q", stderr)
+	}
+}
+
+// A running job does not follow a raise of MAX_HOLD. Its error must not blame the server, which answers.
+func TestLockNamesTheMaxHoldFromBeforeARaise(t *testing.T) {
+	t.Parallel()
+	s := newPeer(t, nil, scripted.Honest())
+	s.Extensions()
+	s.MaxHold(20 * time.Second)
+	job := servertest.StartJob(t, servertest.ClientCommand(nil, []string{"TICKETING_ADDR=" + s.addr}, "lock", "k", "--lease=12s", "--", "sleep", "75"))
+	isRenewal := func(f scripted.Frame) bool { return f.Op == codec.OpExtend }
+	if !servertest.Until(func() bool { return slices.ContainsFunc(s.Frames(), isRenewal) }) {
+		t.Fatal("no renewal has arrived, want one")
+	}
+	s.MaxHold(time.Hour)
+	for _, conn := range s.Conns() { // as in a restart
+		conn.Cut()
+	}
+	const want = "the server's MAX_HOLD has ended the lock: raise it for longer commands; the limit for this job was 20s, and a raise helps only later jobs\n"
+	if _, stderr := job.Exits(exitLeaseExpired); !strings.HasSuffix(stderr, want) {
+		t.Errorf("stderr is %q, want it to end with %q", stderr, want)
 	}
 }
 

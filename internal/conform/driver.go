@@ -80,6 +80,8 @@ type report struct {
 	Candidates  bool     `json:"candidates"`  // a job may have the form candidate
 	FirstDial   bool     `json:"first_dial"`  // the client's first dial has a short limit (client-rules.md §4)
 
+	MaxHoldAdvice bool `json:"max_hold_advice"` // a job that MAX_HOLD ends names its limit, and says what a raise does
+
 	Certificates        bool `json:"certificates"`         // open takes a client certificate, and the client follows its renewals
 	CertificateFallback bool `json:"certificate_fallback"` // the client also survives one that is not valid now, or refused
 

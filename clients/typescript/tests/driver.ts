@@ -70,6 +70,7 @@ interface Report {
   certificates?: boolean;
   certificate_fallback?: boolean;
   first_dial?: boolean;
+  max_hold_advice?: boolean;
   differences?: string[];
   run?: number;
   held?: boolean;
@@ -146,6 +147,7 @@ async function control(request: Request): Promise<Report> {
     certificates: true,
     certificate_fallback: true,
     first_dial: true,
+    max_hold_advice: true,
     differences: ["repeats_released_lead", "cancel_ends_held"],
   };
 }

@@ -77,6 +77,7 @@ type report struct {
 
 	Certificates        bool `json:"certificates,omitempty"`
 	CertificateFallback bool `json:"certificate_fallback,omitempty"`
+	MaxHoldAdvice       bool `json:"max_hold_advice,omitempty"`
 }
 
 // driver has one client at a time. Its maps are keyed by request ID.
@@ -153,7 +154,7 @@ func (d *driver) control(q *request) report {
 			return report{Result: "not_executed", Message: err.Error()}
 		}
 		d.client = c
-		return report{Result: "ok", Extensions: true, Level: 2, Jobs: true, HoldNames: true, Candidates: true, Certificates: true, CertificateFallback: true, FirstDial: true, Differences: differences}
+		return report{Result: "ok", Extensions: true, Level: 2, Jobs: true, HoldNames: true, Candidates: true, Certificates: true, CertificateFallback: true, FirstDial: true, MaxHoldAdvice: true, Differences: differences}
 	case "close":
 		d.client.Close()
 	case "cancel":

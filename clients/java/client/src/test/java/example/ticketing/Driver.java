@@ -1,6 +1,7 @@
 package example.ticketing;
 
 import static java.nio.charset.StandardCharsets.UTF_8;
+import static java.util.Map.entry;
 
 import com.google.gson.Gson;
 import com.google.gson.JsonElement;
@@ -81,9 +82,10 @@ public final class Driver {
     switch (text(q, "do")) {
       case "open" -> {
         open(q);
-        return Map.of("extensions", true, "level", 2, "min_level", 1, "jobs", true, "hold_names", true,
-            "candidates", true, "certificates", true, "certificate_fallback", true, "first_dial", true,
-            "differences", DIFFERENCES);
+        return Map.ofEntries(entry("extensions", true), entry("level", 2), entry("min_level", 1), entry("jobs", true),
+            entry("hold_names", true), entry("candidates", true), entry("certificates", true),
+            entry("certificate_fallback", true), entry("first_dial", true), entry("max_hold_advice", true),
+            entry("differences", DIFFERENCES));
       }
       case "acquire" -> {
         return granted(id, client.acquire(keys, time(q, "budget"), options(q)));
