@@ -281,7 +281,7 @@ func TestClient_2_6_DeadlineInTheLocalQueueIsATimeoutAndNothingIsSent(t *testing
 			res = r.acquire(cancelled, "k") // done before it began
 			wantError(t, res.err, context.Canceled, client.ClassNotExecuted)
 			if st := r.client.Stats(); st.Queued != 0 {
-				t.Fatalf("%+v", st)
+				t.Fatalf("%d calls are still queued, want 0", st.Queued)
 			}
 		})
 	})

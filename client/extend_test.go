@@ -150,8 +150,12 @@ func TestClient_5_1_MaxHoldIsAskedForOnce(t *testing.T) {
 		r.srv.MaxHold(2 * time.Hour) // this server has lost leadership
 		r.srv.Otherwise(scripted.Moved("b:1"))
 		r.srvB.MaxHold(time.Hour)
-		if maxHold, err := r.client.MaxHold(r.ctx); maxHold != time.Hour || err != nil {
-			t.Errorf("%v, %v", maxHold, err)
+		maxHold, err := r.client.MaxHold(r.ctx)
+		if err != nil {
+			t.Errorf("the query for MAX_HOLD has failed: %v", err)
+		}
+		if maxHold != time.Hour {
+			t.Errorf("MAX_HOLD is %v, want that of the second server, %v", maxHold, time.Hour)
 		}
 	})
 }
@@ -161,8 +165,12 @@ func TestClient_5_1_MaxHoldQueryMovesOnFromASilentServer(t *testing.T) {
 	inVirtualTime(t, func(cfg *client.Config) { cfg.Addrs = []string{"a:1", "b:1"} }, func(r *rig) {
 		r.srv.Greeting("")
 		r.srvB.MaxHold(time.Hour)
-		if maxHold, err := r.client.MaxHold(r.ctx); maxHold != time.Hour || err != nil {
-			t.Errorf("%v, %v", maxHold, err)
+		maxHold, err := r.client.MaxHold(r.ctx)
+		if err != nil {
+			t.Errorf("the query for MAX_HOLD has failed: %v", err)
+		}
+		if maxHold != time.Hour {
+			t.Errorf("MAX_HOLD is %v, want that of the second server, %v", maxHold, time.Hour)
 		}
 	})
 }

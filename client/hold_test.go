@@ -147,8 +147,14 @@ func TestClient_8_5_AShortFirstLease(t *testing.T) {
 				return nil
 			}
 			err := errors.Join(r.client.Hold(r.ctx, "k", work, client.Lease(250*sec)), r.client.Lead(r.ctx, "k", work, client.Lease(250*sec)))
-			if sent := r.receivedFrames(codec.OpAcquire); err != nil || sent[0].Lease != first || sent[1].Lease != first {
-				r.Errorf("%v, %+v", err, sent)
+			if err != nil {
+				r.Fatalf("MAX_HOLD %v: Hold or Lead has failed: %v", maxHold, err)
+			}
+			sent := r.receivedFrames(codec.OpAcquire)
+			for i, call := range []string{"Hold", "Lead"} {
+				if sent[i].Lease != first {
+					r.Errorf("MAX_HOLD %v: the first lease of %s is %d s, want %d s", maxHold, call, sent[i].Lease, first)
+				}
 			}
 		})
 	}
@@ -187,10 +193,16 @@ func TestClient_9_3_ALostLockFailsHold(t *testing.T) {
 				cause = context.Cause(ctx)
 				return nil
 			})
-			for _, err := range []error{err, cause} {
-				if !errors.Is(err, client.ErrLeaseExpired) || !strings.Contains(err.Error(), reason) || r.elapsed() >= at || r.elapsed() < at-2*sec {
-					r.Errorf("after %v: %v, want %q", r.elapsed(), err, reason)
+			for what, err := range map[string]error{"Hold's error": err, "the context's cause": cause} {
+				if !errors.Is(err, client.ErrLeaseExpired) {
+					r.Fatalf("%s: %s is %v, want ErrLeaseExpired", reason, what, err)
 				}
+				if !strings.Contains(err.Error(), reason) {
+					r.Errorf("%s is %q, want it to contain %q", what, err, reason)
+				}
+			}
+			if took := r.elapsed(); took < at-2*sec || took >= at {
+				r.Errorf("%s: Hold returned after %v, want within the 2 s before %v", reason, took, at)
 			}
 		})
 	}

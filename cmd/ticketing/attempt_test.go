@@ -132,8 +132,11 @@ func TestLockKeepsTheSecret(t *testing.T) {
 	t.Parallel()
 	s := start(t, []string{"AUTH_SECRET=hunter2"})
 	out, err := servertest.ClientCommand(s, []string{"AUTH_SECRET=hunter2"}, "lock", "k", "--", "env").Output()
-	if err != nil || strings.Contains(string(out), "hunter2") {
-		t.Errorf("%v: %q", err, out)
+	if err != nil {
+		t.Errorf("lock has failed: %v", err)
+	}
+	if strings.Contains(string(out), "hunter2") {
+		t.Errorf("CMD's environment is %q, want it without the secret", out)
 	}
 }
 

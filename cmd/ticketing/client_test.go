@@ -84,8 +84,9 @@ func TestClientValues(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if _, err := parser.Parse(append([]string{"acquire", "k"}, strings.Fields(args)...)); err == nil != allowed {
-			t.Errorf("%s: %v", args, err)
+		_, err = parser.Parse(append([]string{"acquire", "k"}, strings.Fields(args)...))
+		if accepted := err == nil; accepted != allowed {
+			t.Errorf("%s: accepted is %v, want %v; the error is %v", args, accepted, allowed, err)
 		}
 	}
 }

@@ -163,7 +163,7 @@ func TestLockKeep(t *testing.T) {
 			failing.Exits(3)
 			second.Exits(0)
 			if out, err := os.ReadFile(path); string(out) != "ran\ntried\n" {
-				t.Errorf("%s: %q, %v", setting, out, err)
+				t.Errorf("%s: the jobs wrote %q (read error: %v), want %q", setting, out, err, "ran\ntried\n")
 			}
 			return true
 		})

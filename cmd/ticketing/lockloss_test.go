@@ -95,8 +95,11 @@ func TestBytesArePassedOnOrRefused(t *testing.T) {
 		{"keys", latin1, admin}, {"history", latin1, admin}, {"keys", "free", latin1, admin},
 		{"keys", "free", "--prefix=" + latin1, admin}, {"keys", "free", "--holder=" + latin1, admin},
 	} {
-		if out := servertest.Run(t, exitSetting, args...); !strings.Contains(out, `"M\xfcller"`) || !strings.Contains(out, "UTF-8") {
-			t.Errorf("%q: %s", args, out)
+		out := servertest.Run(t, exitSetting, args...)
+		for _, want := range []string{`"M\xfcller"`, "UTF-8"} {
+			if !strings.Contains(out, want) {
+				t.Errorf("%q: the error is %q, want it to contain %s", args, out, want)
+			}
 		}
 	}
 	servertest.Run(t, exitTimeout, "acquire", replaced, "--wait=0s", addr)

@@ -82,7 +82,7 @@ func TestCAFiles(t *testing.T) {
 				r.open(unreachable) // there is a client to close
 			}})
 			if o.Err != nil {
-				t.Errorf("%s: %v\n%s", name, o.Err, strings.Join(o.Transcript, "\n"))
+				t.Errorf("%s: the driver's run has failed: %v\n%s", name, o.Err, strings.Join(o.Transcript, "\n"))
 			}
 		}
 	}

@@ -52,8 +52,11 @@ func runOwnCases(t *testing.T, cases []Case, parallelism int) {
 		for _, err := range o.Retried {
 			t.Logf("%s was retried: %v", o.Name, err)
 		}
-		if o.Err != nil || o.Skipped != "" {
-			t.Errorf("%s: %v%s\n\t%s", o.Name, o.Err, o.Skipped, strings.Join(o.Transcript, "\n\t"))
+		if o.Err != nil {
+			t.Errorf("case %q has failed: %v\n\t%s", o.Name, o.Err, strings.Join(o.Transcript, "\n\t"))
+		}
+		if o.Skipped != "" {
+			t.Errorf("case %q was skipped, want it run: the driver does not support %s", o.Name, o.Skipped)
 		}
 	})
 	if err != nil {

@@ -31,7 +31,7 @@ func TestRealServer(t *testing.T) {
 			waiter.want(granted)
 		}})
 		if o.Err != nil {
-			t.Fatalf("%v\n%s", o.Err, strings.Join(o.Transcript, "\n"))
+			t.Fatalf("the driver's run against a real server has failed: %v\n%s", o.Err, strings.Join(o.Transcript, "\n"))
 		}
 		return extended
 	})

@@ -111,8 +111,20 @@ func TestVectors(t *testing.T) {
 		var got codec.Reply
 		frame := unhex(t, p.Bytes)
 		n, err := parse(frame, &got)
-		if n != len(frame) || err != nil || string(rune(got.Op)) != p.Op || got.Token != p.Token || got.Owner != p.Owner || string(got.Text) != p.Text {
-			t.Errorf("reply %s: %+v, %d, %v", p.Bytes, got, n, err)
+		if err != nil {
+			t.Errorf("reply %s cannot be parsed: %v", p.Bytes, err)
+		}
+		if n != len(frame) {
+			t.Errorf("reply %s: the parser consumed %d bytes, want %d", p.Bytes, n, len(frame))
+		}
+		type fields struct {
+			op           string
+			token, owner uint64
+			text         string
+		}
+		parsed := fields{string(rune(got.Op)), got.Token, got.Owner, string(got.Text)}
+		if want := (fields{p.Op, p.Token, p.Owner, p.Text}); parsed != want {
+			t.Errorf("reply %s is parsed as %+v, want %+v", p.Bytes, parsed, want)
 		}
 	}
 	for _, m := range v.Malformed {
