@@ -114,7 +114,7 @@ SECOND_KEY = 'client.acquire("second", budget=0, wait=0)'
 
 
 @pytest.mark.parametrize(
-    ("work", "entry"), [('print("this host writes the report")', ""), ('return "written"', "report(locks)")]
+    ("work", "entry"), [('print("this host writes the report")', ""), ('print("writing")', "report(locks)")]
 )
 def test_readme_reports_failed_work(locks: ticketing.Client, work: str, entry: str) -> None:
     programs = [part.split("```")[0] for part in (PYTHON_CLIENT / "README.md").read_text().split("```python\n")[1:]]
