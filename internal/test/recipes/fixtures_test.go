@@ -40,7 +40,9 @@ var pageTests = map[string]struct {
 		install: `npm install --prefix . --prefer-offline --ignore-scripts --no-audit --no-fund typescript@5.9.3`,
 		run: `cp -r "$CLONE/clients/typescript/src" . && ` + schedulers["node-cron"].build + ` &&
 			OVERRIDE=$TICKETING_ADDR node --test --test-reporter=tap report.test.mjs | grep -c "has loaded another address" &&
-			node --test --test-reporter=tap report.test.mjs`,
+			node --test --test-reporter=tap report.test.mjs &&
+			echo 'import "./report.test.mjs"; import "./app.mjs"; // loads while the set-up awaits its server' >early.mjs &&
+			node early.mjs 2>&1 | grep -c "TypeError: TICKETING_ADDR is not set"`,
 		passed: "# pass 12\n",
 	},
 	"Python": {
