@@ -93,9 +93,8 @@ func TestFixtures(t *testing.T) {
 			if out, err := shell(p.install); err != nil {
 				need.Missing(t, "cannot install the tools for %s: %v: %s", name, err, out)
 			}
-			if out, err := shell(p.run); err != nil || !strings.Contains(string(out), p.passed) {
-				t.Errorf("%v\n%s", err, out)
-			}
+			out, err := shell(p.run)
+			wantSuccess(t, "the run of "+p.file, out, err, p.passed)
 		})
 	}
 }
@@ -145,9 +144,8 @@ func TestSuiteWithAClientCreatedAtImport(t *testing.T) {
 			for _, variable := range []string{"AUTH_SECRET", "AUTH_SECRET_FILE", "TICKETING_TLS_CA", "TICKETING_TLS_CERT", "TICKETING_TLS_KEY", "ADMIN_TOKEN_FILE"} {
 				cmd.Env = append(cmd.Env, variable+"=of production")
 			}
-			if out, err := cmd.CombinedOutput(); err != nil || !strings.Contains(string(out), c.want) {
-				t.Errorf("%v\n%s", err, out)
-			}
+			out, err := cmd.CombinedOutput()
+			wantSuccess(t, c.run, out, err, c.want)
 		})
 	}
 }

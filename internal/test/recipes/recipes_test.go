@@ -111,9 +111,8 @@ func testRecipes(t *testing.T, way string) {
 		},
 		"Find the leader": func(t *testing.T, k *kitchen) {
 			k.holdsOn()
-			if out, err := k.command(1).CombinedOutput(); err != nil || !strings.Contains(string(out), "10.0.0.7:8080") {
-				t.Errorf("%v: %s", err, out)
-			}
+			out, err := k.command(1).CombinedOutput()
+			wantSuccess(t, "the look-up of the leader", out, err, "10.0.0.7:8080")
 		},
 		"Free a dead holder's lock quickly": func(t *testing.T, k *kitchen) {
 			syscall.Kill(-k.holdsOn().Process.Pid, syscall.SIGSTOP)     // the holder releases nothing, like a dead host
@@ -182,6 +181,18 @@ func testRecipes(t *testing.T, way string) {
 		if title != followTitle && !slices.ContainsFunc(pageTests["Python"].blocks, func(b block) bool { return b.section == title }) {
 			t.Errorf("no test for the recipe %q", title)
 		}
+	}
+}
+
+// wantSuccess checks the results of a command's CombinedOutput: it has exited 0, and has printed the wanted text.
+func wantSuccess(t testing.TB, command string, output []byte, err error, wantText string) {
+	t.Helper()
+	if err != nil {
+		t.Errorf("%s failed with %q, want exit code 0; its output is:\n%s", command, err, output)
+		return
+	}
+	if !strings.Contains(string(output), wantText) {
+		t.Errorf("output of %s lacks the wanted text %q; it is:\n%s", command, wantText, output)
 	}
 }
 
@@ -427,9 +438,8 @@ func (k *kitchen) inUse() {
 			k.Fatal(err)
 		}
 		servertest.Until(func() bool { return k.count("begin") == 1 })
-		if out, err := k.command(0).CombinedOutput(); err != nil || !strings.Contains(string(out), says) {
-			k.Errorf("%v: %s", err, out)
-		}
+		out, err := k.command(0).CombinedOutput()
+		wantSuccess(k, "the second editor", out, err, says)
 		save()
 		if err := first.Wait(); err != nil {
 			k.Error(err)

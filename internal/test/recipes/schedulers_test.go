@@ -94,9 +94,7 @@ func TestQueuedJob(t *testing.T) {
 	if cmd.Process != nil {
 		syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL)
 	}
-	if err != nil || !strings.Contains(string(out), " 13 passed") {
-		t.Errorf("%v\n%s", err, out)
-	}
+	wantSuccess(t, "pytest test_queued_job.py", out, err, " 13 passed")
 }
 
 // prepare writes the program into a new directory, and returns a shell for it.
