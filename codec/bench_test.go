@@ -42,9 +42,10 @@ func BenchmarkParseRequest(b *testing.B) {
 				for b.Loop() {
 					n, reason := ParseRequest(rest, &r)
 					if n == 0 {
-						b.Fatal(reason)
+						b.Fatalf("ParseRequest is %v, want a frame", requestOutcome(n, reason))
 					}
-					if rest = rest[n:]; len(rest) == 0 {
+					rest = rest[n:]
+					if len(rest) == 0 {
 						rest = kind.stream
 					}
 				}
@@ -53,7 +54,7 @@ func BenchmarkParseRequest(b *testing.B) {
 	}
 }
 
-// BenchmarkParseRequestAlone reads a frame behind which nothing has arrived.
+// BenchmarkParseRequestAlone reads a buffer that has only one frame.
 func BenchmarkParseRequestAlone(b *testing.B) {
 	for _, k := range benchKeys {
 		frame := AppendAcquire(nil, 7, 30, 30, k.key)
@@ -62,7 +63,7 @@ func BenchmarkParseRequestAlone(b *testing.B) {
 			var r Request
 			for b.Loop() {
 				if n, reason := ParseRequest(frame, &r); n != len(frame) {
-					b.Fatal(n, reason)
+					b.Fatalf("ParseRequest is %v, want %v", requestOutcome(n, reason), frameOf(len(frame)))
 				}
 			}
 		})
@@ -77,7 +78,7 @@ func BenchmarkParseReply(b *testing.B) {
 			var r Reply
 			for b.Loop() {
 				if n, err := ParseReply(frame, &r); n != len(frame) {
-					b.Fatal(n, err)
+					b.Fatalf("ParseReply is %v, want %v", replyOutcome(n, err), frameOf(len(frame)))
 				}
 			}
 		})
@@ -103,7 +104,8 @@ func BenchmarkAppend(b *testing.B) {
 			dst := make([]byte, 0, 64*MaxGranted)
 			id := uint64(1)
 			for b.Loop() {
-				if id++; id%64 == 0 {
+				id++
+				if id%64 == 0 {
 					dst = dst[:0]
 				}
 				dst = bench.append(dst, id)
@@ -118,7 +120,7 @@ func BenchmarkCheckKey(b *testing.B) {
 			b.ReportAllocs()
 			for b.Loop() {
 				if !CheckKey(k.key) {
-					b.Fatal("legal key refused")
+					b.Fatalf("CheckKey(%q) = false, want true", k.key)
 				}
 			}
 		})

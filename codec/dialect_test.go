@@ -3,61 +3,134 @@ package codec
 import (
 	"encoding/binary"
 	"fmt"
-	"strings"
 	"testing"
 )
 
-// wideAcquire writes an acquire as published clients do.
+// An acquire has two formats. Standard has one byte each for the wait and the lease, and Wide has two. A Standard
+// acquire looks like a Wide one if its wait is 0, and its owner begins with a zero byte and a nonzero byte:
+//
+//	bytes     'A' | 00   | 1e    | 00 1e | 6 bytes | 2 bytes | the rest
+//	Standard  op  | wait | lease | owner           | key
+//	Wide      op  | wait         | lease | owner             | key
+
+var dialectNames = [...]string{Standard: "Standard", Undecided: "Undecided", Wide: "Wide", PreferStandard: "PreferStandard"}
+
+// wideAcquire writes an acquire as older third-party clients do.
 func wideAcquire(wait, lease uint16, owner uint64, key string) string {
 	b := binary.BigEndian.AppendUint16([]byte{'A'}, wait)
 	b = binary.BigEndian.AppendUint16(b, lease)
 	return string(binary.BigEndian.AppendUint64(b, owner)) + key + "\n"
 }
 
-// The first acquire behind a digest decides how wait and lease are read.
-func TestDialect(t *testing.T) {
-	const owner = 0xfedcba9876543210
-	k := strings.Repeat("k", MaxKey)
+// feedPrefixes offers d each proper prefix of a frame, as if the bytes arrived one by one. Each must be incomplete.
+func feedPrefixes(t *testing.T, d *Dialect, frame []byte, r *Request) {
+	t.Helper()
+	for cut := range frame {
+		if got := requestOutcome(d.ParseRequest(frame[:cut], r)); got != needMore {
+			t.Fatalf("the prefix %q is %v, want need more", frame[:cut], got)
+		}
+	}
+}
+
+// The first acquire of an undecided connection decides its dialect, and so how waits and leases are read.
+func TestFirstAcquireDecidesTheDialect(t *testing.T) {
+	const (
+		owner          = 0xfedcba9876543210
+		ambiguousOwner = "\x00\x1e\x05\x06\x07\x08\x09\x0a" // begins like a Wide lease of 30 s
+	)
+	longestKey := letters(MaxKey)
 	for _, c := range []struct {
-		name, in    string
-		began, then Dialect
-		want        string // wait, lease, owner, key or a reason
+		name, in      string
+		before, after Dialect
+		want          string // the request's fields, or the reason for refusing it
 	}{
-		{"one byte each", acquire(5, 30, number, "key"), Undecided, Standard, "5 30 0x102030405060708 key"},
-		{"one byte each, wait 0, small owner", acquire(0, 30, "\x00\x00\x05\x06\x07\x08\x09\x0a", "key"), Undecided, Standard, "0 30 0x5060708090a key"},
-		{"one byte each, wait 0, great owner", acquire(0, 30, number, "key"), Undecided, Standard, "0 30 0x102030405060708 key"},
-		{"without a digest nothing is decided", acquire(0, 30, "\x00\x1e\x05\x06\x07\x08\x09\x0a", "key"), Standard, Standard, "0 30 0x1e05060708090a key"},
-		{"two bytes each", wideAcquire(5, 30, owner, "key"), Undecided, Wide, "5 30 0xfedcba9876543210 key"},
-		{"two bytes each, the longest", wideAcquire(255, 250, owner, k), Undecided, Wide, "255 250 0xfedcba9876543210 " + k},
-		{"two bytes each, for ever", wideAcquire(0, 30, owner, "key"), Undecided, Wide, "255 30 0xfedcba9876543210 key"},
-		{"two bytes each, lease 251", wideAcquire(5, 251, 7, "k"), Undecided, Wide, "bad_lease"},
-		{"two bytes each, an owner that ends like a frame", wideAcquire(5, 30, 10, "key"), Undecided, Wide, "5 30 0xa key"},
-		{"a header of newlines", wideAcquire(10, 10, allNewlines, "key"), Undecided, Wide, "10 10 0xa0a0a0a0a0a0a0a key"},
-		{"decided, and longer than there is", wideAcquire(300, 30, owner, "key"), Wide, Wide, "255 30 0xfedcba9876543210 key"},
-		{"decided, lease 0", wideAcquire(1, 0, owner, "key"), Wide, Wide, "bad_lease"},
-		{"decided, lease 251", wideAcquire(1, 251, owner, "key"), Wide, Wide, "bad_lease"},
-		{"decided, lease 256+30", wideAcquire(1, 286, owner, "key"), Wide, Wide, "bad_lease"},
-		{"two bytes each, no key", wideAcquire(5, 30, owner, ""), Wide, Wide, "bad_key"},
-		{"two bytes each, long key", wideAcquire(5, 30, owner, k+"k"), Wide, Wide, "bad_key"},
-		{"one byte each, a key too short for two", acquire(0, 30, "\x00\x1e\x05\x06\x07\x08\x09\x0a", "ke"), Undecided, Standard, "0 30 0x1e05060708090a ke"},
-		{"a release", release(number, "key"), Undecided, Undecided, "0 0 0x102030405060708 key"},
-		{"a release, decided", release(number, "key"), Wide, Wide, "0 0 0x102030405060708 key"},
+		{"Standard", acquire(5, 30, someID, "key"),
+			Undecided, Standard, "wait=5 lease=30 id=0x102030405060708 key=key"},
+		{"Standard, wait 0, owner with two leading zero bytes", acquire(0, 30, "\x00\x00\x05\x06\x07\x08\x09\x0a", "key"),
+			Undecided, Standard, "wait=0 lease=30 id=0x5060708090a key=key"},
+		{"Standard, wait 0, owner without a leading zero byte", acquire(0, 30, someID, "key"),
+			Undecided, Standard, "wait=0 lease=30 id=0x102030405060708 key=key"},
+		{"looks Wide, but would then have no key", acquire(0, 30, ambiguousOwner, "ke"),
+			Undecided, Standard, "wait=0 lease=30 id=0x1e05060708090a key=ke"},
+
+		{"Wide", wideAcquire(5, 30, owner, "key"),
+			Undecided, Wide, "wait=5 lease=30 id=0xfedcba9876543210 key=key"},
+		{"Wide, longest wait, lease and key", wideAcquire(255, 250, owner, longestKey),
+			Undecided, Wide, "wait=255 lease=250 id=0xfedcba9876543210 key=" + longestKey},
+		{"Wide, wait 0 means the longest wait", wideAcquire(0, 30, owner, "key"),
+			Undecided, Wide, "wait=255 lease=30 id=0xfedcba9876543210 key=key"},
+		{"Wide, lease 251", wideAcquire(5, 251, 7, "k"),
+			Undecided, Wide, "bad_lease"},
+		{"Wide, the owner's last byte would end a Standard frame", wideAcquire(5, 30, '\n', "key"),
+			Undecided, Wide, "wait=5 lease=30 id=0xa key=key"},
+		{"Wide, header of newlines", wideAcquire('\n', '\n', allNewlines, "key"),
+			Undecided, Wide, "wait=10 lease=10 id=0xa0a0a0a0a0a0a0a key=key"},
+
+		{"a release decides nothing", release(someID, "key"),
+			Undecided, Undecided, "wait=0 lease=0 id=0x102030405060708 key=key"},
+
+		{"already Standard, looks Wide", acquire(0, 30, ambiguousOwner, "key"),
+			Standard, Standard, "wait=0 lease=30 id=0x1e05060708090a key=key"},
+		{"already Wide, wait 300 is capped", wideAcquire(300, 30, owner, "key"),
+			Wide, Wide, "wait=255 lease=30 id=0xfedcba9876543210 key=key"},
+		{"already Wide, release", release(someID, "key"),
+			Wide, Wide, "wait=0 lease=0 id=0x102030405060708 key=key"},
+		{"already Wide, lease 0", wideAcquire(1, 0, owner, "key"), Wide, Wide, "bad_lease"},
+		{"already Wide, lease 251", wideAcquire(1, 251, owner, "key"), Wide, Wide, "bad_lease"},
+		{"already Wide, lease with a legal low byte", wideAcquire(1, 256+30, owner, "key"), Wide, Wide, "bad_lease"},
+		{"already Wide, empty key", wideAcquire(5, 30, owner, ""), Wide, Wide, "bad_key"},
+		{"already Wide, key too long", wideAcquire(5, 30, owner, longestKey+"k"), Wide, Wide, "bad_key"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			d := c.began
-			for n := range len(c.in) { // every proper prefix is an incomplete frame
-				if size, reason := d.ParseRequest([]byte(c.in[:n]), &Request{}); size != 0 || reason != ReasonNone {
-					t.Fatalf("%q: n=%d %v, want need more", c.in[:n], size, reason)
-				}
-			}
+			dialect := c.before
+			feedPrefixes(t, &dialect, []byte(c.in), new(Request))
+
 			var r Request
-			n, reason := d.ParseRequest([]byte(c.in+"X"), &r)
+			n, reason := dialect.ParseRequest([]byte(c.in+"X"), &r) // X begins the next frame
 			got := reason.String()
 			if reason == ReasonNone {
-				got = fmt.Sprintf("%d %d %#x %s", r.Wait, r.Lease, r.ID, r.Key)
+				got = fmt.Sprintf("wait=%d lease=%d id=%#x key=%s", r.Wait, r.Lease, r.ID, r.Key)
 			}
-			if got != c.want || d != c.then || reason == ReasonNone && n != len(c.in) {
-				t.Errorf("%q: %s, n=%d, dialect %d; want %s, dialect %d", c.in, got, n, d, c.want, c.then)
+			if got != c.want {
+				t.Errorf("%q is read as %q, want %q", c.in, got, c.want)
+			}
+			if reason == ReasonNone && n != len(c.in) {
+				t.Errorf("%d bytes were consumed, want %d", n, len(c.in))
+			}
+			if dialect != c.after {
+				t.Errorf("the dialect is %s, want %s", dialectNames[dialect], dialectNames[c.after])
+			}
+		})
+	}
+}
+
+// PreferStandard, unlike Undecided, reads an acquire as Wide only if it is not a legal Standard frame.
+func TestLegalStandardFrameIsNeverReadAsWide(t *testing.T) {
+	const ambiguousOwner = 1798000000000000 // a Unix time in microseconds, which has one leading zero byte
+	legalInBoth := AppendAcquire(nil, ambiguousOwner, 0, 30, "invoice-7")
+	legalOnlyAsWide := []byte(wideAcquire(0, 30, 1, "k")) // as Standard, its lease is 0
+	for _, c := range []struct {
+		name          string
+		frame         []byte
+		before, after Dialect
+		key           string
+	}{
+		{"PreferStandard, legal in both", legalInBoth, PreferStandard, Standard, "invoice-7"},
+		{"Undecided, legal in both", legalInBoth, Undecided, Wide, "voice-7"},
+		{"PreferStandard, legal only as Wide", legalOnlyAsWide, PreferStandard, Wide, "k"},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			var r Request
+			dialect := c.before
+			feedPrefixes(t, &dialect, c.frame, &r)
+			if got, want := requestOutcome(dialect.ParseRequest(c.frame, &r)), frameOf(len(c.frame)); got != want {
+				t.Fatalf("%q is %v, want %v", c.frame, got, want)
+			}
+			if dialect != c.after {
+				t.Errorf("the dialect is %s, want %s", dialectNames[dialect], dialectNames[c.after])
+			}
+			if string(r.Key) != c.key {
+				t.Errorf("the key is %q, want %q", r.Key, c.key)
 			}
 		})
 	}

@@ -12,20 +12,23 @@ type keyCase struct {
 	legal     bool
 }
 
+// keyCases says which keys are legal. The tests of requests and replies put the same keys into frames.
+// Parsers read a key eight bytes at a time, so some cases have their special byte in the eighth or ninth place.
 func keyCases() []keyCase {
-	k := func(n int) string { return strings.Repeat("k", n) }
-	cases := []keyCase{
+	return []keyCase{
+		// A key has 1 to 128 bytes, however many characters those are.
 		{"of 0 bytes", "", false},
 		{"of 1 byte", "k", true},
-		{"of 127 bytes", k(127), true},
-		{"of 128 bytes", k(128), true},
-		{"of 129 bytes", k(129), false},
-		{"of 170 bytes", k(170), false},
-		{"of 128 bytes, 64 letters", strings.Repeat("é", 64), true},
-		{"of 129 bytes, 65 letters", strings.Repeat("é", 64) + "k", false},
-		{"of 130 bytes, the last letter across 128", k(127) + "€", false},
-		{"of 128 bytes, the last letter cut", k(126) + "€"[:2], false},
+		{"of 127 bytes", letters(127), true},
+		{"of 128 bytes", letters(128), true},
+		{"of 129 bytes", letters(129), false},
+		{"of 170 bytes", letters(170), false},
+		{"of 128 bytes, 64 characters", strings.Repeat("é", 64), true},
+		{"of 129 bytes, 65 characters", strings.Repeat("é", 64) + "k", false},
+		{"of 130 bytes, the last character starts at byte 128", letters(127) + "€", false},
+		{"of 128 bytes, the last character cut", letters(126) + "€"[:2], false},
 
+		// Control characters are legal.
 		{"CR", "\r", true},
 		{"with CR last", "key\r", true},
 		{"NUL", "\x00", true},
@@ -34,20 +37,22 @@ func keyCases() []keyCase {
 		{"with tab in the ninth place", "12345678\t", true},
 		{"DEL", "\x7f", true},
 		{"with every other control character", "\x01\x02\x03\x04\x05\x06\x07\x08\x0b\x0c\x0e\x1f", true},
-		{"of ops", "ARTBNMLE", true},
+		{"of letters that are also ops", "ARTBNMLE", true},
 
+		// The ASCII space is illegal. Other Unicode spaces are legal.
 		{"space", " ", false},
 		{"space first", " key", false},
 		{"space last", "key ", false},
 		{"space inside", "a key", false},
 		{"space in the eighth place", "1234567 ", false},
 		{"space in the ninth place", "12345678 ", false},
-		{"space behind a tab", "1\t3 5", false},
-		{"space behind a letter of two bytes", "é x", false},
-		{"space last of 128", k(127) + " ", false},
+		{"space after a tab", "1\t3 5", false},
+		{"space after a two-byte character", "é x", false},
+		{"space last of 128", letters(127) + " ", false},
 		{"no-break space", "a\u00a0b", true},
 		{"line separator", "a\u2028b", true},
 
+		// All well-formed UTF-8 is legal: the lowest and highest character of each size, and special ones.
 		{"two bytes lowest", "\xc2\x80", true},
 		{"two bytes highest", "\xdf\xbf", true},
 		{"three bytes lowest", "\xe0\xa0\x80", true},
@@ -58,8 +63,9 @@ func keyCases() []keyCase {
 		{"four bytes highest", "\xf4\x8f\xbf\xbf", true},
 		{"byte order mark", "\xef\xbb\xbfkey", true},
 		{"replacement character", "\ufffd", true},
-		{"letters of every size", "aéx€y😀z", true},
+		{"characters of every size", "aéx€y😀z", true},
 
+		// Ill-formed UTF-8 is illegal. "Cut" means that a character lacks its last bytes.
 		{"continuation alone", "\x80", false},
 		{"continuation last", "key\xbf", false},
 		{"continuation too many", "é\x80", false},
@@ -74,7 +80,7 @@ func keyCases() []keyCase {
 		{"four bytes cut at two", "\xf0\x9f", false},
 		{"four bytes cut at three", "\xf0\x9f\x98", false},
 		{"cut in the eighth place", "1234567\xc3", false},
-		{"across the eighth place", "1234567é", true},
+		{"complete across the eighth place", "1234567é", true},
 		{"surrogate lowest", "\xed\xa0\x80", false},
 		{"surrogate highest", "\xed\xbf\xbf", false},
 		{"surrogate pair", "\xed\xa0\xbd\xed\xb8\x80", false},
@@ -89,36 +95,37 @@ func keyCases() []keyCase {
 		{"lead 0xF5", "\xf5\x80\x80\x80", false},
 		{"five bytes", "\xf8\x88\x80\x80\x80", false},
 	}
-	return cases
 }
 
+// CheckKey accepts exactly the legal keys, in any string or byte slice type. A key with '\n' is illegal too.
 func TestCheckKey(t *testing.T) {
-	type named string
+	type namedString string
 	cases := append(keyCases(),
 		keyCase{"newline", "\n", false},
 		keyCase{"newline first", "\nkey", false},
 		keyCase{"newline last", "key\n", false},
-		keyCase{"newline behind a tab", "\tk\n", false},
+		keyCase{"newline after a tab", "\tk\n", false},
 		keyCase{"newline in the ninth place", "12345678\n", false},
-		keyCase{"newline last of 128", strings.Repeat("k", 127) + "\n", false},
+		keyCase{"newline last of 128", letters(127) + "\n", false},
 	)
 	for _, c := range cases {
-		if got := CheckKey(c.key); got != c.legal {
-			t.Errorf("%s: CheckKey(%q) = %v", c.name, c.key, got)
-		}
-		if CheckKey([]byte(c.key)) != c.legal || CheckKey(named(c.key)) != c.legal {
-			t.Errorf("%s: CheckKey judges %q differently by its type", c.name, c.key)
-		}
-		if refKey([]byte(c.key)) != c.legal {
-			t.Errorf("%s: the reference is wrong about %q", c.name, c.key)
+		for checker, got := range map[string]bool{
+			"CheckKey of a string":       CheckKey(c.key),
+			"CheckKey of a []byte":       CheckKey([]byte(c.key)),
+			"CheckKey of a named string": CheckKey(namedString(c.key)),
+			"the reference":              refKey([]byte(c.key)),
+		} {
+			if got != c.legal {
+				t.Errorf("key %s, %q: %s returns %v, want %v", c.name, c.key, checker, got, c.legal)
+			}
 		}
 	}
 }
 
-// TestPlainPrefix tries every pair of neighbours in a word, across two words
-// and in the tail: a byte that is marked may spoil only what lies above it.
-func TestPlainPrefix(t *testing.T) {
-	slow := func(b []byte) int {
+// plainPrefix counts the leading bytes in 0x21..0x7F. It tests a word of eight bytes with one subtraction, in which
+// a borrow can change a neighbouring byte. The count must be exact for every pair of neighbours.
+func TestPlainPrefixStopsAtTheFirstOtherByte(t *testing.T) {
+	byteByByte := func(b []byte) int {
 		for i, c := range b {
 			if c <= 0x20 || c >= 0x80 {
 				return i
@@ -126,32 +133,38 @@ func TestPlainPrefix(t *testing.T) {
 		}
 		return len(b)
 	}
-	for _, place := range []int{0, 6, 7, 15, 16, 17} {
-		b := bytes.Repeat([]byte("!"), 19)
-		for c := range 256 {
-			for d := range 256 {
-				b[place], b[place+1] = byte(c), byte(d)
-				if got, want := plainPrefix(b), slow(b); got != want {
+	const length = 8 + 8 + 3 // two words and a tail
+	// The pair is within a word (0, 6), across a word's end (7, 15), or in the tail (16, 17).
+	for _, offset := range []int{0, 6, 7, 15, 16, 17} {
+		b := bytes.Repeat([]byte("!"), length)
+		for first := range 256 {
+			for second := range 256 {
+				b[offset], b[offset+1] = byte(first), byte(second)
+				if got, want := plainPrefix(b), byteByByte(b); got != want {
 					t.Fatalf("plainPrefix(%q) = %d, want %d", b, got, want)
 				}
 			}
 		}
 	}
-	for n := range 40 {
-		b := bytes.Repeat([]byte("~"), n)
-		if got := plainPrefix(b); got != n {
-			t.Errorf("plainPrefix of %d plain bytes = %d", n, got)
+}
+
+func TestPlainPrefixCountsAllOfAPlainText(t *testing.T) {
+	for length := range 40 {
+		b := bytes.Repeat([]byte("~"), length)
+		if got := plainPrefix(b); got != length {
+			t.Errorf("plainPrefix(%q) = %d, want %d", b, got, length)
 		}
 	}
 }
 
+// FuzzCheckKey checks that CheckKey matches the reference on any bytes.
 func FuzzCheckKey(f *testing.F) {
 	for _, c := range keyCases() {
 		f.Add([]byte(c.key))
 	}
 	f.Fuzz(func(t *testing.T, key []byte) {
 		if got, want := CheckKey(key), refKey(key); got != want {
-			t.Fatalf("CheckKey(%q) = %v", key, got)
+			t.Fatalf("CheckKey(%q) = %v, want %v", key, got, want)
 		}
 	})
 }

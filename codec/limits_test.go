@@ -5,21 +5,24 @@ import (
 	"testing"
 )
 
-// TestLargestFrames holds the sizes of §1.2 against frames.
+// The largest frames have the sizes of §1.2, and the exported constants state them.
 func TestLargestFrames(t *testing.T) {
-	key := strings.Repeat("k", MaxKey)
+	key := letters(MaxKey)
 	for _, c := range []struct {
-		name        string
-		frame       []byte
-		limit, want int
+		name           string
+		frame          []byte
+		constant, want int
 	}{
-		{"request A", AppendAcquire(nil, 1, 255, 250, key), MaxAcquire, 140},
-		{"request R", AppendRelease(nil, 1, key), MaxRelease, 138},
-		{"request K", AppendExtend(nil, 1, 1, key), MaxExtend, 142},
-		{"reply A", AppendGranted(nil, 1, 1, key), MaxGranted, 146},
+		{"acquire", AppendAcquire(nil, 1, 255, 250, key), MaxAcquire, 140},
+		{"release", AppendRelease(nil, 1, key), MaxRelease, 138},
+		{"extend", AppendExtend(nil, 1, 1, key), MaxExtend, 142},
+		{"grant", AppendGranted(nil, 1, 1, key), MaxGranted, 146},
 	} {
-		if len(c.frame) != c.want || c.limit != c.want {
-			t.Errorf("%s: %d bytes, limit %d, want %d", c.name, len(c.frame), c.limit, c.want)
+		if len(c.frame) != c.want {
+			t.Errorf("the largest %s has %d bytes, want %d", c.name, len(c.frame), c.want)
+		}
+		if c.constant != c.want {
+			t.Errorf("the constant for the largest %s is %d, want %d", c.name, c.constant, c.want)
 		}
 	}
 	if got := len(AppendMoved(nil, strings.Repeat("a", MaxText))); got != MaxFrame+1 {
@@ -27,12 +30,12 @@ func TestLargestFrames(t *testing.T) {
 	}
 }
 
-// TestNoAllocations: every outcome of the parsers and every appender with room.
+// A parser allocates nothing, whatever its outcome. Nor does an appender whose buffer has room.
 func TestNoAllocations(t *testing.T) {
-	long := strings.Repeat("k", MaxKey)
-	var streams [][]byte
+	long := letters(MaxKey)
+	var requests [][]byte
 	for _, c := range requestCases() {
-		streams = append(streams, []byte(c.in))
+		requests = append(requests, []byte(c.in))
 	}
 	var replies [][]byte
 	for _, c := range replyCases() {
@@ -42,13 +45,13 @@ func TestNoAllocations(t *testing.T) {
 	dst := make([]byte, 0, 8*MaxGranted)
 	var request Request
 	var reply Reply
-	var sink int
+	var sink int // sink keeps the compiler from removing the calls.
 	for _, c := range []struct {
 		name string
 		run  func()
 	}{
 		{"ParseRequest", func() {
-			for _, in := range streams {
+			for _, in := range requests {
 				n, _ := ParseRequest(in, &request)
 				sink += n
 			}
@@ -85,7 +88,7 @@ func TestNoAllocations(t *testing.T) {
 		}},
 	} {
 		if allocs := testing.AllocsPerRun(20, c.run); allocs != 0 {
-			t.Errorf("%s: %v allocations", c.name, allocs)
+			t.Errorf("%s: %v allocations per run, want 0", c.name, allocs)
 		}
 	}
 	_ = sink

@@ -2,51 +2,67 @@ package codec
 
 import "testing"
 
-func TestReasons(t *testing.T) {
-	words := []string{"bad_op", "bad_request", "bad_lease", "bad_key", "line_too_long", "auth_failed", "no_leader", "not_active"}
-	reasons := []Reason{ReasonBadOp, ReasonBadRequest, ReasonBadLease, ReasonBadKey, ReasonLineTooLong, ReasonAuthFailed, ReasonNoLeader, ReasonNotActive}
-	for i, word := range words {
-		if got := reasons[i].String(); got != word {
-			t.Errorf("reason %d is %q on the wire, want %q", reasons[i], got, word)
+// Each reason for closing a connection has one word on the wire (§6).
+func TestReasonWords(t *testing.T) {
+	for reason, word := range map[Reason]string{
+		ReasonBadOp:       "bad_op",
+		ReasonBadRequest:  "bad_request",
+		ReasonBadLease:    "bad_lease",
+		ReasonBadKey:      "bad_key",
+		ReasonLineTooLong: "line_too_long",
+		ReasonAuthFailed:  "auth_failed",
+		ReasonNoLeader:    "no_leader",
+		ReasonNotActive:   "not_active",
+	} {
+		if got := reason.String(); got != word {
+			t.Errorf("Reason(%d).String() = %q, want %q", reason, got, word)
 		}
-		if got, ok := ParseReason(word); !ok || got != reasons[i] {
-			t.Errorf("ParseReason(%q) = %v, %v", word, got, ok)
+		if got, ok := ParseReason(word); !ok || got != reason {
+			t.Errorf("ParseReason(%q) = %v, %v; want %v, true", word, got, ok, reason)
 		}
-		if got, ok := ParseReason([]byte(word)); !ok || got != reasons[i] {
-			t.Errorf("ParseReason of the bytes of %q = %v, %v", word, got, ok)
+		if got, ok := ParseReason([]byte(word)); !ok || got != reason {
+			t.Errorf("ParseReason([]byte(%q)) = %v, %v; want %v, true", word, got, ok, reason)
 		}
-		if got := string(AppendError(nil, reasons[i])); got != "E"+word+"\n" {
-			t.Errorf("AppendError(%v) = %q", reasons[i], got)
+		if got, want := string(AppendError(nil, reason)), "E"+word+"\n"; got != want {
+			t.Errorf("AppendError(%v) = %q, want %q", reason, got, want)
 		}
 	}
+}
+
+func TestThereAreExactlyEightReasons(t *testing.T) {
 	known := 0
-	for r := range 256 {
-		if _, ok := ParseReason(Reason(r).String()); ok {
+	for value := range 256 {
+		if _, ok := ParseReason(Reason(value).String()); ok {
 			known++
 		}
 	}
 	if known != 8 {
-		t.Errorf("%d reasons, and §6 has exactly eight", known)
-	}
-	for _, word := range []string{"", "none", "unknown", "bad_op ", "BAD_OP", "bad_o", "bad_keyy", "bad_key\r"} {
-		if got, ok := ParseReason(word); ok || got != ReasonNone {
-			t.Errorf("ParseReason(%q) = %v, %v", word, got, ok)
-		}
-	}
-	if got := (ReasonNotActive + 1).String(); got != "unknown" {
-		t.Errorf("a reason that is none of ours is %q", got)
+		t.Errorf("%d reasons have a word on the wire, want the 8 of §6", known)
 	}
 }
 
-func TestAppendErrorWithoutReason(t *testing.T) {
-	for _, reason := range []Reason{ReasonNone, ReasonNotActive + 1} {
-		func() {
-			defer func() {
-				if recover() == nil {
-					t.Errorf("AppendError(%d) sent something that is no reason", reason)
-				}
-			}()
-			AppendError(nil, reason)
-		}()
+func TestParseReasonRefusesOtherWords(t *testing.T) {
+	for _, word := range []string{"", "none", "unknown", "bad_op ", "BAD_OP", "bad_o", "bad_keyy", "bad_key\r"} {
+		if got, ok := ParseReason(word); ok || got != ReasonNone {
+			t.Errorf("ParseReason(%q) = %v, %v; want none, false", word, got, ok)
+		}
+	}
+}
+
+const undefinedReason = ReasonNotActive + 1
+
+func TestUndefinedReasonPrintsAsUnknown(t *testing.T) {
+	if got := undefinedReason.String(); got != "unknown" {
+		t.Errorf("an undefined reason prints as %q, want %q", got, "unknown")
+	}
+}
+
+func TestAppendErrorPanicsWithoutAReason(t *testing.T) {
+	for _, reason := range []Reason{ReasonNone, undefinedReason} {
+		t.Run(reason.String(), func(t *testing.T) {
+			defer func() { _ = recover() }()
+			frame := AppendError(nil, reason)
+			t.Errorf("AppendError(%d) = %q, want a panic", reason, frame)
+		})
 	}
 }

@@ -1,30 +1,36 @@
 package codec
 
-// The reference reads a stream one byte at a time, the way §1 and §2 tell it,
-// and shares nothing with the parsers: no header by offset, no search, no
-// unicode/utf8. It is slow, and plain enough to be checked by eye.
+// This file has the reference: a second parser of protocol 1, with which runner_test.go compares the real ones.
+// It reads a stream one byte at a time, as §1 and §2 describe it, and shares no code or constant with them. It is
+// slow, and simple enough to check by eye.
 
-// refFrame is what the reference makes of one frame.
+// refFrame is one frame as the reference reads it.
 type refFrame struct {
-	start   int // offset of the frame's first byte in the stream
-	decided int // bytes of the stream that must be there for this outcome
+	// stream[start:end] is the frame. A malformed frame ends with the byte that reveals its fault.
+	start, end int
 
-	fault  string // "", or why the stream is malformed here
+	fault  string // fault is why the frame is malformed, or "".
 	op     byte
 	header []byte
-	text   []byte
+	text   []byte // text is nil if the frame has none, as in a keep-alive.
 }
 
-// Bytes of the fixed header behind the op, from the table of §1.
+// Limits of §1.2 and §2.
+const (
+	refMaxLine  = 192 // bytes before a frame's '\n'
+	refMaxKey   = 128 // bytes
+	refMaxLease = 250 // seconds
+)
+
+// The size of the header that follows each op, from the table of §1.
 var (
 	refRequestHeaders = map[byte]int{'A': 10, 'R': 8, 'K': 12}
 	refReplyHeaders   = map[byte]int{'A': 16, 'T': 8, 'B': 8, 'R': 8, 'K': 8, 'N': 8, 'M': 0, 'L': 0, 'E': 0}
 )
 
-// refRead returns the frames of a stream, whole or malformed, in order. Nothing
-// follows a malformed one, and a frame that is not whole is left out. judge
-// names what is wrong with a whole frame's fields, or returns "".
-func refRead(stream []byte, headers map[byte]int, judge func(refFrame) string) []refFrame {
+// refRead returns the frames of a stream. It stops after a malformed frame, and omits an incomplete one.
+// fieldFault says what is wrong with the fields of a complete frame, or returns "".
+func refRead(stream []byte, headerSizes map[byte]int, fieldFault func(refFrame) string) []refFrame {
 	const (
 		atOp = iota
 		inHeader
@@ -32,45 +38,44 @@ func refRead(stream []byte, headers map[byte]int, judge func(refFrame) string) [
 	)
 	var frames []refFrame
 	var frame refFrame
-	state, missing, size := atOp, 0, 0
+	state := atOp
 	for i, c := range stream {
-		size++
-		done := false
+		complete := false
 		switch state {
 		case atOp:
 			frame = refFrame{start: i, op: c}
-			known := false
-			missing, known = headers[c]
+			headerSize, known := headerSizes[c]
 			switch {
 			case c == '\n':
-				done = true
+				complete = true
 			case !known:
 				frame.fault = "bad_op"
-			case missing == 0:
+			case headerSize == 0:
+				frame.text = []byte{}
 				state = inText
 			default:
 				state = inHeader
 			}
 		case inHeader:
 			frame.header = append(frame.header, c)
-			if missing--; missing == 0 {
+			if len(frame.header) == headerSizes[frame.op] {
 				state = inText
 			}
 		case inText:
 			if c == '\n' {
-				done = true
-				frame.fault = judge(frame)
+				complete = true
+				frame.fault = fieldFault(frame)
 				break
 			}
 			frame.text = append(frame.text, c)
-			if size == 193 {
+			if 1+len(frame.header)+len(frame.text) > refMaxLine {
 				frame.fault = "line_too_long"
 			}
 		}
-		if done || frame.fault != "" {
-			frame.decided = i + 1
+		if complete || frame.fault != "" {
+			frame.end = i + 1
 			frames = append(frames, frame)
-			state, size = atOp, 0
+			state = atOp
 		}
 		if frame.fault != "" {
 			break
@@ -79,14 +84,17 @@ func refRead(stream []byte, headers map[byte]int, judge func(refFrame) string) [
 	return frames
 }
 
-func refJudgeRequest(f refFrame) string {
-	if f.op == 'A' {
-		if lease := f.header[1]; lease == 0 || lease > 250 {
+func refRequestFault(f refFrame) string {
+	switch f.op {
+	case 'A':
+		if lease := f.header[1]; lease == 0 || lease > refMaxLease {
 			return "bad_lease"
 		}
-	}
-	if f.op == 'K' && refNumber(f.header[:8]) != 0 && refNumber(f.header[8:]) == 0 {
-		return "bad_lease"
+	case 'K':
+		token, seconds := refNumber(f.header[:8]), refNumber(f.header[8:])
+		if seconds == 0 && token != 0 { // with token 0, it is the query for MAX_HOLD
+			return "bad_lease"
+		}
 	}
 	if !refKey(f.text) {
 		return "bad_key"
@@ -94,16 +102,18 @@ func refJudgeRequest(f refFrame) string {
 	return ""
 }
 
-func refJudgeReply(f refFrame) string {
-	if f.op == 'A' && refNumber(f.header[:8]) == 0 {
+func refReplyFault(f refFrame) string {
+	if f.op == 'A' && refNumber(f.header[:8]) == 0 { // a grant with token 0
 		return "token"
 	}
-	if len(f.header) > 0 && !refKey(f.text) {
+	hasKey := len(f.header) > 0 // the text of a notice is not a key
+	if hasKey && !refKey(f.text) {
 		return "key"
 	}
 	return ""
 }
 
+// refNumber decodes a big-endian number.
 func refNumber(b []byte) uint64 {
 	var n uint64
 	for _, c := range b {
@@ -112,17 +122,19 @@ func refNumber(b []byte) uint64 {
 	return n
 }
 
+// refKey reports whether text is a legal key.
 func refKey(text []byte) bool {
 	for _, c := range text {
-		if c == 0x20 || c == 0x0A {
+		if c == ' ' || c == '\n' {
 			return false
 		}
 	}
-	return 1 <= len(text) && len(text) <= 128 && refUTF8(text)
+	return 1 <= len(text) && len(text) <= refMaxKey && refUTF8(text)
 }
 
 // refUTF8 follows table 3-7 of the Unicode standard, well-formed UTF-8.
 func refUTF8(text []byte) bool {
+	// The current character lacks `missing` continuation bytes, and the next must be in low..high.
 	missing, low, high := 0, byte(0x80), byte(0xBF)
 	for _, c := range text {
 		if missing > 0 {

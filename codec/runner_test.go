@@ -5,133 +5,157 @@ import (
 	"testing"
 )
 
-// checkRequests is the runner of every test of ParseRequest that takes a
-// stream: table, random, fuzzing and regressions. It holds the parser against
-// the reference in every split of the stream: the parser keeps no state, so
-// what it is asked in any split is a frame's start and how much is there, and
-// all such pairs are tried.
+// This file has the two runners, checkRequests and checkReplies. Tables, random tests and fuzzing all give them a
+// stream, and they compare a parser with the reference (reference_test.go) for every way in which the network could
+// split that stream. The parsers keep no state, so a split only determines at which frame a parser starts, and how
+// many bytes it sees. eachPrefix tries those pairs.
+
+// checkRequests compares ParseRequest, and the server's Wire.Parse, with the reference.
 func checkRequests(t testing.TB, stream []byte) {
 	t.Helper()
-	frames := refRead(stream, refRequestHeaders, refJudgeRequest)
-	eachPrefix(stream, frames, func(part []byte, want *refFrame) {
-		got := Request{Op: 'x', Wait: 3, Lease: 3, Seconds: 3, ID: 3, Key: []byte("left over")}
-		n, reason := ParseRequest(part, &got)
-		checkWire(t, part, n, reason, got)
+	frames := refRead(stream, refRequestHeaders, refRequestFault)
+	eachPrefix(stream, frames, func(part []byte, ref *refFrame) {
+		want := needMore
 		switch {
-		case want == nil:
-			if n != 0 || reason != ReasonNone {
-				t.Fatalf("%q: n=%d %v, want need more", part, n, reason)
-			}
-		case want.fault != "":
-			if n != 0 || reason.String() != want.fault {
-				t.Fatalf("%q: n=%d %v, want %s", part, n, reason, want.fault)
-			}
+		case ref == nil:
+		case ref.fault != "":
+			want = malformed(ref.fault)
 		default:
-			if n != want.decided-want.start || reason != ReasonNone {
-				t.Fatalf("%q: n=%d %v, want a frame of %d bytes", part, n, reason, want.decided-want.start)
-			}
-			checkRequest(t, part[:n], got, want)
+			want = frameOf(ref.end - ref.start)
 		}
+		// The parser must overwrite every field.
+		request := Request{Op: 'x', Wait: 3, Lease: 3, Seconds: 3, ID: 3, Key: []byte("left over")}
+		got := requestOutcome(ParseRequest(part, &request))
+		if got != want {
+			t.Fatalf("ParseRequest(%q) is %v, want %v", part, got, want)
+		}
+		if got.n > 0 {
+			checkRequestFields(t, part[:got.n], request, ref)
+		}
+		checkWireAgrees(t, part, got, request)
 	})
 }
 
-// checkWire holds the server's parser, with its fast path, against what the reference checks.
-func checkWire(t testing.TB, part []byte, n int, reason Reason, r Request) {
-	if n > 0 && r.Op == OpRelease && r.ID == HelloToken {
+// checkRequestFields compares a parsed request with the reference, and checks that it is written as frame again.
+func checkRequestFields(t testing.TB, frame []byte, got Request, ref *refFrame) {
+	want := Request{Op: Op(ref.op), Key: ref.text}
+	var written []byte
+	switch ref.op {
+	case 'A':
+		want.Wait = ref.header[0]
+		want.Lease = ref.header[1]
+		want.ID = refNumber(ref.header[2:])
+		written = AppendAcquire(nil, got.ID, got.Wait, got.Lease, got.Key)
+	case 'R':
+		want.ID = refNumber(ref.header)
+		written = AppendRelease(nil, got.ID, string(got.Key))
+	case 'K':
+		want.ID = refNumber(ref.header[:8])
+		want.Seconds = uint32(refNumber(ref.header[8:]))
+		written = AppendExtend(nil, got.ID, got.Seconds, got.Key)
+	case '\n':
+		written = []byte{'\n'}
+	default:
+		t.Fatalf("checkRequestFields needs a case for the op %q", ref.op)
+	}
+	if diff := diffFields(got, want); diff != "" {
+		t.Fatalf("ParseRequest(%q): %s", frame, diff)
+	}
+	if !bytes.Equal(written, frame) {
+		t.Fatalf("the parsed request is written as %q, want %q", written, frame)
+	}
+	checkTextAliasesFrame(t, frame, got.Key)
+}
+
+// checkWireAgrees checks that Wire.Parse, which has a fast path of its own, reads part as ParseRequest did.
+func checkWireAgrees(t testing.TB, part []byte, want outcome, request Request) {
+	isHello := want.n > 0 && request.Op == OpRelease && request.ID == HelloToken
+	if isHello {
+		return // only Wire knows the extensions
+	}
+	command, got := parseAs(Protocol1, part)
+	if got != want {
+		t.Fatalf("Wire.Parse(%q) is %v, want %v", part, got, want)
+	}
+	if got.n == 0 {
 		return
 	}
-	c, size, why := parseAs(Protocol1, part)
-	verb := map[Op]Verb{OpAcquire: VerbAcquire, OpRelease: VerbRelease, OpExtend: VerbExtend}[r.Op]
-	if verb == VerbExtend && r.Seconds == 0 {
-		verb = VerbMaxHold
-	}
-	same := c.Verb == verb && bytes.Equal(c.Keys, r.Key) && int(c.FirstKey) == len(r.Key) && c.ID == r.ID &&
-		c.WaitMillis == uint32(r.Wait)*1000 && c.Seconds == uint32(r.Lease)+r.Seconds && (verb == VerbAcquire || c.Token == r.ID)
-	if size != n || why != reason || n > 0 && !same {
-		t.Fatalf("%q: the server reads %d bytes as %+v, %v; want %d bytes as %+v, %v", part, size, c, why, n, r, reason)
+	if diff := diffFields(command, commandOf(request)); diff != "" {
+		t.Fatalf("Wire.Parse(%q): %s", part, diff)
 	}
 }
 
-// checkRequest holds the fields of a whole frame against the reference, and
-// the appenders against the frame's bytes.
-func checkRequest(t testing.TB, frame []byte, got Request, want *refFrame) {
-	t.Helper()
-	var again []byte
-	same := byte(got.Op) == want.op && bytes.Equal(got.Key, want.text) && (want.op == 'K' || got.Seconds == 0)
-	switch want.op {
-	case 'A':
-		same = same && got.Wait == want.header[0] && got.Lease == want.header[1] && got.ID == refNumber(want.header[2:])
-		again = AppendAcquire(nil, got.ID, got.Wait, got.Lease, got.Key)
-	case 'R':
-		same = same && got.Wait == 0 && got.Lease == 0 && got.ID == refNumber(want.header)
-		again = AppendRelease(nil, got.ID, string(got.Key))
-	case 'K':
-		same = same && got.Wait == 0 && got.Lease == 0 && got.ID == refNumber(want.header[:8]) && uint64(got.Seconds) == refNumber(want.header[8:])
-		again = AppendExtend(nil, got.ID, got.Seconds, got.Key)
-	case '\n':
-		same = same && got.Wait == 0 && got.Lease == 0 && got.ID == 0 && got.Key == nil
-		again = []byte{'\n'}
-	default:
-		t.Fatalf("checkRequest needs a case for the op %q", want.op)
+// commandOf returns the command that a request of protocol 1 stands for.
+func commandOf(r Request) Command {
+	c := Command{Keys: r.Key, FirstKey: uint8(len(r.Key)), ID: r.ID, Limit: 1}
+	switch {
+	case r.Op == OpAcquire:
+		c.Verb = VerbAcquire
+		c.WaitMillis = uint32(r.Wait) * 1000
+		c.Seconds = uint32(r.Lease)
+	case r.Op == OpRelease:
+		c.Verb = VerbRelease
+		c.Token = r.ID
+	case r.Op == OpExtend && r.Seconds == 0:
+		c.Verb = VerbMaxHold
+	case r.Op == OpExtend:
+		c.Verb = VerbExtend
+		c.Token = r.ID
+		c.Seconds = r.Seconds
 	}
-	if !same {
-		t.Fatalf("%q: read as %+v", frame, got)
-	}
-	if !bytes.Equal(again, frame) {
-		t.Fatalf("%q: appended again as %q", frame, again)
-	}
-	checkAlias(t, frame, got.Key)
+	return c
 }
 
-// checkReplies is checkRequests for ParseReply.
+// checkReplies compares ParseReply with the reference.
 func checkReplies(t testing.TB, stream []byte) {
 	t.Helper()
-	faults := map[string]error{"bad_op": ErrReplyOp, "line_too_long": ErrReplyTooLong, "token": ErrReplyToken, "key": ErrReplyKey}
-	frames := refRead(stream, refReplyHeaders, refJudgeReply)
-	eachPrefix(stream, frames, func(part []byte, want *refFrame) {
-		got := Reply{Op: 'x', Token: 3, Owner: 3, Text: []byte("left over")}
-		n, err := ParseReply(part, &got)
+	errorOf := map[string]error{"bad_op": ErrReplyOp, "line_too_long": ErrReplyTooLong, "token": ErrReplyToken, "key": ErrReplyKey}
+	frames := refRead(stream, refReplyHeaders, refReplyFault)
+	eachPrefix(stream, frames, func(part []byte, ref *refFrame) {
+		want := needMore
 		switch {
-		case want == nil:
-			if n != 0 || err != nil {
-				t.Fatalf("%q: n=%d %v, want need more", part, n, err)
-			}
-		case want.fault != "":
-			if n != 0 || err != faults[want.fault] {
-				t.Fatalf("%q: n=%d %v, want %v", part, n, err, faults[want.fault])
-			}
+		case ref == nil:
+		case ref.fault != "":
+			want = malformed(errorOf[ref.fault])
 		default:
-			if n != want.decided-want.start || err != nil {
-				t.Fatalf("%q: n=%d %v, want a frame of %d bytes", part, n, err, want.decided-want.start)
-			}
-			checkReply(t, part[:n], got, want)
+			want = frameOf(ref.end - ref.start)
+		}
+		// The parser must overwrite every field.
+		reply := Reply{Op: 'x', Token: 3, Owner: 3, Text: []byte("left over")}
+		got := replyOutcome(ParseReply(part, &reply))
+		if got != want {
+			t.Fatalf("ParseReply(%q) is %v, want %v", part, got, want)
+		}
+		if got.n > 0 {
+			checkReplyFields(t, part[:got.n], reply, ref)
 		}
 	})
 }
 
-// checkReply is checkRequest for replies.
-func checkReply(t testing.TB, frame []byte, got Reply, want *refFrame) {
-	t.Helper()
-	var token, owner uint64
-	switch want.op {
+// checkReplyFields compares a parsed reply with the reference, and checks that it is written as frame again.
+func checkReplyFields(t testing.TB, frame []byte, got Reply, ref *refFrame) {
+	want := Reply{Op: Op(ref.op), Text: ref.text}
+	switch ref.op {
 	case 'A':
-		token, owner = refNumber(want.header[:8]), refNumber(want.header[8:])
+		want.Token = refNumber(ref.header[:8])
+		want.Owner = refNumber(ref.header[8:])
 	case 'R', 'K', 'N':
-		token = refNumber(want.header)
+		want.Token = refNumber(ref.header)
 	case 'T', 'B':
-		owner = refNumber(want.header)
+		want.Owner = refNumber(ref.header)
 	}
-	if byte(got.Op) != want.op || got.Token != token || got.Owner != owner || !bytes.Equal(got.Text, want.text) {
-		t.Fatalf("%q: read as %+v", frame, got)
+	if diff := diffFields(got, want); diff != "" {
+		t.Fatalf("ParseReply(%q): %s", frame, diff)
 	}
-	if again, ok := appendReply(nil, got); ok && !bytes.Equal(again, frame) {
-		t.Fatalf("%q: appended again as %q", frame, again)
+	written, ok := appendReply(nil, got)
+	if ok && !bytes.Equal(written, frame) {
+		t.Fatalf("the parsed reply is written as %q, want %q", written, frame)
 	}
-	checkAlias(t, frame, got.Text)
+	checkTextAliasesFrame(t, frame, got.Text)
 }
 
-// appendReply appends r with the appender of its op; false when there is none
-// for it, as for an error with an unknown reason.
+// appendReply appends r with the appender of its op. It returns false if no appender can write r, as for an error
+// with an unknown reason.
 func appendReply(dst []byte, r Reply) ([]byte, bool) {
 	switch r.Op {
 	case OpKeepAlive:
@@ -160,44 +184,43 @@ func appendReply(dst []byte, r Reply) ([]byte, bool) {
 	return dst, false
 }
 
-// eachPrefix calls try with every part of stream that begins where a frame
-// does, and with what the reference makes of that part: nil for need more.
-// Parts that go on beyond a frame stop a little behind what any parser may
-// look at; the whole rest is tried as well.
-func eachPrefix(stream []byte, frames []refFrame, try func(part []byte, want *refFrame)) {
+// eachPrefix calls try with the parts of stream that begin at a frame's first byte. frames is the reference's
+// reading of stream. try gets the part's first frame, or nil if that is incomplete.
+func eachPrefix(stream []byte, frames []refFrame, try func(part []byte, ref *refFrame)) {
+	// No parser looks this far beyond a frame. Of the longer parts, only the longest is tried.
+	const lookahead = MaxFrame + 8
 	start := 0
-	for i := range frames {
-		f := &frames[i]
-		start = f.start
-		for end := start; end <= min(len(stream), f.decided+MaxFrame+8); end++ {
-			if end < f.decided {
-				try(stream[start:end:end], nil)
+	for _, frame := range frames {
+		for end := frame.start; end <= min(len(stream), frame.end+lookahead); end++ {
+			part := stream[frame.start:end:end]
+			if end < frame.end {
+				try(part, nil)
 			} else {
-				try(stream[start:end:end], f)
+				try(part, &frame)
 			}
 		}
-		try(stream[start:], f)
-		start = f.decided
-		if f.fault != "" {
+		try(stream[frame.start:], &frame)
+		if frame.fault != "" {
 			return
 		}
+		start = frame.end
 	}
+	// What follows the last frame is incomplete.
 	for end := start; end <= len(stream); end++ {
 		try(stream[start:end:end], nil)
 	}
 }
 
-// checkAlias says that text is the frame's own memory in front of its '\n',
-// and that appending to it cannot write over what follows.
-func checkAlias(t testing.TB, frame, text []byte) {
-	t.Helper()
+// checkTextAliasesFrame checks that a parsed text is not a copy, and that appending to it cannot overwrite the
+// input that follows.
+func checkTextAliasesFrame(t testing.TB, frame, text []byte) {
 	if len(text) == 0 {
 		return
 	}
 	if &text[len(text)-1] != &frame[len(frame)-2] {
-		t.Fatalf("%q: the text is not in the input", frame)
+		t.Fatalf("the text of %q is stored elsewhere, want a slice of the input that ends before the newline", frame)
 	}
 	if cap(text) != len(text) {
-		t.Fatalf("%q: the text has room behind it", frame)
+		t.Fatalf("the text of %q has capacity %d, want its length, %d", frame, cap(text), len(text))
 	}
 }
