@@ -5,13 +5,15 @@ import (
 	"time"
 )
 
+// In steady state, adding, cancelling and expiring timers allocates nothing. Each expired timer is added again,
+// so the wheel keeps its size.
 func TestNoAllocations(t *testing.T) {
 	now := Instant(1)
 	w := NewWheel(now)
 	for i := range uint32(10_000) {
 		w.Add(now.Add(time.Duration(i)*time.Millisecond), i)
 	}
-	n := testing.AllocsPerRun(1000, func() {
+	allocs := testing.AllocsPerRun(1000, func() {
 		w.Cancel(w.Add(now.Add(5*time.Second), 1))
 		now = now.Add(3 * time.Millisecond)
 		for now >= w.Next() {
@@ -20,7 +22,7 @@ func TestNoAllocations(t *testing.T) {
 			}
 		}
 	})
-	if n != 0 {
-		t.Errorf("%v allocations", n)
+	if allocs != 0 {
+		t.Errorf("%v allocations per run, want 0", allocs)
 	}
 }

@@ -5,7 +5,8 @@ import (
 	"time"
 )
 
-func loaded(n int) (*Wheel, Instant) {
+// loadedWheel returns a wheel with n timers that are spread over 30 s, and its current time.
+func loadedWheel(n int) (*Wheel, Instant) {
 	w, now := NewWheel(1), Instant(1)
 	for i := range n {
 		w.Add(now.Add(time.Duration(i%30_000)*time.Millisecond), uint32(i))
@@ -13,10 +14,9 @@ func loaded(n int) (*Wheel, Instant) {
 	return w, now
 }
 
-// BenchmarkAddCancel is a waiter that gets its lock: a timer set and cancelled
-// among 100,000.
+// BenchmarkAddCancel adds and cancels a timer among 100,000, as for a waiter that gets its lock.
 func BenchmarkAddCancel(b *testing.B) {
-	w, now := loaded(100_000)
+	w, now := loadedWheel(100_000)
 	b.ReportAllocs()
 	for b.Loop() {
 		now += 1000
@@ -24,8 +24,7 @@ func BenchmarkAddCancel(b *testing.B) {
 	}
 }
 
-// BenchmarkAddCancelAlone is the same with no other timer: Next is found again
-// each time.
+// BenchmarkAddCancelAlone does the same in an empty wheel, where each Cancel must recompute Next.
 func BenchmarkAddCancelAlone(b *testing.B) {
 	w, now := NewWheel(1), Instant(1)
 	b.ReportAllocs()
@@ -35,10 +34,10 @@ func BenchmarkAddCancelAlone(b *testing.B) {
 	}
 }
 
-// BenchmarkExpire is the whole life of a timer that runs out, among 100,000: it
-// is added 30 s ahead, moves once and expires.
+// BenchmarkExpire measures the whole life of a timer among 100,000: it is added 30 s ahead, cascades once
+// and expires.
 func BenchmarkExpire(b *testing.B) {
-	w, now := loaded(100_000)
+	w, now := loadedWheel(100_000)
 	b.ReportAllocs()
 	for b.Loop() {
 		for {
@@ -52,20 +51,20 @@ func BenchmarkExpire(b *testing.B) {
 	}
 }
 
-// BenchmarkNext is the question before every command: is there work?
+// BenchmarkNext measures the check that precedes every command: whether a timer is due.
 func BenchmarkNext(b *testing.B) {
-	w, now := loaded(100_000)
+	w, now := loadedWheel(100_000)
 	for now >= w.Next() {
 		w.Expire(now)
 	}
-	n := 0
+	due := 0
 	for b.Loop() {
 		if now >= w.Next() {
-			n++
+			due++
 		}
 	}
-	if n > 0 {
-		b.Error("there is work")
+	if due > 0 {
+		b.Errorf("Next reported work %d times, want 0", due)
 	}
 }
 

@@ -2,12 +2,20 @@ package lease
 
 import "slices"
 
-// A program is what a test does with a wheel, as bytes: one for what to do, and
-// what that reads behind it. Every byte string is a program. Property tests,
-// fuzzing and regressions run it alike.
+// This file has the runner of the wheel's random tests, fuzzing and regressions. It runs a program on a real
+// wheel and on a model, which is a plain list of timers, and checks that:
+//
+//   - Expire returns each timer once, never before its deadline, and in the order of ticks;
+//   - Expire leaves no timer that is due;
+//   - Next is never later than the first timer, and wakes the caller in vain only for a cascade;
+//   - Len counts the pending timers, and an emptied wheel releases its memory.
+
+// A program is a byte string that encodes operations on a wheel: each is one byte, followed by its arguments.
+// Every byte string is a valid program. The files in testdata depend on this encoding.
 type program []byte
 
-func (p *program) byte() byte {
+// readByte consumes one byte. It returns 0 after the end of the program.
+func (p *program) readByte() byte {
 	if len(*p) == 0 {
 		return 0
 	}
@@ -16,206 +24,255 @@ func (p *program) byte() byte {
 	return b
 }
 
-// span reads a length of time: two bytes of digits, one that scales them from
-// below a tick to days.
-func (p *program) span() Instant {
-	digits := Instant(p.byte())<<8 | Instant(p.byte())
-	return digits << (p.byte() % 33)
+func (p *program) readUint16() int {
+	high := p.readByte()
+	low := p.readByte()
+	return int(high)<<8 | int(low)
 }
 
-// A model is the wheel made dumb: a list of all timers, searched from end to
-// end.
+// readSpan consumes a length of time in nanoseconds. Its magnitude ranges from less than a tick to days.
+func (p *program) readSpan() Instant {
+	mantissa := p.readUint16()
+	exponent := p.readByte() % 33
+	return Instant(mantissa) << exponent
+}
+
+// A model is the simplest implementation of a wheel: a list of the pending timers.
 type model struct {
-	timers []timer
-	seen   Instant // the latest now of Expire
-	dealt  Instant // Expire has dealt with all that was due until here
+	timers      []modelTimer
+	lastNow     Instant // lastNow is the latest time that was passed to Expire.
+	expiredUpTo Instant // Expire has returned every timer that was due by expiredUpTo.
 }
 
-type timer struct {
-	id    Timer
-	value uint32
-	at    Instant // the timer's deadline
-	from  Instant // when Expire may take it: the end of the deadline's tick, or at once
+type modelTimer struct {
+	id       Timer
+	value    uint32
+	deadline Instant
+	due      Instant // due is when Expire must return the timer: the deadline rounded up to a tick, or overdue.
 }
 
-func (m *model) add(id Timer, at Instant, value uint32) {
-	from := Instant(0)
-	if at > m.seen {
-		tick := Instant(Tick)
-		from = (at + tick - 1) / tick * tick
+// overdue is the due time of a timer whose deadline had passed when it was added. It precedes all others.
+const overdue Instant = 0
+
+func (m *model) add(id Timer, deadline Instant, value uint32) {
+	due := overdue
+	if deadline > m.lastNow {
+		const tick = Instant(Tick)
+		due = (deadline + tick - 1) / tick * tick
 	}
-	m.timers = append(m.timers, timer{id, value, at, from})
+	m.timers = append(m.timers, modelTimer{id: id, value: value, deadline: deadline, due: due})
 }
 
-// first returns when Expire may take the first timer.
-func (m *model) first() Instant {
+// firstDue returns the earliest due time, or Never if no timer is pending.
+func (m *model) firstDue() Instant {
 	first := Never
-	for _, t := range m.timers {
-		first = min(first, t.from)
+	for _, timer := range m.timers {
+		first = min(first, timer.due)
 	}
 	return first
 }
 
-// A tester is what testing.T, testing.F and rapid.T have in common.
+// How far ahead each level of the wheel reaches, in nanoseconds (see the package comment). A slot of one level
+// covers as much time as the whole level below it.
+const (
+	level0Span = 1 << 28 // 0.27 s
+	level1Span = 1 << 38 // 275 s
+	level2Span = 1 << 44 // 4.9 h
+)
+
+// maxCascades returns how often a timer that is due in `ahead` may have to move to another slot.
+func maxCascades(ahead Instant) int {
+	// Deadlines are rounded, so a timer in the last 1/256 of a level's span may start on the next level.
+	switch {
+	case ahead < level0Span-level0Span/256:
+		return 0
+	case ahead < level1Span-level1Span/256:
+		return 1
+	}
+	// A timer beyond level 2 is parked in that level's last slot, and moves again whenever that slot begins.
+	const untilLastSlot = level2Span - level1Span
+	return 2 + int(ahead/untilLastSlot)
+}
+
+// A tester is what testing.T and rapid.T have in common.
 type tester interface {
 	Helper()
 	Fatalf(format string, args ...any)
 }
 
-// A machine runs a program on a wheel and a model side by side.
-type machine struct {
-	t     tester
-	p     program
-	now   Instant
-	wheel *Wheel
-	model model
-	value uint32
-	idle  int // wake-ups at Next that took no timer
-	moves int // upper bound on idle: the cascades that the added timers need
+// A runner applies a program to a wheel and to a model.
+type runner struct {
+	t         tester
+	program   program // program is the part that has not run yet.
+	now       Instant
+	wheel     *Wheel
+	model     model
+	lastValue uint32 // Each timer gets a new value, which identifies it when it expires.
+
+	idleWakeUps    int // idleWakeUps counts the wake-ups at Next at which no timer expired.
+	maxIdleWakeUps int // maxIdleWakeUps is the sum of maxCascades over all added timers.
 }
 
-func run(t tester, p program) {
+// runProgram runs p, and then lets the remaining timers expire.
+func runProgram(t tester, p program) {
 	t.Helper()
-	now := 1 + p.span()
-	m := &machine{t: t, p: p, now: now, wheel: NewWheel(now), model: model{seen: now, dealt: now}}
-	start := m.wheel.Cap()
-	for len(m.p) > 0 {
-		switch op := m.p.byte() % 8; op {
-		case 0, 1:
-			m.add()
-		case 2:
-			m.cancel()
-		case 3: // a command between two turns: it asks, and that is all
-			m.now += m.p.span()
-			if m.now >= m.wheel.Next() {
-				m.expire()
-			}
-		case 4, 5:
-			m.now += m.p.span()
-			m.expire()
-		case 6, 7:
-			m.sleep()
+	now := 1 + p.readSpan()
+	r := &runner{t: t, program: p, now: now, wheel: NewWheel(now), model: model{lastNow: now, expiredUpTo: now}}
+	emptyCap := r.wheel.Cap()
+	for len(r.program) > 0 {
+		r.step()
+		r.checkLenAndNext()
+	}
+	for len(r.model.timers) > 0 {
+		r.sleepUntilNext()
+	}
+	r.checkLenAndNext()
+	if got := r.wheel.Cap(); got != emptyCap {
+		t.Fatalf("Cap of the emptied wheel is %d, want that of a new one, %d", got, emptyCap)
+	}
+}
+
+// step runs the program's next operation.
+func (r *runner) step() {
+	switch r.program.readByte() % 8 {
+	case 0, 1:
+		r.add()
+	case 2:
+		r.cancel()
+	case 3: // Time passes, and the caller uses Expire only if Next says that there is work.
+		r.now += r.program.readSpan()
+		if r.now >= r.wheel.Next() {
+			r.expireAll()
 		}
-		m.compare()
-	}
-	for len(m.model.timers) > 0 {
-		m.sleep()
-	}
-	m.compare()
-	if m.wheel.Cap() != start {
-		t.Fatalf("emptied: memory for %d timers, %d at the start", m.wheel.Cap(), start)
+	case 4, 5:
+		r.now += r.program.readSpan()
+		r.expireAll()
+	case 6, 7:
+		r.sleepUntilNext()
 	}
 }
 
-func (m *machine) add() {
-	at := m.now + m.p.span()
-	switch m.p.byte() % 4 {
-	case 0:
-		at = max(1, m.now-m.p.span()) // a deadline in the past
-	case 1:
-		at = (at/Instant(Tick) + Instant(m.p.byte()%2)) * Instant(Tick) // on the edge of a tick
+// add adds a timer with a deadline that the program chooses.
+func (r *runner) add() {
+	deadline := r.now + r.program.readSpan()
+	switch r.program.readByte() % 4 {
+	case 0: // in the past
+		deadline = max(1, r.now-r.program.readSpan())
+	case 1: // rounded down or up to the start of a tick
+		tick := deadline/Instant(Tick) + Instant(r.program.readByte()%2)
+		deadline = tick * Instant(Tick)
 	}
-	m.value++
-	id := m.wheel.Add(at, m.value)
-	for _, other := range m.model.timers {
-		if other.id == id || id == 0 {
-			m.t.Fatalf("Add returned %d, the name of a pending timer", id)
+	r.lastValue++
+	id := r.wheel.Add(deadline, r.lastValue)
+	if id == 0 {
+		r.t.Fatalf("Add returned the ID 0, want a nonzero one")
+	}
+	for _, pending := range r.model.timers {
+		if pending.id == id {
+			r.t.Fatalf("Add returned the ID %d of a pending timer, want an unused one", id)
 		}
 	}
-	m.moves += movesFor(at - m.model.dealt)
-	m.model.add(id, at, m.value)
+	r.maxIdleWakeUps += maxCascades(deadline - r.model.expiredUpTo)
+	r.model.add(id, deadline, r.lastValue)
 }
 
-func (m *machine) cancel() {
-	m.wheel.Cancel(0)
-	if n := len(m.model.timers); n > 0 {
-		i := (int(m.p.byte())<<8 | int(m.p.byte())) % n
-		m.wheel.Cancel(m.model.timers[i].id)
-		m.model.timers = slices.Delete(m.model.timers, i, i+1)
+// cancel cancels a pending timer that the program chooses, if there is one.
+func (r *runner) cancel() {
+	r.wheel.Cancel(0) // must do nothing
+	if len(r.model.timers) == 0 {
+		return
 	}
+	i := r.program.readUint16() % len(r.model.timers)
+	r.wheel.Cancel(r.model.timers[i].id)
+	r.model.timers = slices.Delete(r.model.timers, i, i+1)
 }
 
-// sleep waits as the loop does: until Next, and takes what is there.
-func (m *machine) sleep() {
-	next := m.wheel.Next()
+// sleepUntilNext does what the event loop does: it advances the time to Next, and expires what is due.
+func (r *runner) sleepUntilNext() {
+	next := r.wheel.Next()
 	if next == Never {
 		return
 	}
-	m.now = max(m.now, next)
-	if m.expire() == 0 {
-		if m.idle++; m.idle > m.moves {
-			m.t.Fatalf("%d wake-ups that took no timer, at most %d can be needed", m.idle, m.moves)
-		}
+	r.now = max(r.now, next)
+	expired := r.expireAll()
+	if expired == 0 {
+		r.idleWakeUps++
+	}
+	if r.idleWakeUps > r.maxIdleWakeUps {
+		r.t.Fatalf("%d wake-ups found no timer due, want at most %d, one per cascade", r.idleWakeUps, r.maxIdleWakeUps)
 	}
 }
 
-// movesFor returns how often a timer that is so far ahead may have to move
-// before it is due.
-func movesFor(ahead Instant) int {
-	switch {
-	case ahead < 0xff<<20: // level 0 has 2^28 ns
-		return 0
-	case ahead < 0xff<<30: // level 1 has 2^38 ns
-		return 1
-	default: // level 2 has 2^44 ns, of which the last slot counts no time
-		return 2 + int(ahead/(63<<38))
-	}
-}
-
-// expire takes all that is due, adding and cancelling in between.
-func (m *machine) expire() (taken int) {
-	m.model.seen = m.now
+// expireAll calls Expire until no timer is due, and returns how many expired. Between the calls, the program may
+// add and cancel timers.
+func (r *runner) expireAll() (expired int) {
+	r.model.lastNow = r.now
 	for {
-		value, ok := m.wheel.Expire(m.now)
-		first := m.model.first()
+		value, ok := r.wheel.Expire(r.now)
 		if !ok {
-			if first <= m.now {
-				m.t.Fatalf("at %d: a timer of %d stays behind", m.now, first)
-			}
-			if next := m.wheel.Next(); next <= m.now {
-				m.t.Fatalf("at %d: Next = %d with nothing left", m.now, next)
-			}
-			m.model.dealt = m.now
-			return taken
+			r.checkNothingIsDue()
+			r.model.expiredUpTo = r.now
+			return expired
 		}
-		taken++
-		i := slices.IndexFunc(m.model.timers, func(t timer) bool { return t.value == value })
-		if i < 0 {
-			m.t.Fatalf("at %d: Expire returned %d, which is not pending", m.now, value)
-		}
-		got := m.model.timers[i]
-		if got.at > m.now || got.from > m.now {
-			m.t.Fatalf("at %d: a timer of %d is early", m.now, got.at)
-		}
-		if got.from != first {
-			m.t.Fatalf("at %d: a timer of tick %d before one of %d", m.now, got.from/Instant(Tick), first/Instant(Tick))
-		}
-		m.model.timers = slices.Delete(m.model.timers, i, i+1)
-		m.model.dealt = max(m.model.dealt, got.from-Instant(Tick))
-		m.compare()
-		switch m.p.byte() % 8 {
+		expired++
+		r.expireInModel(value)
+		r.checkLenAndNext()
+		switch r.program.readByte() % 8 {
 		case 0:
-			if len(m.p) > 0 { // adding stops when the input program is used up
-				m.add()
+			if len(r.program) > 0 { // a finished program reads as zeros, and would add overdue timers forever
+				r.add()
 			}
 		case 1:
-			m.cancel()
+			r.cancel()
 		}
 	}
 }
 
-// compare checks what the wheel tells about itself.
-func (m *machine) compare() {
-	if m.wheel.Len() != len(m.model.timers) {
-		m.t.Fatalf("Len = %d, want %d", m.wheel.Len(), len(m.model.timers))
+// expireInModel checks that Expire was right to return value, and removes that timer from the model.
+func (r *runner) expireInModel(value uint32) {
+	i := slices.IndexFunc(r.model.timers, func(timer modelTimer) bool { return timer.value == value })
+	if i < 0 {
+		r.t.Fatalf("Expire(%d) returned the value %d, want that of a pending timer", r.now, value)
 	}
-	next, first := m.wheel.Next(), m.model.first()
+	timer := r.model.timers[i]
+	if timer.deadline > r.now {
+		r.t.Fatalf("Expire(%d) returned a timer before its deadline, %d", r.now, timer.deadline)
+	}
+	if timer.due > r.now {
+		r.t.Fatalf("Expire(%d) returned a timer before the end of its tick, %d", r.now, timer.due)
+	}
+	if first := r.model.firstDue(); timer.due != first {
+		r.t.Fatalf("Expire(%d) returned a timer that is due at %d, want the earliest, due at %d", r.now, timer.due, first)
+	}
+	r.model.timers = slices.Delete(r.model.timers, i, i+1)
+	r.model.expiredUpTo = max(r.model.expiredUpTo, timer.due-Instant(Tick))
+}
+
+// checkNothingIsDue checks that Expire was right to return no timer.
+func (r *runner) checkNothingIsDue() {
+	if first := r.model.firstDue(); first <= r.now {
+		r.t.Fatalf("Expire(%d) returned no timer, want the one that is due at %d", r.now, first)
+	}
+	if next := r.wheel.Next(); next <= r.now {
+		r.t.Fatalf("Next is %d after Expire(%d) returned no timer, want a later time", next, r.now)
+	}
+}
+
+// checkLenAndNext compares the wheel's Len and Next with the model. Next may be early, because of a cascade.
+func (r *runner) checkLenAndNext() {
+	pending := len(r.model.timers)
+	if got := r.wheel.Len(); got != pending {
+		r.t.Fatalf("Len is %d, want %d", got, pending)
+	}
+	next, first := r.wheel.Next(), r.model.firstDue()
 	switch {
-	case (next == Never) != (first == Never):
-		m.t.Fatalf("Next = %d with %d timers", next, m.wheel.Len())
-	case first == 0 && next > m.model.seen:
-		m.t.Fatalf("Next = %d is after %d with a timer to take", next, m.model.seen)
-	case first != 0 && next > first:
-		m.t.Fatalf("Next = %d is after the first timer's %d", next, first)
+	case pending == 0 && next != Never:
+		r.t.Fatalf("Next of an empty wheel is %d, want Never", next)
+	case pending > 0 && next == Never:
+		r.t.Fatalf("Next is Never with %d timers pending, want a time", pending)
+	case first == overdue && next > r.model.lastNow:
+		r.t.Fatalf("Next is %d while a timer is overdue, want at most the last Expire's time, %d", next, r.model.lastNow)
+	case first != overdue && next > first:
+		r.t.Fatalf("Next is %d, want at most the first timer's due time, %d", next, first)
 	}
 }

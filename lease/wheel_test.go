@@ -1,176 +1,227 @@
 package lease
 
 import (
+	"fmt"
 	"math/rand/v2"
 	"testing"
 	"time"
 
 	"pgregory.net/rapid"
 
-	_ "ticketing.example/internal/test/seed" // every run draws the same
+	_ "ticketing.example/internal/test/seed" // makes rapid draw the same programs in every run
 )
 
+// The wheel behaves like a plain list of timers. run_test.go has the rules.
 func TestWheelAgainstList(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		run(t, rapid.SliceOfN(rapid.Byte(), 0, 2000).Draw(t, "program"))
+		runProgram(t, rapid.SliceOfN(rapid.Byte(), 0, 2000).Draw(t, "program"))
 	})
 }
 
-// Longer programs than rapid likes to draw, with bytes of every size alike.
+// rapid prefers short programs and small bytes. These programs are long, and their bytes uniform.
 func TestWheelLongPrograms(t *testing.T) {
-	for seed := range uint64(20) {
-		r := rand.NewChaCha8([32]byte{0: byte(seed)})
-		p := make(program, 10_000)
-		r.Read(p)
+	for seed := range byte(20) {
 		t.Logf("seed %d", seed)
-		run(t, p)
+		runProgram(t, randomProgram(seed, 10_000))
 	}
 }
 
 func FuzzWheel(f *testing.F) {
-	for seed := range uint64(8) {
-		r := rand.NewChaCha8([32]byte{0: byte(seed)})
-		p := make(program, 50<<seed>>1)
-		r.Read(p)
-		f.Add([]byte(p))
+	for seed := range byte(8) {
+		length := 25 << seed
+		f.Add([]byte(randomProgram(seed, length)))
 	}
-	f.Fuzz(func(t *testing.T, p []byte) { run(t, p) })
+	f.Fuzz(func(t *testing.T, p []byte) { runProgram(t, p) })
 }
 
-// A timer is neither early nor late by a tick, on both sides of every border
-// between levels, when the loop sleeps until Next; and it sleeps well.
+func randomProgram(seed byte, length int) program {
+	p := make(program, length)
+	rand.NewChaCha8([32]byte{0: seed}).Read(p)
+	return p
+}
+
+// For a caller that sleeps until Next, a timer fires at its deadline or less than a tick later. The caller wakes
+// once for the timer, and once for each cascade. Start times and delays lie on both sides of each level's limit.
 func TestLatenessAndWakeUps(t *testing.T) {
-	const second = time.Second
-	ahead := []time.Duration{1, Tick - 1, Tick, Tick + 1, 1023 * Tick, 1024 * Tick, 1025 * Tick, 1026 * Tick,
-		second, 250 * second, 255 * second, 1 << 38, 1<<38 + Tick, time.Hour, 1<<44 - 1<<38, 1 << 44, 1<<44 + 1<<38, 100 * time.Hour}
-	starts := []Instant{1, Instant(Tick), 1<<28 - 1, 1 << 28, 1<<38 - 1, 1 << 38, 1<<44 - 1, 1 << 44, 1<<44 + 12345}
+	starts := []Instant{
+		1, Instant(Tick),
+		level0Span - 1, level0Span,
+		level1Span - 1, level1Span,
+		level2Span - 1, level2Span, level2Span + 12345,
+	}
+	delays := []time.Duration{
+		1, Tick - 1, Tick, Tick + 1,
+		level0Span - Tick, level0Span, level0Span + Tick, level0Span + 2*Tick,
+		time.Second, 250 * time.Second, 255 * time.Second, // the usual leases and waits
+		level1Span, level1Span + Tick, time.Hour,
+		level2Span - level1Span, level2Span, level2Span + level1Span, 100 * time.Hour,
+	}
 	for _, start := range starts {
-		for _, d := range ahead {
-			w := NewWheel(start)
-			at := start.Add(d)
-			w.Add(at, 7)
-			now, wakes := start, 0
-			for {
-				next := w.Next()
-				if next <= now {
-					t.Fatalf("from %d, %v ahead: Next = %d is not after %d", start, d, next, now)
+		for _, delay := range delays {
+			t.Run(fmt.Sprintf("start=%d,delay=%v", start, delay), func(t *testing.T) {
+				const value = 7
+				w := NewWheel(start)
+				deadline := start.Add(delay)
+				w.Add(deadline, value)
+
+				fired, wakeUps := sleepUntilExpiry(t, w, start, value)
+				if late := fired.Sub(deadline); late < 0 || late >= Tick {
+					t.Errorf("the timer fired %v after its deadline, want 0 to less than %v", late, Tick)
 				}
-				now = next
-				wakes++
-				if value, ok := w.Expire(now); ok {
-					if value != 7 {
-						t.Fatalf("value %d", value)
-					}
-					break
+				if most := 1 + maxCascades(Instant(delay)); wakeUps > most {
+					t.Errorf("the caller woke %d times, want at most %d", wakeUps, most)
 				}
-			}
-			if late := now.Sub(at); late < 0 || late >= Tick {
-				t.Errorf("from %d, %v ahead: late by %v", start, d, late)
-			}
-			if most := 1 + movesFor(Instant(d)); wakes > most {
-				t.Errorf("from %d, %v ahead: %d wake-ups, want at most %d", start, d, wakes, most)
-			}
-			if w.Next() != Never || w.Len() != 0 {
-				t.Errorf("from %d, %v ahead: Next = %d, Len = %d at the end", start, d, w.Next(), w.Len())
-			}
+				checkEmpty(t, w)
+			})
 		}
 	}
 }
 
-// Between two looks the clock may move by any length: a suspended machine, an
-// idle night.
-func TestLeap(t *testing.T) {
-	w := NewWheel(1)
-	const n = 1000
-	for i := range uint32(n) {
+// sleepUntilExpiry advances the time from Next to Next until a timer expires, which must have the value want.
+func sleepUntilExpiry(t *testing.T, w *Wheel, now Instant, want uint32) (fired Instant, wakeUps int) {
+	t.Helper()
+	for {
+		next := w.Next()
+		if next <= now {
+			t.Fatalf("Next is %d, want a time after now, %d", next, now)
+		}
+		now = next
+		wakeUps++
+		value, ok := w.Expire(now)
+		if !ok {
+			continue
+		}
+		if value != want {
+			t.Fatalf("the expired timer's value is %d, want %d", value, want)
+		}
+		return now, wakeUps
+	}
+}
+
+func checkEmpty(t *testing.T, w *Wheel) {
+	t.Helper()
+	if got := w.Len(); got != 0 {
+		t.Errorf("Len is %d, want 0", got)
+	}
+	if got := w.Next(); got != Never {
+		t.Errorf("Next is %d, want Never", got)
+	}
+}
+
+// The clock may jump by any amount between two calls, as when a machine is suspended. The timers then expire in
+// order, and the wheel is as precise as before.
+func TestClockJump(t *testing.T) {
+	const timers = 1000
+	const start = Instant(1)
+	w := NewWheel(start)
+	for i := range uint32(timers) {
 		w.Add(Instant(i)*Instant(time.Second), i)
 	}
-	now := Instant(1).Add(900 * time.Hour)
-	for i := range uint32(n) {
-		if value, ok := w.Expire(now); !ok || value != i {
-			t.Fatalf("Expire = %d, %v, want %d", value, ok, i)
-		}
-	}
-	if value, ok := w.Expire(now); ok || w.Next() != Never {
-		t.Fatalf("Expire = %d, %v, Next %d on an empty wheel", value, ok, w.Next())
-	}
-	// What is added now stands as near as on a new wheel.
-	w.Add(now.Add(200*time.Millisecond), 1)
-	if late := w.Next().Sub(now.Add(200 * time.Millisecond)); late < 0 || late >= Tick {
-		t.Errorf("after a leap Next is off by %v", late)
-	}
-}
 
-func TestPastDeadlineFiresAtOnce(t *testing.T) {
-	now := Instant(10*Tick) + 5
-	w := NewWheel(now)
-	w.Add(now, 1)
-	w.Add(now+1, 2)
-	if value, ok := w.Expire(now); !ok || value != 1 {
-		t.Fatalf("Expire = %d, %v at the deadline itself, want 1", value, ok)
+	now := start.Add(900 * time.Hour)
+	for want := range uint32(timers) {
+		if value, ok := w.Expire(now); !ok || value != want {
+			t.Fatalf("Expire = %d, %v; want %d, true", value, ok, want)
+		}
 	}
 	if value, ok := w.Expire(now); ok {
-		t.Fatalf("Expire = %d, 1 ns early", value)
+		t.Fatalf("Expire returned %d after the last timer, want none", value)
 	}
-	if next := w.Next(); next != 11*Instant(Tick) {
-		t.Fatalf("Next = %d, want the end of the tick", next)
+	checkEmpty(t, w)
+
+	deadline := now.Add(200 * time.Millisecond) // within level 0, so Next is not a cascade
+	w.Add(deadline, 1)
+	if late := w.Next().Sub(deadline); late < 0 || late >= Tick {
+		t.Errorf("Next is %v after a new timer's deadline, want 0 to less than %v", late, Tick)
 	}
 }
 
-// A second Cancel is refused before it touches the list its timer was on.
-func TestCancelOfADeadTimerPanics(t *testing.T) {
+// A deadline that has been reached is not rounded up to a tick, but one that is 1 ns later is.
+func TestPastDeadlineFiresAtOnce(t *testing.T) {
+	const reached, future = 1, 2 // the timers' values
+	const now, endOfTick = Instant(10*Tick) + 5, Instant(11 * Tick)
+	w := NewWheel(now)
+	w.Add(now, reached)
+	w.Add(now+1, future)
+	if value, ok := w.Expire(now); !ok || value != reached {
+		t.Fatalf("Expire at the deadline = %d, %v; want %d, true", value, ok, reached)
+	}
+	if value, ok := w.Expire(now); ok {
+		t.Fatalf("Expire returned %d at 1 ns before the next deadline, want none", value)
+	}
+	if next := w.Next(); next != endOfTick {
+		t.Fatalf("Next is %d, want the end of the tick, %d", next, endOfTick)
+	}
+}
+
+// A second Cancel of a timer panics, before it can damage the list of the timer's former slot.
+func TestSecondCancelPanics(t *testing.T) {
+	const deadline = 1 << 30 // the same for all, so that they are in one list
 	w := NewWheel(1)
-	bottom, middle, top := w.Add(1<<30, 1), w.Add(1<<30, 2), w.Add(1<<30, 3)
+	oldest := w.Add(deadline, 1)
+	middle := w.Add(deadline, 2)
+	newest := w.Add(deadline, 3)
 	w.Cancel(middle)
-	w.Cancel(top)
+	w.Cancel(newest) // middle's stale link now leads to a freed timer
+
 	func() {
-		defer func() {
-			if recover() == nil {
-				t.Error("no panic")
-			}
-		}()
+		defer func() { _ = recover() }()
 		w.Cancel(middle)
+		t.Error("the second Cancel returned, want a panic")
 	}()
-	if w.Len() != 1 {
-		t.Errorf("Len = %d after a refused Cancel, want 1", w.Len())
+
+	if got := w.Len(); got != 1 {
+		t.Errorf("Len is %d after the second Cancel, want 1", got)
 	}
-	w.Cancel(bottom)
-	if w.Next() != Never || w.Len() != 0 {
-		t.Errorf("Next = %d, Len = %d for an empty wheel", w.Next(), w.Len())
-	}
+	w.Cancel(oldest)
+	checkEmpty(t, w)
 }
 
-func TestBurstIsGivenBack(t *testing.T) {
+// After each burst of timers has expired, the wheel is as small as a new one.
+func TestBurstReleasesItsMemory(t *testing.T) {
+	const bursts, timers = 3, 100_000
 	now := Instant(1)
 	w := NewWheel(now)
-	start := w.Cap()
-	for range 3 {
-		for i := range uint32(100_000) {
-			w.Add(now.Add(5*time.Second+time.Duration(i%20_000)*time.Microsecond), i)
+	emptyCap := w.Cap()
+	for range bursts {
+		for i := range uint32(timers) {
+			spread := time.Duration(i%20_000) * time.Microsecond
+			w.Add(now.Add(5*time.Second+spread), i)
 		}
-		if w.Len() != 100_000 || w.Cap() < w.Len() {
-			t.Fatalf("Len = %d, Cap = %d", w.Len(), w.Cap())
+		if got := w.Len(); got != timers {
+			t.Fatalf("Len is %d during the burst, want %d", got, timers)
 		}
+		if got := w.Cap(); got < timers {
+			t.Fatalf("Cap is %d during the burst, want at least %d", got, timers)
+		}
+
 		now = now.Add(6 * time.Second)
-		for n := 0; ; n++ {
+		expired := 0
+		for {
 			if _, ok := w.Expire(now); !ok {
-				if n != 100_000 {
-					t.Fatalf("%d timers expired", n)
-				}
 				break
 			}
+			expired++
 		}
-		if w.Cap() != start {
-			t.Fatalf("memory for %d timers after the burst, %d before", w.Cap(), start)
+		if expired != timers {
+			t.Fatalf("%d timers expired, want %d", expired, timers)
+		}
+		if got := w.Cap(); got != emptyCap {
+			t.Fatalf("Cap is %d after the burst, want that of a new wheel, %d", got, emptyCap)
 		}
 	}
 }
 
-func TestInstant(t *testing.T) {
-	if got := Instant(5).Add(Seconds(uint8(255))).Sub(5); got != 255*time.Second {
-		t.Errorf("255 s later is %v later", got)
+func TestInstantArithmetic(t *testing.T) {
+	const start = Instant(5)
+	later := start.Add(Seconds(uint8(255)))
+	if got, want := later.Sub(start), 255*time.Second; got != want {
+		t.Errorf("adding Seconds(255) moves an instant by %v, want %v", got, want)
 	}
-	if Seconds(uint8(0)) != 0 || Instant(1<<62) >= Never {
-		t.Error("Seconds(0) or Never")
+	if got := Seconds(uint8(0)); got != 0 {
+		t.Errorf("Seconds(0) = %v, want 0", got)
+	}
+	if distant := Instant(1 << 62); Never <= distant { // 146 years
+		t.Errorf("Never is %d, want it after %d", Never, distant)
 	}
 }
