@@ -6,10 +6,12 @@ import (
 	"io"
 	"strings"
 	"testing"
+	"testing/iotest"
 
 	"ticketing.example/codec"
 )
 
+// A nonce is six random bytes in base64url. NewNonce reads no more than those.
 func TestNewNonce(t *testing.T) {
 	for _, c := range []struct{ random, want string }{
 		{"\x00\x00\x00\x00\x00\x00", "AAAAAAAA"},
@@ -19,60 +21,81 @@ func TestNewNonce(t *testing.T) {
 	} {
 		random := strings.NewReader(c.random + "rest")
 		nonce, err := NewNonce(random)
-		if err != nil || string(nonce[:]) != c.want || random.Len() != len("rest") {
-			t.Errorf("of %q: %q, %v, %d bytes left", c.random, nonce, err, random.Len())
+		if err != nil {
+			t.Fatal(err)
+		}
+		if string(nonce[:]) != c.want {
+			t.Errorf("the nonce of %q is %q, want %q", c.random, nonce, c.want)
+		}
+		if got, want := random.Len(), len("rest"); got != want {
+			t.Errorf("NewNonce left %d bytes unread, want %d", got, want)
 		}
 	}
 }
 
+// With fewer than six random bytes, NewNonce returns the reader's error and no nonce.
 func TestNewNonceFails(t *testing.T) {
 	broken := errors.New("no randomness")
 	for _, c := range []struct {
 		random io.Reader
 		want   error
 	}{
-		{io.MultiReader(strings.NewReader("12345"), errReader{broken}), broken},
+		{io.MultiReader(strings.NewReader("12345"), iotest.ErrReader(broken)), broken},
 		{strings.NewReader("12345"), io.ErrUnexpectedEOF},
 		{strings.NewReader(""), io.EOF},
 	} {
-		if nonce, err := NewNonce(c.random); !errors.Is(err, c.want) || nonce != [NonceSize]byte{} {
-			t.Errorf("nonce %q, %v, want %v", nonce, err, c.want)
+		nonce, err := NewNonce(c.random)
+		if !errors.Is(err, c.want) {
+			t.Errorf("the error is %v, want %v", err, c.want)
+		}
+		if nonce != [NonceSize]byte{} {
+			t.Errorf("the nonce is %q after the error %q, want zeros", nonce, c.want)
 		}
 	}
 }
-
-type errReader struct{ err error }
-
-func (r errReader) Read([]byte) (int, error) { return 0, r.err }
 
 func TestAppendGreeting(t *testing.T) {
 	nonce := [NonceSize]byte([]byte("aZ09-_xy"))
-	if got := string(AppendGreeting([]byte("old"), nonce)); got != "oldSHA-256 aZ09-_xy\n" {
-		t.Errorf("the greeting is %q", got)
+	if got, want := string(AppendGreeting([]byte("old"), nonce)), "oldSHA-256 aZ09-_xy\n"; got != want {
+		t.Errorf("AppendGreeting returns %q, want %q", got, want)
 	}
 }
 
-// TestOpenGreeting holds the constants of a server without a secret against the
-// definitions, and against what they are chosen for.
+// OpenGreeting is a legal greeting that requires no secret, and OpenResponse answers it with the empty secret.
 func TestOpenGreeting(t *testing.T) {
 	greeting, ok := ParseGreeting([]byte(strings.TrimSuffix(OpenGreeting, "\n")))
-	if !ok || greeting.Required {
-		t.Fatalf("%q is read as %+v, %v", OpenGreeting, greeting, ok)
+	if !ok {
+		t.Fatalf("%q is refused, want it accepted", OpenGreeting)
+	}
+	if greeting.Required {
+		t.Fatalf("%q requires a secret, want it to require none", OpenGreeting)
 	}
 	if want := refDigest(nil, string(greeting.Nonce[:])) + "\n"; OpenResponse != want {
-		t.Errorf("the digest is %q, want %q", OpenResponse, want)
-	}
-	var r codec.Request
-	for n := range len(OpenResponse) {
-		if size, reason := codec.ParseRequest([]byte(OpenResponse[:n]), &r); size != 0 || reason != codec.ReasonNone {
-			t.Errorf("%q is a frame of %d bytes, %v", OpenResponse[:n], size, reason)
-		}
-	}
-	if size, reason := codec.ParseRequest([]byte(OpenResponse), &r); size != len(OpenResponse) || reason != codec.ReasonNone {
-		t.Errorf("the digest is a frame of %d bytes, %v", size, reason)
+		t.Errorf("OpenResponse is %q, want %q", OpenResponse, want)
 	}
 }
 
+// OpenResponse is also a legal request, and each of its prefixes an incomplete one. So a server without a secret
+// needs no state for the handshake.
+func TestOpenResponseLooksLikeARequest(t *testing.T) {
+	var request codec.Request
+	for end := range len(OpenResponse) + 1 {
+		received := OpenResponse[:end]
+		wantN := 0
+		if received == OpenResponse {
+			wantN = len(OpenResponse)
+		}
+		n, reason := codec.ParseRequest([]byte(received), &request)
+		if reason != codec.ReasonNone {
+			t.Errorf("ParseRequest(%q) fails with %v, want no failure", received, reason)
+		}
+		if n != wantN {
+			t.Errorf("ParseRequest(%q) consumes %d bytes, want %d", received, n, wantN)
+		}
+	}
+}
+
+// A greeting is "SHA-256 " if the server requires a secret, or else "none ", and then a nonce of eight characters.
 func TestParseGreeting(t *testing.T) {
 	for _, c := range []struct {
 		line, nonce string
@@ -83,57 +106,90 @@ func TestParseGreeting(t *testing.T) {
 		{"SHA-256 ________", "________", true},
 		{"none aZ09-_xy", "aZ09-_xy", false},
 		{"none SHA-256-", "SHA-256-", false},
-		{"SHA-256 aZ09-_x", "", false},
-		{"SHA-256 aZ09-_xyz", "", false},
-		{"SHA-256 aZ09-_xy\r", "", false},
-		{"SHA-256 aZ09-_xy\n", "", false},
-		{"SHA-256 aZ09-_x\r", "", false},
-		{"SHA-256 aZ09-_x=", "", false},
-		{"SHA-256 aZ09-_x+", "", false},
-		{"SHA-256 aZ09-_x/", "", false},
-		{"SHA-256 aZ09 _xy", "", false},
-		{"SHA-256 aZ09\x00_xy", "", false},
-		{"SHA-256 aZ09-\xc3\xa9y", "", false},
-		{"SHA-256 aZ09-_x\xff", "", false},
-		{"SHA-256  aZ09-_x", "", false},
-		{"SHA-256 ", "", false},
-		{"SHA-256", "", false},
-		{"SHA-512 aZ09-_xy", "", false},
-		{"sha-256 aZ09-_xy", "", false},
-		{"C SHA-256 aZ09-_xy", "", false},
-		{"none aZ09-_x", "", false},
-		{"none  aZ09-_xy", "", false},
-		{"None aZ09-_xy", "", false},
-		{"none", "", false},
-		{"Enot_active", "", false},
-		{"", "", false},
 	} {
 		got, ok := ParseGreeting([]byte(c.line))
-		want := Greeting{Required: c.required}
-		copy(want.Nonce[:], c.nonce)
-		if ok != (c.nonce != "") || got != want {
-			t.Errorf("%q: %+v, %v", c.line, got, ok)
+		if !ok {
+			t.Errorf("%q is refused, want it accepted", c.line)
+			continue
 		}
-	}
-	for c := range 256 {
-		line := append([]byte("SHA-256 aaaaaaa"), byte(c))
-		if _, ok := ParseGreeting(line); ok != strings.Contains(refAlphabet, string([]byte{byte(c)})) {
-			t.Errorf("a nonce with %q: %v", byte(c), ok)
+		if string(got.Nonce[:]) != c.nonce {
+			t.Errorf("%q: the nonce is %q, want %q", c.line, got.Nonce, c.nonce)
+		}
+		if got.Required != c.required {
+			t.Errorf("%q: Required is %v, want %v", c.line, got.Required, c.required)
 		}
 	}
 }
 
-// FuzzParseGreeting: of the greetings with a secret, what is accepted is exactly
-// what AppendGreeting makes.
+func TestParseGreetingRefusesOtherLines(t *testing.T) {
+	for _, line := range []string{
+		// The nonce has another length.
+		"SHA-256 aZ09-_x",
+		"SHA-256 aZ09-_xyz",
+		"SHA-256 aZ09-_xy\r",
+		"SHA-256 aZ09-_xy\n",
+		"SHA-256 ",
+		"none aZ09-_x",
+		"none  aZ09-_xy",
+
+		// The nonce is not base64url.
+		"SHA-256 aZ09-_x\r",
+		"SHA-256 aZ09-_x=",
+		"SHA-256 aZ09-_x+",
+		"SHA-256 aZ09-_x/",
+		"SHA-256 aZ09 _xy",
+		"SHA-256 aZ09\x00_xy",
+		"SHA-256 aZ09-\xc3\xa9y",
+		"SHA-256 aZ09-_x\xff",
+		"SHA-256  aZ09-_x",
+
+		// The prefix is wrong.
+		"SHA-256",
+		"SHA-512 aZ09-_xy",
+		"sha-256 aZ09-_xy",
+		"C SHA-256 aZ09-_xy",
+		"None aZ09-_xy",
+		"none",
+		"Enot_active",
+		"",
+	} {
+		got, ok := ParseGreeting([]byte(line))
+		if ok {
+			t.Errorf("%q is accepted, want it refused", line)
+		}
+		if got != (Greeting{}) {
+			t.Errorf("%q: the greeting is %+v, want the zero value", line, got)
+		}
+	}
+}
+
+func TestNonceHasOnlyBase64URLCharacters(t *testing.T) {
+	for value := range 256 {
+		last := byte(value)
+		_, ok := ParseGreeting(append([]byte("SHA-256 aaaaaaa"), last))
+		if want := strings.IndexByte(refAlphabet, last) >= 0; ok != want {
+			t.Errorf("a nonce that ends in %q is accepted: %v, want %v", last, ok, want)
+		}
+	}
+}
+
+// FuzzParseGreeting checks that a line is read as requiring a secret exactly if AppendGreeting writes that line.
 func FuzzParseGreeting(f *testing.F) {
 	f.Add([]byte("SHA-256 aZ09-_xy"))
 	f.Add([]byte("SHA-256 aZ09-_x+"))
 	f.Add([]byte("none aZ09-_xy"))
+	f.Add([]byte("SHA-256 \x00\x00\x00\x00\x00\x00\x00\x00"))
 	f.Fuzz(func(t *testing.T, line []byte) {
 		greeting, ok := ParseGreeting(line)
-		again := AppendGreeting(nil, greeting.Nonce)
-		if required := ok && greeting.Required; required != bytes.Equal(again, append(line, '\n')) {
-			t.Fatalf("%q: %+v, %v, and its nonce makes %q", line, greeting, ok, again)
+		if !ok {
+			if greeting != (Greeting{}) {
+				t.Fatalf("%q is refused with the greeting %+v, want the zero value", line, greeting)
+			}
+			return
+		}
+		written := AppendGreeting(nil, greeting.Nonce)
+		if want := bytes.Equal(written, append(line, '\n')); greeting.Required != want {
+			t.Fatalf("%q: Required is %v, want %v, because AppendGreeting writes %q", line, greeting.Required, want, written)
 		}
 	})
 }

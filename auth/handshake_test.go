@@ -4,88 +4,108 @@ import (
 	"bytes"
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"strings"
 	"testing"
 )
 
 const testNonce = "aZ09-_xy"
 
-var testSecrets = [][]byte{[]byte("first"), []byte("second, longer than one block of SHA-256: " + strings.Repeat("s", 64)), []byte("\x00third")}
+// testSecrets are the secrets that the server accepts in most tests.
+var testSecrets = [][]byte{
+	[]byte("first"),
+	[]byte("second, longer than one block of SHA-256: " + strings.Repeat("s", 64)),
+	[]byte("\x00third"),
+}
 
-// refHandshake reads a stream a byte at a time and returns the outcome and how
-// many bytes must be there for it. right are the lines that open the
-// connection, without '\n'.
-func refHandshake(stream []byte, right []string) (decided int, v Verdict) {
+// newTestHandshake returns the state of a server that has greeted its client with testNonce.
+func newTestHandshake() *Handshake {
+	return &Handshake{Nonce: [NonceSize]byte([]byte(testNonce))}
+}
+
+// refHandshake is the reference for Handshake.Step. It reads a client's stream one byte at a time, and returns the
+// verdict and how many bytes it needed for that. The server accepts the given digests.
+func refHandshake(stream []byte, digests []string) (needed int, v Verdict) {
+	const maxLine = 256 // with its '\n' (§8.4)
 	line := ""
 	for i, c := range stream {
 		if c == '\n' {
-			for _, r := range right {
-				if line == r {
-					return i + 1, Accepted
-				}
+			if slices.Contains(digests, line) {
+				return i + 1, Accepted
 			}
 			return i + 1, Denied
 		}
 		line += string([]byte{c})
-		if len(line) == 256 {
+		if len(line) == maxLine {
 			return i + 1, TooLong
 		}
 	}
 	return 0, NeedMore
 }
 
-// checkHandshake is the runner of every test of Step: it compares the outcome for
-// each prefix of the stream, and so for every split, with the reference.
-func checkHandshake(t testing.TB, stream []byte, all [][]byte) {
+// checkHandshake compares Step with the reference on each prefix of a client's stream, and so for every way in
+// which the network could split it.
+func checkHandshake(t testing.TB, stream []byte, serverSecrets [][]byte) {
 	t.Helper()
-	secrets, err := NewSecrets(all...)
-	if err != nil {
-		t.Fatal(err)
+	secrets := mustSecrets(t, serverSecrets...)
+	var digests []string
+	for _, secret := range serverSecrets {
+		digests = append(digests, refDigest(secret, testNonce))
 	}
-	var right []string
-	for _, secret := range all {
-		right = append(right, refDigest(secret, testNonce))
-	}
-	decided, verdict := refHandshake(stream, right)
-	before := bytes.Clone(stream)
-	h := Handshake{Nonce: [NonceSize]byte([]byte(testNonce))}
+	needed, final := refHandshake(stream, digests)
+	original := bytes.Clone(stream)
+	h := newTestHandshake()
 	for end := range len(stream) + 1 {
-		wantN, want := 0, verdict
-		if end < decided {
+		want := final
+		if end < needed {
 			want = NeedMore
 		}
-		if want == Accepted {
-			wantN = decided
-		}
-		if n, v := h.Step(stream[:end:end], secrets); n != wantN || v != want {
-			t.Fatalf("%q: %d, %v, want %d, %v", stream[:end], n, v, wantN, want)
-		}
+		checkStep(t, h, stream[:end:end], secrets, want)
 	}
-	if !bytes.Equal(stream, before) {
-		t.Fatalf("Step wrote on its input")
+	if !bytes.Equal(stream, original) {
+		t.Fatalf("Step changed its input to %q, want %q", stream, original)
 	}
 }
 
+// checkStep checks the verdict of one Step. Step must consume the digest's line if it accepts, and otherwise nothing.
+func checkStep(t testing.TB, h *Handshake, received []byte, secrets *Secrets, want Verdict) {
+	t.Helper()
+	n, verdict := h.Step(received, secrets)
+	if verdict != want {
+		t.Fatalf("the verdict on %q is %q, want %q", received, verdict, want)
+	}
+	wantN := 0
+	if want == Accepted {
+		wantN = DigestSize + 1
+	}
+	if n != wantN {
+		t.Fatalf("Step consumed %d bytes of %q, want %d", n, received, wantN)
+	}
+}
+
+// The server accepts a client whose first line is exactly the digest of one of its secrets (§8.3, §8.4).
 func TestHandshake(t *testing.T) {
-	const requests = "A\x05\x05\n\n\n\n\n\n\n\nkey\n\n"
+	const requests = "A\x05\x05\n\n\n\n\n\n\n\nkey\n\n" // an acquire and a keep-alive
 	right := refDigest(testSecrets[0], testNonce)
+	// The last character's lowest bit is padding, so a lenient decoder would read both digests as the same bytes.
 	last := strings.IndexByte(refAlphabet, right[DigestSize-1])
+	nonCanonical := right[:DigestSize-1] + string(refAlphabet[last^1])
 	x := func(n int) string { return strings.Repeat("x", n) }
 	for _, c := range []struct {
 		name, stream string
 		want         Verdict
 	}{
 		{"nothing", "", NeedMore},
-		{"a line without its end", right, NeedMore},
+		{"the digest without a newline", right, NeedMore},
 		{"first secret", right + "\n", Accepted},
 		{"second secret", refDigest(testSecrets[1], testNonce) + "\n", Accepted},
 		{"third secret", refDigest(testSecrets[2], testNonce) + "\n", Accepted},
-		{"requests behind", right + "\n" + requests, Accepted},
-		{"keep-alive behind", right + "\n\n", Accepted},
-		{"a long request behind", right + "\n" + x(500), Accepted},
+		{"requests follow", right + "\n" + requests, Accepted},
+		{"a keep-alive follows", right + "\n\n", Accepted},
+		{"a long request follows", right + "\n" + x(500), Accepted},
 
 		{"wrong", x(DigestSize) + "\n", Denied},
-		{"wrong, requests behind", x(DigestSize) + "\n" + requests, Denied},
+		{"wrong, and requests follow", x(DigestSize) + "\n" + requests, Denied},
 		{"wrong, then right", x(DigestSize) + "\n" + right + "\n", Denied},
 		{"another secret", refDigest([]byte("fourth"), testNonce) + "\n", Denied},
 		{"another nonce", refDigest(testSecrets[0], "aZ09-_xz") + "\n", Denied},
@@ -96,77 +116,64 @@ func TestHandshake(t *testing.T) {
 		{"padding", right + "=\n", Denied},
 		{"carriage return", right + "\r\n", Denied},
 		{"carriage return for the last character", right[:DigestSize-1] + "\r\n", Denied},
-		{"space in front", " " + right + "\n", Denied},
-		{"space behind", right + " \n", Denied},
-		{"NUL behind", right + "\x00\n", Denied},
+		{"leading space", " " + right + "\n", Denied},
+		{"trailing space", right + " \n", Denied},
+		{"trailing NUL", right + "\x00\n", Denied},
 		{"twice", right + right + "\n", Denied},
-		{"same bytes, other spelling", right[:DigestSize-1] + string(refAlphabet[last^1]) + "\n", Denied},
+		{"non-canonical base64", nonCanonical + "\n", Denied},
 		{"hexadecimal", fmt.Sprintf("%x\n", right), Denied},
 		{"upper case", strings.ToUpper(right) + "\n", Denied},
 		{"the greeting sent back", "SHA-256 " + testNonce + "\n", Denied},
 
+		// A line may have 256 bytes with its newline. "So far" means that no newline has arrived.
 		{"255 bytes so far", x(255), NeedMore},
-		{"255 bytes and the end, 256 in all", x(255) + "\n", Denied},
-		{"right and then 212 more", right + x(212) + "\n", Denied},
+		{"255 bytes and a newline, 256 in all", x(255) + "\n", Denied},
+		{"right and 212 more bytes, 256 in all", right + x(212) + "\n", Denied},
 		{"256 bytes so far", x(256), TooLong},
-		{"256 bytes and the end, 257 in all", x(256) + "\n", TooLong},
-		{"right and then 213 more", right + x(213) + "\n", TooLong},
+		{"256 bytes and a newline, 257 in all", x(256) + "\n", TooLong},
+		{"right and 213 more bytes, 257 in all", right + x(213) + "\n", TooLong},
 		{"too long, then right", x(256) + "\n" + right + "\n", TooLong},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			secrets, err := NewSecrets(testSecrets...)
-			if err != nil {
-				t.Fatal(err)
-			}
-			h := Handshake{Nonce: [NonceSize]byte([]byte(testNonce))}
-			n, v := h.Step([]byte(c.stream), secrets)
-			wantN := 0
-			if c.want == Accepted {
-				wantN = DigestSize + 1
-			}
-			if v != c.want || n != wantN {
-				t.Errorf("%q: %d, %v, want %d, %v", c.stream, n, v, wantN, c.want)
-			}
+			checkStep(t, newTestHandshake(), []byte(c.stream), mustSecrets(t, testSecrets...), c.want)
 			checkHandshake(t, []byte(c.stream), testSecrets)
 		})
 	}
 }
 
-// TestHandshakeOtherAlphabet: '+' and '/' of the other base64 are wrong.
-func TestHandshakeOtherAlphabet(t *testing.T) {
-	tried := 0
+// A digest in standard base64, which has '+' and '/' for '-' and '_', is denied.
+func TestHandshakeDeniesStandardBase64(t *testing.T) {
+	toStandard := strings.NewReplacer("-", "+", "_", "/")
+	differing := 0
 	for i := range 64 {
-		secret := [][]byte{fmt.Append(nil, "secret ", i)}
-		right := refDigest(secret[0], testNonce)
-		other := strings.NewReplacer("-", "+", "_", "/").Replace(right)
-		checkHandshake(t, []byte(right+"\n"), secret)
-		checkHandshake(t, []byte(other+"\n"), secret)
-		if other != right {
-			tried++
+		secret := fmt.Append(nil, "secret ", i)
+		right := refDigest(secret, testNonce)
+		standard := toStandard.Replace(right)
+		checkHandshake(t, []byte(right+"\n"), [][]byte{secret})
+		checkHandshake(t, []byte(standard+"\n"), [][]byte{secret})
+		if standard != right {
+			differing++
 		}
 	}
-	if tried == 0 {
-		t.Fatal("no digest has a character of its alphabet alone")
+	if differing == 0 {
+		t.Fatal("no digest has '-' or '_', want at least one, or this test checks nothing")
 	}
 }
 
-// TestHandshakeOneBit: a digest that is wrong in one bit anywhere is wrong.
-func TestHandshakeOneBit(t *testing.T) {
+func TestHandshakeDeniesADigestWithOneWrongBit(t *testing.T) {
 	right := refDigest(testSecrets[1], testNonce) + "\n"
-	for i := range DigestSize * 8 {
+	for bit := range DigestSize * 8 {
 		stream := []byte(right)
-		stream[i/8] ^= 1 << (i % 8)
+		stream[bit/8] ^= 1 << (bit % 8)
 		checkHandshake(t, stream, testSecrets)
 	}
 }
 
-// TestHandshakeNoSecrets: without secrets every digest is denied.
-func TestHandshakeNoSecrets(t *testing.T) {
-	h := Handshake{Nonce: [NonceSize]byte([]byte(testNonce))}
+// Nil secrets accept nobody: neither an empty line, nor the digest of the empty secret.
+func TestHandshakeWithNilSecrets(t *testing.T) {
+	h := newTestHandshake()
 	for _, line := range []string{"\n", refDigest(nil, testNonce) + "\n"} {
-		if n, v := h.Step([]byte(line), nil); n != 0 || v != Denied {
-			t.Errorf("%q: %d, %v", line, n, v)
-		}
+		checkStep(t, h, []byte(line), nil, Denied)
 	}
 }
 
@@ -178,50 +185,54 @@ func TestVerdictNames(t *testing.T) {
 	}
 }
 
-// checkBothSides lets a server and a client that were given secrets of their
-// own go through a handshake.
-func checkBothSides(t testing.TB, random, server, client []byte, behind string) {
+// nonceEntropy is how many random bytes make a nonce.
+const nonceEntropy = 6
+
+// checkBothSides runs a handshake between Login and Step. The server must accept the client exactly if their secrets
+// are equal. Neither side may consume what follows the handshake: a reply, and the client's requests.
+func checkBothSides(t testing.TB, entropy, serverSecret, clientSecret []byte, requests string) {
 	t.Helper()
-	nonce, err := NewNonce(bytes.NewReader(random))
+	nonce, err := NewNonce(bytes.NewReader(entropy))
 	if err != nil {
 		t.Fatal(err)
 	}
-	greeting := AppendGreeting(nil, nonce)
-	secrets, err := NewSecrets([]byte("an older one"), server)
-	if err != nil {
-		t.Fatal(err)
+
+	const reply = "A reply"
+	conn := newFakeConn(string(AppendGreeting(nil, nonce)) + reply)
+	if err := Login(conn, clientSecret); err != nil {
+		t.Fatalf("Login with the secret %q failed with %q, want success", clientSecret, err)
 	}
-	h := Handshake{Nonce: nonce}
-	conn := &fakeConn{in: *bytes.NewBuffer(append(greeting, "A reply"...))}
-	if err := Login(conn, client); err != nil || conn.in.String() != "A reply" {
-		t.Fatalf("client %q: %v, %q left", client, err, conn.in.String())
+	if got := conn.fromServer.String(); got != reply {
+		t.Fatalf("Login left %q unread, want %q", got, reply)
 	}
-	n, v := h.Step(append(conn.out.Bytes(), behind...), secrets)
+
 	want := Denied
-	if bytes.Equal(server, client) {
+	if bytes.Equal(serverSecret, clientSecret) {
 		want = Accepted
 	}
-	if v != want || v == Accepted && n != DigestSize+1 {
-		t.Fatalf("server %q, client %q: %d, %v", server, client, n, v)
-	}
+	secrets := mustSecrets(t, []byte("an older one"), serverSecret)
+	checkStep(t, &Handshake{Nonce: nonce}, append(conn.fromClient.Bytes(), requests...), secrets, want)
 }
 
+// A client logs in with a random secret of any length up to 300 bytes, but not if one bit of it is wrong.
 func TestBothSides(t *testing.T) {
 	for seed := range uint64(300) {
 		random := rand.NewChaCha8([32]byte{byte(seed), byte(seed >> 8)})
-		raw, secret := make([]byte, 6), make([]byte, 1+seed)
-		random.Read(raw)
+		entropy := make([]byte, nonceEntropy)
+		random.Read(entropy)
+		secret := make([]byte, 1+seed)
 		random.Read(secret)
-		other := bytes.Clone(secret)
-		other[int(seed)/2] ^= 1
+		wrongSecret := bytes.Clone(secret)
+		wrongSecret[seed/2] ^= 1
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
-			checkBothSides(t, raw, secret, secret, "A and so on")
-			checkBothSides(t, raw, secret, other, "A and so on")
+			checkBothSides(t, entropy, secret, secret, "A and so on")
+			checkBothSides(t, entropy, secret, wrongSecret, "A and so on")
 		})
 	}
 }
 
-// FuzzHandshake tries lines around a right digest, which no fuzzer would find.
+// FuzzHandshake compares Step with the reference. A fuzzer would never guess a right digest, so the stream has that of
+// testSecrets[which], if there is one, between the fuzzer's bytes.
 func FuzzHandshake(f *testing.F) {
 	f.Add([]byte(""), uint8(0), []byte("\n"))
 	f.Add([]byte(""), uint8(1), []byte("\nA\x01\x01"))
@@ -230,40 +241,40 @@ func FuzzHandshake(f *testing.F) {
 	f.Add(bytes.Repeat([]byte("x"), 256-DigestSize), uint8(0), []byte("\n"))
 	f.Add(bytes.Repeat([]byte("x"), 255), uint8(3), []byte("\n"))
 	f.Add(bytes.Repeat([]byte("x"), 256), uint8(3), []byte("\n"))
-	f.Fuzz(func(t *testing.T, before []byte, which uint8, behind []byte) {
-		if len(before) > 600 || len(behind) > 600 {
-			t.Skip("nothing in a longer stream is new")
+	f.Fuzz(func(t *testing.T, before []byte, which uint8, after []byte) {
+		if len(before) > 600 || len(after) > 600 {
+			t.Skip("a longer stream is slow to check, and has no new cases")
 		}
 		stream := bytes.Clone(before)
 		if int(which) < len(testSecrets) {
 			stream = append(stream, refDigest(testSecrets[which], testNonce)...)
 		}
-		checkHandshake(t, append(stream, behind...), testSecrets)
+		checkHandshake(t, append(stream, after...), testSecrets)
 	})
 }
 
 func FuzzBothSides(f *testing.F) {
 	f.Add([]byte("random"), []byte("secret"), []byte("secret"))
 	f.Add([]byte("\xff\x00\n\r \t"), []byte("secret"), []byte("secret "))
-	f.Fuzz(func(t *testing.T, random, server, client []byte) {
-		if len(random) < 6 || len(server) == 0 || len(client) == 0 {
-			t.Skip()
+	f.Fuzz(func(t *testing.T, entropy, serverSecret, clientSecret []byte) {
+		if len(entropy) < nonceEntropy {
+			t.Skip("too few bytes for a nonce")
 		}
-		checkBothSides(t, random, server, client, "\n")
+		if len(serverSecret) == 0 || len(clientSecret) == 0 {
+			t.Skip("a secret cannot be empty")
+		}
+		checkBothSides(t, entropy, serverSecret, clientSecret, "\n")
 	})
 }
 
 func BenchmarkStep(b *testing.B) {
-	secrets, err := NewSecrets(testSecrets[0])
-	if err != nil {
-		b.Fatal(err)
-	}
-	h := Handshake{Nonce: [NonceSize]byte([]byte(testNonce))}
+	secrets := mustSecrets(b, testSecrets[0])
+	h := newTestHandshake()
 	line := AppendResponse(nil, testSecrets[0], h.Nonce)
 	b.ReportAllocs()
 	for b.Loop() {
 		if _, v := h.Step(line, secrets); v != Accepted {
-			b.Fatal(v)
+			b.Fatalf("the verdict is %q, want %q", v, Accepted)
 		}
 	}
 }

@@ -6,28 +6,32 @@ import (
 	"testing"
 )
 
-// What a right answer is, computed here from the definitions, with nothing
-// shared with the code under test but SHA-256: base64url as in RFC 4648, table 2.
+// This file has the reference for the client's answer (§8.2), from which the other tests take their correct
+// digests. It shares only SHA-256 with the code under test.
 
+// refDigest returns SHA-256(secret + nonce) in base64url.
 func refDigest(secret []byte, nonce string) string {
 	sum := sha256.Sum256([]byte(string(secret) + nonce))
 	return refBase64(sum[:])
 }
 
+// refAlphabet is that of base64url: RFC 4648, table 2.
 const refAlphabet = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_"
 
+// refBase64 encodes raw as one character per 6 bits, without padding.
 func refBase64(raw []byte) string {
 	var text strings.Builder
-	bits, held := 0, 0
+	bits, pending := 0, 0 // the lowest `pending` bits are not encoded yet
 	for _, c := range raw {
-		bits, held = bits<<8|int(c), held+8
-		for held >= 6 {
-			held -= 6
-			text.WriteByte(refAlphabet[bits>>held&63])
+		bits = bits<<8 | int(c)
+		pending += 8
+		for pending >= 6 {
+			pending -= 6
+			text.WriteByte(refAlphabet[bits>>pending&63])
 		}
 	}
-	if held > 0 {
-		text.WriteByte(refAlphabet[bits<<(6-held)&63])
+	if pending > 0 {
+		text.WriteByte(refAlphabet[bits<<(6-pending)&63])
 	}
 	return text.String()
 }
@@ -45,14 +49,16 @@ var digestVectors = []struct{ secret, nonce, digest string }{
 	{"ключ", "Zm9vYmFy", "EMe_SNr54rgoQefeaxeV7CptPo3THzAdl90FNdbux_c"},
 }
 
+// The reference and AppendResponse both compute the digests that openssl does.
 func TestDigest(t *testing.T) {
 	for _, v := range digestVectors {
 		if got := refDigest([]byte(v.secret), v.nonce); got != v.digest {
-			t.Errorf("the reference's digest of %q under %q is %s, want %s", v.nonce, v.secret, got, v.digest)
+			t.Errorf("secret %q, nonce %q: the reference's digest is %s, want %s", v.secret, v.nonce, got, v.digest)
 		}
 		nonce := [NonceSize]byte([]byte(v.nonce))
-		if got := string(AppendResponse([]byte("old"), []byte(v.secret), nonce)); got != "old"+v.digest+"\n" {
-			t.Errorf("the answer to %q under %q is %q, want %s", v.nonce, v.secret, got, v.digest)
+		got := string(AppendResponse([]byte("old"), []byte(v.secret), nonce))
+		if want := "old" + v.digest + "\n"; got != want {
+			t.Errorf("secret %q, nonce %q: AppendResponse returns %q, want %q", v.secret, v.nonce, got, want)
 		}
 	}
 }
