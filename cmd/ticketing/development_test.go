@@ -1,16 +1,36 @@
 package main
 
-import "testing"
+import (
+	"testing"
 
-// A second look-up could succeed, or give another address.
-func TestDevelopmentBindsOnlyWhatItHasChecked(t *testing.T) {
-	c := serveCmd{ListenAddr: "localhost:5225"}
-	c.ClusterName.Given, c.ClusterName.Value = true, "ticketing"
-	if err := c.limitToDevelopment(t.Context()); err != nil || c.ListenAddr != "127.0.0.1:5225" {
-		t.Errorf("%s is left to be looked up again: %v", c.ListenAddr, err)
+	"ticketing.example/internal/setting"
+)
+
+// A server that is limited to development may listen only on loopback. It must bind the very address that it has
+// checked, because a second lookup of the host name could give another.
+
+// singleNodeOnLocalhost returns the settings of a server that is not in a cluster.
+func singleNodeOnLocalhost() *serveCmd {
+	c := &serveCmd{ListenAddr: "localhost:5225"}
+	c.ClusterName = setting.Text{Given: true, Value: "ticketing"} // the flag's default; any other value means a cluster
+	return c
+}
+
+func TestDevelopmentReplacesAHostNameWithTheCheckedAddress(t *testing.T) {
+	c := singleNodeOnLocalhost()
+	if err := c.limitToDevelopment(t.Context()); err != nil {
+		t.Fatal(err)
 	}
-	c.AdminAddr = "no..name:5280" // no resolver is asked for it
+	if want := setting.HostPort("127.0.0.1:5225"); c.ListenAddr != want {
+		t.Errorf("the listen address is %q, want %q", c.ListenAddr, want)
+	}
+}
+
+// A later lookup could succeed, and give an address that was never checked.
+func TestDevelopmentRefusesAHostNameThatDoesNotResolve(t *testing.T) {
+	c := singleNodeOnLocalhost()
+	c.AdminAddr = "no..name:5280" // malformed, so the lookup fails without a DNS query
 	if err := c.limitToDevelopment(t.Context()); err == nil {
-		t.Error("a name that could not be looked up has passed")
+		t.Errorf("the admin address %q is accepted, want an error", c.AdminAddr)
 	}
 }
