@@ -54,8 +54,15 @@ func TestTheLeaderIsFound(t *testing.T) {
 		cfg := small(leader)
 		cfg.Addrs = addrs
 		result, err := Run(t.Context(), cfg)
-		if err != nil || result.Counts.Released != cfg.Ops || result.Setup.Addr != leader {
-			t.Errorf("%s: %v %+v", name, err, result)
+		if err != nil {
+			t.Errorf("%s: Run failed: %v", name, err)
+			continue
+		}
+		if result.Counts.Released != cfg.Ops {
+			t.Errorf("%s: %d locks were released, want %d", name, result.Counts.Released, cfg.Ops)
+		}
+		if result.Setup.Addr != leader {
+			t.Errorf("%s: the load went to %s, want the leader %s", name, result.Setup.Addr, leader)
 		}
 	}
 }

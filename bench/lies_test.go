@@ -1,6 +1,7 @@
 package bench
 
 import (
+	"maps"
 	"slices"
 	"strings"
 	"testing"
@@ -311,8 +312,8 @@ func TestReleasedAfterTheLease(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if result.ViolationCounts[WrongReleased] != 4 || len(result.ViolationCounts) != 1 {
-		t.Errorf("%v", result.Violations)
+	if want := map[Kind]int64{WrongReleased: 4}; !maps.Equal(result.ViolationCounts, want) {
+		t.Errorf("violations by kind are %v, want %v: %v", result.ViolationCounts, want, result.Violations)
 	}
 }
 
@@ -326,8 +327,14 @@ func TestTheLiarIsHonest(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if result.Violated() > 0 || result.Counts.Granted != 400 || result.Counts.Released != 400 {
-			t.Errorf("%s: %+v %v", dist, result.Counts, result.Violations)
+		if n := result.Violated(); n > 0 {
+			t.Errorf("%s keys: the run found %d violations, want none: %v", dist, n, result.Violations)
+		}
+		if result.Counts.Granted != 400 {
+			t.Errorf("%s keys: %d locks were granted, want 400", dist, result.Counts.Granted)
+		}
+		if result.Counts.Released != 400 {
+			t.Errorf("%s keys: %d locks were released, want 400", dist, result.Counts.Released)
 		}
 	}
 }

@@ -116,8 +116,17 @@ func TestReleaseTable(t *testing.T) {
 				continue
 			}
 			got := table.take(slots, slots[i].token, slots[i].key)
-			if got < 0 || !in[uint16(got)] || slots[got].token != slots[i].token || slots[got].key != slots[i].key {
-				t.Fatalf("%d slots, step %d: slot %d is not found: %d", size, step, i, got)
+			if got < 0 {
+				t.Fatalf("%d slots, step %d: take found nothing, want slot %d or one with the same token and key", size, step, i)
+			}
+			if !in[uint16(got)] {
+				t.Fatalf("%d slots, step %d: take returned slot %d, want one that is in the table", size, step, got)
+			}
+			if slots[got].token != slots[i].token {
+				t.Fatalf("%d slots, step %d: the taken slot's token is %d, want %d", size, step, slots[got].token, slots[i].token)
+			}
+			if slots[got].key != slots[i].key {
+				t.Fatalf("%d slots, step %d: the taken slot's key is %d, want %d", size, step, slots[got].key, slots[i].key)
 			}
 			delete(in, uint16(got))
 			if missing := table.take(slots, 1<<40, 0); missing != -1 {
@@ -162,8 +171,12 @@ func TestValidate(t *testing.T) {
 			set[c.field](&cfg, v)
 			err := cfg.Validate()
 			var bad *ConfigError
-			if allowed := c.low <= v && v <= c.high; (err == nil) != allowed || err != nil && !errors.As(err, &bad) {
-				t.Errorf("%s = %d: %v", c.field, v, err)
+			allowed := c.low <= v && v <= c.high
+			if allowed && err != nil {
+				t.Errorf("%s = %d: Validate returned %v, want no error", c.field, v, err)
+			}
+			if !allowed && !errors.As(err, &bad) {
+				t.Errorf("%s = %d: Validate returned %v, want a ConfigError", c.field, v, err)
 			}
 		}
 	}

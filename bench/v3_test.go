@@ -26,10 +26,22 @@ func TestProtocol3(t *testing.T) {
 		cfg := small(addr)
 		cfg.V3 = true
 		change(&cfg)
-		if r, err := Run(t.Context(), cfg); err != nil {
-			t.Errorf("%s: %v", name, err)
-		} else if r.Violated() > 0 || r.Ends.Count > 0 || r.Counts.Attempts() != cfg.Ops || r.Counts.Released == 0 {
-			t.Errorf("%s: %+v %v %v", name, r.Counts, r.Ends, r.Violations)
+		r, err := Run(t.Context(), cfg)
+		if err != nil {
+			t.Errorf("%s: Run failed: %v", name, err)
+			continue
+		}
+		if n := r.Violated(); n > 0 {
+			t.Errorf("%s: the run found %d violations, want none: %v", name, n, r.Violations)
+		}
+		if r.Ends.Count > 0 {
+			t.Errorf("%s: %d connections closed early, want none: %q", name, r.Ends.Count, r.Ends.Reasons)
+		}
+		if got := r.Counts.Attempts(); got != cfg.Ops {
+			t.Errorf("%s: %d attempts were answered, want %d", name, got, cfg.Ops)
+		}
+		if r.Counts.Released == 0 {
+			t.Errorf("%s: no lock was released, want at least one; the counts are %+v", name, r.Counts)
 		}
 	}
 }
@@ -69,7 +81,14 @@ func TestServerThatLocksOnlyTheFirstKeyOfASet(t *testing.T) {
 	}()
 	cfg := small(listener.Addr().String())
 	cfg.V3, cfg.SetSize, cfg.Keys, cfg.KeySize, cfg.Connections, cfg.Hold = true, 2, 4, 1, 1, 10*time.Millisecond
-	if r, err := Run(t.Context(), cfg); err != nil || r.ViolationCounts[TwoHolders] == 0 || r.ViolationCounts[TwoHolders] != r.Violated() {
-		t.Errorf("%+v, %v", r, err)
+	r, err := Run(t.Context(), cfg)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if r.ViolationCounts[TwoHolders] == 0 {
+		t.Errorf("violations by kind are %v, want at least one of kind %q", r.ViolationCounts, TwoHolders)
+	}
+	if r.ViolationCounts[TwoHolders] != r.Violated() {
+		t.Errorf("violations by kind are %v, want no kind but %q", r.ViolationCounts, TwoHolders)
 	}
 }
