@@ -57,8 +57,15 @@ func TestClient_4_CloseWithEverythingInFlight(t *testing.T) {
 		if err := r.client.Close(); err != nil {
 			t.Fatal(err)
 		}
-		if st := r.client.Stats(); st.InFlight != 0 || st.Queued != 0 || st.Sessions != 0 {
-			t.Fatalf("%+v", st)
+		st := r.client.Stats()
+		if st.InFlight != 0 {
+			t.Fatalf("after Close, %d calls are in flight, want 0", st.InFlight)
+		}
+		if st.Queued != 0 {
+			t.Fatalf("after Close, %d calls are queued, want 0", st.Queued)
+		}
+		if st.Sessions != 0 {
+			t.Fatalf("after Close, %d sessions are open, want 0", st.Sessions)
 		}
 		// inVirtualTime fails the test if a goroutine of the client is left.
 	})

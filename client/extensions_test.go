@@ -23,8 +23,12 @@ func TestClient_7_ALongWaitIsOneAttempt(t *testing.T) {
 		if res := r.acquire(ctx, "k", client.LongWait(24*time.Hour)); res.err != nil || !res.ticket.Held() {
 			r.Fatal(res.err)
 		}
-		if sent := r.receivedFrames(codec.OpAcquire); len(sent) != 1 || sent[0].LongWait != 3600 {
-			r.Fatalf("%+v", sent)
+		sent := r.receivedFrames(codec.OpAcquire)
+		if len(sent) != 1 {
+			r.Fatalf("the server received %d acquires, want 1", len(sent))
+		}
+		if sent[0].LongWait != 3600 {
+			r.Fatalf("the acquire's wait is %d s, want the 3600 s until the context's deadline", sent[0].LongWait)
 		}
 	})
 }
@@ -34,12 +38,17 @@ func TestClient_7_EachAcquireHasItsName(t *testing.T) {
 		long := strings.Repeat("é ", 32)
 		r.mustAcquire("a", client.Name(long))
 		r.mustAcquire("b")
-		if sent := r.receivedFrames(codec.OpAcquire); sent[0].Name != long || !strings.HasSuffix(sent[1].Name, fmt.Sprintf("[%d]", os.Getpid())) {
-			r.Fatalf("%+v", sent)
+		sent := r.receivedFrames(codec.OpAcquire)
+		if sent[0].Name != long {
+			r.Fatalf("holder's name with the Name option is %q, want %q", sent[0].Name, long)
+		}
+		if pid := fmt.Sprintf("[%d]", os.Getpid()); !strings.HasSuffix(sent[1].Name, pid) {
+			r.Fatalf("holder's default name is %q, want it to end with the process ID, %q", sent[1].Name, pid)
 		}
 		for _, bad := range []string{long + "x", "a\nb", "\u009b", "\xff"} {
-			if err := r.acquire(r.ctx, "k", client.Name(bad)).err; !strings.Contains(fmt.Sprint(err), "0..96") {
-				r.Errorf("%q: %v", bad, err)
+			err := r.acquire(r.ctx, "k", client.Name(bad)).err
+			if want := "0..96"; !strings.Contains(fmt.Sprint(err), want) {
+				r.Errorf("Acquire with the invalid name %q returned %v, want an error that contains %q", bad, err, want)
 			}
 		}
 	})

@@ -185,8 +185,12 @@ func TestClient_2_7_CancellationAmongOthersKeepsTheSession(t *testing.T) {
 			wantError(t, res.err, client.ErrIndeterminate, client.ClassIndeterminate)
 			wantDuration(t, res.returnedAt, sec)
 		}
-		if st := r.client.Stats(); st.Abandoned != 3 || st.InFlight != 1 {
-			t.Fatalf("%+v", st)
+		st := r.client.Stats()
+		if st.Abandoned != 3 {
+			t.Fatalf("after the cancellation, %d acquires are abandoned, want 3", st.Abandoned)
+		}
+		if st.InFlight != 1 {
+			t.Fatalf("after the cancellation, %d calls are in flight, want 1", st.InFlight)
 		}
 		r.sleepUntil(5*sec - 1)
 		if got := r.receivedReleases(); len(got) != 0 {
@@ -201,8 +205,12 @@ func TestClient_2_7_CancellationAmongOthersKeepsTheSession(t *testing.T) {
 			t.Fatalf("released %v, want c=9", got)
 		}
 		r.wantOpenConns(1)
-		if st := r.client.Stats(); st.Abandoned != 0 || st.CompensationsSent != 2 {
-			t.Fatalf("%+v", st)
+		st = r.client.Stats()
+		if st.Abandoned != 0 {
+			t.Fatalf("after their replies, %d acquires still count as abandoned, want 0", st.Abandoned)
+		}
+		if st.CompensationsSent != 2 {
+			t.Fatalf("%d compensating releases were sent, want 2, one for each late grant", st.CompensationsSent)
 		}
 		res := <-others
 		if res.err != nil || res.ticket.Token() != 11 {

@@ -124,8 +124,20 @@ func TestClient_1_Key(t *testing.T) {
 				wantError(t, err, client.ErrNotExecuted, client.ClassNotExecuted)
 				var bad *client.InvalidKeyError
 				var byValue client.InvalidKeyError
-				if !errors.As(err, &bad) || !errors.As(err, &byValue) || *bad != byValue || bad.Key != key || !strings.Contains(bad.Reason, reason) {
-					t.Errorf("key %q: error %v", key, err)
+				if !errors.As(err, &bad) {
+					t.Fatalf("key %q: error is %v, want it to match *InvalidKeyError", key, err)
+				}
+				if !errors.As(err, &byValue) {
+					t.Fatalf("key %q: error is %v, want it to match InvalidKeyError by value too", key, err)
+				}
+				if *bad != byValue {
+					t.Errorf("key %q: the error matched by value is %#v, want %#v as by pointer", key, byValue, *bad)
+				}
+				if bad.Key != key {
+					t.Errorf("the error's key is %q, want %q", bad.Key, key)
+				}
+				if !strings.Contains(bad.Reason, reason) {
+					t.Errorf("key %q: the error's reason is %q, want it to contain %q", key, bad.Reason, reason)
 				}
 			}
 			r.wantTotalConns(0)

@@ -82,8 +82,8 @@ func TestClient_2_11_Probes(t *testing.T) {
 		if got := r.probeTimes("k"); len(got) < 6 || len(got) > 9 {
 			t.Fatalf("%d probes: %v", len(got), got)
 		}
-		if st := r.client.Stats(); st.Unmatched != 0 {
-			t.Fatalf("%+v", st)
+		if got := r.client.Stats().Unmatched; got != 0 {
+			t.Fatalf("%d replies matched no request, want 0", got)
 		}
 	})
 	inVirtualTime(t, nil, func(r *rig) { // many keys with a short lease get three probes per lease

@@ -40,8 +40,14 @@ func TestClient_4_TenThousandGoroutinesOnTwoConnections(t *testing.T) {
 		wg.Wait()
 		r.wantTotalConns(2)
 		st := r.client.Stats()
-		if st.InFlight != 0 || st.Queued != 0 || st.Unmatched != 0 {
-			t.Fatalf("%+v", st)
+		if st.InFlight != 0 {
+			t.Fatalf("%d calls are in flight after all have returned, want 0", st.InFlight)
+		}
+		if st.Queued != 0 {
+			t.Fatalf("%d calls are queued after all have returned, want 0", st.Queued)
+		}
+		if st.Unmatched != 0 {
+			t.Fatalf("%d replies matched no request, want 0", st.Unmatched)
 		}
 		if st.Frames != 2*goroutines+1 || st.Writes > st.Frames/2 {
 			t.Fatalf("%d frames in %d writes", st.Frames, st.Writes)
@@ -128,8 +134,17 @@ func TestClient_4_AThousandWaitersOnOneSession(t *testing.T) {
 		r.wantTotalConns(1)
 		// The abandoned attempts were granted too, in order, and released.
 		st := r.client.Stats()
-		if st.CompensationsSent != 100 || st.CompensationsDropped != 0 || st.Abandoned != 0 || st.Unmatched != 0 {
-			t.Fatalf("%+v", st)
+		if st.CompensationsSent != 100 {
+			t.Fatalf("%d compensating releases were sent, want 100, one for each cancelled acquire", st.CompensationsSent)
+		}
+		if st.CompensationsDropped != 0 {
+			t.Fatalf("%d compensating releases were dropped, want 0", st.CompensationsDropped)
+		}
+		if st.Abandoned != 0 {
+			t.Fatalf("after their replies, %d acquires still count as abandoned, want 0", st.Abandoned)
+		}
+		if st.Unmatched != 0 {
+			t.Fatalf("%d replies matched no request, want 0", st.Unmatched)
 		}
 		if r.srv.Held("k") != 0 {
 			t.Fatal("the key is still held")
@@ -210,8 +225,12 @@ func TestClient_4_UnaskedRepliesChangeNothing(t *testing.T) {
 		if got := r.receivedReleases(); len(got) != 1 {
 			t.Fatalf("released %v", got)
 		}
-		if st := r.client.Stats(); st.Unmatched != uint64(len(unasked)) || st.Sessions != 1 {
-			t.Fatalf("%+v", st)
+		st := r.client.Stats()
+		if st.Unmatched != uint64(len(unasked)) {
+			t.Fatalf("%d replies matched no request, want %d", st.Unmatched, len(unasked))
+		}
+		if st.Sessions != 1 {
+			t.Fatalf("%d sessions are open, want 1", st.Sessions)
 		}
 	})
 }

@@ -149,8 +149,17 @@ func TestClient_3_2_AReleaseSucceedsOrReportsNotHeld(t *testing.T) {
 		err := ticket.Release(r.ctx)
 		wantError(t, err, client.ErrNotHeld, client.ClassNotGranted)
 		var call *client.CallError
-		if !errors.As(err, &call) || call.Retried || call.Op != "release" || call.Key != "k" {
-			t.Fatalf("%+v", call)
+		if !errors.As(err, &call) {
+			t.Fatalf("error is %v, want a CallError", err)
+		}
+		if call.Retried {
+			t.Fatal("the error's Retried is true, want false for a release that was sent once")
+		}
+		if call.Op != "release" {
+			t.Fatalf("the error's Op is %q, want %q", call.Op, "release")
+		}
+		if call.Key != "k" {
+			t.Fatalf("the error's Key is %q, want %q", call.Key, "k")
 		}
 		wantError(t, r.client.Release(r.ctx, "k", 0), client.ErrNotHeld, client.ClassNotGranted)
 	})
@@ -164,8 +173,14 @@ func TestClient_3_2_NotHeldAfterAnUnseenReplySaysSo(t *testing.T) {
 			err := r.client.Release(r.ctx, "k", r.mustAcquire("k").Token())
 			wantError(t, err, client.ErrNotHeld, client.ClassNotGranted)
 			var call *client.CallError
-			if !errors.As(err, &call) || !call.Retried || !strings.Contains(err.Error(), "sent more than once") {
-				t.Fatalf("%v", err)
+			if !errors.As(err, &call) {
+				t.Fatalf("error is %v, want a CallError", err)
+			}
+			if !call.Retried {
+				t.Fatal("the error's Retried is false, want true for a release that was resent")
+			}
+			if want := "sent more than once"; !strings.Contains(err.Error(), want) {
+				t.Fatalf("error is %q, want it to contain %q", err, want)
 			}
 		})
 	}
@@ -191,8 +206,8 @@ func TestClient_3_2_NotHeldAfterAnUnseenReplySaysSo(t *testing.T) {
 		r.srv.Otherwise(scripted.NotHeld())
 		err := r.mustAcquire("k").Release(r.ctx)
 		wantError(t, err, client.ErrNotHeld, client.ClassNotGranted)
-		if strings.Contains(err.Error(), "sent more than once") {
-			t.Fatalf("%v", err)
+		if unwanted := "sent more than once"; strings.Contains(err.Error(), unwanted) {
+			t.Fatalf("error is %q, want it without %q, because the first release was not executed", err, unwanted)
 		}
 	})
 }
@@ -247,17 +262,26 @@ func TestClient_3_3_CompensationsAreBoundedAndTheDroppedAreVisible(t *testing.T)
 			wantError(t, err, client.ErrIndeterminate, client.ClassIndeterminate)
 		}
 		st := r.client.Stats()
-		if st.CompensationsQueued != client.MaxCompensations || st.CompensationsDropped != 10 || st.CompensationsSent != 0 {
-			t.Fatalf("%+v", st)
+		if st.CompensationsQueued != client.MaxCompensations {
+			t.Fatalf("%d compensating releases are queued, want the limit of %d", st.CompensationsQueued, client.MaxCompensations)
+		}
+		if st.CompensationsDropped != 10 {
+			t.Fatalf("%d compensating releases were dropped, want the 10 above the limit", st.CompensationsDropped)
+		}
+		if st.CompensationsSent != 0 {
+			t.Fatalf("%d compensating releases were sent without a connection, want 0", st.CompensationsSent)
 		}
 		r.sleepUntil(5*sec - 1)
-		if st := r.client.Stats(); st.CompensationsQueued != client.MaxCompensations {
-			t.Fatalf("%+v", st)
+		if got := r.client.Stats().CompensationsQueued; got != client.MaxCompensations {
+			t.Fatalf("just before their timeout, %d compensating releases are queued, want %d", got, client.MaxCompensations)
 		}
 		r.sleepUntil(5 * sec) // the timeout counts from when the releases were queued
 		st = r.client.Stats()
-		if st.CompensationsQueued != 0 || st.CompensationsDropped != client.MaxCompensations+10 {
-			t.Fatalf("%+v", st)
+		if st.CompensationsQueued != 0 {
+			t.Fatalf("at their timeout, %d compensating releases are queued, want 0", st.CompensationsQueued)
+		}
+		if st.CompensationsDropped != client.MaxCompensations+10 {
+			t.Fatalf("at their timeout, %d compensating releases were dropped, want all %d", st.CompensationsDropped, client.MaxCompensations+10)
 		}
 	})
 	inVirtualTime(t, nil, func(r *rig) { // one that is unanswered still counts
@@ -267,8 +291,14 @@ func TestClient_3_3_CompensationsAreBoundedAndTheDroppedAreVisible(t *testing.T)
 		}
 		r.sleepUntil(sec)
 		st := r.client.Stats()
-		if st.CompensationsSent != client.MaxCompensations || st.CompensationsDropped != client.MaxCompensations || st.CompensationsQueued != 0 {
-			t.Fatalf("%+v", st)
+		if st.CompensationsSent != client.MaxCompensations {
+			t.Fatalf("%d compensating releases were sent to a silent server, want the limit of %d", st.CompensationsSent, client.MaxCompensations)
+		}
+		if st.CompensationsDropped != client.MaxCompensations {
+			t.Fatalf("%d compensating releases were dropped, want the %d above the limit", st.CompensationsDropped, client.MaxCompensations)
+		}
+		if st.CompensationsQueued != 0 {
+			t.Fatalf("%d compensating releases are queued, want 0", st.CompensationsQueued)
 		}
 		if n := len(r.receivedFrames(codec.OpRelease)); n != client.MaxCompensations {
 			t.Fatalf("%d releases arrived", n)
@@ -276,8 +306,8 @@ func TestClient_3_3_CompensationsAreBoundedAndTheDroppedAreVisible(t *testing.T)
 		r.sleepUntil(6 * sec) // given up: there is room again
 		_, _ = r.client.IssueTicket("k", 8, 0, 0, sec, 0)
 		r.sleepUntil(7 * sec)
-		if st := r.client.Stats(); st.CompensationsSent != client.MaxCompensations+1 {
-			t.Fatalf("%+v", st)
+		if got := r.client.Stats().CompensationsSent; got != client.MaxCompensations+1 {
+			t.Fatalf("%d compensating releases were sent, want %d: one more after the others timed out", got, client.MaxCompensations+1)
 		}
 	})
 	inVirtualTime(t, nil, func(r *rig) { // retried like any release, counted once
@@ -287,8 +317,12 @@ func TestClient_3_3_CompensationsAreBoundedAndTheDroppedAreVisible(t *testing.T)
 		if got := r.receivedReleases(); len(got) != 2 || got[0] != "k=7" || got[1] != "k=7" {
 			t.Fatalf("released %v", got)
 		}
-		if st := r.client.Stats(); st.CompensationsSent != 1 || st.CompensationsQueued != 0 {
-			t.Fatalf("%+v", st)
+		st := r.client.Stats()
+		if st.CompensationsSent != 1 {
+			t.Fatalf("a resent compensating release counts as %d sent, want 1", st.CompensationsSent)
+		}
+		if st.CompensationsQueued != 0 {
+			t.Fatalf("%d compensating releases are queued, want 0", st.CompensationsQueued)
 		}
 	})
 }

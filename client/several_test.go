@@ -93,8 +93,8 @@ func TestClient_6_2_ErrHeldMeansAllSlots(t *testing.T) {
 			}
 			err := r.acquire(r.ctx, "k", client.Slots(2), client.Wait(sec)).err
 			wantError(t, err, client.ErrTimeout, client.ClassNotGranted)
-			if errors.Is(err, client.ErrHeld) != c.held {
-				r.Fatalf("%s: %v", c.name, err)
+			if got := errors.Is(err, client.ErrHeld); got != c.held {
+				r.Fatalf("%s, with a wait: errors.Is(%q, ErrHeld) is %v, want %v", c.name, err, got, c.held)
 			}
 		})
 	}
@@ -279,8 +279,17 @@ func TestClient_6_1_WorkStopsIfOneLeaseExpiresDuringASuspend(t *testing.T) {
 			ctx, cancel := all.Context(r.ctx)
 			defer cancel()
 			defer client.Suspend(7 * sec)()
-			if ctx.Err() == nil || context.Cause(ctx) != client.ErrLeaseExpired || all.Held() || !all[1].Held() {
-				t.Errorf("%s: %v; held %v, the second %v", name, ctx.Err(), all.Held(), all[1].Held())
+			if ctx.Err() == nil {
+				t.Errorf("case %q: the context is not done after the suspend, want it done", name)
+			}
+			if cause := context.Cause(ctx); cause != client.ErrLeaseExpired {
+				t.Errorf("case %q: the context's cause is %v, want %v", name, cause, client.ErrLeaseExpired)
+			}
+			if all.Held() {
+				t.Errorf("case %q: Held of both tickets is true, want false, because the first lease has expired", name)
+			}
+			if !all[1].Held() {
+				t.Errorf("case %q: Held of the second ticket is false, want true", name)
 			}
 		})
 	}
@@ -330,8 +339,11 @@ func TestClient_6_1_AllOrNone(t *testing.T) {
 		sent := len(r.srv.Frames())
 		for _, keys := range [][]string{nil, {"a", "b", "a"}, {"a", "b c"}} {
 			_, err := r.client.AcquireAll(r.ctx, keys, 0)
-			if client.ClassOf(err) != client.ClassNotExecuted || len(r.srv.Frames()) != sent {
-				t.Errorf("%q: %v", keys, err)
+			if class := client.ClassOf(err); class != client.ClassNotExecuted {
+				t.Errorf("AcquireAll(%q) returned %v of class %v, want class %v", keys, err, class, client.ClassNotExecuted)
+			}
+			if got := len(r.srv.Frames()); got != sent {
+				t.Errorf("after AcquireAll(%q) the server has received %d frames, want still %d", keys, got, sent)
 			}
 		}
 	})

@@ -26,8 +26,11 @@ func TestClient_5_TicketContextEndsWithTheLease(t *testing.T) {
 		}
 		<-ctx.Done()
 		wantDuration(t, r.elapsed(), 12*sec)
-		if context.Cause(ctx) != client.ErrLeaseExpired || ctx.Err() != context.DeadlineExceeded {
-			t.Fatalf("%v, %v", context.Cause(ctx), ctx.Err())
+		if cause := context.Cause(ctx); cause != client.ErrLeaseExpired {
+			t.Fatalf("the context's cause is %v, want %v", cause, client.ErrLeaseExpired)
+		}
+		if err := ctx.Err(); err != context.DeadlineExceeded {
+			t.Fatalf("the context's error is %v, want %v", err, context.DeadlineExceeded)
 		}
 	})
 	inVirtualTime(t, nil, func(r *rig) { // or with its parent, and the parent's cause
@@ -224,9 +227,13 @@ func TestClient_4_TheTokenIsTheFencingToken(t *testing.T) {
 // Stats follows acquires from the queue to the connection, through a cancellation and a disconnect.
 func TestClient_5_Stats(t *testing.T) {
 	inVirtualTime(t, nil, func(r *rig) {
-		if st := r.client.Stats(); st != (client.Stats{}) {
-			t.Fatalf("%+v", st)
+		wantStats := func(when string, want client.Stats) {
+			r.Helper()
+			if got := r.client.Stats(); got != want {
+				r.Fatalf("Stats %s are\n%+v, want\n%+v", when, got, want)
+			}
 		}
+		wantStats("of a new client", client.Stats{})
 		r.srv.HangDials(1)
 		unsent, leave := context.WithCancel(r.ctx)
 		r.startAcquire(unsent, "k", client.Wait(60*sec))
@@ -236,23 +243,15 @@ func TestClient_5_Stats(t *testing.T) {
 		r.sleepUntil(0)
 		leave()
 		r.sleepUntil(0)
-		if st := r.client.Stats(); st != (client.Stats{Queued: 2}) {
-			t.Fatalf("%+v", st)
-		}
+		wantStats("while the dial hangs", client.Stats{Queued: 2})
 		r.srv.Script(scripted.Silent(), scripted.Silent())
 		r.sleepUntil(6 * sec)
-		if st := r.client.Stats(); st != (client.Stats{InFlight: 2, Sessions: 1, Connects: 1, Writes: 1, Frames: 2}) {
-			t.Fatalf("%+v", st)
-		}
+		wantStats("after the acquires were sent", client.Stats{InFlight: 2, Sessions: 1, Connects: 1, Writes: 1, Frames: 2})
 		cancel()
 		wantReturned(t, left)
-		if st := r.client.Stats(); st != (client.Stats{InFlight: 1, Abandoned: 1, Sessions: 1, Connects: 1, Writes: 1, Frames: 2}) {
-			t.Fatalf("%+v", st)
-		}
+		wantStats("after one was cancelled", client.Stats{InFlight: 1, Abandoned: 1, Sessions: 1, Connects: 1, Writes: 1, Frames: 2})
 		r.srv.Conns()[0].Cut()
 		wantReturned(t, stays)
-		if st := r.client.Stats(); st != (client.Stats{Connects: 1, Writes: 1, Frames: 2}) {
-			t.Fatalf("%+v", st)
-		}
+		wantStats("after the disconnect", client.Stats{Connects: 1, Writes: 1, Frames: 2})
 	})
 }

@@ -188,8 +188,17 @@ func TestClient_2_5_TheServerSaysThatNothingWasExecuted(t *testing.T) {
 				}
 				first := r.receivedFrames(codec.OpAcquire)[0]
 				again := append(r.receivedFrames(codec.OpAcquire)[1:], r.acquiresAtSrvB()...)
-				if len(again) != 1 || again[0].ID != first.ID || first.Wait != 10 || again[0].Wait != 9 {
-					t.Fatalf("first %+v, then %+v; want the same owner and what is left of the wait", first, again)
+				if len(again) != 1 {
+					t.Fatalf("the acquire was resent %d times, want once", len(again))
+				}
+				if again[0].ID != first.ID {
+					t.Fatalf("the resent acquire's owner is %d, want %d as in the first", again[0].ID, first.ID)
+				}
+				if first.Wait != 10 {
+					t.Fatalf("the first acquire's wait is %d s, want 10 s", first.Wait)
+				}
+				if again[0].Wait != 9 {
+					t.Fatalf("the resent acquire's wait is %d s, want the remaining 9 s", again[0].Wait)
 				}
 			})
 		})

@@ -123,8 +123,21 @@ func TestOrdersThatAnswer(t *testing.T) {
 		p.send(acquire(10)) // the script is over: honest
 		p.want(codec.AppendGranted(nil, 1, 10, "k"))
 		frames := p.srv.Frames()
-		if len(frames) != 10 || frames[3].Op != codec.OpRelease || frames[3].ID != 8 || frames[9].Wait != 10 || frames[9].Lease != 30 {
-			t.Fatalf("frames %+v", frames)
+		if len(frames) != 10 {
+			t.Fatalf("the server recorded %d frames, want 10: %+v", len(frames), frames)
+		}
+		release, lastAcquire := frames[3], frames[9]
+		if release.Op != codec.OpRelease {
+			t.Fatalf("the fourth frame's op is %q, want the release %q", release.Op, codec.OpRelease)
+		}
+		if release.ID != 8 {
+			t.Fatalf("the first release's token is %d, want 8", release.ID)
+		}
+		if lastAcquire.Wait != 10 {
+			t.Fatalf("the last acquire's wait is %d s, want 10 s", lastAcquire.Wait)
+		}
+		if lastAcquire.Lease != 30 {
+			t.Fatalf("the last acquire's lease is %d s, want 30 s", lastAcquire.Lease)
 		}
 	})
 }
