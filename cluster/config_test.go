@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 
@@ -58,8 +59,11 @@ func TestValidate(t *testing.T) {
 
 func TestParsePeers(t *testing.T) {
 	peers, err := ParsePeers("n1=a:1, n2=b:2")
-	if err != nil || len(peers) != 2 || peers[1] != (Peer{"n2", "b:2"}) {
-		t.Errorf("%v, %v", peers, err)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if want := []Peer{{"n1", "a:1"}, {"n2", "b:2"}}; !slices.Equal(peers, want) {
+		t.Errorf("parsed peers are %v, want %v", peers, want)
 	}
 	if _, err := ParsePeers("n1=a:1,n2"); err == nil {
 		t.Error("a peer without an address is taken")

@@ -64,8 +64,13 @@ func TestHealthParsesTheTextsOfARealNode(t *testing.T) {
 		findings := judgeHealth(n, vitals.Link{}, "").Findings
 		for subject, needsCure := range map[string]bool{"MAX_HOLD:": true, "accepted secrets:": false, "CLUSTER_DATA_DIR:": false} {
 			i := slices.IndexFunc(findings, func(f api.Finding) bool { return strings.Contains(f.Text, subject) })
-			if i < 0 || strings.Contains(findings[i].Text, "give all members the same") != needsCure {
-				t.Errorf("%s %+v", subject, findings)
+			if i < 0 {
+				t.Errorf("no finding mentions %q, want one; the findings are %+v", subject, findings)
+				continue
+			}
+			const cure = "give all members the same"
+			if got := strings.Contains(findings[i].Text, cure); got != needsCure {
+				t.Errorf("finding %q contains the advice %q: %v, want %v", findings[i].Text, cure, got, needsCure)
 			}
 		}
 	})
@@ -73,8 +78,11 @@ func TestHealthParsesTheTextsOfARealNode(t *testing.T) {
 		n := newNode(t)
 		n.noteRemoved()
 		findings := judgeHealth(n, vitals.Link{}, n.whyNotReady()).Findings
-		if len(findings) != 1 || !strings.Contains(findings[0].Text, "(n3 was removed)") {
-			t.Errorf("%+v", findings)
+		if len(findings) != 1 {
+			t.Fatalf("a removed member causes %d findings, want 1: %+v", len(findings), findings)
+		}
+		if want := "(n3 was removed)"; !strings.Contains(findings[0].Text, want) {
+			t.Errorf("the finding is %q, want it to contain %q", findings[0].Text, want)
 		}
 	})
 }

@@ -55,8 +55,12 @@ func TestImportAndRecoveryPreserveHolds(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if got := machine.Seed(); !slices.Equal(got.Holds, holds) || got.Pause != wantPause {
-			t.Errorf("%s: %+v", dir, got)
+		got := machine.Seed()
+		if !slices.Equal(got.Holds, holds) {
+			t.Errorf("the holds in %s are\n%+v, want\n%+v", dir, got.Holds, holds)
+		}
+		if got.Pause != wantPause {
+			t.Errorf("the state in %s pauses grants for %v, want %v", dir, got.Pause, wantPause)
 		}
 	}
 }
@@ -182,8 +186,14 @@ func TestWhenABlankNodeMayBootstrap(t *testing.T) {
 			}
 		}
 		for _, k := range []*storage.Contents{nil, {}} { // no log, and an empty one
-			if why, err := cfg.checkBootstrap(k); (err == nil) != c.starts || (err == nil && why == "") != c.mayBootstrap {
-				t.Errorf("%+v: %q, %v", c, why, err)
+			why, err := cfg.checkBootstrap(k)
+			what := fmt.Sprintf("with the files %q and first token %d", c.files, c.firstToken)
+			starts := err == nil
+			if starts != c.starts {
+				t.Errorf("%s, the node starts: %v, want %v (error: %v)", what, starts, c.starts, err)
+			}
+			if may := starts && why == ""; may != c.mayBootstrap {
+				t.Errorf("%s, the node may bootstrap: %v, want %v (reason: %q, error: %v)", what, may, c.mayBootstrap, why, err)
 			}
 		}
 	}

@@ -71,8 +71,12 @@ func openSilentConns(t *testing.T, addr, with string) (conns []net.Conn) {
 			if _, err := io.WriteString(c, "HEAD / HTTP/1.1\r\nHost: "+servertest.Host+"\r\n\r\n"); err != nil {
 				t.Fatal(err)
 			}
-			if resp, err := http.ReadResponse(bufio.NewReader(c), &http.Request{Method: http.MethodHead}); err != nil || resp.Close {
-				t.Fatalf("%+v, %v", resp, err)
+			resp, err := http.ReadResponse(bufio.NewReader(c), &http.Request{Method: http.MethodHead})
+			if err != nil {
+				t.Fatalf("reading the response to HEAD: %v", err)
+			}
+			if resp.Close {
+				t.Fatalf("the response to HEAD (%s) closes the connection, want it kept open", resp.Status)
 			}
 		}
 	}

@@ -77,8 +77,9 @@ func TestOnlyASuccessorSupersedesANode(t *testing.T) {
 		{Cluster: "test", ID: 7, Supersedes: []uint64{0, 8}},
 		{Cluster: "test", ID: 2, Supersedes: []uint64{n.id}},
 	} {
-		if n.stopIfSuperseded(&h); n.err != nil {
-			t.Fatalf("%+v: %v", h, n.err)
+		n.stopIfSuperseded(&h)
+		if n.err != nil {
+			t.Fatalf("node %d of cluster %q says that it supersedes %v, and this node stopped with %q, want it to keep running", h.ID, h.Cluster, h.Supersedes, n.err)
 		}
 	}
 	if n.stopIfSuperseded(&hello{Cluster: "test", ID: 7, Supersedes: []uint64{2}}); n.err == nil {

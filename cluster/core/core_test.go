@@ -145,8 +145,14 @@ func TestDeposedLeaderSaysWhatMayYetBeApplied(t *testing.T) {
 		t.Fatalf("deposed %d times, the node is %v", len(n.deposes), n.Role())
 	}
 	d := n.deposes[0]
-	if d.Epoch != 1 || d.Proposed[1] != 0 || d.Proposed[0] < 1 {
-		t.Errorf("%+v", d)
+	if d.Epoch != 1 {
+		t.Errorf("the deposed leader's epoch is %d, want 1", d.Epoch)
+	}
+	if d.Proposed[1] != 0 {
+		t.Errorf("the last proposed turn of the idle loop 1 is %d, want 0", d.Proposed[1])
+	}
+	if d.Proposed[0] < 1 {
+		t.Errorf("the last proposed turn of loop 0 is %d, want at least 1", d.Proposed[0])
 	}
 	if n.confirmed[0] != 0 || n.follow != "c2" {
 		t.Errorf("confirmed %d, follows %q", n.confirmed[0], n.follow)
@@ -484,7 +490,7 @@ func TestOthersProposeNothingHere(t *testing.T) {
 	for _, kind := range []raftpb.MessageType{raftpb.MsgProp, raftpb.MsgReadIndex, raftpb.MsgTransferLeader} {
 		m := &raftpb.Message{Type: kind.Enum(), From: new(uint64(2)), To: new(uint64(1)), Entries: []*raftpb.Entry{{Data: grant("a", 1)}}}
 		if err := n.Step(m); !errors.Is(err, ErrIgnored) {
-			t.Errorf("%v: %v", kind, err)
+			t.Errorf("Step with another node's %v returned %v, want ErrIgnored", kind, err)
 		}
 	}
 	w.runUntilIdle()

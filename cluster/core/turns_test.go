@@ -210,8 +210,14 @@ func TestAnswersWaitForTheDisk(t *testing.T) {
 	n := w.elect(1)
 	n.submit(0, 1, grant("a", 1))
 	r, err := n.Ready(0)
-	if err != nil || !r.MustSync || len(r.Entries) != 1 {
-		t.Fatalf("%+v, %v", r, err)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if !r.MustSync {
+		t.Fatal("Ready's MustSync is false after a proposal, want true")
+	}
+	if len(r.Entries) != 1 {
+		t.Fatalf("Ready has %d entries to write, want 1", len(r.Entries))
 	}
 	sent := 0
 	for _, m := range r.Messages {

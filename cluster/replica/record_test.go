@@ -1,7 +1,7 @@
 package replica
 
 import (
-	"bytes"
+	"reflect"
 	"strings"
 	"testing"
 )
@@ -21,8 +21,14 @@ func TestRecordBytes(t *testing.T) {
 			t.Errorf("%+v: %q, want %q", c.record, got[6:], c.bytes)
 		}
 		r, n, ok := ParseRecord([]byte(c.bytes + "behind"))
-		if !ok || n != len(c.bytes) || r.Kind != c.record.Kind || r.Token != c.record.Token || r.Lease != c.record.Lease || !bytes.Equal(r.Key, c.record.Key) {
-			t.Errorf("%q: %+v, %d bytes, ok %v", c.bytes, r, n, ok)
+		if !ok {
+			t.Errorf("ParseRecord refuses %q, want it accepted", c.bytes)
+		}
+		if n != len(c.bytes) {
+			t.Errorf("ParseRecord(%q) consumed %d bytes, want %d", c.bytes, n, len(c.bytes))
+		}
+		if !reflect.DeepEqual(r, c.record) {
+			t.Errorf("ParseRecord(%q) is %+v, want %+v", c.bytes, r, c.record)
 		}
 		for cut := range c.bytes {
 			if _, _, ok := ParseRecord([]byte(c.bytes[:cut])); ok {

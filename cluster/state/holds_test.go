@@ -52,8 +52,17 @@ func TestSetsAndSharedHolds(t *testing.T) {
 			t.Fatalf("step %d: %v, %d held", i, err, m.Len())
 		}
 		loaded, err := Load(m.Snapshot())
-		if err != nil || loaded.Hash() != m.Hash() || !loaded.Extended() || !slices.Equal(slices.Collect(loaded.Held), slices.Collect(m.Held)) {
-			t.Fatalf("step %d: the snapshot differs: %v", i, err)
+		if err != nil {
+			t.Fatalf("step %d: loading the snapshot: %v", i, err)
+		}
+		if loaded.Hash() != m.Hash() {
+			t.Fatalf("step %d: the loaded snapshot's hash is %x, want %x", i, loaded.Hash(), m.Hash())
+		}
+		if !loaded.Extended() {
+			t.Fatalf("step %d: the loaded snapshot's Extended is false, want true", i)
+		}
+		if got, want := slices.Collect(loaded.Held), slices.Collect(m.Held); !slices.Equal(got, want) {
+			t.Fatalf("step %d: the loaded snapshot's holds are %+v, want %+v", i, got, want)
 		}
 	}
 }

@@ -67,8 +67,14 @@ func TestMostKeys(t *testing.T) {
 	l.misfits("one key more than 65536", grant(MaxKeys+1, "one-more"))
 	l.fits(release(MaxKeys, "last"), grant(MaxKeys+1, "one-more"))
 	m, err := Load(l.Snapshot())
-	if err != nil || m.Len() != MaxKeys || m.Hash() != l.Hash() {
-		t.Fatalf("%v", err)
+	if err != nil {
+		t.Fatalf("loading the snapshot of a full state: %v", err)
+	}
+	if m.Len() != MaxKeys {
+		t.Fatalf("the loaded snapshot has %d keys, want %d", m.Len(), MaxKeys)
+	}
+	if m.Hash() != l.Hash() {
+		t.Fatalf("the loaded snapshot's hash is %x, want %x", m.Hash(), l.Hash())
 	}
 }
 
@@ -231,14 +237,20 @@ func TestEntriesOfOtherKinds(t *testing.T) {
 		m := New()
 		before := m.Hash()
 		err := m.Apply(1, 1, c.data)
-		if !errors.Is(err, c.want) || m.Hash() != before {
-			t.Errorf("%s: %v", name, err)
+		if !errors.Is(err, c.want) {
+			t.Errorf("%s: Apply returned %v, want %v", name, err, c.want)
+		}
+		if m.Hash() != before {
+			t.Errorf("%s: the state's hash is %x after Apply, want it unchanged at %x", name, m.Hash(), before)
 		}
 		if moved := m.Index() == 1 && m.Term() == 1; moved != (c.want != ErrVersion) {
 			t.Errorf("%s: at index %d of term %d", name, m.Index(), m.Term())
 		}
-		if c.data[0] != version && !strings.Contains(err.Error(), fmt.Sprintf("version %d, this program knows versions 3 and 4", c.data[0])) {
-			t.Errorf("%s: %v", name, err)
+		if c.data[0] != version {
+			want := fmt.Sprintf("version %d, this program knows versions 3 and 4", c.data[0])
+			if !strings.Contains(err.Error(), want) {
+				t.Errorf("%s: Apply's error is %q, want it to contain %q", name, err, want)
+			}
 		}
 	}
 }
@@ -246,13 +258,24 @@ func TestEntriesOfOtherKinds(t *testing.T) {
 func TestHeader(t *testing.T) {
 	want := Header{Version: 3, Kind: KindBatch, Proposer: 0x0102030405060708, Boot: 1<<64 - 1, Seq: 7, Clock: 1<<63 - 1}
 	data := EncodeBatch([]byte("x"), want)
-	if got, err := DecodeHeader(data[1:]); err != nil || got != want || data[0] != 'x' {
-		t.Errorf("%+v, %v", got, err)
+	got, err := DecodeHeader(data[1:])
+	if err != nil {
+		t.Fatalf("decoding a batch's header: %v", err)
+	}
+	if got != want {
+		t.Errorf("a batch's decoded header is %+v, want %+v", got, want)
+	}
+	if data[0] != 'x' {
+		t.Errorf("the buffer starts with %q after EncodeBatch appended to it, want still 'x'", data[0])
 	}
 	want.Kind = KindMember
 	for _, data := range [][]byte{EncodeMember(nil, want, Member{ID: 1, Name: "n"}), EncodeRemoval(nil, want, Member{Name: "n"})} {
-		if got, err := DecodeHeader(data); err != nil || got != want {
-			t.Errorf("%+v, %v", got, err)
+		got, err := DecodeHeader(data)
+		if err != nil {
+			t.Fatalf("decoding the header of the membership change %q: %v", data, err)
+		}
+		if got != want {
+			t.Errorf("the decoded header of the membership change %q is %+v, want %+v", data, got, want)
 		}
 	}
 	if _, err := DecodeHeader(nil); !errors.Is(err, ErrMisfit) {

@@ -219,9 +219,17 @@ func (r *runner) reload() {
 func (r *runner) check() {
 	r.Helper()
 	m, want := r.machine, r.model
-	if m.Index() != want.index || m.Term() != want.term || m.Counter() != want.counter || m.Len() != len(want.keys) {
-		r.Fatalf("index %d term %d counter %d keys %d, want %d %d %d %d", m.Index(), m.Term(), m.Counter(), m.Len(),
-			want.index, want.term, want.counter, len(want.keys))
+	if m.Index() != want.index {
+		r.Fatalf("the machine's index is %d, want %d as in the model", m.Index(), want.index)
+	}
+	if m.Term() != want.term {
+		r.Fatalf("the machine's term is %d, want %d as in the model", m.Term(), want.term)
+	}
+	if m.Counter() != want.counter {
+		r.Fatalf("the machine's token counter is %d, want %d as in the model", m.Counter(), want.counter)
+	}
+	if m.Len() != len(want.keys) {
+		r.Fatalf("the machine has %d keys, want %d as in the model", m.Len(), len(want.keys))
 	}
 	sum := uint64(0)
 	for _, key := range want.sortedKeys() {

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"net"
 	"net/netip"
+	"slices"
 	"sync/atomic"
 	"testing"
 
@@ -62,8 +63,8 @@ func TestAddressBookPrefersTheFamilyOfTheName(t *testing.T) {
 		"reported by another":       {failed: named, reported: source},
 	} {
 		a.resolved = []netip.Addr{named}
-		if got := a.candidates(); len(got) != 2 || got[0] != named || got[1] != source {
-			t.Errorf("%s: %v", what, got)
+		if got, want := a.candidates(), []netip.Addr{named, source}; !slices.Equal(got, want) {
+			t.Errorf("%s: the addresses to dial are %v, want %v", what, got, want)
 		}
 	}
 }
