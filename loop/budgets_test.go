@@ -16,8 +16,15 @@ import (
 func TestUserBudgetsFitTheServerBudgets(t *testing.T) {
 	b := startServer(t, nil).budgets
 	acquires, releases := budgetLevels[acquirePermit], budgetLevels[releasePermit]
-	if limit := b.Acquires.Limit(); acquires.ceiling*4 >= limit*3 || acquires.reserve*10 >= limit*9 || releases.reserve != b.Releases.Limit() {
-		t.Errorf("%+v", budgetLevels)
+	limit := b.Acquires.Limit()
+	if acquires.ceiling*4 >= limit*3 {
+		t.Errorf("the users' ceiling for acquires is %d, want below 75%% of the server's %d", acquires.ceiling, limit)
+	}
+	if acquires.reserve*10 >= limit*9 {
+		t.Errorf("the users' reserve for acquires is %d, want below 90%% of the server's %d", acquires.reserve, limit)
+	}
+	if releases.reserve != b.Releases.Limit() {
+		t.Errorf("the users' reserve for releases is %d, want the server's whole %d", releases.reserve, b.Releases.Limit())
 	}
 }
 
@@ -190,9 +197,26 @@ func TestOnlyTheHTTPAPICanNameAUser(t *testing.T) {
 		c.p.exchange(bytes.Repeat(acquireFrame(1, 600, 1, c.key), 2), codec.OpGranted)
 		c.p.exchange(codec.AppendRelease(nil, 0, c.key), codec.OpNotHeld)
 		lock, queue, _, err := srv.Lock(t.Context(), c.key, 1)
-		if connection, _ := srv.Connection(lock.Connection); err != nil || lock.User != c.user || lock.Name != "n" ||
-			queue[0].User != c.user || queue[0].Connection != lock.Connection || connection.Number != lock.Connection {
-			t.Errorf("%+v, %+v, %v", lock, queue, err)
+		if err != nil {
+			t.Fatalf("looking up the lock %q: %v", c.key, err)
+		}
+		if lock.User != c.user {
+			t.Errorf("%s: holder's user is %q, want %q", c.key, lock.User, c.user)
+		}
+		if lock.Name != "n" {
+			t.Errorf("%s: holder's name is %q, want %q", c.key, lock.Name, "n")
+		}
+		if len(queue) == 0 {
+			t.Fatalf("%s: the queue is empty, want a waiter", c.key)
+		}
+		if queue[0].User != c.user {
+			t.Errorf("%s: waiter's user is %q, want %q", c.key, queue[0].User, c.user)
+		}
+		if queue[0].Connection != lock.Connection {
+			t.Errorf("%s: waiter's connection is %d, want the holder's, %d", c.key, queue[0].Connection, lock.Connection)
+		}
+		if connection, _ := srv.Connection(lock.Connection); connection.Number != lock.Connection {
+			t.Errorf("%s: looking up the holder's connection gives number %d, want %d", c.key, connection.Number, lock.Connection)
 		}
 	}
 	conn.Close()

@@ -34,7 +34,7 @@ func TestDebugBuildCatchesProgrammingErrors(t *testing.T) {
 			return nil
 		})
 		if _, ok := panicked.(invariants.Violation); !ok {
-			t.Errorf("%s: %v", name, panicked)
+			t.Errorf("%s: the recovered panic is %v, want a failed assertion (invariants.Violation)", name, panicked)
 		}
 	}
 }

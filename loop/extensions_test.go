@@ -30,8 +30,18 @@ func TestSetIsOneLock(t *testing.T) {
 			plain.exchange(codec.AppendAcquire(nil, 1, 0, 1, key), codec.OpTimeout)
 			plain.exchange(codec.AppendRelease(nil, token, key), codec.OpNotHeld)
 			plain.exchange(codec.AppendExtend(nil, token, 5, key), codec.OpNotHeld)
-			if l, _, _, _ := srv.Lock(t.Context(), key, 0); l.Token != token || l.Name != "mover 1" || !l.Kept || !slices.Equal(l.Set, keys) {
-				t.Errorf("operators see %+v", l)
+			lock, _, _, _ := srv.Lock(t.Context(), key, 0)
+			if lock.Token != token {
+				t.Errorf("%s: holder's token is %d, want the set's, %d", key, lock.Token, token)
+			}
+			if lock.Name != "mover 1" {
+				t.Errorf("%s: holder's name is %q, want %q", key, lock.Name, "mover 1")
+			}
+			if !lock.Kept {
+				t.Errorf("%s: the lock's Kept is false, want true", key)
+			}
+			if !slices.Equal(lock.Set, keys) {
+				t.Errorf("%s: the lock's set is %q, want %q", key, lock.Set, keys)
 			}
 		}
 		if freed, err := srv.Free(t.Context(), keys[1], token); !freed {

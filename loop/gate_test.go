@@ -54,8 +54,12 @@ func TestWaiterWithAnotherLimitJoinsOnlyWhileSupported(t *testing.T) {
 		closed.Store(!open)
 		p.exchange(codec.AppendRelease(nil, first, "pool"), codec.OpReleased)
 		if !open { // the waiter stays first in the queue until the key is free
-			if got := p.inspect("pool"); got.Holders != 1 || got.Waiters != 1 {
-				t.Fatalf("%+v", got)
+			got := p.inspect("pool")
+			if got.Holders != 1 {
+				t.Fatalf("without support for mixed limits, the key has %d holders after one release, want 1", got.Holders)
+			}
+			if got.Waiters != 1 {
+				t.Fatalf("without support for mixed limits, the key has %d waiters after one release, want 1", got.Waiters)
 			}
 			p.exchange(codec.AppendRelease(nil, second, "pool"), codec.OpReleased)
 		}

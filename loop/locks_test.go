@@ -45,13 +45,41 @@ func TestLocksNameTheirHolders(t *testing.T) {
 	}
 	for n := range keys {
 		one := all[fmt.Sprint("key-", n)]
-		if c, known := srv.Connection(one.Connection); !known || c.Addr.String() != addr || one.Owner != uint64(n) || one.Ends.Sub(one.Granted).Seconds() != 250 {
-			t.Fatalf("key %d: %+v of %+v, want that of %s", n, one, c, addr)
+		c, known := srv.Connection(one.Connection)
+		if !known {
+			t.Fatalf("key-%d: holder's connection %d is unknown, want it remembered after it has closed", n, one.Connection)
+		}
+		if c.Addr.String() != addr {
+			t.Fatalf("key-%d: holder's address is %s, want %s", n, c.Addr, addr)
+		}
+		if one.Owner != uint64(n) {
+			t.Fatalf("key-%d: holder's owner is %d, want %d", n, one.Owner, n)
+		}
+		if got := one.Ends.Sub(one.Granted).Seconds(); got != 250 {
+			t.Fatalf("key-%d: the lease is %v s, want 250 s", n, got)
 		}
 	}
 	one, queue, held, err := srv.Lock(context.Background(), "key-7", 10)
-	if err != nil || !held || one.Owner != 7 || len(queue) != 1 || queue[0].Owner != 1<<63+5 || queue[0].Since != one.WaitingSince || queue[0].Ends.Sub(queue[0].Since).Seconds() != 100 {
-		t.Fatalf("%v %v %+v %+v", err, held, one, queue)
+	if err != nil {
+		t.Fatalf("looking up key-7: %v", err)
+	}
+	if !held {
+		t.Fatal("key-7 is free, want it held")
+	}
+	if one.Owner != 7 {
+		t.Fatalf("holder's owner is %d, want 7", one.Owner)
+	}
+	if len(queue) != 1 {
+		t.Fatalf("key-7 has %d waiters, want 1", len(queue))
+	}
+	if want := uint64(1<<63 + 5); queue[0].Owner != want {
+		t.Fatalf("waiter's owner is %d, want %d", queue[0].Owner, want)
+	}
+	if queue[0].Since != one.WaitingSince {
+		t.Fatalf("the waiter arrived at %v, want the lock's WaitingSince, %v", queue[0].Since, one.WaitingSince)
+	}
+	if got := queue[0].Ends.Sub(queue[0].Since).Seconds(); got != 100 {
+		t.Fatalf("waiter's wait is %v s, want 100 s", got)
 	}
 
 	advanceClock(srv, 2*time.Second) // refusals are noted in whole seconds since the start, and 0 means none
@@ -183,8 +211,12 @@ func TestFreeInACluster(t *testing.T) {
 		default:
 		}
 		log.confirmLoop(srv.loops[dst])
-		if o := <-done; !o.freed || o.err != nil {
-			t.Fatalf("%+v", o)
+		confirmed := <-done
+		if confirmed.err != nil {
+			t.Fatalf("Free failed after the log confirmed it: %v", confirmed.err)
+		}
+		if !confirmed.freed {
+			t.Fatal("Free returned false after the log confirmed it, want true")
 		}
 		awaitLoopsIdle(srv)
 		awaitNoPendingRequests(t, srv)
@@ -200,8 +232,12 @@ func TestFreeInACluster(t *testing.T) {
 		}()
 		log.awaitTurns(srv.loops[dst], 4)
 		srv.Depose(1, log.withPendingProposed("10.0.0.9:1"))
-		if o := <-done; o.freed || !errors.Is(o.err, ErrUnknown) {
-			t.Fatalf("%+v", o)
+		unconfirmed := <-done
+		if unconfirmed.freed {
+			t.Fatal("Free returned true after leadership was lost, want false")
+		}
+		if !errors.Is(unconfirmed.err, ErrUnknown) {
+			t.Fatalf("Free's error after leadership was lost is %v, want ErrUnknown", unconfirmed.err)
 		}
 		awaitLoopsIdle(srv)
 		if _, err := srv.Free(context.Background(), "k", token); !errors.Is(err, replica.ErrNotLeader) {
@@ -225,8 +261,11 @@ func TestOperatorsListAndCloseConnections(t *testing.T) {
 	var seen LiveConnection
 	awaitTrue(t, "all wait", func() bool {
 		all, err := srv.Connections(t.Context())
-		if err != nil || len(all) != 2 {
-			t.Fatalf("%+v %v", all, err)
+		if err != nil {
+			t.Fatalf("listing the connections: %v", err)
+		}
+		if len(all) != 2 {
+			t.Fatalf("the server lists %d connections, want 2", len(all))
 		}
 		for _, one := range all {
 			if one.Addr.String() == waiter.LocalAddr().String() {
@@ -235,8 +274,14 @@ func TestOperatorsListAndCloseConnections(t *testing.T) {
 		}
 		return seen.Awaits == 7
 	})
-	if len(seen.Awaited) != awaitedShown || seen.Unread != 0 || seen.Started.IsZero() {
-		t.Errorf("%+v", seen)
+	if len(seen.Awaited) != awaitedShown {
+		t.Errorf("the waiter's connection shows the awaited keys %q, want %d of them", seen.Awaited, awaitedShown)
+	}
+	if seen.Unread != 0 {
+		t.Errorf("the waiter's connection has %d unread bytes, want 0", seen.Unread)
+	}
+	if seen.Started.IsZero() {
+		t.Error("the waiter's connection has no start time, want one")
 	}
 	if found, err := srv.EndConnection(t.Context(), seen.Number); !found || err != nil {
 		t.Fatal(found, err)

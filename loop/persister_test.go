@@ -314,8 +314,11 @@ func TestNoLocksAreSavedAfterAPanic(t *testing.T) {
 		t.Errorf("Serve: %v", err)
 	}
 	plan, _, err := mustOpenState(t, copyAsIfCrashed(t, path)).Read(func(l statedir.Lock) { t.Errorf("%s is saved", l.Key) })
-	if err != nil || plan.Pause != 60*time.Second {
-		t.Errorf("%+v, %v", plan, err)
+	if err != nil {
+		t.Fatalf("reading the state directory: %v", err)
+	}
+	if want := 60 * time.Second; plan.Pause != want {
+		t.Errorf("the next start pauses grants for %v, want the held lock's lease of %v", plan.Pause, want)
 	}
 }
 

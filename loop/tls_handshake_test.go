@@ -252,8 +252,14 @@ func TestClientCertificates(t *testing.T) {
 			if err == nil {
 				_, err = conn.Read(make([]byte, 1))
 			}
-			if c.alert == "" && err != nil || c.alert != "" && (err == nil || !strings.Contains(err.Error(), c.alert)) {
-				t.Errorf("%s, %s: %v", tls.VersionName(version), name, err)
+			if c.alert == "" {
+				if err != nil {
+					t.Errorf("%s, certificate %q: the request failed with %v, want a reply", tls.VersionName(version), name, err)
+				}
+				continue
+			}
+			if err == nil || !strings.Contains(err.Error(), c.alert) {
+				t.Errorf("%s, certificate %q: the request's error is %v, want one that contains %q", tls.VersionName(version), name, err, c.alert)
 			}
 		}
 	}
@@ -314,7 +320,8 @@ func TestLongHelloWithoutTLS(t *testing.T) {
 	}
 	c := dialRaw(t, startServer(t, func(c *Config) { c.Secrets = secrets }))
 	_, _ = c.Write(append([]byte{tlsrecord.Handshake, 3, 1}, make([]byte, 500)...))
-	if b, _ := io.ReadAll(c); !strings.HasSuffix(string(b), "Eauth_failed\n") {
-		t.Errorf("%q", b)
+	got, _ := io.ReadAll(c)
+	if want := "Eauth_failed\n"; !strings.HasSuffix(string(got), want) {
+		t.Errorf("the server sent %q, want it to end with %q", got, want)
 	}
 }

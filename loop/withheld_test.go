@@ -262,8 +262,12 @@ func TestAnswersWithoutARecordNeedProofOfLeadership(t *testing.T) {
 		codec.OpRefused:   codec.AppendRenew(nil, token, 1<<31, 1, "k"),
 	} {
 		p.exchange(request, reply)
-		if turn := log.lastTurn(srv.loops[0]); !turn.Read || len(turn.Records) != 0 {
-			t.Errorf("%c: %+v", reply, turn)
+		turn := log.lastTurn(srv.loops[0])
+		if !turn.Read {
+			t.Errorf("reply %c: the turn's Read is false, want true, which asks for proof of leadership", reply)
+		}
+		if len(turn.Records) != 0 {
+			t.Errorf("reply %c: the turn has the records %q, want none", reply, turn.Records)
 		}
 	}
 }
