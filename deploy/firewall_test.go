@@ -25,9 +25,13 @@ func TestFirewallLoads(t *testing.T) {
 	if err != nil && strings.Contains(err.Error(), "operation not permitted") {
 		need.Missing(t, "no network namespaces here: the rules were not loaded")
 	}
-	if err != nil || strings.Count(string(out), "tcp dport 5225") != 4 || strings.Count(string(out), "tcp dport 5270") != 4 ||
-		strings.Count(string(out), "tcp dport 5290 drop") != 2 {
-		t.Errorf("%v\n%s", err, out)
+	if err != nil {
+		t.Fatalf("loading the rules twice and listing them: %v\n%s", err, out)
+	}
+	for rule, want := range map[string]int{"tcp dport 5225": 4, "tcp dport 5270": 4, "tcp dport 5290 drop": 2} {
+		if got := strings.Count(string(out), rule); got != want {
+			t.Errorf("the loaded table has %d rules with %q, want %d:\n%s", got, rule, want, out)
+		}
 	}
 }
 
