@@ -110,8 +110,11 @@ func TestKubernetesAPIServer(t *testing.T) {
 	for _, tag := range []string{"new", "newer"} {
 		a.await("kubectl get pdb ticketing -o 'jsonpath={.status.currentHealthy}'", "2")
 		out, err := a.command("TIMEOUT=3 ./rollout.sh " + tag + ".yaml").CombinedOutput()
-		if err == nil || !strings.Contains(string(out), "2 of 3 pods are ready") {
-			t.Fatalf("%v: %s", err, out)
+		if err == nil {
+			t.Fatalf("rollout.sh %s.yaml succeeded with an unready pod, want it to fail:\n%s", tag, out)
+		}
+		if want := "2 of 3 pods are ready"; !strings.Contains(string(out), want) {
+			t.Fatalf("rollout.sh %s.yaml failed (%v), but its output lacks %q:\n%s", tag, err, want, out)
 		}
 		a.await(images, tag+" latest latest")
 		a.setReady(0, "False")

@@ -112,8 +112,14 @@ func TestGoClientKeepsOtherFiles(t *testing.T) {
 		t.Fatal(err)
 	}
 	out, err := exec.Command("./go-client.sh", filepath.Dir(own)).CombinedOutput()
-	if _, lost := os.Stat(own); err == nil || lost != nil || !strings.Contains(string(out), "has other files") {
-		t.Errorf("%v, %v: %s", err, lost, out)
+	if err == nil {
+		t.Errorf("go-client.sh succeeded in a directory with another file, want it to fail:\n%s", out)
+	}
+	if _, err := os.Stat(own); err != nil {
+		t.Errorf("the other file is lost, want it kept: %v", err)
+	}
+	if want := "has other files"; !strings.Contains(string(out), want) {
+		t.Errorf("go-client.sh printed %q, want it to contain %q", out, want)
 	}
 }
 

@@ -159,11 +159,21 @@ func TestImageLoads(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if len(manifest) != 1 || len(manifest[0].RepoTags) != 2 || manifest[0].RepoTags[1] != "ticketing:latest" {
-		t.Errorf("%+v", manifest)
+	if len(manifest) != 1 {
+		t.Fatalf("manifest.json lists %d images, want 1", len(manifest))
+	}
+	tags := manifest[0].RepoTags
+	if len(tags) != 2 {
+		t.Fatalf("the image's tags are %q, want two", tags)
+	}
+	if want := "ticketing:latest"; tags[1] != want {
+		t.Errorf("the image's second tag is %q, want %q", tags[1], want)
 	}
 	file, err := image.ConfigFile()
-	if err != nil || file.Config.Entrypoint[0] != "/ticketing" {
-		t.Errorf("%v: %+v", err, file)
+	if err != nil {
+		t.Fatalf("reading the image's configuration: %v", err)
+	}
+	if got, want := file.Config.Entrypoint[0], "/ticketing"; got != want {
+		t.Errorf("the image's entrypoint is %q, want %q", got, want)
 	}
 }

@@ -123,8 +123,12 @@ func TestSiteSparesOtherFiles(t *testing.T) {
 	if err := os.WriteFile(file, nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if out, err := exec.Command("manual/site.sh", dir).CombinedOutput(); err == nil || !strings.Contains(string(out), "is not empty") {
-		t.Errorf("%v: %s", err, out)
+	out, err := exec.Command("manual/site.sh", dir).CombinedOutput()
+	if err == nil {
+		t.Errorf("site.sh succeeded in a directory with another file, want it to fail:\n%s", out)
+	}
+	if want := "is not empty"; !strings.Contains(string(out), want) {
+		t.Errorf("site.sh printed %q (%v), want it to contain %q", out, err, want)
 	}
 	if _, err := os.Stat(file); err != nil {
 		t.Error(err)

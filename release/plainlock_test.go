@@ -29,9 +29,12 @@ func TestLockOfOtherSystems(t *testing.T) {
 	defer server.Wait()
 	defer server.Process.Kill()
 	line, err := bufio.NewReader(out).ReadString('\n')
+	if err != nil {
+		t.Fatalf("reading the server's first line failed after %q: %v", line, err)
+	}
 	address, ok := strings.CutPrefix(strings.TrimSpace(line), "client ")
-	if err != nil || !ok {
-		t.Fatalf("%q: %v", line, err)
+	if !ok {
+		t.Fatalf("the server's first line is %q, want %q and its address", line, "client ")
 	}
 	limited := exec.Command(program, "lock", "k", "--addr="+address, "--max-runtime=1h", "--", "true")
 	said, _ := limited.CombinedOutput()
