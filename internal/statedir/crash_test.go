@@ -278,8 +278,18 @@ func TestPowerCut(t *testing.T) {
 		}
 		mount()
 		d = open(t, path)
-		if p, locks, _, err := read(d); err != nil || p.Tokens != 10*n || len(locks) != 1 || locks[0].Token != n {
-			t.Fatalf("after write %d: %+v %v, error %v", n, p, locks, err)
+		p, locks, _, err := read(d)
+		if err != nil {
+			t.Fatalf("reading after write %d and a power cut: %v", n, err)
+		}
+		if p.Tokens != 10*n {
+			t.Fatalf("after write %d and a power cut, the plan's Tokens is %d, want %d", n, p.Tokens, 10*n)
+		}
+		if len(locks) != 1 {
+			t.Fatalf("after write %d and a power cut, the locks are %+v, want exactly one", n, locks)
+		}
+		if locks[0].Token != n {
+			t.Fatalf("after write %d and a power cut, the lock's token is %d, want %d", n, locks[0].Token, n)
 		}
 		d.Close()
 	}

@@ -182,8 +182,12 @@ func TestKillWhileAllLeasesAreReleased(t *testing.T) {
 				cmd := exec.Command("strace", "-f", "-e", "trace="+call, "-e", fmt.Sprintf("inject=%s:error=EIO:signal=KILL:when=%d", call, n), self)
 				cmd.Env = append(os.Environ(), releaseDir+"="+path)
 				out, err := cmd.CombinedOutput()
-				if killed = bytes.Contains(out, []byte("killed by SIGKILL")); !killed && (err != nil || n == 1) {
-					t.Fatalf("%s: %v: %s", what, err, out)
+				killed = bytes.Contains(out, []byte("killed by SIGKILL"))
+				if !killed && err != nil {
+					t.Fatalf("%s: the releasing process failed with %v, want it to succeed or be killed:\n%s", what, err, out)
+				}
+				if !killed && n == 1 {
+					t.Fatalf("%s: the releasing process ran to its end, want it killed at the first such call:\n%s", what, out)
 				}
 				for range 2 {
 					must(t, takeFreeBlocks(path))

@@ -48,8 +48,18 @@ func read(d *Dir) (p Plan, locks []Lock, found bool, err error) {
 // What is written is read, whatever the keys are.
 func TestReadsWhatWasWritten(t *testing.T) {
 	d := open(t, filepath.Join(t.TempDir(), "made", "by", "Open"))
-	if p, locks, found, err := read(d); found || err != nil || locks != nil || p != (Plan{}) {
-		t.Fatalf("an empty directory: %v %v %v %v", p, locks, found, err)
+	p, locks, found, err := read(d)
+	if err != nil {
+		t.Fatalf("reading an empty directory: %v", err)
+	}
+	if found {
+		t.Fatal("Read found a state in an empty directory, want none")
+	}
+	if locks != nil {
+		t.Fatalf("an empty directory has the locks %+v, want none", locks)
+	}
+	if p != (Plan{}) {
+		t.Fatalf("an empty directory has the plan %+v, want the zero plan", p)
 	}
 	keys := rapid.StringOfN(rapid.Rune().Filter(func(r rune) bool { return r != ' ' && r != '\n' }), 1, 128, codec.MaxKey)
 	rapid.Check(t, func(rt *rapid.T) {
@@ -65,8 +75,17 @@ func TestReadsWhatWasWritten(t *testing.T) {
 		}
 		write(t, d, want, wantLocks...)
 		got, locks, found, err := read(d)
-		if err != nil || !found || got != want || fmt.Sprint(locks) != fmt.Sprint(wantLocks) {
-			rt.Fatalf("read %v %v %v %v, wrote %v %v", got, locks, found, err, want, wantLocks)
+		if err != nil {
+			rt.Fatalf("reading the written state: %v", err)
+		}
+		if !found {
+			rt.Fatal("Read found no state, want the one that was written")
+		}
+		if got != want {
+			rt.Fatalf("the plan that was read is %+v, want %+v", got, want)
+		}
+		if fmt.Sprint(locks) != fmt.Sprint(wantLocks) {
+			rt.Fatalf("the locks that were read are %+v, want %+v", locks, wantLocks)
 		}
 	})
 }
@@ -112,9 +131,13 @@ func TestDamage(t *testing.T) {
 		}
 		_, _, _, err := read(d)
 		if err == nil {
-			t.Errorf("%s: no error", what)
-		} else if text := err.Error(); !strings.Contains(text, "remove "+d.file(stateFile)) || !strings.Contains(text, "250 s") {
-			t.Errorf("%s: %v", what, err)
+			t.Errorf("%s: Read accepts the damaged state file, want an error", what)
+			return
+		}
+		for _, want := range []string{"remove " + d.file(stateFile), "250 s"} {
+			if !strings.Contains(err.Error(), want) {
+				t.Errorf("%s: Read's error is %q, want it to contain %q", what, err, want)
+			}
 		}
 	}
 	for i := range good {
@@ -154,7 +177,7 @@ func TestContentOutOfRange(t *testing.T) {
 		sum := newChecksum()
 		sum.Write([]byte(lines))
 		if _, err := decode(strings.NewReader(lines+checksumLine(sum)), func(Lock) {}); !errors.Is(err, errDamaged) {
-			t.Errorf("%q: %v", lines, err)
+			t.Errorf("decoding %q returned %v, want errDamaged", lines, err)
 		}
 	}
 }
@@ -180,7 +203,7 @@ func TestErrorsSayWhatToDo(t *testing.T) {
 		"/proc/state":             "check the disk",
 	} {
 		if _, err := Open(path); err == nil || !strings.Contains(err.Error(), want) {
-			t.Errorf("%s: %v", path, err)
+			t.Errorf("Open(%q) returned %v, want an error that contains %q", path, err, want)
 		}
 		if path == "/proc/state" { // only root may write there, and Check tells that to others
 			continue
@@ -199,7 +222,7 @@ func TestErrorsSayWhatToDo(t *testing.T) {
 			t.Fatal(err)
 		}
 		if _, _, _, err := read(d); err == nil || !strings.Contains(err.Error(), want) {
-			t.Errorf("%q: %v", first, err)
+			t.Errorf("reading the state file %q returned %v, want an error that contains %q", first, err, want)
 		}
 		if err := Check(d.path); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%q: Check: %v", first, err)
