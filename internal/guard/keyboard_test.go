@@ -52,8 +52,12 @@ func TestCtrlCStopsAScriptAsUnderFlock(t *testing.T) {
 					strings.NewReplacer("LOCK", "ticketing lock k --", "INNER", "ticketing lock inner --"),
 				} {
 					line := locks.Replace(c.line)
-					if shown := inScript(t, s, shell, line, c.cue); strings.Contains(shown, "next") || !strings.Contains(shown, "over 130") {
-						t.Errorf("%s:\n%s", line, shown)
+					shown := inScript(t, s, shell, line, c.cue)
+					if strings.Contains(shown, "next") {
+						t.Errorf("%s: the script ran its next line after Ctrl-C, want it stopped; the terminal shows:\n%s", line, shown)
+					}
+					if want := "over 130"; !strings.Contains(shown, want) {
+						t.Errorf("%s: want %q, the script's exit code after Ctrl-C; the terminal shows:\n%s", line, want, shown)
 					}
 				}
 			}
@@ -67,8 +71,11 @@ func TestCtrlCReachesAScriptAfterTheRelease(t *testing.T) {
 	s := servertest.Start(t)
 	for _, input := range []string{"", " </dev/null"} {
 		shown := inScript(t, s, "sh", "trap 'ticketing inspect k' INT; ticketing lock k -- probe stays"+input, "ready")
-		if strings.Count(shown, `"k" is `) != 1 || !strings.Contains(shown, `"k" is free`) {
-			t.Errorf("%q:\n%s", input, shown)
+		if n := strings.Count(shown, `"k" is `); n != 1 {
+			t.Errorf("with redirection %q, the trap inspected the key %d times, want once; the terminal shows:\n%s", input, n, shown)
+		}
+		if want := `"k" is free`; !strings.Contains(shown, want) {
+			t.Errorf("with redirection %q, want the trap to print %#q; the terminal shows:\n%s", input, want, shown)
 		}
 	}
 }
@@ -80,7 +87,7 @@ func TestCtrlCStopsAScriptThatWaits(t *testing.T) {
 	servertest.Run(t, 0, "acquire", "taken", "--lease=250s", "--addr="+s.Client)
 	for _, line := range []string{"ticketing lock taken -- true </dev/null", "ticketing acquire taken </dev/null"} {
 		if shown := inScript(t, s, "bash", line, "waiting for"); strings.Contains(shown, "next") {
-			t.Errorf("%s:\n%s", line, shown)
+			t.Errorf("%s: the script ran its next line after Ctrl-C, want it stopped; the terminal shows:\n%s", line, shown)
 		}
 	}
 }
@@ -97,7 +104,7 @@ func TestOnlyCtrlCStopsAScript(t *testing.T) {
 		for _, input := range []string{"", " </dev/null"} {
 			line := "ticketing lock k -- sh -c '" + command + "'" + input
 			if shown := inScript(t, s, "dash", line, ""); !strings.Contains(shown, want) {
-				t.Errorf("%s:\n%s", line, shown)
+				t.Errorf("%s: want the script to continue and print the exit code as %q; the terminal shows:\n%s", line, want, shown)
 			}
 		}
 	}

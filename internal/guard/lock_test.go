@@ -220,10 +220,15 @@ func TestLockWithinALock(t *testing.T) {
 		t.Fatal(err)
 	}
 	text := "\n" + string(out)
-	if strings.Count(text, "\nTICKETING_KEY=") != 1 || strings.Count(text, "\nTICKETING_TOKEN=") != 1 ||
-		!strings.Contains(text, "\nTICKETING_KEY=inner\n") ||
-		!strings.Contains(text, "\nKEPT=as it is\n") {
-		t.Errorf("environment:\n%s", out)
+	for _, name := range []string{"TICKETING_KEY", "TICKETING_TOKEN"} {
+		if n := strings.Count(text, "\n"+name+"="); n != 1 {
+			t.Errorf("the command's environment has %s %d times, want once:\n%s", name, n, out)
+		}
+	}
+	for _, want := range []string{"TICKETING_KEY=inner", "KEPT=as it is"} {
+		if !strings.Contains(text, "\n"+want+"\n") {
+			t.Errorf("the command's environment lacks %q:\n%s", want, out)
+		}
 	}
 }
 
@@ -238,8 +243,17 @@ func TestLockOfWhatIsNoProgram(t *testing.T) {
 	}
 	var exit *exec.ExitError
 	out, err := servertest.ClientCommand(s, nil, "lock", "k", "--", path).Output()
-	if !errors.As(err, &exit) || exit.ExitCode() != 2 || len(out) > 0 || strings.Count(string(exit.Stderr), "\n") != 1 {
-		t.Fatalf("%v: %q", err, out)
+	if !errors.As(err, &exit) {
+		t.Fatalf("running lock returned %v, want exit code 2; stdout is %q", err, out)
+	}
+	if exit.ExitCode() != 2 {
+		t.Errorf("lock's exit code is %d, want 2; stderr is %q", exit.ExitCode(), exit.Stderr)
+	}
+	if len(out) > 0 {
+		t.Errorf("lock's stdout is %q, want it empty", out)
+	}
+	if n := strings.Count(string(exit.Stderr), "\n"); n != 1 {
+		t.Errorf("lock's stderr has %d lines, want 1: %q", n, exit.Stderr)
 	}
 	if !strings.Contains(string(exit.Stderr), "cannot be run: exec format error") {
 		t.Errorf("stderr %q", exit.Stderr)

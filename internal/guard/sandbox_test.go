@@ -204,8 +204,12 @@ func TestAnOrphanIsNotTakenForHidden(t *testing.T) {
 	if !servertest.Isolate(t) {
 		return
 	}
-	if out, err := exec.Command("probe", "adopts").CombinedOutput(); err != nil || len(out) > 0 {
-		t.Errorf("%v: %s", err, out)
+	out, err := exec.Command("probe", "adopts").CombinedOutput()
+	if err != nil {
+		t.Fatalf("the probe that adopts orphans failed: %v\n%s", err, out)
+	}
+	if len(out) > 0 {
+		t.Errorf("the probe printed %q, want nothing: it prints a line when it takes an orphan for a hidden process", out)
 	}
 }
 

@@ -108,8 +108,12 @@ func TestCtrlCInAnInteractiveShellSparesTheScript(t *testing.T) {
 				return strings.Contains(r.Out.String(), "next ")
 			})
 			r.AwaitStdout(r.AwaitStdout(at, "next "), "\n")
-			if shown := r.Out.String(); strings.Contains(shown, "interrupted") || !strings.Contains(shown, "next 0") {
-				t.Errorf("%s %s:\n%s", lock, shell, shown)
+			shown := r.Out.String()
+			if strings.Contains(shown, "interrupted") {
+				t.Errorf("%s %s: the script's SIGINT trap ran, want Ctrl-C to reach only the shell; the terminal shows:\n%s", lock, shell, shown)
+			}
+			if want := "next 0"; !strings.Contains(shown, want) {
+				t.Errorf("%s %s: want the script to continue and print the exit code as %q; the terminal shows:\n%s", lock, shell, want, shown)
 			}
 		}
 	}
