@@ -53,8 +53,12 @@ func TestResolveAName(t *testing.T) {
 	}{{[]string{"127.0.0.2", "127.0.0.3"}, true}, {[]string{"192.0.2.1"}, false}, {[]string{"127.0.0.2", "192.0.2.1"}, false}} {
 		dns.Point("localhost.cluster.test", c.ips...)
 		got, err := Resolve(t.Context(), "LISTEN_ADDR", "localhost.cluster.test:5225")
-		if err != nil || got.Loopback != c.loopback {
-			t.Errorf("%v: %+v, %v", c.ips, got, err)
+		if err != nil {
+			t.Errorf("resolving a name with the addresses %v: %v", c.ips, err)
+			continue
+		}
+		if got.Loopback != c.loopback {
+			t.Errorf("Loopback of a name with the addresses %v is %v, want %v", c.ips, got.Loopback, c.loopback)
 		}
 	}
 }

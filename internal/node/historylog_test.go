@@ -26,8 +26,9 @@ func TestHistoryLogHasWholeLinesAfterAFullDisk(t *testing.T) {
 	for _, lines := range []string{"first\n" + tooLong, tooLong, "last\n"} {
 		file.Write([]byte(lines))
 	}
-	if got, _ := os.ReadFile(file.path); string(got) != "cut by a crash\nfirst\nlast\n" {
-		t.Errorf("%.100q", got)
+	got, _ := os.ReadFile(file.path)
+	if want := "cut by a crash\nfirst\nlast\n"; string(got) != want {
+		t.Errorf("the history log contains %.100q, want %q", got, want)
 	}
 	if log := said.String(); strings.Count(log, "no space left") != 1 || !strings.Contains(log, "written again") {
 		t.Error(log)

@@ -43,7 +43,7 @@ func TestLeadThatComesDuringTheEnd(t *testing.T) {
 		"of a server that ends with an error": {draining, err, other, other},
 	} {
 		if got := await(c.ctx, c.failure, c.end); !errors.Is(got, c.why) {
-			t.Errorf("%s: %v", what, got)
+			t.Errorf("%s: handleSignals returned %v, want %v", what, got, c.why)
 		}
 	}
 	failures := make(chan error, 1)

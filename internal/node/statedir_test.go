@@ -166,7 +166,7 @@ func TestStateDirErrors(t *testing.T) {
 		"/dev/null": "use a directory",
 	} {
 		if stderr := failsToStart(t, command(t, nil, "--state-dir="+path), 1); !strings.Contains(stderr, want) {
-			t.Errorf("%s: %s", path, stderr)
+			t.Errorf("with --state-dir=%s, stderr is %q, want it to contain %q", path, stderr, want)
 		}
 	}
 	start(t, command(t, []string{"STATE_DIR="})) // empty: none

@@ -165,7 +165,7 @@ func TestAlive(t *testing.T) {
 			return snap
 		})
 		if got := s.alive(context.Background(), timeout); got != c.want {
-			t.Errorf("%s: %v", name, got)
+			t.Errorf("%s: alive is %v, want %v", name, got, c.want)
 		}
 	}
 }

@@ -89,8 +89,10 @@ func TestVolatileNode(t *testing.T) {
 			settings = append(settings, "CLUSTER_LISTEN="+c.listen+":5290")
 		}
 		log := checkSettings(t, settings)
-		if strings.Contains(log, volatileWarning) != c.warns || strings.Contains(log, "CLUSTER_DATA_DIR is in memory") != c.warns {
-			t.Errorf("%+v:\n%s", c, log)
+		for _, warning := range []string{volatileWarning, "CLUSTER_DATA_DIR is in memory"} {
+			if got := strings.Contains(log, warning); got != c.warns {
+				t.Errorf("with %q, the log contains %q: %v, want %v; the log is:\n%s", settings, warning, got, c.warns, log)
+			}
 		}
 	}
 }
