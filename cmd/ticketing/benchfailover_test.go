@@ -47,8 +47,14 @@ func TestFailoverThroughAPlannedRestart(t *testing.T) {
 	if err := json.Unmarshal([]byte(stdout), &result); err != nil {
 		t.Fatal(err)
 	}
-	if result.LeasesLost != "0" || len(result.Outages) == 0 || result.Outages[0].Seconds <= 0 {
-		t.Errorf("%+v", result)
+	if result.LeasesLost != "0" {
+		t.Errorf("leases_lost is %q, want 0", result.LeasesLost)
+	}
+	if len(result.Outages) == 0 {
+		t.Fatal("the result lists no outage, want one for the restart")
+	}
+	if got := result.Outages[0].Seconds; got <= 0 {
+		t.Errorf("the first outage lasted %v s, want more than 0", got)
 	}
 	s.AwaitMetric("ticketing_keys", 0)
 }
@@ -145,8 +151,11 @@ func TestFailoverWritesItsFilesWithoutStdout(t *testing.T) {
 	cmd.Stdout = writer
 	servertest.StartJob(t, cmd).AwaitExit()
 	page, err := os.ReadFile(path)
-	if !strings.Contains(string(page), "Verified") {
-		t.Errorf("%v, %q", err, page)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if want := "Verified"; !strings.Contains(string(page), want) {
+		t.Errorf("the HTML report lacks %q:\n%s", want, page)
 	}
 }
 

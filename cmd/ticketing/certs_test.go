@@ -76,8 +76,17 @@ func shake(t *testing.T, server, client *tls.Config) (serverErr, clientErr error
 func TestCertificatesAreOfUse(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "new", "certs")
 	stdout, stderr, code := runCerts(t, dir, "n1=127.0.0.1,n1.example", "n2=n2.example", "--server=n1=127.0.0.1", "--client=app", "--valid=48h")
-	if code != 0 || stderr != "" || strings.Count(stdout, "\n") != 6 || !strings.Contains(stdout, "n1.{crt,key}: node n1 at 127.0.0.1, n1.example, valid until ") {
-		t.Fatalf("%d %s%s", code, stdout, stderr)
+	if code != 0 {
+		t.Fatalf("exit code is %d, want 0; output:\n%s%s", code, stdout, stderr)
+	}
+	if stderr != "" {
+		t.Fatalf("stderr is %q, want it empty", stderr)
+	}
+	if lines := strings.Count(stdout, "\n"); lines != 6 {
+		t.Fatalf("stdout has %d lines, want 6:\n%s", lines, stdout)
+	}
+	if want := "n1.{crt,key}: node n1 at 127.0.0.1, n1.example, valid until "; !strings.Contains(stdout, want) {
+		t.Fatalf("stdout lacks %q:\n%s", want, stdout)
 	}
 	nodes, clients := madePool(t, dir, "nodes-ca"), madePool(t, dir, "clients-ca")
 	node := func(name, host string) (server, client *tls.Config) {
@@ -108,7 +117,7 @@ func TestCertificatesAreOfUse(t *testing.T) {
 	} {
 		serverErr, clientErr := shake(t, c.server, c.client)
 		if ok := serverErr == nil && clientErr == nil; ok != c.ok {
-			t.Errorf("%s: %v, %v", name, serverErr, clientErr)
+			t.Errorf("%s: the TLS handshake succeeds: %t, want %t (server's error: %v; client's error: %v)", name, ok, c.ok, serverErr, clientErr)
 		}
 	}
 	leaf, err := x509.ParseCertificate(n1.Certificates[0].Certificate[0])
@@ -168,8 +177,14 @@ func TestCertificatesReplaceNothing(t *testing.T) {
 		`--valid is "59m": must be 1h..87600h`: {"--valid=59m", "n2=h2"},
 	} {
 		_, stderr, code := runCerts(t, dir, args...)
-		if code == 0 || !strings.Contains(stderr, says) || strings.Count(stderr, "\n") != 1 {
-			t.Errorf("%v: %d %s", args, code, stderr)
+		if code == 0 {
+			t.Errorf("%v: exit code is 0, want a failure", args)
+		}
+		if !strings.Contains(stderr, says) {
+			t.Errorf("%v: stderr is %q, want it to contain %q", args, stderr, says)
+		}
+		if lines := strings.Count(stderr, "\n"); lines != 1 {
+			t.Errorf("%v: stderr has %d lines, want 1:\n%s", args, lines, stderr)
 		}
 		if after := contents(t, dir); after != before {
 			t.Errorf("%v: changed what is there:\n%s", args, after)
@@ -181,8 +196,12 @@ func TestCertificatesReplaceNothing(t *testing.T) {
 	if err := os.Remove(filepath.Join(dir, "nodes-ca.key")); err != nil {
 		t.Fatal(err)
 	}
-	if _, stderr, code := runCerts(t, dir, "n3=h3"); code != exitEnvironment || !strings.Contains(stderr, "only one of") {
-		t.Errorf("%d %s", code, stderr)
+	_, stderr, code := runCerts(t, dir, "n3=h3")
+	if code != exitEnvironment {
+		t.Errorf("without the CA's key, exit code is %d, want %d", code, exitEnvironment)
+	}
+	if want := "only one of"; !strings.Contains(stderr, want) {
+		t.Errorf("without the CA's key, stderr is %q, want it to contain %q", stderr, want)
 	}
 }
 
@@ -205,14 +224,18 @@ func TestCertificatesAndTheExpiryOfTheirCA(t *testing.T) {
 	writeFile(t, filepath.Join(dir, "clients-ca.crt"), string(crt))
 	writeFile(t, filepath.Join(dir, "clients-ca.key"), string(key))
 	before := contents(t, dir)
-	if _, stderr, code := runCerts(t, dir, "--valid=25h", "--client=c", "n1=h1"); code == 0 || !strings.Contains(stderr, "its CA only until") {
-		t.Errorf("%d %s", code, stderr)
+	_, stderr, code := runCerts(t, dir, "--valid=25h", "--client=c", "n1=h1")
+	if code == 0 {
+		t.Error("for a certificate that outlasts its CA, exit code is 0, want a failure")
+	}
+	if want := "its CA only until"; !strings.Contains(stderr, want) {
+		t.Errorf("for a certificate that outlasts its CA, stderr is %q, want it to contain %q", stderr, want)
 	}
 	if after := contents(t, dir); after != before {
 		t.Errorf("something is left:\n%s", after)
 	}
 	if _, stderr, code := runCerts(t, dir, "--valid=23h", "--client=c"); code != 0 {
-		t.Errorf("%d %s", code, stderr)
+		t.Errorf("for a certificate that expires before its CA, exit code is %d, want 0; stderr: %s", code, stderr)
 	}
 }
 
@@ -251,7 +274,11 @@ func TestNamesAndHostsOfCertificates(t *testing.T) {
 func TestCertificatesWithUnusableDirectory(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "file")
 	writeFile(t, file, "")
-	if _, stderr, code := runCerts(t, file, "n1=h"); code != exitEnvironment || !strings.Contains(stderr, file) {
-		t.Errorf("%d %s", code, stderr)
+	_, stderr, code := runCerts(t, file, "n1=h")
+	if code != exitEnvironment {
+		t.Errorf("exit code is %d, want %d", code, exitEnvironment)
+	}
+	if !strings.Contains(stderr, file) {
+		t.Errorf("stderr is %q, want it to name %s", stderr, file)
 	}
 }

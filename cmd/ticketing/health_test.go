@@ -97,8 +97,11 @@ func TestHealthEscapesWhatNodesSay(t *testing.T) {
 	const text = "\x1b[2J\nOK"
 	var out strings.Builder
 	err := writeHealth(&out, &api.Health{Summary: text, Node: text, Findings: []api.Finding{{Text: text}}, Members: []api.MemberHealth{{Version: text}}})
-	if err != nil || strings.Count(out.String(), `\x1b[2J\nOK`) != 4 {
-		t.Errorf("%v: %q", err, out.String())
+	if err != nil {
+		t.Fatal(err)
+	}
+	if got := strings.Count(out.String(), `\x1b[2J\nOK`); got != 4 {
+		t.Errorf("the output has the escaped text %d times, want 4 (summary, node, finding and version): %q", got, out.String())
 	}
 }
 

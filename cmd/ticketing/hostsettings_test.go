@@ -58,7 +58,7 @@ func TestHostSettingsAsPeopleSaveThem(t *testing.T) {
 		plain + strings.Repeat("\n", maxHostSettingsBytes-len(plain)),
 	} {
 		if _, stderr := newClientHost(t, text).run("", "inspect", "k").Exits(exitOK); stderr != "" {
-			t.Errorf("%.100q: %s", text, stderr)
+			t.Errorf("with the settings %.100q, stderr is %q, want it empty", text, stderr)
 		}
 	}
 

@@ -107,8 +107,12 @@ func TestLookupTellsEmptyFromUnset(t *testing.T) {
 		value string
 		ok    bool
 	}{"A": {"", true}, "B": {"x=y", true}, "C": {"", false}} {
-		if value, ok := lookupEnv(environ, name); value != want.value || ok != want.ok {
-			t.Errorf("%s: %q %v", name, value, ok)
+		value, ok := lookupEnv(environ, name)
+		if value != want.value {
+			t.Errorf("variable %s is %q, want %q", name, value, want.value)
+		}
+		if ok != want.ok {
+			t.Errorf("variable %s is set: %t, want %t", name, ok, want.ok)
 		}
 	}
 }

@@ -69,8 +69,20 @@ func TestDefaults(t *testing.T) {
 			t.Errorf("%s is %v by the default of its flag (serve.go), and %v in loop.Defaults", f.Name, got, want)
 		}
 	}
-	if cfg.Admin.Bind != "127.0.0.1:5280" || cfg.Cluster != nil || cfg.State != "" || c.AllowInsecure || want.Loops < 1 {
-		t.Errorf("%+v", cfg)
+	if want := "127.0.0.1:5280"; cfg.Admin.Bind != want {
+		t.Errorf("the default admin address is %q, want %q", cfg.Admin.Bind, want)
+	}
+	if cfg.Cluster != nil {
+		t.Error("the default is a cluster, want a single node")
+	}
+	if cfg.State != "" {
+		t.Errorf("the default state directory is %q, want none", cfg.State)
+	}
+	if c.AllowInsecure {
+		t.Error("the default of --allow-insecure is true, want false")
+	}
+	if want.Loops < 1 {
+		t.Errorf("the default number of loops is %d, want at least 1", want.Loops)
 	}
 }
 
@@ -145,8 +157,9 @@ func TestValues(t *testing.T) {
 		"--max-keys=1 more":            false,
 		"--auth-secret=x --max-keys=5": true,
 	} {
-		if _, err := parse(t, nil, strings.Fields(args)...); err == nil != allowed {
-			t.Errorf("%s: %v", args, err)
+		_, err := parse(t, nil, strings.Fields(args)...)
+		if accepted := err == nil; accepted != allowed {
+			t.Errorf("serve accepts %q: %t, want %t (error: %v)", args, accepted, allowed, err)
 		}
 	}
 }
@@ -157,11 +170,28 @@ func TestAFlagWins(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if c.MaxKeys != 6 || c.Loops != 3 || !c.AllowInsecure || c.AdminAddr != "" {
-		t.Errorf("%+v", c)
+	if c.MaxKeys != 6 {
+		t.Errorf("MaxKeys is %d, want the flag's 6", c.MaxKeys)
 	}
-	if c, err = parse(t, environ[:3], "--allow-insecure=false"); err != nil || c.AllowInsecure || c.MaxKeys != 5 {
-		t.Errorf("%+v %v", c, err)
+	if c.Loops != 3 {
+		t.Errorf("Loops is %d, want the flag's 3", c.Loops)
+	}
+	if !c.AllowInsecure {
+		t.Error("AllowInsecure is false, want the variable's true")
+	}
+	if c.AdminAddr != "" {
+		t.Errorf("AdminAddr is %q, want the variable's empty value", c.AdminAddr)
+	}
+
+	c, err = parse(t, environ[:3], "--allow-insecure=false")
+	if err != nil {
+		t.Fatal(err)
+	}
+	if c.AllowInsecure {
+		t.Error("AllowInsecure is true, want the flag's false")
+	}
+	if c.MaxKeys != 5 {
+		t.Errorf("MaxKeys is %d, want the variable's 5", c.MaxKeys)
 	}
 }
 

@@ -61,8 +61,9 @@ func TestUnknownVariables(t *testing.T) {
 		"TICKETING_HOST": false, "TICKETING_URL": false, "TICKETING_SHARED": false, "TICKETING_TLS_VERSION": false, "TICKETING_VERSIONS": false,
 		"OTHER_MAX_KEYS": true, "TICKETINGX": true,
 	} {
-		if err := checkVariables(app, []string{"PATH=/bin", name + "=x"}); err == nil != allowed {
-			t.Errorf("%s: %v", name, err)
+		err := checkVariables(app, []string{"PATH=/bin", name + "=x"})
+		if accepted := err == nil; accepted != allowed {
+			t.Errorf("variable %s is accepted: %t, want %t (error: %v)", name, accepted, allowed, err)
 		}
 	}
 }
