@@ -45,8 +45,20 @@ func TestFileAsEditorsSaveIt(t *testing.T) {
 		}
 		digests[p.Digest()+string(p.Fingerprint())] = true
 		u := p.Bearer("old").User
-		if u != p.Bearer("new").User || u.MaxConnections != 200 || p.Quotas["billing/"].Waiters != 2000 || p.Bearer("hush-admin").User != nil || p.Bearer("") != nil {
-			t.Errorf("%s: %+v", name, p)
+		if u != p.Bearer("new").User {
+			t.Errorf(`%s: the secrets "old" and "new" belong to different users, want the same`, name)
+		}
+		if u.MaxConnections != 200 {
+			t.Errorf("%s: the user's MaxConnections is %d, want 200", name, u.MaxConnections)
+		}
+		if got := p.Quotas["billing/"].Waiters; got != 2000 {
+			t.Errorf("%s: the quota of billing/ is %d waiters, want 2000", name, got)
+		}
+		if user := p.Bearer("hush-admin").User; user != nil {
+			t.Errorf(`%s: the secret "hush-admin" belongs to the user %q, want no user`, name, user.Name)
+		}
+		if p.Bearer("") != nil {
+			t.Errorf("%s: the empty secret is accepted, want it refused", name)
 		}
 		if u.Denied([]byte("billing/ shared/x")) != nil || string(u.Denied([]byte("billing/a shared"))) != "shared" {
 			t.Errorf("%s: wrong prefixes", name)

@@ -50,8 +50,9 @@ func TestTooManyKeysAreRefusedBeforeDecoding(t *testing.T) {
 	for _, text := range []string{
 		repeat(90_000, "k%d=1\n"), repeat(90_000, "[k%d]\n"), repeat(90_000, "k%d.") + "k=1", "k=[{" + repeat(90_000, "k%d=1,") + "k=1}]",
 	} {
-		if _, err := load(t, text, "hush"); err == nil || !strings.Contains(err.Error(), "more than 8448 keys") {
-			t.Errorf("%.20q: %.200v", text, err)
+		_, err := load(t, text, "hush")
+		if want := "more than 8448 keys"; err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("loading the file that begins %.20q: the error is %.200v, want one that contains %q", text, err, want)
 		}
 	}
 
