@@ -135,8 +135,11 @@ func TestClusterMetrics(t *testing.T) {
 		}
 	}
 	problems, err := testutil.GatherAndLint(s.registry())
-	if err != nil || len(problems) > 0 {
-		t.Errorf("%v %v", problems, err)
+	if err != nil {
+		t.Errorf("linting the metrics fails: %v", err)
+	}
+	if len(problems) > 0 {
+		t.Errorf("the metrics have the lint problems %v, want none", problems)
 	}
 	single, _ := scrape(t, newServer(t, newFake()))
 	for id := range single {
@@ -171,17 +174,40 @@ func TestClusterStatus(t *testing.T) {
 	if err := json.Unmarshal([]byte(body), &status); err != nil {
 		t.Fatal(err)
 	}
-	if c := status.Cluster; c == nil || c.Term != 7 || len(c.Members) != 3 || *c.Members[1].Match != 1003 || len(c.Hashes) != 0 {
-		t.Errorf("%+v", status.Cluster)
+	c := status.Cluster
+	if c == nil {
+		t.Fatalf("/status has no cluster, want one:\n%s", body)
+	}
+	if c.Term != 7 {
+		t.Errorf("/status: the term is %d, want 7", c.Term)
+	}
+	if len(c.Members) != 3 {
+		t.Fatalf("/status lists %d members, want 3", len(c.Members))
+	}
+	if got := *c.Members[1].Match; got != 1003 {
+		t.Errorf("/status: the second member's match index is %d, want 1003", got)
+	}
+	if len(c.Hashes) != 0 {
+		t.Errorf("/status lists the state hashes %+v, want none", c.Hashes)
 	}
 	_, body, _ = request(t, s, "GET", "/cluster")
 	var cluster replica.Status
-	if err := json.Unmarshal([]byte(body), &cluster); err != nil || cluster.Counts != busyCluster().Counts || cluster.Hashes[0].Hash != "00000000deadbeef" {
-		t.Errorf("%v %+v", err, cluster)
+	if err := json.Unmarshal([]byte(body), &cluster); err != nil {
+		t.Fatalf("/cluster: cannot decode %q: %v", body, err)
+	}
+	if want := busyCluster().Counts; cluster.Counts != want {
+		t.Errorf("/cluster: the counts are %+v, want %+v", cluster.Counts, want)
+	}
+	if got, want := cluster.Hashes[0].Hash, "00000000deadbeef"; got != want {
+		t.Errorf("/cluster: the first state hash is %q, want %q", got, want)
 	}
 	single := newServer(t, newFake())
-	if code, body, _ := request(t, single, "GET", "/cluster"); code != 404 || !strings.Contains(body, "not in a cluster") {
-		t.Errorf("%d %s", code, body)
+	code, body, _ := request(t, single, "GET", "/cluster")
+	if code != 404 {
+		t.Errorf("/cluster of a single node: status is %d, want 404", code)
+	}
+	if want := "not in a cluster"; !strings.Contains(body, want) {
+		t.Errorf("/cluster of a single node: body is %q, want it to contain %q", body, want)
 	}
 	if _, body, _ := request(t, single, "GET", "/status"); strings.Contains(body, `"cluster"`) {
 		t.Errorf("a single node has a cluster: %s", body)
@@ -207,7 +233,7 @@ func post(t *testing.T, url, path, body string, header ...string) (int, api.Clus
 	var answer api.ClusterAnswer
 	data, _ := io.ReadAll(resp.Body)
 	if err := json.Unmarshal(data, &answer); err != nil && resp.StatusCode != 405 {
-		t.Errorf("%s: %q", path, data)
+		t.Errorf("POST %s: body is %q, want JSON: %v", path, data, err)
 	}
 	return resp.StatusCode, answer
 }
@@ -224,10 +250,15 @@ func TestClusterChanges(t *testing.T) {
 		{"/cluster/remove", `{"name":"n2"}`, "remove n2"},
 		{"/cluster/transfer", `{}`, "transfer "},
 	} {
-		if code, answer := post(t, url, c.path, c.body); code != 200 || answer != (api.ClusterAnswer{}) {
-			t.Errorf("%s: %d %+v", c.path, code, answer)
-		} else if got := <-f.changes; got != c.want {
-			t.Errorf("%s: %s", c.path, got)
+		code, answer := post(t, url, c.path, c.body)
+		if code != 200 {
+			t.Fatalf("POST %s: status is %d, want 200; answer: %+v", c.path, code, answer)
+		}
+		if answer != (api.ClusterAnswer{}) {
+			t.Fatalf("POST %s: answer is %+v, want an empty one", c.path, answer)
+		}
+		if got := <-f.changes; got != c.want {
+			t.Errorf("POST %s: the cluster was asked to %q, want %q", c.path, got, c.want)
 		}
 	}
 	if strings.Count(log.String(), "cluster change") != 3 || strings.Contains(log.String(), "error") {
@@ -245,8 +276,12 @@ func TestClusterChanges(t *testing.T) {
 			Error: "the change may have been made, or may still be made: look at the status", Unknown: true}},
 	} {
 		f.err = c.err
-		if code, answer := post(t, url, "/cluster/remove", `{"name":"n2"}`); code != c.code || answer != c.want {
-			t.Errorf("%v: %d %+v", c.err, code, answer)
+		code, answer := post(t, url, "/cluster/remove", `{"name":"n2"}`)
+		if code != c.code {
+			t.Errorf("a removal that fails with %q: status is %d, want %d", c.err, code, c.code)
+		}
+		if answer != c.want {
+			t.Errorf("a removal that fails with %q: answer is %+v, want %+v", c.err, answer, c.want)
 		}
 		if want := fmt.Sprintf("error=%q", c.err); !strings.Contains(log.String(), want) {
 			t.Errorf("the log does not have %s:\n%s", want, &log)
@@ -276,8 +311,12 @@ func TestClusterChangesThatAreRefused(t *testing.T) {
 		"no end":              {`{"name":"` + strings.Repeat("n", maxChangeBytes) + `"}`, nil, 400},
 		"nothing":             {"", nil, 400},
 	} {
-		if code, answer := post(t, url, "/cluster/remove", c.body, c.header...); code != c.code || answer.Error == "" {
-			t.Errorf("%s: %d %+v", name, code, answer)
+		code, answer := post(t, url, "/cluster/remove", c.body, c.header...)
+		if code != c.code {
+			t.Errorf("%s: status is %d, want %d; answer: %+v", name, code, c.code, answer)
+		}
+		if answer.Error == "" {
+			t.Errorf("%s: the answer's error is empty, want the reason for the refusal", name)
 		}
 	}
 	for _, method := range []string{"GET", "PUT", "DELETE"} {
@@ -288,12 +327,16 @@ func TestClusterChangesThatAreRefused(t *testing.T) {
 		}
 		resp.Body.Close()
 		if resp.StatusCode != 405 {
-			t.Errorf("%s: %d", method, resp.StatusCode)
+			t.Errorf("%s /cluster/remove: status is %d, want 405", method, resp.StatusCode)
 		}
 	}
 	single, _ := listen(t, newServer(t, newFake()))
-	if code, answer := post(t, single, "/cluster/remove", good); code != 404 || !strings.Contains(answer.Error, "not in a cluster") {
-		t.Errorf("%d %+v", code, answer)
+	code, answer := post(t, single, "/cluster/remove", good)
+	if code != 404 {
+		t.Errorf("a removal at a single node: status is %d, want 404", code)
+	}
+	if want := "not in a cluster"; !strings.Contains(answer.Error, want) {
+		t.Errorf("a removal at a single node: the error is %q, want it to contain %q", answer.Error, want)
 	}
 	select {
 	case change := <-f.changes:

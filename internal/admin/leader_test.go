@@ -34,8 +34,12 @@ func TestFollowerAsksLeader(t *testing.T) {
 	f.status = replica.Status{Node: "n2", Leader: "n1", LeaderClient: "10.0.0.1:5225"}
 	s := newClusterServer(t, &f.fakeCluster)
 	s.cluster = f
-	if keys := readKeys(t, s, "/keys?text=job-2"); keys.Held != 3 || keys.Matching != 1 {
-		t.Errorf("%+v", keys)
+	keys := readKeys(t, s, "/keys?text=job-2")
+	if keys.Held != 3 {
+		t.Errorf("the follower reports %d held keys, want the leader's 3", keys.Held)
+	}
+	if keys.Matching != 1 {
+		t.Errorf(`the follower reports %d keys that match "job-2", want 1`, keys.Matching)
 	}
 	change := func(remote, path, body string) (int, string) {
 		r := httptest.NewRequest("POST", path, strings.NewReader(body))

@@ -84,11 +84,17 @@ func TestOneGroupCannotHideAnothersProblem(t *testing.T) {
 		source.locks = append(source.locks, loop.Lock{Key: fmt.Append(nil, "order/", hours), Granted: now.Add(-time.Duration(hours) * time.Hour)})
 	}
 	o := readKeys(t, s, "/keys?overview=true").Overview
-	if len(o.Problems) != maxProblemsOfGroup+1 || o.MoreProblems != 100-maxProblemsOfGroup {
-		t.Fatalf("%+v", o)
+	if want := maxProblemsOfGroup + 1; len(o.Problems) != want {
+		t.Fatalf("the overview lists %d problems, want %d", len(o.Problems), want)
 	}
-	if o.Problems[0].Key != "order/102" || o.Problems[maxProblemsOfGroup].Key != "report" {
-		t.Errorf("%+v", o.Problems)
+	if want := 100 - maxProblemsOfGroup; o.MoreProblems != want {
+		t.Fatalf("the overview leaves out %d problems, want %d", o.MoreProblems, want)
+	}
+	if got, want := o.Problems[0].Key, "order/102"; got != want {
+		t.Errorf("the first problem's key is %q, want %q", got, want)
+	}
+	if got, want := o.Problems[maxProblemsOfGroup].Key, "report"; got != want {
+		t.Errorf("the last problem's key is %q, want %q", got, want)
 	}
 }
 
@@ -134,16 +140,24 @@ func TestKeepDoesNotExcuseTheTimeoutsOfAllOtherKeys(t *testing.T) {
 	counters[0] = keygroup.Counters{Kept: 1, TimedOut: 1}
 	source.snap = func(int) loop.Snapshot { return loop.Snapshot{Loops: []loop.LoopSnapshot{{Groups: counters}}} }
 	groups := readKeys(t, s, "/keys?overview=true").Overview.Groups
-	if others := groups[len(groups)-1]; others.Timeouts != 1 || others.TimesOutOnPurpose {
-		t.Errorf("%+v", others)
+	others := groups[len(groups)-1]
+	if others.Timeouts != 1 {
+		t.Errorf("the keys without a group have %d timeouts, want 1", others.Timeouts)
+	}
+	if others.TimesOutOnPurpose {
+		t.Error("TimesOutOnPurpose of the keys without a group is true, want false")
 	}
 }
 
 func TestKeysAreFilteredByGroup(t *testing.T) {
 	s, _ := newServerWithIncidents(t)
 	for group, want := range map[string]int{"order/": 3, "": 2, "order": 0} {
-		if got := readKeys(t, s, "/keys?group="+group); got.Matching != want || got.Overview != nil {
-			t.Errorf("%q: %+v", group, got)
+		got := readKeys(t, s, "/keys?group="+group)
+		if got.Matching != want {
+			t.Errorf("%d keys match the group %q, want %d", got.Matching, group, want)
+		}
+		if got.Overview != nil {
+			t.Errorf("the answer for the group %q has an overview, want none without overview=true", group)
 		}
 	}
 }

@@ -300,8 +300,12 @@ func TestPagePictures(t *testing.T) {
 	} {
 		file := filepath.Join(t.ArtifactDir(), name)
 		browse(t, path, url, append(options, "--screenshot="+file)...)
-		if info, err := os.Stat(file); err != nil || info.Size() < 10_000 {
-			t.Errorf("%s: %v, %v", name, info, err)
+		info, err := os.Stat(file)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if info.Size() < 10_000 {
+			t.Errorf("screenshot %s has %d bytes, want at least 10000", name, info.Size())
 		}
 	}
 }

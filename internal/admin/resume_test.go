@@ -32,14 +32,22 @@ func TestPauseIsTold(t *testing.T) {
 		"/status":  `"paused_until": "`,
 		"/metrics": "ticketing_pause_seconds 2",
 	} {
-		if code, body, _ := request(t, s, "GET", path); code != 200 || !strings.Contains(body, want) {
-			t.Errorf("%s: %d %.200s", path, code, body)
+		code, body, _ := request(t, s, "GET", path)
+		if code != 200 {
+			t.Errorf("%s during a pause: status is %d, want 200", path, code)
+		}
+		if !strings.Contains(body, want) {
+			t.Errorf("%s during a pause: body lacks %q; it begins %.200q", path, want, body)
 		}
 	}
 	s = newServer(t, newFake())
 	for path, want := range map[string]string{"/readyz": "ready\n", "/metrics": "ticketing_pause_seconds 0\n"} {
-		if code, body, _ := request(t, s, "GET", path); code != 200 || !strings.Contains(body, want) {
-			t.Errorf("%s: %d %.200s", path, code, body)
+		code, body, _ := request(t, s, "GET", path)
+		if code != 200 {
+			t.Errorf("%s without a pause: status is %d, want 200", path, code)
+		}
+		if !strings.Contains(body, want) {
+			t.Errorf("%s without a pause: body lacks %q; it begins %.200q", path, want, body)
 		}
 	}
 	if _, body, _ := request(t, s, "GET", "/status"); strings.Contains(body, "paused_until") {
@@ -88,8 +96,21 @@ func TestWhoMayResume(t *testing.T) {
 			t.Fatal(err)
 		}
 		done := c.code == http.StatusOK
-		if w.Code != c.code || answer.Paused != done || (answer.Error == "") != done || source.resumed.Load() == 1 != done {
-			t.Errorf("%s: %d %+v, resumed %d times", name, w.Code, answer, source.resumed.Load())
+		if w.Code != c.code {
+			t.Errorf("%s: status is %d, want %d", name, w.Code, c.code)
+		}
+		if answer.Paused != done {
+			t.Errorf("%s: the answer reports a cancelled pause: %t, want %t", name, answer.Paused, done)
+		}
+		if accepted := answer.Error == ""; accepted != done {
+			t.Errorf("%s: the request is accepted: %t, want %t (error: %q)", name, accepted, done, answer.Error)
+		}
+		var wantResumes int64
+		if done {
+			wantResumes = 1
+		}
+		if got := source.resumed.Load(); got != wantResumes {
+			t.Errorf("%s: the server was resumed %d times, want %d", name, got, wantResumes)
 		}
 	}
 }

@@ -17,7 +17,7 @@ func readStatus(t *testing.T, s *Server, path string) (api.Status, string) {
 	t.Helper()
 	code, body, _ := request(t, s, "GET", path)
 	if code != 200 {
-		t.Fatalf("%s: %d", path, code)
+		t.Fatalf("GET %s: status is %d, want 200", path, code)
 	}
 	var status api.Status
 	if err := json.Unmarshal([]byte(body), &status); err != nil {
@@ -56,8 +56,18 @@ func TestStatusTellsTheSnapshot(t *testing.T) {
 	if !slices.Equal(got, want) {
 		t.Errorf("totals: %v, want %v", got, want)
 	}
-	if len(status.Loops) != 2 || status.Loops[1].Connections != 21 || status.Loops[1].Keys != 4 || status.Loops[1].Waiters != 7400 {
-		t.Errorf("loops: %+v", status.Loops)
+	if len(status.Loops) != 2 {
+		t.Fatalf("/status lists %d loops, want 2", len(status.Loops))
+	}
+	second := status.Loops[1]
+	if second.Connections != 21 {
+		t.Errorf("the second loop has %d connections, want 21", second.Connections)
+	}
+	if second.Keys != 4 {
+		t.Errorf("the second loop has %d keys, want 4", second.Keys)
+	}
+	if second.Waiters != 7400 {
+		t.Errorf("the second loop has %d waiters, want 7400", second.Waiters)
 	}
 	var keys []string
 	for _, q := range status.Queues {
