@@ -67,7 +67,7 @@ func TestUnreadableDataIsNotMissing(t *testing.T) {
 			t.Fatal(err)
 		}
 		if _, _, err := inspectDataDir(dir); !errors.Is(err, syscall.ELOOP) {
-			t.Errorf("%s: %v", name, err)
+			t.Errorf("with %s unreadable, inspectDataDir's error is %v, want %v", name, err, syscall.ELOOP)
 		}
 	}
 }

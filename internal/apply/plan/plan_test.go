@@ -333,8 +333,8 @@ func TestReloadsComeFirstAndExposedNodesAreNamed(t *testing.T) {
 	}
 	_, outcomes := Preview(w.Wanted, w.Actual)
 	for i, want := range []bool{false, true, true, true, false} {
-		if outcomes[i].MayAcceptOldSecret != want {
-			t.Errorf("%+v", outcomes[i])
+		if o := outcomes[i]; o.MayAcceptOldSecret != want {
+			t.Errorf("%s: MayAcceptOldSecret is %t, want %t", o.Name, o.MayAcceptOldSecret, want)
 		}
 	}
 }
@@ -346,8 +346,8 @@ func TestSystemdMustNotStartAnEmptyNode(t *testing.T) {
 	w.wipe("n2")
 	w.stop("n4")
 	for i, step := range Next(w.Wanted, w.Actual) {
-		if step.KeepStopped != (i == 1 || i == 2) {
-			t.Errorf("%+v", step)
+		if want := i == 1 || i == 2; step.KeepStopped != want {
+			t.Errorf("step %d (%s on %s): KeepStopped is %t, want %t", i, step.Action, step.On, step.KeepStopped, want)
 		}
 	}
 }
@@ -358,8 +358,11 @@ func TestAFailedReloadLeavesANodeExposed(t *testing.T) {
 	w.node("n1").ReloadError, w.node("n2").OldConnections, w.node("n3").OldConnections = "failed", 1, 1
 	_, outcomes := Preview(w.Wanted, w.Actual)
 	for i, o := range outcomes { // n2 is up to date, as in the middle of a rotation; n3 restarts
-		if o.MayAcceptOldSecret != (i == 0) || o.OldConnections != (i == 1) {
-			t.Errorf("%+v", o)
+		if want := i == 0; o.MayAcceptOldSecret != want {
+			t.Errorf("%s: MayAcceptOldSecret is %t, want %t", o.Name, o.MayAcceptOldSecret, want)
+		}
+		if want := i == 1; o.OldConnections != want {
+			t.Errorf("%s: OldConnections is %t, want %t", o.Name, o.OldConnections, want)
 		}
 	}
 }
@@ -403,7 +406,7 @@ func TestAReadyNodeOfAnotherClusterIsNoVote(t *testing.T) {
 	w.each("n1 n2 n3", func(s *State) { s.Installed = true })
 	w.node("n2").Disk = "other"
 	if steps := Next(w.Wanted, w.Actual); steps != nil {
-		t.Errorf("%+v", steps)
+		t.Errorf("the next steps are %+v, want none: restarting n1 would lose the quorum", steps)
 	}
 }
 
@@ -414,8 +417,13 @@ func TestANewMemberThatReachesNoPeerIsTold(t *testing.T) {
 		w.stuck("n4", "n4:1")
 		w.status.Members[3].ID, w.node("n4").Disk = "new", "new"
 		w.node("n4").Isolated, w.node("n4").HasData = c.isolated, c.hasData
-		if o := Outcomes(w.Wanted, w.Actual)[3]; o.OK || strings.Contains(o.Text, "no member's peer port") != c.want {
-			t.Errorf("%+v: %+v", c, o)
+		o := Outcomes(w.Wanted, w.Actual)[3]
+		if o.OK {
+			t.Errorf("%+v: n4's outcome is OK (%q), want a failure", c, o.Text)
+		}
+		const hint = "no member's peer port"
+		if got := strings.Contains(o.Text, hint); got != c.want {
+			t.Errorf("%+v: n4's outcome %q contains %q: %t, want %t", c, o.Text, hint, got, c.want)
 		}
 	}
 }
@@ -432,8 +440,12 @@ func TestMembersMustAgreeInTheEnd(t *testing.T) {
 			w.Record(step, "")
 		}
 	}
-	if o := Outcomes(w.Wanted, w.Actual)[0]; o.OK || !strings.Contains(o.Text, "MAX_HOLD") {
-		t.Errorf("%+v", o)
+	o := Outcomes(w.Wanted, w.Actual)[0]
+	if o.OK {
+		t.Errorf("n1's outcome is OK (%q), want a failure", o.Text)
+	}
+	if !strings.Contains(o.Text, "MAX_HOLD") {
+		t.Errorf("n1's outcome is %q, want it to name MAX_HOLD", o.Text)
 	}
 }
 
@@ -467,8 +479,9 @@ func TestNoFlagInstallsAnotherCABesideRunningNodes(t *testing.T) {
 		w.AllowRollback = true
 		w.each("n1 n2 n3", func(s *State) { s.OtherCA = true })
 		change(w)
-		if err := Refuse(w.Wanted, w.Actual); !strings.Contains(fmt.Sprint(err), "stop all nodes") {
-			t.Errorf("%s: %v", name, err)
+		err := Refuse(w.Wanted, w.Actual)
+		if want := "stop all nodes"; !strings.Contains(fmt.Sprint(err), want) {
+			t.Errorf("%s: the refusal is %v, want one that contains %q", name, err, want)
 		}
 	}
 }
@@ -484,8 +497,8 @@ func TestNodesWithoutJoinAreNamed(t *testing.T) {
 		t.Errorf("only a node without data restarts for it: %+v, %+v", w.node("n1"), w.node("n2"))
 	}
 	for _, o := range Outcomes(w.Wanted, w.Actual) {
-		if o.MayBootstrap != (o.Name != "n3") {
-			t.Errorf("%+v", o)
+		if want := o.Name != "n3"; o.MayBootstrap != want {
+			t.Errorf("%s: MayBootstrap is %t, want %t", o.Name, o.MayBootstrap, want)
 		}
 	}
 }
@@ -493,12 +506,29 @@ func TestNodesWithoutJoinAreNamed(t *testing.T) {
 func TestARemovalIsKeptUntilItIsDone(t *testing.T) {
 	w := healthy(3)
 	w.replace("new:1", "disk-n3")
-	if facts := Learn(w.Wanted, w.Actual); len(facts.Removals) != 1 || len(facts.Members) != 2 || facts.Members[0].ID != "disk-n1" || !facts.Bootstrapped {
-		t.Errorf("before: %+v", facts)
+	before := Learn(w.Wanted, w.Actual)
+	if len(before.Removals) != 1 {
+		t.Errorf("before the replacement joins, the pending removals are %+v, want one", before.Removals)
+	}
+	if len(before.Members) != 2 {
+		t.Fatalf("before the replacement joins, the facts have %d members, want 2", len(before.Members))
+	}
+	if got, want := before.Members[0].ID, "disk-n1"; got != want {
+		t.Errorf("before the replacement joins, the first member's ID is %q, want %q", got, want)
+	}
+	if !before.Bootstrapped {
+		t.Error("before the replacement joins, Bootstrapped is false, want true")
 	}
 	w.joined()
-	if facts := Learn(w.Wanted, w.Actual); len(facts.Removals) != 0 || facts.Members[2].ID != "second" || facts.Kept != nil {
-		t.Errorf("after: %+v", facts)
+	after := Learn(w.Wanted, w.Actual)
+	if len(after.Removals) != 0 {
+		t.Errorf("after the replacement joins, the pending removals are %+v, want none", after.Removals)
+	}
+	if got, want := after.Members[2].ID, "second"; got != want {
+		t.Errorf("after the replacement joins, the third member's ID is %q, want %q", got, want)
+	}
+	if after.Kept != nil {
+		t.Errorf("after the replacement joins, the cancelled removals are %q, want nil", after.Kept)
 	}
 	w.cutOff("n1 n2 n3")
 	if facts := Learn(w.Wanted, w.Actual); len(facts.Removals) != 1 {
@@ -603,8 +633,18 @@ func TestAnotherNodesHost(t *testing.T) {
 		w.node("n1").Reject("stop it", alone)
 		_, outcomes := Preview(w.Wanted, w.Actual)
 		advice, _, _ := strings.Cut(outcomes[0].Text, "stop it")
-		if o := outcomes[0]; o.OK || o.MayAcceptOldSecret == alone || !strings.Contains(advice, want) || strings.Contains(o.Text, "stopped") {
-			t.Errorf("%+v", o)
+		o := outcomes[0]
+		if o.OK {
+			t.Errorf("alone=%t: n1's outcome is OK (%q), want a failure", alone, o.Text)
+		}
+		if exposed := !alone; o.MayAcceptOldSecret != exposed {
+			t.Errorf("alone=%t: n1's MayAcceptOldSecret is %t, want %t", alone, o.MayAcceptOldSecret, exposed)
+		}
+		if !strings.Contains(advice, want) {
+			t.Errorf(`alone=%t: n1's outcome is %q, want %q before any "stop it"`, alone, o.Text, want)
+		}
+		if strings.Contains(o.Text, "stopped") {
+			t.Errorf(`alone=%t: n1's outcome is %q, want it without "stopped"`, alone, o.Text)
 		}
 	}
 }

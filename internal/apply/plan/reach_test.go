@@ -126,8 +126,11 @@ func TestASilentPeerPortIsAwaited(t *testing.T) {
 	w.each("n1 n2 n3", func(s *State) { s.Installed = true })
 	w.hear("n1 n2", "n3", &replica.Health{SilentSeconds: maxSilentSeconds})
 	steps := Next(w.Wanted, w.Actual)
-	if summary(steps) != "wait n3" || !steps[0].Brief {
-		t.Fatalf("%+v", steps)
+	if got, want := summary(steps), "wait n3"; got != want {
+		t.Fatalf("the next steps are %q, want %q", got, want)
+	}
+	if !steps[0].Brief {
+		t.Fatalf("the first step is %+v, want a brief wait", steps[0])
 	}
 	w.Record(steps[0], "")
 	if steps := Next(w.Wanted, w.Actual); steps != nil {
@@ -145,6 +148,6 @@ func TestAnEarlierMembersAnswerDoesNotCount(t *testing.T) {
 	w.each("n1 n2", func(s *State) { s.Status.Members[3].ID = "earlier" })
 	w.status.Applied++
 	if steps := Next(w.Wanted, w.Actual); steps != nil {
-		t.Errorf("%+v", steps)
+		t.Errorf("the next steps are %+v, want none", steps)
 	}
 }
