@@ -5,6 +5,7 @@ import (
 	"crypto/x509"
 	"crypto/x509/pkix"
 	"errors"
+	"fmt"
 	"io"
 	"net"
 	"strings"
@@ -28,8 +29,15 @@ func TestWhichNamesMatch(t *testing.T) {
 		{Subject: pkix.Name{CommonName: "peers.example.com"}}, dns("a\n\x1b[2J", strings.Repeat("a", 5000)),
 	} {
 		err := names.check(cert)
-		if err == nil || strings.ContainsAny(err.Error(), "\n\x1b") || len(err.Error()) > 2*maxShownNames {
-			t.Errorf("%q, %v, %v: %v", cert.DNSNames, cert.IPAddresses, cert.Subject, err)
+		what := fmt.Sprintf("certificate with DNS names %.40q, IP addresses %v and subject %q", cert.DNSNames, cert.IPAddresses, cert.Subject)
+		if err == nil {
+			t.Fatalf("%s is accepted, want it refused", what)
+		}
+		if strings.ContainsAny(err.Error(), "\n\x1b") {
+			t.Errorf("%s: the error is %q, want it without a newline or an escape character", what, err)
+		}
+		if got := len(err.Error()); got > 2*maxShownNames {
+			t.Errorf("%s: the error has %d bytes, want at most %d", what, got, 2*maxShownNames)
 		}
 		if err := PeerNames(nil).check(cert); err != nil {
 			t.Errorf("without the setting: %v", err)
@@ -108,7 +116,7 @@ func TestWhichCAsAcceptClients(t *testing.T) {
 		"two roots of one name":   {encode(root), encode(other), false},
 	} {
 		if got := AcceptsClients(c.peers.install(t).Cert.Value, c.clients.install(t).Cert.Value); got != c.want {
-			t.Errorf("%s: %t", what, got)
+			t.Errorf("%s: AcceptsClients is %t, want %t", what, got, c.want)
 		}
 	}
 }
