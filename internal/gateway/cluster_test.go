@@ -18,7 +18,7 @@ import (
 func (c *caller) insist(body string) (a answer) {
 	c.t.Helper()
 	if !servertest.Until(func() bool { a = c.post(c.t.Context(), "acquire", body); return a.Code == "ok" }) {
-		c.t.Fatalf("%s: %+v", body, a)
+		c.t.Fatalf(`acquire %s: the last attempt's code is %q (%s), want "ok"`, body, a.Code, a.Detail)
 	}
 	return a
 }

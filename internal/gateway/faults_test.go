@@ -51,7 +51,7 @@ func TestALateReplyDoesNotLengthenTheValidity(t *testing.T) {
 	withLeader(t, func(t *testing.T, leader *scripted.Server, post func(op, body string) answer) {
 		leader.Script(scripted.After(3*time.Second, scripted.Grant(7))) // the grant may have been made at once
 		if a := post("acquire", `{"key":"k","lease_seconds":9}`); a.ValidMillis != 9000 {
-			t.Errorf("%+v", a)
+			t.Errorf("valid_ms is %d, want the lease's 9000; answer: %+v", a.ValidMillis, a)
 		}
 	})
 }
@@ -65,8 +65,20 @@ func TestASlowLeaderGetsEachRequestOnce(t *testing.T) {
 		long := post("extend", `{"key":"k","token":"1","lease_seconds":60}`)
 		time.Sleep(50 * time.Second)
 		released := post("release", `{"key":"k","token":"1"}`)
-		if short.Code != "indeterminate" || long.Code != "" || released.Code != "" || len(leader.Frames()) != 4 || len(leader.Conns()) != 1 {
-			t.Errorf("%+v, %+v, %+v after %+v", short, long, released, leader.Frames())
+		if want := "indeterminate"; short.Code != want {
+			t.Errorf("the short extension's code is %q, want %q", short.Code, want)
+		}
+		if long.Code != "" {
+			t.Errorf("the long extension fails with %q (%s), want success", long.Code, long.Detail)
+		}
+		if released.Code != "" {
+			t.Errorf("the release fails with %q (%s), want success", released.Code, released.Detail)
+		}
+		if frames := leader.Frames(); len(frames) != 4 {
+			t.Errorf("the leader got %d frames, want 4, one for each request: %+v", len(frames), frames)
+		}
+		if got := len(leader.Conns()); got != 1 {
+			t.Errorf("the leader got %d connections, want 1", got)
 		}
 	})
 }
@@ -75,7 +87,7 @@ func TestASilentConnectionIsReplaced(t *testing.T) {
 	withLeader(t, func(t *testing.T, leader *scripted.Server, post func(op, body string) answer) {
 		leader.Script(scripted.Hang())
 		if a := post("acquire", `{"key":"k","wait_seconds":15}`); a.Token == 0 {
-			t.Errorf("%+v", a)
+			t.Errorf("the acquire's answer has no token, want a grant over a new connection: %+v", a)
 		}
 	})
 }
@@ -100,8 +112,9 @@ func TestHalfClose(t *testing.T) {
 	awaitWaiters(t, s, "k", 0)
 	token := fmt.Sprintf(`,"token":"%d"`, held.Token)
 	for _, call := range [][2]string{{"extend", token + `,"lease_seconds":99`}, {"inspect", ""}, {"release", token}} {
-		if got, _ := io.ReadAll(c.sendAndHalfClose(call[0], `{"key":"k"`+call[1]+"}")); !strings.HasPrefix(string(got), "HTTP/1.1 200") {
-			t.Errorf("%s: %s", call[0], got)
+		got, _ := io.ReadAll(c.sendAndHalfClose(call[0], `{"key":"k"`+call[1]+"}"))
+		if want := "HTTP/1.1 200"; !strings.HasPrefix(string(got), want) {
+			t.Errorf("%s on a half-closed connection: the response is %q, want it to begin with %q", call[0], got, want)
 		}
 	}
 }
@@ -118,8 +131,12 @@ func TestHoldersExtendAfterACrash(t *testing.T) {
 	for token, hold := range holds {
 		c.want("ok", "extend", `{%s,"token":"%d","lease_seconds":250}`, hold, token)
 	}
-	if a := c.want("ok", "inspect", `{"key":"read"}`); a.Holders != 2 || !slices.Contains(a.Names, "Jane") {
-		t.Errorf("%+v", a)
+	a := c.want("ok", "inspect", `{"key":"read"}`)
+	if a.Holders != 2 {
+		t.Errorf("after the crash, the shared key has %d holders, want 2", a.Holders)
+	}
+	if !slices.Contains(a.Names, "Jane") {
+		t.Errorf(`after the crash, the holders' names are %q, want "Jane" among them`, a.Names)
 	}
 }
 

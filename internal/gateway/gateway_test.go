@@ -260,7 +260,7 @@ func TestExposedAddressNeedsSecretAndTLS(t *testing.T) {
 	encrypted := " --tls-cert-file=" + cert.CertFile + " --tls-key-file=" + cert.KeyFile
 	for flags, code := range map[string]int{"": 2, "--auth-secret=s": 2, encrypted: 2, "--auth-secret=s" + encrypted: 0, "--allow-insecure": 0} {
 		if out := servertest.Run(t, code, strings.Fields("serve --check --http-addr=0.0.0.0:0 "+flags)...); code != 0 && !strings.Contains(out, "HTTP_ADDR") {
-			t.Errorf("%s: %s", flags, out)
+			t.Errorf("with the flags %q, the error is %q, want it to name HTTP_ADDR", flags, out)
 		}
 	}
 }

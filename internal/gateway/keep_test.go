@@ -20,8 +20,15 @@ var holdsByKey = map[string]string{
 func (c *caller) wantAllKept() {
 	c.t.Helper()
 	for key := range holdsByKey {
-		if a := c.want("ok", "inspect", `{"key":%q}`, key); !a.Kept || a.Holders != 1 || a.LeftMillis <= 250_000 {
-			c.t.Errorf("%s: %+v", key, a)
+		a := c.want("ok", "inspect", `{"key":%q}`, key)
+		if !a.Kept {
+			c.t.Errorf("key %q: kept is false, want true", key)
+		}
+		if a.Holders != 1 {
+			c.t.Errorf("key %q has %d holders, want 1", key, a.Holders)
+		}
+		if a.LeftMillis <= 250_000 {
+			c.t.Errorf("key %q: left_ms is %d, want more than 250000", key, a.LeftMillis)
 		}
 	}
 }
@@ -32,7 +39,7 @@ func TestKeptLeaseIsNotLost(t *testing.T) {
 	for _, hold := range holdsByKey {
 		token := c.want("ok", "acquire", `{%s,"lease_seconds":250}`, hold).Token
 		if a := c.want("ok", "extend", keepRequest, hold, token, 1); a.ValidMillis != 1000 {
-			t.Errorf("%s: %+v", hold, a)
+			t.Errorf("keeping %s for 1 s: valid_ms is %d, want 1000", hold, a.ValidMillis)
 		}
 	}
 	s.AwaitMetric("ticketing_keys", 0)
