@@ -30,7 +30,16 @@ func TestEnds(t *testing.T) {
 		h.Observe(ns)
 	}
 	h.Observe(math.MaxInt64)
-	if h.Buckets[0] != 4 || h.Buckets[Buckets-1] != 1 || h.Count() != 5 || h.SumNanos != math.MaxInt64+1 {
-		t.Errorf("%+v", h)
+	if got := h.Buckets[0]; got != 4 {
+		t.Errorf("the first bucket counts %d durations, want 4", got)
+	}
+	if got := h.Buckets[Buckets-1]; got != 1 {
+		t.Errorf("the last bucket counts %d durations, want 1", got)
+	}
+	if got := h.Count(); got != 5 {
+		t.Errorf("Count is %d, want 5", got)
+	}
+	if want := uint64(math.MaxInt64 + 1); h.SumNanos != want {
+		t.Errorf("SumNanos is %d, want %d", h.SumNanos, want)
 	}
 }
