@@ -61,12 +61,20 @@ func TestOnePrefixCannotPushAnotherOut(t *testing.T) {
 		}
 		r.note(60*burst, "quiet/k", shard.Note{Waited: time.Second, Name: "cron"})
 	}
-	if got := r.Events(Query{Prefix: "quiet/"}); got.Matching != 5 || !got.Coverage[0].Since.Equal(start) || r.Events(Query{}).Matching != maxEvents {
-		t.Errorf("%+v", got)
+	quiet := r.Events(Query{Prefix: "quiet/"})
+	if quiet.Matching != 5 {
+		t.Errorf("the prefix quiet/ has %d events, want 5", quiet.Matching)
 	}
+	if got := quiet.Coverage[0].Since; !got.Equal(start) {
+		t.Errorf("the events of quiet/ are complete since %v, want %v", got, start)
+	}
+	if got := r.Events(Query{}).Matching; got != maxEvents {
+		t.Errorf("all prefixes together have %d events, want %d", got, maxEvents)
+	}
+	want := []api.TopKey{{Key: "quiet/k", WaitedSeconds: 5}}
 	for _, q := range []Query{{Prefix: "quiet/", Limit: 9}, {Holder: "cro", Limit: 9}} {
-		if got := r.Top(at(300), q).Keys; !slices.Equal(got, []api.TopKey{{Key: "quiet/k", WaitedSeconds: 5}}) {
-			t.Errorf("%+v: %+v", q, got)
+		if got := r.Top(at(300), q).Keys; !slices.Equal(got, want) {
+			t.Errorf("the top keys for the query %+v are %+v, want %+v", q, got, want)
 		}
 	}
 }
@@ -92,8 +100,12 @@ func TestTop(t *testing.T) {
 	}
 	r.note(300, "b", shard.Note{Waited: time.Second})
 	want := []api.TopKey{{Key: "b", WaitedSeconds: 4, Timeouts: 1}, {Key: "a", WaitedSeconds: 2}}
-	if got := r.Top(at(3670), Query{Limit: 2}); !slices.Equal(got.Keys, want) || !got.Coverage[0].Since.Equal(at(60)) {
-		t.Errorf("%+v", got)
+	top := r.Top(at(3670), Query{Limit: 2})
+	if !slices.Equal(top.Keys, want) {
+		t.Errorf("the top keys are %+v, want %+v", top.Keys, want)
+	}
+	if got, want := top.Coverage[0].Since, at(60); !got.Equal(want) {
+		t.Errorf("the top keys cover the time since %v, want %v", got, want)
 	}
 	if got := r.Events(Query{Key: "a"}).Matching; got != 1 {
 		t.Errorf("short waits are no event, but there are %d", got)
@@ -125,8 +137,13 @@ func TestEveryEventIsRecordedOrCounted(t *testing.T) {
 	}
 	loops.Wait()
 	got := r.Events(Query{Limit: 1000})
-	if got.Matching+int(r.Dropped()) != 1000 || slices.ContainsFunc(got.Events, func(e api.Event) bool { return e.Key != e.Name }) {
-		t.Errorf("%+v", got)
+	if dropped := int(r.Dropped()); got.Matching+dropped != 1000 {
+		t.Errorf("%d events are recorded and %d dropped, want 1000 in all", got.Matching, dropped)
+	}
+	for _, e := range got.Events {
+		if e.Name != e.Key {
+			t.Fatalf("the event of key %q has the name %q, want the same as its key", e.Key, e.Name)
+		}
 	}
 }
 
