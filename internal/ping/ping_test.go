@@ -81,8 +81,15 @@ func TestAnExpiredLockIsNoProof(t *testing.T) {
 	})
 	cfg := at(s.Client, late)
 	cfg.Lease = time.Second
-	if r := Run(t.Context(), cfg); r.Independent || r.Released || r.Addresses[1].Cause != causeUnverified {
-		t.Errorf("%+v, %+v", r, *r.Addresses[1])
+	r := Run(t.Context(), cfg)
+	if r.Independent {
+		t.Errorf("Independent is true, want false; summary: %s", r.Summary)
+	}
+	if r.Released {
+		t.Errorf("Released is true, want false for an expired lock; summary: %s", r.Summary)
+	}
+	if a := r.Addresses[1]; a.Cause != causeUnverified {
+		t.Errorf("the late address fails with the cause %q (%s), want %q", a.Cause, a.Error, causeUnverified)
 	}
 }
 
@@ -101,7 +108,7 @@ func TestACanceledCheckReleasesItsLock(t *testing.T) {
 		}}
 	})
 	if r := Run(ctx, at(watched)); r.Locked && !r.Released {
-		t.Errorf("%+v", r)
+		t.Errorf("the cancelled check still holds its lock, want it released; summary: %s", r.Summary)
 	}
 }
 
