@@ -18,8 +18,12 @@ func TestPlot(t *testing.T) {
 		if pt.Y == 0 {
 			continue
 		}
-		if x, y := p.at(pt); x < plotLeft || x > plotWidth-plotRight || y < plotTop || y > plotHeight-plotBottom {
-			t.Errorf("%v is at %v %v", pt, x, y)
+		x, y := p.at(pt)
+		if x < plotLeft || x > plotWidth-plotRight {
+			t.Errorf("point %v is drawn at x=%v, want %v..%v", pt, x, plotLeft, plotWidth-plotRight)
+		}
+		if y < plotTop || y > plotHeight-plotBottom {
+			t.Errorf("point %v is drawn at y=%v, want %v..%v", pt, y, plotTop, plotHeight-plotBottom)
 		}
 	}
 	for _, high := range []float64{0.0003, 1, 7, 99, 101, 12345, 1e7} {
@@ -28,8 +32,15 @@ func TestPlot(t *testing.T) {
 		}
 	}
 	for _, ends := range [][2]float64{{100, 101}, {64, 900}, {1e3, 1e9}, {50, 5e10}} {
-		if a := LogAxis(ends[0], ends[1], ShortLatency); len(a.Ticks) < 1 || len(a.Ticks) > 12 || a.fraction(ends[0]) < 0 || a.fraction(ends[1]) > 1 {
-			t.Errorf("decades(%v): %d ticks", ends, len(a.Ticks))
+		a := LogAxis(ends[0], ends[1], ShortLatency)
+		if len(a.Ticks) < 1 || len(a.Ticks) > 12 {
+			t.Errorf("the log axis for %v has %d ticks, want 1..12", ends, len(a.Ticks))
+		}
+		if got := a.fraction(ends[0]); got < 0 {
+			t.Errorf("the log axis for %v puts the lowest value at %v of its length, want at least 0", ends, got)
+		}
+		if got := a.fraction(ends[1]); got > 1 {
+			t.Errorf("the log axis for %v puts the highest value at %v of its length, want at most 1", ends, got)
 		}
 	}
 }
