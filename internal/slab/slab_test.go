@@ -138,8 +138,17 @@ func TestBurstIsGivenBack(t *testing.T) {
 			}
 			s.Free(all[n])
 		}
-		if s.Cap() != start || len(s.chunks) != 1 || cap(s.chunks) > 16 || s.chunks[0] == nil {
-			t.Fatalf("after a burst: Cap %d, want %d; %d places of %d", s.Cap(), start, len(s.chunks), cap(s.chunks))
+		if s.Cap() != start {
+			t.Fatalf("after a burst, Cap is %d, want %d as before it", s.Cap(), start)
+		}
+		if len(s.chunks) != 1 {
+			t.Fatalf("after a burst, the slab has %d chunks, want 1", len(s.chunks))
+		}
+		if cap(s.chunks) > 16 {
+			t.Fatalf("after a burst, the list of chunks has capacity %d, want at most 16", cap(s.chunks))
+		}
+		if s.chunks[0] == nil {
+			t.Fatal("after a burst, the first chunk is nil, want it kept")
 		}
 	}
 }
