@@ -74,8 +74,10 @@ func TestCluster(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if r.Outcomes["granted"] < 200 || r.Outcomes["released"] < 200 || r.Outcomes["not_held"] == 0 || r.Outcomes["timeout"] == 0 {
-		t.Errorf("the load is not what it should be: %v", r.Outcomes)
+	for outcome, least := range map[string]int{"granted": 200, "released": 200, "not_held": 1, "timeout": 1} {
+		if got := r.Outcomes[outcome]; got < least {
+			t.Errorf("%d operations of the load have the outcome %q, want at least %d; all outcomes: %v", got, outcome, least, r.Outcomes)
+		}
 	}
 	if len(r.Faults) < 3 || r.Elections == 0 || r.Compared == 0 {
 		t.Errorf("little was broken: faults %v, %d leaders, states compared at %d indexes", r.Faults, r.Elections, r.Compared)
@@ -103,13 +105,17 @@ exec '%s' "$@"
 	}
 	for _, v := range r.Violations {
 		if _, path, ok := strings.Cut(v.What, "its log: "); ok {
-			if log, err := os.ReadFile(path); err != nil || !strings.Contains(string(log), "no second start") {
-				t.Errorf("%v: %s", err, log)
+			log, err := os.ReadFile(path)
+			if err != nil {
+				t.Fatal(err)
+			}
+			if want := "no second start"; !strings.Contains(string(log), want) {
+				t.Errorf("the server's log lacks %q:\n%s", want, log)
 			}
 			return
 		}
 	}
-	t.Errorf("%v", r.Violations)
+	t.Errorf("the violations are %v, want one that names the server's log", r.Violations)
 }
 
 // A cluster with a mistake is found. A busy machine may need more than one run.

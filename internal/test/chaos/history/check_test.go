@@ -163,8 +163,9 @@ func TestDurations(t *testing.T) {
 		{release(1, Indeterminate, 0, 7250), true},
 		{release(1, Indeterminate, 0, 7251), false},
 	} {
-		if got := Durations([]Op{c.op}, time.Second); (len(got) == 0) != c.ok {
-			t.Errorf("%v: %v", &c.op, got)
+		violations := Durations([]Op{c.op}, time.Second)
+		if ok := len(violations) == 0; ok != c.ok {
+			t.Errorf("the duration of %v is accepted: %t, want %t (violations: %v)", &c.op, ok, c.ok, violations)
 		}
 	}
 }

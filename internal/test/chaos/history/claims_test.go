@@ -15,8 +15,8 @@ func TestClaims(t *testing.T) {
 		"denied":                    {Claim{Key: "c", Limit: 1, Denied: true}, true},
 	} {
 		got := Claims([]*Claim{&c.third, {Key: "b", Limit: 2, From: 1, To: 5}, {Key: "b", Limit: 2, From: 2, To: 7}})
-		if (len(got) > 0) != c.wrong {
-			t.Errorf("%s: %v", name, got)
+		if wrong := len(got) > 0; wrong != c.wrong {
+			t.Errorf("%s: Claims finds a violation: %t, want %t (violations: %v)", name, wrong, c.wrong, got)
 		}
 	}
 }
