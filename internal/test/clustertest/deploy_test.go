@@ -76,7 +76,7 @@ func TestQuickStart(t *testing.T) {
 				break
 			}
 			if try == 3 {
-				t.Fatalf("%s: %v\n%s", command, err, got)
+				t.Fatalf("the third try of %s: want success and output that matches %q; its error is %v, and its output:\n%s", command, want, err, got)
 			}
 		}
 	}
@@ -177,8 +177,11 @@ func TestCompose(t *testing.T) {
 				cmd.Env = append(cmd.Env, key+"="+value)
 			}
 		}
-		if out, err := cmd.CombinedOutput(); err != nil || !strings.HasPrefix(string(out), "ok:") {
-			t.Errorf("%s: %v\n%s", name, err, out)
+		out, err := cmd.CombinedOutput()
+		if err != nil {
+			t.Errorf("service %s: serve --check fails: %v\n%s", name, err, out)
+		} else if want := "ok:"; !strings.HasPrefix(string(out), want) {
+			t.Errorf("service %s: serve --check prints %q, want it to begin with %q", name, out, want)
 		}
 		if own["CLUSTER_NODE_ID"] != name {
 			t.Errorf("%s has CLUSTER_NODE_ID=%s", name, own["CLUSTER_NODE_ID"])

@@ -84,8 +84,12 @@ func TestPrivateAdminPort(t *testing.T) {
 	for path, open := range map[string]bool{
 		"/": true, "/healthz": true, "/readyz": true, "/metrics": false, "/keys": false, "/debug/pprof/heap": false, "/healthz/../keys": false,
 	} {
-		if code, _ := s.Get(path); code != map[bool]int{true: http.StatusOK, false: http.StatusUnauthorized}[open] {
-			t.Errorf("%s: %d", path, code)
+		want := http.StatusUnauthorized
+		if open {
+			want = http.StatusOK
+		}
+		if code, _ := s.Get(path); code != want {
+			t.Errorf("GET %s without the token: status is %d, want %d", path, code, want)
 		}
 	}
 	for _, command := range []string{"status", "keys", "history", "top", "resume"} {

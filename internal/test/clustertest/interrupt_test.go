@@ -19,7 +19,7 @@ func runAndKillAtSyscall(t *testing.T, call string, nth int, args []string) bool
 	cmd.Args, cmd.Env = append(cmd.Args, args...), servertest.Environ()
 	out, err := cmd.CombinedOutput()
 	if err != nil && !strings.Contains(string(out), "killed by SIGKILL") {
-		t.Fatalf("%v: %s", err, out)
+		t.Fatalf("%v under strace fails with %v, want success or the injected SIGKILL; output:\n%s", args, err, out)
 	}
 	return err != nil
 }

@@ -86,7 +86,7 @@ func TestPeerPortRefusesBrowsers(t *testing.T) {
 		"a foreign page is a node":                 statusOf("POST", hello, leader.PeerAddr(), "Content-Type", "text/plain", "Origin", "http://evil.example"),
 	} {
 		if code != 403 {
-			t.Errorf("%s: %d", what, code)
+			t.Errorf("%s: status is %d, want 403", what, code)
 		}
 	}
 }

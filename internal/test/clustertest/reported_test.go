@@ -58,8 +58,12 @@ func TestReloadByTheServiceManager(t *testing.T) {
 			return string(out), err
 		}
 		mustWriteFileIn(t, dir, "secrets", "\n")
-		if out, err := reload(); err == nil || !strings.Contains(out, "no secret") {
-			t.Fatalf("%v: %s", err, out)
+		out, err := reload()
+		if err == nil {
+			t.Fatalf("ADMIN_ADDR %q: reloading an empty secrets file succeeds, want a failure; output: %s", admin, out)
+		}
+		if want := "no secret"; !strings.Contains(out, want) {
+			t.Fatalf("ADMIN_ADDR %q: reloading an empty secrets file prints %q, want it to contain %q", admin, out, want)
 		}
 		s.AwaitMetric("ticketing_reload_failed", 1)
 		wantContains(t, servertest.Run(t, 0, "status", "--admin-addr="+s.Admin), "reload failed on this node")

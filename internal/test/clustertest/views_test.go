@@ -42,8 +42,9 @@ func TestViewsOfSetsSharesAndNames(t *testing.T) {
 	awaitCommandOutput(t, s, "history --at=noon", `--at.*must be like`)
 	awaitCommandOutput(t, s, "top", `pool +1s +1 +0\n`)
 	for _, path := range []string{"/keys", "/connections?text=JOB", "/history/events?key=c"} {
-		if _, body := s.Get(path); !strings.Contains(body, `name": "job \u003cb\u003e\u202e"`) {
-			t.Errorf("%s: %s", path, body)
+		_, body := s.Get(path)
+		if want := `name": "job \u003cb\u003e\u202e"`; !strings.Contains(body, want) {
+			t.Errorf("GET %s: body lacks the escaped name %#q:\n%s", path, want, body)
 		}
 	}
 
