@@ -86,7 +86,7 @@ func fetch(t *testing.T, method, url, body string) string {
 	defer resp.Body.Close()
 	text, _ := io.ReadAll(resp.Body)
 	if resp.StatusCode != http.StatusOK {
-		t.Fatalf("%s: %s: %s", url, resp.Status, text)
+		t.Fatalf("%s %s: status is %d, want 200; body: %s", method, url, resp.StatusCode, text)
 	}
 	return string(text)
 }
@@ -137,8 +137,9 @@ func TestProductionIsRefused(t *testing.T) {
 		{"--listen-addr=:5225"}, {"--listen-addr=0.0.0.0:5225", "--allow-insecure"}, {"--listen-addr=0.0.0.0:5225", "--auth-secret=a long secret"},
 		{"--admin-addr=[::]:5280"}, {"--http-addr=:5270"}, {"--v3-addr=:5226"},
 	} {
-		if out := run(t, 2, append([]string{"serve", "--check"}, flags...)...); !strings.Contains(out, "for development only") {
-			t.Errorf("%v: %s", flags, out)
+		out := run(t, 2, append([]string{"serve", "--check"}, flags...)...)
+		if want := "for development only"; !strings.Contains(out, want) {
+			t.Errorf("serve --check %v: the error is %q, want it to contain %q", flags, out, want)
 		}
 	}
 }
@@ -148,8 +149,9 @@ func TestCommandsOfANodeNeedLinux(t *testing.T) {
 		t.Skip("the build tag portable keeps these commands")
 	}
 	for _, args := range [][]string{{"install", "--dir=n1"}, {"import"}, {"recover", "--help"}} {
-		if out := run(t, 2, append([]string{"cluster"}, args...)...); !strings.Contains(out, "cluster "+args[0]+" needs Linux") {
-			t.Errorf("%v: %s", args, out)
+		out := run(t, 2, append([]string{"cluster"}, args...)...)
+		if want := "cluster " + args[0] + " needs Linux"; !strings.Contains(out, want) {
+			t.Errorf("cluster %v: the error is %q, want it to contain %q", args, out, want)
 		}
 	}
 }
