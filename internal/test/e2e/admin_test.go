@@ -24,8 +24,11 @@ func TestAdminEndpoints(t *testing.T) {
 			"/debug/pprof/symbol":            "num_symbols",
 		} {
 			status, body := s.Get(path)
-			if status != 200 || !strings.Contains(body, part) {
-				t.Errorf("%s: %d: %.200q", path, status, body)
+			if status != 200 {
+				t.Errorf("GET %s: status is %d, want 200", path, status)
+			}
+			if !strings.Contains(body, part) {
+				t.Errorf("GET %s: body lacks %q; it begins %.200q", path, part, body)
 			}
 		}
 		if status, _ := s.Get("/nothing"); status != 404 {
@@ -99,8 +102,17 @@ func TestStatus(t *testing.T) {
 			}
 			return len(st.Queues) == 9
 		})
-		if st.Version == "" || st.Uptime <= 0 || !st.Ready || len(st.Loops) != s.loops {
-			t.Errorf("status: %+v", st)
+		if st.Version == "" {
+			t.Error("/status: version is empty, want the server's version")
+		}
+		if st.Uptime <= 0 {
+			t.Errorf("/status: uptime is %v s, want more than 0", st.Uptime)
+		}
+		if !st.Ready {
+			t.Error("/status: ready is false, want true")
+		}
+		if len(st.Loops) != s.loops {
+			t.Errorf("/status lists %d loops, want %d", len(st.Loops), s.loops)
 		}
 		want := map[string][3]int{ // used, limit, open
 			"connections": {1, 1024, 1}, "waiters": {45, 50, 0}, "keys": {10, 11, 0},

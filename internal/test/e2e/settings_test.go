@@ -83,8 +83,9 @@ func TestFlagWins(t *testing.T) {
 		t.Error(err)
 	}
 	for _, flag := range []string{"--max-conections=5", "--nonsense", "extra"} {
-		if stderr := servertest.Fails(t, 2, command(flag)); !strings.Contains(stderr, strings.SplitN(flag, "=", 2)[0]) {
-			t.Errorf("%s: %s", flag, stderr)
+		stderr := servertest.Fails(t, 2, command(flag))
+		if name, _, _ := strings.Cut(flag, "="); !strings.Contains(stderr, name) {
+			t.Errorf("with the argument %s, stderr is %q, want it to name %s", flag, stderr, name)
 		}
 	}
 	if stderr := servertest.Fails(t, 2, command("--loops=2", "--max-waiters=0")); strings.Count(stderr, "\n") != 1 {
@@ -124,8 +125,13 @@ func TestAddressInUse(t *testing.T) {
 	for name, addr := range map[string]string{"LISTEN_ADDR": s.Client, "ADMIN_ADDR": s.Admin} {
 		for range 3 {
 			stderr := refuses(t, 1, name+"="+addr)
-			if !strings.Contains(stderr, name) || !strings.Contains(stderr, addr) || strings.Count(stderr, "\n") != 1 {
-				t.Errorf("%s: %q", name, stderr)
+			for _, want := range []string{name, addr} {
+				if !strings.Contains(stderr, want) {
+					t.Errorf("%s in use: stderr is %q, want it to name %s", name, stderr, want)
+				}
+			}
+			if lines := strings.Count(stderr, "\n"); lines != 1 {
+				t.Errorf("%s in use: stderr has %d lines, want 1:\n%s", name, lines, stderr)
 			}
 		}
 	}

@@ -82,8 +82,14 @@ func TestLogs(t *testing.T) {
 		}
 		for line := range strings.Lines(log) {
 			var fields map[string]any
-			if err := json.Unmarshal([]byte(line), &fields); err != nil || fields["msg"] == nil || fields["level"] == nil {
-				t.Errorf("%q: %v", line, err)
+			if err := json.Unmarshal([]byte(line), &fields); err != nil {
+				t.Errorf("log line is %q, want JSON: %v", line, err)
+				continue
+			}
+			for _, name := range []string{"msg", "level"} {
+				if fields[name] == nil {
+					t.Errorf("log line %q lacks the field %q", line, name)
+				}
 			}
 		}
 	}
