@@ -23,7 +23,7 @@ func TestLevelsAndMissingTools(t *testing.T) {
 		cmd := exec.Command(os.Args[0], "-test.v", "-test.run="+c.run)
 		cmd.Env = append(strings.Fields(c.env), "TEST_TOOL="+c.tool, "PATH="+os.Getenv("PATH"))
 		if out, _ := cmd.CombinedOutput(); !strings.Contains(string(out), c.want) {
-			t.Errorf("%+v:\n%s", c, out)
+			t.Errorf("a test that needs %s, with -run=%q and the environment %q: the output lacks %q:\n%s", c.tool, c.run, c.env, c.want, out)
 		}
 	}
 }
