@@ -125,10 +125,10 @@ func TestClient_1_Key(t *testing.T) {
 				var bad *client.InvalidKeyError
 				var byValue client.InvalidKeyError
 				if !errors.As(err, &bad) {
-					t.Fatalf("key %q: error is %v, want it to match *InvalidKeyError", key, err)
+					r.Fatalf("key %q: error is %v, want it to match *InvalidKeyError", key, err)
 				}
 				if !errors.As(err, &byValue) {
-					t.Fatalf("key %q: error is %v, want it to match InvalidKeyError by value too", key, err)
+					r.Fatalf("key %q: error is %v, want it to match InvalidKeyError by value too", key, err)
 				}
 				if *bad != byValue {
 					t.Errorf("key %q: the error matched by value is %#v, want %#v as by pointer", key, byValue, *bad)

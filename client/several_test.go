@@ -88,7 +88,7 @@ func TestClient_6_2_ErrHeldMeansAllSlots(t *testing.T) {
 			}))
 			for range 10 { // the first slot is random
 				if err := r.acquire(r.ctx, "k", client.Slots(2), client.Wait(0)).err; errors.Is(err, client.ErrHeld) != c.held {
-					r.Fatalf("%s, without a wait: %v", c.name, err)
+					r.Fatalf("%s, without a wait: errors.Is(%v, ErrHeld) is %v, want %v", c.name, err, !c.held, c.held)
 				}
 			}
 			err := r.acquire(r.ctx, "k", client.Slots(2), client.Wait(sec)).err
@@ -263,7 +263,7 @@ func TestClient_6_1_WorkStopsAtTheFirstExpiry(t *testing.T) {
 
 // Right after a suspend, the context of several tickets is done if any one of their leases has expired.
 func TestClient_6_1_WorkStopsIfOneLeaseExpiresDuringASuspend(t *testing.T) {
-	for name, maxHold := range map[string]time.Duration{"": 0, "extended": time.Hour} {
+	for name, maxHold := range map[string]time.Duration{"not extended": 0, "extended": time.Hour} {
 		inVirtualTime(t, nil, func(r *rig) {
 			r.srv.MaxHold(maxHold)
 			r.srv.Hold("b", 4*sec)
@@ -286,7 +286,7 @@ func TestClient_6_1_WorkStopsIfOneLeaseExpiresDuringASuspend(t *testing.T) {
 				t.Errorf("case %q: the context's cause is %v, want %v", name, cause, client.ErrLeaseExpired)
 			}
 			if all.Held() {
-				t.Errorf("case %q: Held of both tickets is true, want false, because the first lease has expired", name)
+				t.Errorf("case %q: all.Held() is true, want false, because the first lease has expired", name)
 			}
 			if !all[1].Held() {
 				t.Errorf("case %q: Held of the second ticket is false, want true", name)

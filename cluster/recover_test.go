@@ -57,7 +57,7 @@ func TestImportAndRecoveryPreserveHolds(t *testing.T) {
 		}
 		got := machine.Seed()
 		if !slices.Equal(got.Holds, holds) {
-			t.Errorf("the holds in %s are\n%+v, want\n%+v", dir, got.Holds, holds)
+			t.Errorf("the holds in %s are\n%#v, want\n%#v", dir, got.Holds, holds)
 		}
 		if got.Pause != wantPause {
 			t.Errorf("the state in %s pauses grants for %v, want %v", dir, got.Pause, wantPause)

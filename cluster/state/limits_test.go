@@ -248,8 +248,8 @@ func TestEntriesOfOtherKinds(t *testing.T) {
 		}
 		if c.data[0] != version {
 			want := fmt.Sprintf("version %d, this program knows versions 3 and 4", c.data[0])
-			if !strings.Contains(err.Error(), want) {
-				t.Errorf("%s: Apply's error is %q, want it to contain %q", name, err, want)
+			if !strings.Contains(fmt.Sprint(err), want) {
+				t.Errorf("%s: Apply returned %v, want an error that contains %q", name, err, want)
 			}
 		}
 	}

@@ -46,7 +46,7 @@ func TestFileAsEditorsSaveIt(t *testing.T) {
 		digests[p.Digest()+string(p.Fingerprint())] = true
 		u := p.Bearer("old").User
 		if u != p.Bearer("new").User {
-			t.Errorf(`%s: the secrets "old" and "new" belong to different users, want the same`, name)
+			t.Fatalf(`%s: the secrets "old" and "new" belong to different users, want the same`, name)
 		}
 		if u.MaxConnections != 200 {
 			t.Errorf("%s: the user's MaxConnections is %d, want 200", name, u.MaxConnections)

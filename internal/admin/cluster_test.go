@@ -198,6 +198,9 @@ func TestClusterStatus(t *testing.T) {
 	if want := busyCluster().Counts; cluster.Counts != want {
 		t.Errorf("/cluster: the counts are %+v, want %+v", cluster.Counts, want)
 	}
+	if len(cluster.Hashes) == 0 {
+		t.Fatalf("/cluster lists no state hash, want at least one:\n%s", body)
+	}
 	if got, want := cluster.Hashes[0].Hash, "00000000deadbeef"; got != want {
 		t.Errorf("/cluster: the first state hash is %q, want %q", got, want)
 	}

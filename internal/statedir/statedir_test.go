@@ -225,7 +225,7 @@ func TestErrorsSayWhatToDo(t *testing.T) {
 			t.Errorf("reading the state file %q returned %v, want an error that contains %q", first, err, want)
 		}
 		if err := Check(d.path); err == nil || !strings.Contains(err.Error(), want) {
-			t.Errorf("%q: Check: %v", first, err)
+			t.Errorf("Check with the state file %q returned %v, want an error that contains %q", first, err, want)
 		}
 	}
 }

@@ -524,6 +524,9 @@ func TestARemovalIsKeptUntilItIsDone(t *testing.T) {
 	if len(after.Removals) != 0 {
 		t.Errorf("after the replacement joins, the pending removals are %+v, want none", after.Removals)
 	}
+	if len(after.Members) < 3 {
+		t.Fatalf("after the replacement joins, the facts have %d members, want at least 3", len(after.Members))
+	}
 	if got, want := after.Members[2].ID, "second"; got != want {
 		t.Errorf("after the replacement joins, the third member's ID is %q, want %q", got, want)
 	}

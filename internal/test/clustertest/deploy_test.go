@@ -76,7 +76,7 @@ func TestQuickStart(t *testing.T) {
 				break
 			}
 			if try == 3 {
-				t.Fatalf("the third try of %s: want success and output that matches %q; its error is %v, and its output:\n%s", command, want, err, got)
+				t.Fatalf("%s, third try: the error is %v, want none and output that matches %q; output:\n%s", command, err, want, got)
 			}
 		}
 	}
