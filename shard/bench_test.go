@@ -12,9 +12,6 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// start is the instant at which tests begin.
-const start lease.Instant = 1 << 40
-
 // bench is a shard and an attempt on a key of 24 bytes that can be made
 // another's at no cost to the benchmark: nothing of it leaves the cache.
 type bench struct {

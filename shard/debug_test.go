@@ -9,9 +9,9 @@ func TestDebugBites(t *testing.T) {
 		"park":  func(s *Shard, who Session) { a := attempt("k"); a.Session = who; s.Acquire(start, a) },
 		"leave": func(s *Shard, who Session) { s.RemoveWaiters(start, who) },
 	} {
-		s := newShard(10, 10, 10)
-		expect(t, s, start, attempt("k"), Granted)
-		expect(t, s, start, attempt("k"), Parked)
+		s := newShard(limits{queue: 10, keys: 10, waiters: 10})
+		wantAcquire(t, s, start, attempt("k"), Granted)
+		wantAcquire(t, s, start, attempt("k"), Parked)
 		func() {
 			defer func() {
 				if recover() == nil {

@@ -25,7 +25,7 @@ func extends(t *testing.T, s *Shard, now lease.Instant, a *Attempt, token uint64
 func TestExtend(t *testing.T) {
 	for _, seconds := range []uint32{1, 19, 20, 250, 251, 3600} {
 		s, a := newExtending(time.Hour+5*time.Second), attempt("k")
-		token := expect(t, s, start, a, Granted)
+		token := wantAcquire(t, s, start, a, Granted)
 		now := start.Add(5*time.Second + 123)
 		if seconds == 3600 {
 			now -= 123
@@ -40,7 +40,7 @@ func TestExtend(t *testing.T) {
 		if saved != seconds {
 			t.Errorf("%d s: after a restart the lease would be %d s", seconds, saved)
 		}
-		expect(t, s, end-1, attempt("k"), Parked)
+		wantAcquire(t, s, end-1, attempt("k"), Parked)
 		if s.Advance(end - 1); outcomes(s) != "" {
 			t.Errorf("%d s: handed over too early", seconds)
 		}
@@ -54,8 +54,8 @@ func TestExtend(t *testing.T) {
 // The end of a lease that is made earlier wakes the shard in time for those that wait.
 func TestExtendToAnEarlierEnd(t *testing.T) {
 	s, a := newExtending(time.Hour), attempt("k")
-	token := expect(t, s, start, a, Granted)
-	expect(t, s, start, attempt("k"), Parked)
+	token := wantAcquire(t, s, start, a, Granted)
+	wantAcquire(t, s, start, attempt("k"), Parked)
 	extends(t, s, start, a, token, 2, true)
 	if next := s.Next(); next > start.Add(2*time.Second+tick) {
 		t.Errorf("the shard sleeps for %v", next.Sub(start))
@@ -66,7 +66,7 @@ func TestExtendToAnEarlierEnd(t *testing.T) {
 // Its change makes the answer wait for the write of that lease.
 func TestRenewalKeepsAHoldStored(t *testing.T) {
 	s, a := newExtending(24*time.Hour), attempt("k")
-	token := expect(t, s, start, a, Granted)
+	token := wantAcquire(t, s, start, a, Granted)
 	end := start.Add(time.Hour)
 	for _, step := range []struct {
 		after time.Duration
@@ -90,7 +90,7 @@ func TestRenewalKeepsAHoldStored(t *testing.T) {
 func TestMaxHold(t *testing.T) {
 	const most = 600 * time.Second
 	s, a := newExtending(most), attempt("k")
-	token := expect(t, s, start, a, Granted)
+	token := wantAcquire(t, s, start, a, Granted)
 	for now := start; now < start.Add(most-10*time.Second); now = now.Add(10 * time.Second) {
 		extends(t, s, now, a, token, 20, true)
 	}
@@ -106,7 +106,7 @@ func TestMaxHold(t *testing.T) {
 	extends(t, next, start, a, token, 300, true)
 
 	off := newExtending(0)
-	extends(t, off, start, a, expect(t, off, start, a, Granted), 1, false)
+	extends(t, off, start, a, wantAcquire(t, off, start, a, Granted), 1, false)
 }
 
 // A million races between extension, release and expiry, each within a nanosecond of
@@ -178,8 +178,8 @@ func TestWhichExtensionIsAPeriodicRenewal(t *testing.T) {
 		"a keep":                  {left: 20 * time.Second, keep: true, otherLease: 250},
 	} {
 		s := New(Config{MaxWaiters: 1, Budgets: NewBudgets(10, 10), Loops: 1, Journal: true, MaxHold: time.Hour}, start)
-		expect(t, s, start, &Attempt{Key: []byte("other"), LeaseSeconds: c.otherLease}, Granted)
-		x := Extension{Attempt: *attempt("k"), Token: expect(t, s, start, attempt("k"), Granted), Seconds: 30, Level2: true}
+		wantAcquire(t, s, start, &Attempt{Key: []byte("other"), LeaseSeconds: c.otherLease}, Granted)
+		x := Extension{Attempt: *attempt("k"), Token: wantAcquire(t, s, start, attempt("k"), Granted), Seconds: 30, Level2: true}
 		s.Confirm(start, s.Grants())
 		s.ExtendWith(start, &x)
 		s.TakeRecords(nil)

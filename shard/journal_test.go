@@ -190,11 +190,11 @@ func records(s *Shard) string { return string(s.TakeRecords(nil)) }
 // A lease is counted from Confirm, and before it nothing ends it.
 func TestLeaseStartsAtConfirm(t *testing.T) {
 	s := newJournaled(10)
-	expect(t, s, start, attempt("k"), Granted)
+	wantAcquire(t, s, start, attempt("k"), Granted)
 	waiting := attempt("k")
 	waiting.WaitSeconds = 255
 	late := start.Add(200 * time.Second)
-	expect(t, s, late, waiting, Parked)
+	wantAcquire(t, s, late, waiting, Parked)
 	s.Advance(late)
 	if got := outcomes(s); got != "" {
 		t.Fatalf("before the grant is committed: %s", got)
@@ -221,7 +221,7 @@ func TestLeaseStartsAtConfirm(t *testing.T) {
 // The sweep leaves alone what is not committed, and records what it frees.
 func TestSweepOfUnconfirmed(t *testing.T) {
 	s := newJournaled(10)
-	expect(t, s, start, attempt("k"), Granted)
+	wantAcquire(t, s, start, attempt("k"), Granted)
 	for now := start; now < start.Add(time.Hour); now = now.Add(time.Second) {
 		s.Advance(now)
 	}
@@ -249,8 +249,8 @@ func TestLoadIsNotRefused(t *testing.T) {
 		a := attempt(key)
 		s.Load(start, a.Key, a.Hash, uint64(i+1), 20*time.Second, 0)
 	}
-	expect(t, s, start, attempt("new"), BusyKeys)
-	releases(t, s, start, "a", 1, true)
+	wantAcquire(t, s, start, attempt("new"), BusyKeys)
+	wantRelease(t, s, start, "a", 1, Released)
 	if s.Keys() != 9 || keys.Used() != 9 || len(records(s)) == 0 {
 		t.Fatalf("%d keys, %d used", s.Keys(), keys.Used())
 	}

@@ -56,7 +56,7 @@ func (r *runner) compareList() {
 
 // TestLook sees a key with its queue, up to a number of waiters.
 func TestLook(t *testing.T) {
-	s := newShard(100, 100, 100)
+	s := newShard(limits{queue: 100, keys: 100, waiters: 100})
 	key := []byte("deploy")
 	for n := range 5 {
 		a := Attempt{Key: key, Hash: 7, Owner: 1<<40 + uint64(n), Connection: uint32(n + 1), WaitSeconds: 10, LeaseSeconds: 20}
@@ -89,7 +89,7 @@ func TestLook(t *testing.T) {
 
 // TestGaveUp sees that clients wanted a key that no longer wait for it, as long as no other does.
 func TestGaveUp(t *testing.T) {
-	s := newShard(100, 100, 100)
+	s := newShard(limits{queue: 100, keys: 100, waiters: 100})
 	key := []byte("deploy")
 	now := start
 	ask := func(after time.Duration, wait uint8) uint64 {

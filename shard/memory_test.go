@@ -32,7 +32,7 @@ func TestSizes(t *testing.T) {
 
 // TestNoAllocations holds that in a steady state nothing allocates.
 func TestNoAllocations(t *testing.T) {
-	s := newShard(100, 1000, 10_000)
+	s := newShard(limits{queue: 100, keys: 1000, waiters: 10_000})
 	now := start
 	a := &Attempt{Key: []byte("some/key/of/twenty-four/"), WaitSeconds: 1, LeaseSeconds: 1}
 	long := &Attempt{Key: []byte(strings.Repeat("k", 128)), WaitSeconds: 1, LeaseSeconds: 1}
@@ -94,7 +94,7 @@ func heap() uint64 {
 // is given back when the last is gone.
 func TestMemory(t *testing.T) {
 	const keys, waiters = 100_000, 50_000
-	s := newShard(maxQueue, 1<<20, 1<<20)
+	s := newShard(limits{queue: maxQueue, keys: 1 << 20, waiters: 1 << 20})
 	before := heap()
 	var key [24]byte
 	a := Attempt{Key: key[:], WaitSeconds: 10, LeaseSeconds: 200}
@@ -152,7 +152,7 @@ func TestMemory(t *testing.T) {
 // TestCollidingKeys keeps keys apart whose hashes are equal, or equal in the
 // half that counts, through growth, shrinking and removals in any order.
 func TestCollidingKeys(t *testing.T) {
-	s := newShard(10, 1<<20, 100)
+	s := newShard(limits{queue: 10, keys: 1 << 20, waiters: 100})
 	hashes := []func(n int) uint64{
 		func(int) uint64 { return 42 },                                   // equal
 		func(n int) uint64 { return uint64(n)<<32 | 43 },                 // equal low half

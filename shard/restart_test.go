@@ -15,12 +15,12 @@ import (
 // lease again, and its token releases it.
 func TestLocksAreTakenOver(t *testing.T) {
 	const n = 2000
-	old, now := newShard(n, 2*n, n), start
+	old, now := newShard(limits{queue: n, keys: 2 * n, waiters: n}), start
 	tokens := map[string]uint64{}
 	for i := range n {
 		a := attempt(fmt.Sprintf("key-%0*d", 1+i%120, i))
 		a.LeaseSeconds = uint8(1 + i%250)
-		tokens[string(a.Key)] = expect(t, old, now, a, Granted)
+		tokens[string(a.Key)] = wantAcquire(t, old, now, a, Granted)
 	}
 	now = now.Add(10 * time.Second) // leases of up to 10 s have ended
 	var held []replica.Held
@@ -30,7 +30,7 @@ func TestLocksAreTakenOver(t *testing.T) {
 	if want := n / 250 * 240; len(held) != want {
 		t.Fatalf("%d locks, want %d", len(held), want)
 	}
-	next, later := newShard(n, 2*n, n), now.Add(time.Hour)
+	next, later := newShard(limits{queue: n, keys: 2 * n, waiters: n}), now.Add(time.Hour)
 	for _, h := range held {
 		if tokens[h.Key] != h.Token || h.Lease <= 10*time.Second {
 			t.Fatalf("%+v, granted token %d", h, tokens[h.Key])
@@ -39,11 +39,11 @@ func TestLocksAreTakenOver(t *testing.T) {
 	}
 	slices.SortFunc(held, func(a, b replica.Held) int { return int(a.Lease - b.Lease) })
 	for i, h := range held {
-		end := later.Add(h.Lease)
+		end, want := later.Add(h.Lease), NotHeld
 		if i%8 < 4 {
-			end--
+			end, want = end-1, Released
 		}
-		releases(t, next, end, h.Key, h.Token, i%8 < 4)
+		wantRelease(t, next, end, h.Key, h.Token, want)
 	}
 }
 
@@ -54,9 +54,9 @@ func TestLoadKeepsGrantAndEnd(t *testing.T) {
 		{20 * time.Second, 5 * time.Second}, {19500 * time.Millisecond, 0}, {250 * time.Second, time.Millisecond},
 		{255 * time.Second, time.Second}, {time.Hour, 300 * time.Second},
 	} {
-		s, a := newShard(10, 10, 10), attempt("k")
+		s, a := newShard(limits{queue: 10, keys: 10, waiters: 10}), attempt("k")
 		a.Owner, a.Connection = 5, 6
-		releases(t, s, start, "k", expect(t, s, start, a, Granted), true) // Load will reuse this entry
+		wantRelease(t, s, start, "k", wantAcquire(t, s, start, a, Granted), Released) // Load will reuse this entry
 		s.Load(start, a.Key, a.Hash, 7, c.whole, c.elapsed)
 		h, _ := s.Look(start, a.Key, a.Hash, 0, nil)
 		if h.Granted != start.Add(-c.elapsed) || h.Deadline != h.Granted.Add(c.whole) || h.Owner != 0 || h.Connection != 0 {
@@ -66,31 +66,31 @@ func TestLoadKeepsGrantAndEnd(t *testing.T) {
 }
 
 func TestPresizeKeepsHeldKeys(t *testing.T) {
-	s := newShard(10, 10, 10)
-	token := expect(t, s, start, attempt("k"), Granted)
+	s := newShard(limits{queue: 10, keys: 10, waiters: 10})
+	token := wantAcquire(t, s, start, attempt("k"), Granted)
 	s.Presize(10_000)
-	releases(t, s, start, "k", token, true)
+	wantRelease(t, s, start, "k", token, Released)
 }
 
 // During a pause no key is granted; afterwards the first waiter of each key gets it.
 func TestPause(t *testing.T) {
 	for _, resumed := range []bool{false, true} {
-		s := newShard(10, 10, 10)
+		s := newShard(limits{queue: 10, keys: 10, waiters: 10})
 		former := attempt("a")
 		former.Owner, former.Connection = 5, 6
-		releases(t, s, start, "a", expect(t, s, start, former, Granted), true)
+		wantRelease(t, s, start, "a", wantAcquire(t, s, start, former, Granted), Released)
 		end := start.Add(30 * time.Second)
 		s.Pause(end, 0)
 		once := attempt("a")
 		once.WaitSeconds = 0
-		expect(t, s, start, once, TimedOut)
+		wantAcquire(t, s, start, once, TimedOut)
 		if s.Keys() != 0 {
 			t.Error("an attempt without a wait has left something")
 		}
 		for i, wait := range []uint8{31, 5, 31} {
 			a := attempt("a")
 			a.Owner, a.WaitSeconds = uint64(i), wait
-			expect(t, s, start, a, Parked)
+			wantAcquire(t, s, start, a, Parked)
 		}
 		if h, held := s.Look(start, once.Key, once.Hash, 0, nil); !held || h.Granted != 0 || h.Owner != 0 || h.Connection != 0 {
 			t.Errorf("held by an unknown client: %v %+v", held, h)
@@ -98,7 +98,7 @@ func TestPause(t *testing.T) {
 		s.Locks(start, func(key []byte, _ uint64, _ uint32) { t.Errorf("%s would be held after a restart", key) })
 		for token := range uint64(10) {
 			if token != s.budgets.Tokens.Last() {
-				releases(t, s, start, "a", token, false)
+				wantRelease(t, s, start, "a", token, NotHeld)
 			}
 		}
 		s.Advance(end - 1)
@@ -113,8 +113,8 @@ func TestPause(t *testing.T) {
 		if got := outcomes(s); got != "granted a 0;" {
 			t.Errorf("after the pause, resumed %v: %s", resumed, got)
 		}
-		expect(t, s, end, attempt("b"), Granted)
-		releases(t, s, end, "a", s.budgets.Tokens.Last()-1, true)
+		wantAcquire(t, s, end, attempt("b"), Granted)
+		wantRelease(t, s, end, "a", s.budgets.Tokens.Last()-1, Released)
 		if got := outcomes(s); got != "granted a 2;" {
 			t.Errorf("the next: %s", got)
 		}
@@ -144,7 +144,7 @@ func TestHoldersGoOnAfterACrash(t *testing.T) {
 			s, pauseEnds := newPaused()
 			k.WaitSeconds = 200
 			if waits {
-				expect(t, s, start, k, Parked)
+				wantAcquire(t, s, start, k, Parked)
 			}
 			extend(s, start, former+50, seconds, false) // this token was not issued before the crash
 			extend(s, start, 0, seconds, false)
@@ -160,7 +160,7 @@ func TestHoldersGoOnAfterACrash(t *testing.T) {
 			ends := pauseEnds
 			switch end {
 			case "released":
-				releases(t, s, start.Add(time.Second), "k", 60, true)
+				wantRelease(t, s, start.Add(time.Second), "k", 60, Released)
 				extend(s, start.Add(time.Second), 60, seconds, false) // an old copy
 				extend(s, start.Add(time.Second), 70, seconds, false)
 			case "resumed":
@@ -217,10 +217,10 @@ func TestUnknownHolderIsReleased(t *testing.T) {
 		s.budgets.Tokens.Reset(100)
 		s.Pause(start.Add(60*time.Second), 100)
 		k := attempt("k")
-		expect(t, s, start, k, Parked)
+		wantAcquire(t, s, start, k, Parked)
 		if ended {
 			extends(t, s, start, k, 50, 10, true)
-			releases(t, s, start, "k", 50, true)
+			wantRelease(t, s, start, "k", 50, Released)
 		}
 		h, _ := s.Look(start, k.Key, k.Hash, 0, nil)
 		s.ReleaseSet(start, k.Key, k.Hash, nil, h.Token, ByOperator)

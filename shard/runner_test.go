@@ -8,12 +8,6 @@ import (
 	"ticketing.example/lease"
 )
 
-// failer is what a runner needs of a test, a fuzz target or a rapid check.
-type failer interface {
-	Helper()
-	Fatalf(format string, args ...any)
-}
-
 // runner interprets a program, a string of bytes, as commands on a shard and
 // holds everything the shard answers against the model. The same programs are
 // the property test's, the fuzzer's and the regression seeds'.
@@ -80,9 +74,6 @@ var (
 	testHolds  = []uint32{1, 2, 3, 250, 300, 100_000}
 	testLimits = []int{1, 2, 3, 4, 8, 10, 20, 1000}
 )
-
-// tick is how late a timer may be (contract of lease.Wheel).
-const tick = 1 << 18 * time.Nanosecond
 
 // run runs a program to its end and then the shard until it is empty.
 func run(f failer, program []byte, journal bool) {

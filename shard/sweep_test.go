@@ -18,14 +18,14 @@ func nextIs(t *testing.T, s *Shard, want lease.Instant) {
 // TestSweepTimes holds that the sweep runs 5 s after the first key came, then
 // every 5 s, and not at all without a key.
 func TestSweepTimes(t *testing.T) {
-	s := newShard(10, 100, 100)
+	s := newShard(limits{queue: 10, keys: 100, waiters: 100})
 	nextIs(t, s, lease.Never)
 	now := start.Add(time.Hour)
 	a := attempt("a")
 	a.LeaseSeconds = 12
-	token := expect(t, s, now, a, Granted)
+	token := wantAcquire(t, s, now, a, Granted)
 	nextIs(t, s, now.Add(5*time.Second))
-	expect(t, s, now.Add(time.Second), attempt("b"), Granted)
+	wantAcquire(t, s, now.Add(time.Second), attempt("b"), Granted)
 	for n := 1; n <= 4; n++ { // a's lease ends at 12 s, b's at 21
 		at := now.Add(time.Duration(n) * 5 * time.Second)
 		nextIs(t, s, at)
@@ -41,13 +41,13 @@ func TestSweepTimes(t *testing.T) {
 	}
 	s.Advance(now.Add(25 * time.Second))
 	nextIs(t, s, lease.Never)
-	releases(t, s, now.Add(25*time.Second), "a", token, false)
+	wantRelease(t, s, now.Add(25*time.Second), "a", token, NotHeld)
 	if c := s.Counters(); c.Expiries != 2 || c.HoldNanos.SumNanos != uint64(32*time.Second) {
 		t.Errorf("%d expiries, held for %v", c.Expiries, time.Duration(c.HoldNanos.SumNanos))
 	}
-	token = expect(t, s, now.Add(26*time.Second), attempt("c"), Granted)
+	token = wantAcquire(t, s, now.Add(26*time.Second), attempt("c"), Granted)
 	nextIs(t, s, now.Add(31*time.Second))
-	releases(t, s, now.Add(26*time.Second), "c", token, true)
+	wantRelease(t, s, now.Add(26*time.Second), "c", token, Released)
 	nextIs(t, s, lease.Never)
 }
 
@@ -55,11 +55,11 @@ func TestSweepTimes(t *testing.T) {
 // and finds exactly those whose lease has ended.
 func TestSweepBatches(t *testing.T) {
 	const keys = 20_000
-	s := newShard(10, 1<<20, 100)
+	s := newShard(limits{queue: 10, keys: 1 << 20, waiters: 100})
 	for n := range keys {
 		a := attempt(fmt.Sprint(n))
 		a.LeaseSeconds = uint8(1 + n/2%2*249)
-		expect(t, s, start, a, Granted)
+		wantAcquire(t, s, start, a, Granted)
 	}
 	now, pieces := start.Add(5*time.Second), 0
 	for nextIs(t, s, now); s.Next() == now; pieces++ {
@@ -95,20 +95,20 @@ func TestSweepBatches(t *testing.T) {
 // went leaves nothing of it to the next.
 func TestSweepBeginsAnew(t *testing.T) {
 	const keys = 20_000
-	s := newShard(10, 1<<20, 100)
+	s := newShard(limits{queue: 10, keys: 1 << 20, waiters: 100})
 	tokens := make([]uint64, keys)
 	for n := range keys {
-		tokens[n] = expect(t, s, start, attempt(fmt.Sprint(n)), Granted)
+		tokens[n] = wantAcquire(t, s, start, attempt(fmt.Sprint(n)), Granted)
 	}
 	now := start.Add(5 * time.Second)
 	s.Advance(now)
 	for n := range keys {
-		releases(t, s, now, fmt.Sprint(n), tokens[n], true)
+		wantRelease(t, s, now, fmt.Sprint(n), tokens[n], Released)
 	}
 	nextIs(t, s, lease.Never)
 	a := attempt("last")
 	a.LeaseSeconds = 1
-	expect(t, s, now, a, Granted)
+	wantAcquire(t, s, now, a, Granted)
 	nextIs(t, s, now.Add(5*time.Second))
 	s.Advance(s.Next())
 	if s.Keys() != 0 {
@@ -120,19 +120,19 @@ func TestSweepBeginsAnew(t *testing.T) {
 // whatever the lease before it was: longer, shorter or equal.
 func TestTimerOfFormerHolder(t *testing.T) {
 	for _, leases := range [][3]uint8{{1, 5, 2}, {9, 2, 5}, {3, 3, 3}, {250, 1, 250}, {1, 250, 1}} {
-		s := newShard(10, 10, 100)
+		s := newShard(limits{queue: 10, keys: 10, waiters: 100})
 		a := attempt("k")
 		a.WaitSeconds = 255
 		a.LeaseSeconds = leases[0]
-		token := expect(t, s, start, a, Granted)
+		token := wantAcquire(t, s, start, a, Granted)
 		for _, seconds := range leases[1:] {
 			a.LeaseSeconds = seconds
-			expect(t, s, start, a, Parked)
+			wantAcquire(t, s, start, a, Parked)
 		}
 		a.LeaseSeconds = 1
-		expect(t, s, start, a, Parked)
+		wantAcquire(t, s, start, a, Parked)
 		now := start.Add(500 * time.Millisecond)
-		releases(t, s, now, "k", token, true)
+		wantRelease(t, s, now, "k", token, Released)
 		for n := 1; n < 3; n++ {
 			end := now.Add(lease.Seconds(leases[n]))
 			for s.Next() < end {
@@ -158,18 +158,18 @@ func TestTimerOfFormerHolder(t *testing.T) {
 // shorter or longer than the lease before.
 func TestLeaseAfterAHandOverEndsInTime(t *testing.T) {
 	for _, leases := range [][2]uint8{{20, 1}, {1, 20}, {5, 5}} {
-		s := newShard(10, 100, 100)
+		s := newShard(limits{queue: 10, keys: 100, waiters: 100})
 		now := start.Add(time.Hour)
 		all := [3]*Attempt{attempt("k"), attempt("k"), attempt("k")}
 		for i, a := range all {
 			a.Owner, a.WaitSeconds = uint64(i), 100
 		}
 		all[0].LeaseSeconds, all[1].LeaseSeconds = leases[0], leases[1]
-		token := expect(t, s, now, all[0], Granted)
-		expect(t, s, now, all[1], Parked)
-		expect(t, s, now, all[2], Parked)
+		token := wantAcquire(t, s, now, all[0], Granted)
+		wantAcquire(t, s, now, all[1], Parked)
+		wantAcquire(t, s, now, all[2], Parked)
 		now = now.Add(500 * time.Millisecond)
-		releases(t, s, now, "k", token, true)
+		wantRelease(t, s, now, "k", token, Released)
 		ends := now.Add(lease.Seconds(leases[1]))
 		for s.Waiters() > 0 && now <= ends {
 			now = s.Next()
