@@ -12,14 +12,14 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// bench is a shard and an attempt on a key of 24 bytes that can be made
-// another's at no cost to the benchmark: nothing of it leaves the cache.
+// bench is a shard with one reusable attempt. Its keys are numbered, and selectKey computes them in place, so that a
+// benchmark measures the shard's cache misses and none of its own.
 type bench struct {
 	*Shard
 	now     lease.Instant
 	key     [24]byte
 	attempt Attempt
-	fetched uint64
+	sink    uint64 // takes results, so that the compiler keeps their computation
 }
 
 func newBench() *bench {
@@ -30,24 +30,24 @@ func newBench() *bench {
 	return b
 }
 
-// name makes the attempt and the key those of number n.
-func (b *bench) name(n int) {
+// selectKey gives the attempt key number n, and a cheap hash of it.
+func (b *bench) selectKey(n int) {
 	binary.LittleEndian.PutUint64(b.key[16:], uint64(n))
 	h := uint64(n+1) * 0x9e3779b97f4a7c15
 	h = (h ^ h>>29) * 0xbf58476d1ce4e5b9
 	b.attempt.Hash = h ^ h>>32
 }
 
-// hold grants the keys from number 0 on.
+// hold acquires that many keys, from number 0 on.
 func (b *bench) hold(keys int) {
 	for n := range keys {
-		b.name(n)
+		b.selectKey(n)
 		b.Acquire(b.now, &b.attempt)
 	}
 }
 
-// reportCPU adds the processor time of an operation to a benchmark's result:
-// unlike ns/op, it does not count what else the machine does.
+// reportCPU starts to measure the thread's CPU time, and report adds it to the benchmark's result. Unlike ns/op, it
+// does not depend on the machine's other load.
 func reportCPU(b *testing.B) (report func()) {
 	runtime.LockOSThread()
 	used := func() int64 {
@@ -64,25 +64,28 @@ func reportCPU(b *testing.B) (report func()) {
 	}
 }
 
-// BenchmarkPair is an uncontended acquire and its release, on one of as many
-// keys as others are held.
+// keyStride is a prime, so that steps of that size visit every key number in a scattered order.
+const keyStride = 617
+
+// BenchmarkPair measures an uncontended acquire and its release, while a number of other keys are held.
 func BenchmarkPair(b *testing.B) {
 	for _, keys := range []int{1, 1000, 100_000, 1_000_000} {
 		b.Run(fmt.Sprint(keys), func(b *testing.B) {
 			s := newBench()
 			s.hold(keys)
-			at, step := 0, min(617, keys-1) // prime: comes by every key
+			at, step := 0, min(keyStride, keys-1)
 			b.ReportAllocs()
 			b.ResetTimer()
 			defer reportCPU(b)()
 			for b.Loop() {
 				s.now += 500
-				s.name(keys + at)
+				s.selectKey(keys + at)
 				_, token := s.Acquire(s.now, &s.attempt)
 				if !s.Release(s.now, s.attempt.Key, s.attempt.Hash, token) {
-					b.Fatal("not released")
+					b.Fatal("Release returned false, want true")
 				}
-				if at += step; at >= keys {
+				at += step
+				if at >= keys {
 					at -= keys
 				}
 			}
@@ -90,25 +93,25 @@ func BenchmarkPair(b *testing.B) {
 	}
 }
 
-// BenchmarkPipeline is what a connection with 1024 requests in flight makes: 12
-// acquires of keys that are anywhere, and as many releases of those of long ago;
-// with and without fetching what they need together.
+// BenchmarkPipeline imitates a connection that pipelines its requests, and holds about 1000 keys at a time. One
+// operation releases a batch of its oldest keys and acquires as many new ones, with or without prefetching their
+// table slots.
 func BenchmarkPipeline(b *testing.B) {
-	const together, under = 12, 1020
+	const batch, window = 12, 1020
 	for _, keys := range []int{1000, 100_000, 1_000_000} {
 		for _, fetch := range []bool{false, true} {
 			b.Run(fmt.Sprintf("keys=%d/fetch=%v", keys, fetch), func(b *testing.B) {
 				s := newBench()
 				s.hold(keys)
-				var names, tokens [under]int
+				var keyNumbers, tokens [window]int // a ring; the current batch starts at index at
 				next, at, sum := 0, 0, uint64(0)
-				each := func(f func(i int)) {
-					for i := at; i < at+together; i++ {
-						s.name(names[i])
+				forBatch := func(f func(i int)) {
+					for i := at; i < at+batch; i++ {
+						s.selectKey(keyNumbers[i])
 						f(i)
 					}
 				}
-				lookAhead := func(int) {
+				prefetch := func(int) {
 					if fetch {
 						sum ^= s.Fetch(s.attempt.Hash)
 					}
@@ -117,27 +120,26 @@ func BenchmarkPipeline(b *testing.B) {
 				defer reportCPU(b)()
 				for b.Loop() {
 					s.now += 500
-					each(lookAhead)
-					each(func(i int) { s.Release(s.now, s.attempt.Key, s.attempt.Hash, uint64(tokens[i])) })
-					for i := at; i < at+together; i++ {
-						names[i] = keys + next
-						next += 617
+					forBatch(prefetch)
+					forBatch(func(i int) { s.Release(s.now, s.attempt.Key, s.attempt.Hash, uint64(tokens[i])) })
+					for i := at; i < at+batch; i++ {
+						keyNumbers[i] = keys + next
+						next += keyStride
 					}
-					each(lookAhead)
-					each(func(i int) {
+					forBatch(prefetch)
+					forBatch(func(i int) {
 						_, token := s.Acquire(s.now, &s.attempt)
 						tokens[i] = int(token)
 					})
-					at = (at + together) % under
+					at = (at + batch) % window
 				}
-				s.fetched ^= sum
+				s.sink ^= sum
 			})
 		}
 	}
 }
 
-// BenchmarkHandOver is a release that hands over to the first of 64 waiters,
-// and an attempt that joins the queue.
+// BenchmarkHandOver measures a release that hands over to the first of 64 waiters, and an attempt that refills the queue.
 func BenchmarkHandOver(b *testing.B) {
 	s := newBench()
 	s.attempt.WaitSeconds = 250
@@ -151,7 +153,7 @@ func BenchmarkHandOver(b *testing.B) {
 	for b.Loop() {
 		s.now += 500
 		if !s.Release(s.now, s.attempt.Key, s.attempt.Hash, token) {
-			b.Fatal("not released")
+			b.Fatal("Release returned false, want true")
 		}
 		e := s.Events()[0]
 		token, s.attempt.Session = e.Token, e.Session
@@ -160,30 +162,30 @@ func BenchmarkHandOver(b *testing.B) {
 	}
 }
 
-// BenchmarkParkTimeout is an attempt on a held key that parks and times out.
-// There are some 5000 waiters at a time, on 64 keys.
+// BenchmarkParkTimeout measures an attempt that queues for a held key and times out. About 5000 attempts wait at a
+// time, for 64 keys.
 func BenchmarkParkTimeout(b *testing.B) {
 	s := newBench()
 	s.hold(64)
-	at, ended := 0, 0
+	at, outcomes := 0, 0
 	b.ReportAllocs()
 	defer reportCPU(b)()
 	for b.Loop() {
 		s.now += 200_000
-		s.name(at % 64)
+		s.selectKey(at % 64)
 		s.attempt.Session.Slot = uint32(at % 1000)
 		at++
 		s.Acquire(s.now, &s.attempt)
 		if s.now >= s.Next() {
 			s.Advance(s.now)
 		}
-		ended += len(s.Events())
+		outcomes += len(s.Events())
 		s.ClearEvents()
 	}
-	b.ReportMetric(float64(ended)/float64(b.N), "outcomes/op")
+	b.ReportMetric(float64(outcomes)/float64(b.N), "outcomes/op")
 }
 
-// BenchmarkRefuse is an attempt that will not wait on a held key.
+// BenchmarkRefuse measures a try-lock on a held key.
 func BenchmarkRefuse(b *testing.B) {
 	s := newBench()
 	s.hold(1)
@@ -192,13 +194,12 @@ func BenchmarkRefuse(b *testing.B) {
 	defer reportCPU(b)()
 	for b.Loop() {
 		if outcome, _ := s.Acquire(s.now, &s.attempt); outcome != TimedOut {
-			b.Fatal(outcome)
+			b.Fatalf("the try-lock is %v, want %v", outcome, TimedOut)
 		}
 	}
 }
 
-// BenchmarkSweep is a batch of the sweep over a million keys: of which none has
-// ended, and of which all have.
+// BenchmarkSweep measures one batch of the sweep among a million keys: if none has expired, and if all have.
 func BenchmarkSweep(b *testing.B) {
 	b.Run("keeps", func(b *testing.B) {
 		s := newBench()
@@ -212,7 +213,7 @@ func BenchmarkSweep(b *testing.B) {
 	})
 	b.Run("frees", func(b *testing.B) {
 		s := newBench()
-		end := s.now.Add(250 * time.Second)
+		expiry := s.now.Add(250 * time.Second)
 		freed := 0
 		b.ReportAllocs()
 		for b.Loop() {
@@ -221,10 +222,10 @@ func BenchmarkSweep(b *testing.B) {
 				s.hold(1_000_000)
 				b.StartTimer()
 			}
-			freed -= s.Keys()
-			s.sweep(end)
-			freed += s.Keys()
+			before := s.Keys()
+			s.sweep(expiry)
+			freed += before - s.Keys()
 		}
-		b.ReportMetric(-float64(freed)/float64(b.N), "frees/op")
+		b.ReportMetric(float64(freed)/float64(b.N), "frees/op")
 	})
 }

@@ -1,39 +1,52 @@
 package shard
 
+// This file tests the server-wide limits that shards share. Each counts permits. An Admission closes when 90 % of its
+// permits are in use, and opens again below 75 %. A Lane is a plain limit. Tokens issues the fencing tokens.
+
 import (
+	"fmt"
+	"math"
+	"slices"
 	"sync"
 	"testing"
 )
 
-func take(t *testing.T, a *Admission, n int) {
+// mustTake takes n permits.
+func mustTake(t *testing.T, a *Admission, n int) {
 	t.Helper()
-	for i := range n {
+	for range n {
 		if !a.Take(start) {
-			t.Fatalf("refused at %d of %d, after %d", a.Used(), a.Limit(), i)
+			t.Fatalf("Take is refused with %d of %d permits in use, want it admitted", a.Used(), a.Limit())
 		}
 	}
 }
 
-func state(t *testing.T, a *Admission, used int, open bool) {
+// wantOpen checks that an admission is open, with that many permits in use.
+func wantOpen(t *testing.T, a *Admission, used int) {
 	t.Helper()
-	if a.Used() != used || a.Open(start) != open {
-		t.Fatalf("limit %d: used %d, open %v; want %d, %v", a.Limit(), a.Used(), a.Open(start), used, open)
-	}
-	if !open && a.Take(start) {
-		t.Fatalf("limit %d: admitted while closed", a.Limit())
-	}
-	if a.Used() != used {
-		t.Fatalf("limit %d: a refusal changed the use to %d", a.Limit(), a.Used())
-	}
+	wantEqual(t, "Used()", a.Used(), used)
+	wantEqual(t, fmt.Sprintf("Open() at %d of %d", used, a.Limit()), a.Open(start), true)
+	wantEqual(t, "Used() after Open()", a.Used(), used)
 }
 
-// TestAdmissionBounds walks up to where an admission closes and down to where
-// it opens, and looks on both sides of either.
-func TestAdmissionBounds(t *testing.T) {
+// wantClosed checks that an admission is closed, with that many permits in use, and that a refusal changes nothing.
+func wantClosed(t *testing.T, a *Admission, used int) {
+	t.Helper()
+	wantEqual(t, "Used()", a.Used(), used)
+	wantEqual(t, fmt.Sprintf("Open() at %d of %d", used, a.Limit()), a.Open(start), false)
+	wantEqual(t, fmt.Sprintf("Take() at %d of %d", used, a.Limit()), a.Take(start), false)
+	wantEqual(t, "Used() after a refusal", a.Used(), used)
+}
+
+// openWord returns the internal state of an open admission with that many permits in use.
+func openWord(used int) uint64 { return uint64(used) << 1 }
+
+func TestAdmissionClosesAt90PercentAndOpensBelow75(t *testing.T) {
+	const maxTakes = 3000 // keeps the cases with millions of permits fast
 	for _, c := range []struct {
-		limit  int
-		closes int // the use that is the first at 90 % or above
-		opens  int // the use that is the first below 75 %, coming down
+		limit    int
+		closesAt int // the smallest use of 90 % or more
+		opensAt  int // the largest use below 75 %
 	}{
 		{1, 1, 0},
 		{2, 2, 1},
@@ -49,166 +62,229 @@ func TestAdmissionBounds(t *testing.T) {
 		{1 << 20, 943719, 786431},
 		{1 << 24, 15099495, 12582911},
 	} {
-		a := NewAdmission(c.limit)
-		steps := min(c.closes, 3000)
-		a.word.Store(uint64(c.closes-steps) << 1) // the millions below are not walked
-		take(t, a, steps-1)
-		state(t, a, c.closes-1, true)
-		take(t, a, 1)
-		state(t, a, c.closes, false)
-		a.Give(c.closes - c.opens - 1)
-		state(t, a, c.opens+1, false)
-		a.Give(1)
-		state(t, a, c.opens, true)
-		if up := c.closes - c.opens; up <= 3000 {
-			take(t, a, up) // without having been empty
-			state(t, a, c.closes, false)
-		}
-		a.Give(a.Used())
-		state(t, a, 0, true)
-	}
-}
+		t.Run(fmt.Sprint("limit ", c.limit), func(t *testing.T) {
+			a := NewAdmission(c.limit)
+			takes := min(c.closesAt, maxTakes)
+			a.word.Store(openWord(c.closesAt - takes))
+			mustTake(t, a, takes-1)
+			wantOpen(t, a, c.closesAt-1)
+			mustTake(t, a, 1)
+			wantClosed(t, a, c.closesAt)
 
-// TestAdmissionOpensInTime holds that a use between 75 % and 90 % does not keep
-// an admission closed for ever, and that 90 % does.
-func TestAdmissionOpensInTime(t *testing.T) {
-	a := NewAdmission(100)
-	take(t, a, 90)
-	closed, opens := start.Add(reopenAfter-1), start.Add(reopenAfter)
-	if a.Take(opens) {
-		t.Fatal("admitted at 90 %")
-	}
-	a.Give(10)
-	if a.Open(closed) || a.Take(closed) {
-		t.Fatal("it opened early")
-	}
-	for n := 80; n < 90; n++ {
-		if !a.Open(opens) || !a.Take(opens) {
-			t.Fatalf("refused at %d of 100", n)
-		}
-	}
-	a.Give(1)
-	if a.Take(opens.Add(reopenAfter - 1)) {
-		t.Fatal("it did not close again")
-	}
-	a.TakeAnyway(opens)
-	a.Give(2)
-	if a.Take(opens) || !a.Take(opens.Add(reopenAfter)) {
-		t.Fatal("what is taken anyway closes it like any other")
-	}
-}
+			gap := c.closesAt - c.opensAt
+			a.Give(gap - 1)
+			wantClosed(t, a, c.opensAt+1)
+			a.Give(1)
+			wantOpen(t, a, c.opensAt)
 
-func TestAdmissionBelowOne(t *testing.T) {
-	for _, limit := range []int{0, -5} {
-		a := NewAdmission(limit)
-		take(t, a, 1)
-		state(t, a, 1, false)
-		a.Give(1)
-		state(t, a, 0, true)
-	}
-}
-
-func TestLane(t *testing.T) {
-	for _, limit := range []int{1, 2, 512} {
-		l := NewLane(limit)
-		for range limit {
-			if !l.TryTake() {
-				t.Fatalf("limit %d: refused at %d", limit, l.Used())
+			if gap <= maxTakes { // it closes at the same use the second time
+				mustTake(t, a, gap)
+				wantClosed(t, a, c.closesAt)
 			}
-		}
-		if l.TryTake() || l.Used() != limit || l.Limit() != limit {
-			t.Fatalf("limit %d: admitted %d", limit, l.Used())
-		}
-		l.Give(1)
-		if !l.TryTake() || l.TryTake() {
-			t.Fatalf("limit %d: not one more after one was given back", limit)
-		}
-		l.Give(limit)
-		if l.Used() != 0 {
-			t.Fatalf("limit %d: %d in use in the end", limit, l.Used())
-		}
+			a.Give(a.Used())
+			wantOpen(t, a, 0)
+		})
 	}
 }
 
-func TestTokens(t *testing.T) {
+// A use that stays between 75 % and 90 % keeps an admission closed only for reopenAfter. One of 90 % does for good.
+func TestAdmissionReopensAfterADelayBelow90Percent(t *testing.T) {
+	a := NewAdmission(100)
+	mustTake(t, a, 90)
+	reopens := start.Add(reopenAfter)
+	wantEqual(t, "Take at 90 % after the delay", a.Take(reopens), false)
+
+	a.Give(10)
+	wantEqual(t, "Open at 80 %, 1 ns before the delay is over,", a.Open(reopens-1), false)
+	wantEqual(t, "Take at 80 %, 1 ns before the delay is over,", a.Take(reopens-1), false)
+	for used := 80; used < 90; used++ {
+		wantEqual(t, fmt.Sprintf("Open at %d %% after the delay", used), a.Open(reopens), true)
+		wantEqual(t, fmt.Sprintf("Take at %d %% after the delay", used), a.Take(reopens), true)
+	}
+
+	// Reaching 90 % again has started a new delay.
+	reopensAgain := reopens.Add(reopenAfter)
+	a.Give(1)
+	wantEqual(t, "Take at 89 %, 1 ns before the second delay is over,", a.Take(reopensAgain-1), false)
+
+	// TakeAnyway closes the admission like Take.
+	a.TakeAnyway(reopens)
+	a.Give(2)
+	wantEqual(t, "Take at 88 % right after TakeAnyway reached 90 %", a.Take(reopens), false)
+	wantEqual(t, "Take at 88 % after the second delay", a.Take(reopensAgain), true)
+}
+
+// A Take that would have reached 90 %, but loses the race to another goroutine, does not close the admission.
+func TestTakeThatLosesARaceDoesNotCloseTheAdmission(t *testing.T) {
+	a := NewAdmission(100)
+	mustTake(t, a, 90)
+	a.Give(2)
+	reopens := start.Add(reopenAfter)
+	wantEqual(t, "the winner's Take at 88 %", a.Take(reopens), true)
+	wantEqual(t, "the loser's swap from the outdated 88 to 90", a.compareAndSwap(openWord(88), openWord(90), reopens), false)
+	a.Give(1)
+	wantEqual(t, "the next Take at 88 %", a.Take(reopens), true)
+}
+
+func TestAdmissionLimitBelowOneCountsAsOne(t *testing.T) {
+	for _, limit := range []int{0, -5} {
+		t.Run(fmt.Sprint("limit ", limit), func(t *testing.T) {
+			a := NewAdmission(limit)
+			mustTake(t, a, 1)
+			wantClosed(t, a, 1)
+			a.Give(1)
+			wantOpen(t, a, 0)
+		})
+	}
+}
+
+func TestLaneAdmitsExactlyUpToItsLimit(t *testing.T) {
+	for _, limit := range []int{1, 2, 512} {
+		t.Run(fmt.Sprint("limit ", limit), func(t *testing.T) {
+			l := NewLane(limit)
+			for used := range limit {
+				wantEqual(t, fmt.Sprintf("TryTake with %d in use", used), l.TryTake(), true)
+			}
+			wantEqual(t, "TryTake at the limit", l.TryTake(), false)
+			wantEqual(t, "Used() at the limit", l.Used(), limit)
+			wantEqual(t, "Limit()", l.Limit(), limit)
+
+			l.Give(1)
+			wantEqual(t, "the first TryTake after Give(1)", l.TryTake(), true)
+			wantEqual(t, "the second TryTake after Give(1)", l.TryTake(), false)
+
+			l.Give(limit)
+			wantEqual(t, "Used() after all permits are returned", l.Used(), 0)
+		})
+	}
+}
+
+// wantNextToken checks that Next issues this token.
+func wantNextToken(t *testing.T, tokens *Tokens, want uint64) {
+	t.Helper()
+	if got, ok := tokens.Next(); !ok || got != want {
+		t.Fatalf("Next() is (%d, %v), want (%d, true)", got, ok, want)
+	}
+}
+
+// wantNoToken checks that Next refuses.
+func wantNoToken(t *testing.T, tokens *Tokens) {
+	t.Helper()
+	if got, ok := tokens.Next(); ok || got != 0 {
+		t.Fatalf("Next() is (%d, %v), want (0, false)", got, ok)
+	}
+}
+
+func TestTokensCountUpFromOne(t *testing.T) {
 	tokens := NewTokens(0)
 	for want := uint64(1); want < 100; want++ {
-		if got, ok := tokens.Next(); !ok || got != want || tokens.Last() != want {
-			t.Fatalf("token %d, %v, last %d; want %d", got, ok, tokens.Last(), want)
-		}
-	}
-	tokens = NewTokens(maxToken - 1)
-	if got, ok := tokens.Next(); !ok || got != maxToken {
-		t.Errorf("the last token: %d, %v", got, ok)
-	}
-	for range 3 {
-		if got, ok := tokens.Next(); ok || got != 0 {
-			t.Errorf("after the last token: %d, %v", got, ok)
-		}
+		wantNextToken(t, tokens, want)
+		wantEqual(t, "Last()", tokens.Last(), want)
 	}
 }
 
-// TestBudgetsTogether lets goroutines take and give all at once and counts what
-// they have between them.
-func TestBudgetsTogether(t *testing.T) {
-	const limit, workers, rounds = 100, 8, 3000
-	b := NewBudgets(limit, limit)
-	lane := NewLane(limit)
+func TestTokensStopAtMaxToken(t *testing.T) {
+	tokens := NewTokens(maxToken - 1)
+	wantNextToken(t, tokens, maxToken)
+	for range 3 {
+		wantNoToken(t, tokens)
+	}
+}
+
+// No token above the reserved bound is issued, even if goroutines race. Next stops tokenMargin below the bound, and
+// each goroutine can overshoot that by one.
+func TestTokensStayWithinTheirReservation(t *testing.T) {
+	const goroutines, available = 8, 100
+	tokens := NewTokens(math.MaxInt64 / 2)
+	bound := tokens.Last() + tokenMargin + available
+	tokens.Reserve(bound)
+	var byGoroutine [goroutines][]uint64
 	var wg sync.WaitGroup
-	seen := make([][]uint64, workers)
-	for w := range workers {
+	for g := range goroutines {
 		wg.Go(func() {
-			has, inLane := 0, 0
-			for i := range rounds {
-				if b.Keys.Take(start) {
-					has++
+			for range 1000 {
+				if token, ok := tokens.Next(); ok {
+					byGoroutine[g] = append(byGoroutine[g], token)
 				}
-				if lane.TryTake() {
-					inLane++
-				}
-				if used := b.Keys.Used(); used > limit*9/10 {
-					t.Errorf("%d of %d used", used, limit)
-				}
-				if used := lane.Used(); used > limit {
-					t.Errorf("%d of %d in the lane", used, limit)
-				}
-				if i%7 == w%7 {
-					b.Keys.Give(has)
-					lane.Give(inLane)
-					has, inLane = 0, 0
-				}
-				token, _ := b.Tokens.Next()
-				seen[w] = append(seen[w], token)
 			}
-			b.Keys.Give(has)
-			lane.Give(inLane)
 		})
 	}
 	wg.Wait()
-	state(t, b.Keys, 0, true)
-	if lane.Used() != 0 || b.Tokens.Last() != workers*rounds {
-		t.Errorf("in the end %d in the lane, last token %d", lane.Used(), b.Tokens.Last())
+	issued := slices.Concat(byGoroutine[:]...)
+	wantAtLeast(t, "the number of issued tokens", len(issued), available)
+	wantAtMost(t, "the number of issued tokens", len(issued), available+goroutines)
+	wantAtMost(t, "the greatest token", slices.Max(issued), bound)
+
+	// A higher bound lets tokens continue.
+	tokens.Reserve(bound + 10 + goroutines)
+	wantNextToken(t, tokens, slices.Max(issued)+1)
+
+	// A bound of 0 stops them.
+	tokens.Reserve(0)
+	wantNoToken(t, tokens)
+	wantEqual(t, "Left() with nothing reserved", tokens.Left(), 0)
+
+	// No bound lets them exceed maxToken.
+	tokens.Reserve(math.MaxUint64)
+	tokens.Reset(maxToken - 1)
+	wantNextToken(t, tokens, maxToken)
+	wantNoToken(t, tokens)
+}
+
+// Goroutines that take and return permits at once never exceed a limit or lose a permit. Their tokens are unique,
+// and ascend for each.
+func TestBudgetsAreSafeForConcurrentUse(t *testing.T) {
+	const limit, goroutines, rounds = 100, 8, 3000
+	const closesAt = limit * 9 / 10
+	b := NewBudgets(limit, limit)
+	lane := NewLane(limit)
+	var tokensOf [goroutines][]uint64
+	var wg sync.WaitGroup
+	for g := range goroutines {
+		wg.Go(func() {
+			keyPermits, lanePermits := 0, 0
+			returnPermits := func() {
+				b.Keys.Give(keyPermits)
+				lane.Give(lanePermits)
+				keyPermits, lanePermits = 0, 0
+			}
+			for round := range rounds {
+				if b.Keys.Take(start) {
+					keyPermits++
+				}
+				if lane.TryTake() {
+					lanePermits++
+				}
+				if used := b.Keys.Used(); used > closesAt {
+					t.Errorf("the admission's Used() is %d, want at most %d", used, closesAt)
+				}
+				if used := lane.Used(); used > limit {
+					t.Errorf("the lane's Used() is %d, want at most %d", used, limit)
+				}
+				if round%7 == g%7 {
+					returnPermits()
+				}
+				token, _ := b.Tokens.Next()
+				tokensOf[g] = append(tokensOf[g], token)
+			}
+			returnPermits()
+		})
 	}
+	wg.Wait()
+
+	wantOpen(t, b.Keys, 0)
+	wantEqual(t, "the lane's Used() at the end", lane.Used(), 0)
+	wantEqual(t, "the last token", b.Tokens.Last(), goroutines*rounds)
 	issued := map[uint64]bool{}
-	for _, tokens := range seen {
+	for _, tokens := range tokensOf {
 		for i, token := range tokens {
-			if i > 0 && token <= tokens[i-1] || issued[token] {
-				t.Fatalf("token %d after %d", token, tokens[max(i-1, 0)])
+			if i > 0 {
+				wantAtLeast(t, "a goroutine's next token", token, tokens[i-1]+1)
+			}
+			if issued[token] {
+				t.Fatalf("token %d was issued twice, want once", token)
 			}
 			issued[token] = true
 		}
-	}
-}
-
-// A Take that loses a race to another goroutine does not close an admission.
-func TestLostRaceDoesNotClose(t *testing.T) {
-	a, opens := NewAdmission(100), start.Add(reopenAfter)
-	take(t, a, 90)
-	a.Give(2)
-	if !a.Take(opens) || a.compareAndSwap(88<<1, 90<<1, opens) { // 89 are taken: the swap comes too late
-		t.Fatal("it is closed, or the swap succeeded")
-	}
-	if a.Give(1); !a.Take(opens) {
-		t.Error("refused at 88 of 100")
 	}
 }

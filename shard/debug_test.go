@@ -4,21 +4,22 @@ package shard
 
 import "testing"
 
-func TestDebugBites(t *testing.T) {
-	for name, second := range map[string]func(*Shard, Session){
-		"park":  func(s *Shard, who Session) { a := attempt("k"); a.Session = who; s.Acquire(start, a) },
-		"leave": func(s *Shard, who Session) { s.RemoveWaiters(start, who) },
+// A session's waiters must be removed before the next session uses its slot. A debug build panics if they were not.
+func TestDebugBuildPanicsIfASlotIsReusedWhileItsWaiterIsQueued(t *testing.T) {
+	nextSession := Session{Gen: 1} // in the slot of the zero Session, which attempt uses
+	for name, command := range map[string]func(*Shard){
+		"Acquire": func(s *Shard) {
+			a := attempt("k")
+			a.Session = nextSession
+			s.Acquire(start, a)
+		},
+		"RemoveWaiters": func(s *Shard) { s.RemoveWaiters(start, nextSession) },
 	} {
-		s := newShard(limits{queue: 10, keys: 10, waiters: 10})
-		wantAcquire(t, s, start, attempt("k"), Granted)
-		wantAcquire(t, s, start, attempt("k"), Parked)
-		func() {
-			defer func() {
-				if recover() == nil {
-					t.Errorf("%s of a slot's next user, whose former never left, did not panic", name)
-				}
-			}()
-			second(s, Session{Gen: 1})
-		}()
+		t.Run(name, func(t *testing.T) {
+			s := newShard(limits{queue: 10, keys: 10, waiters: 10})
+			wantAcquire(t, s, start, attempt("k"), Granted)
+			wantAcquire(t, s, start, attempt("k"), Parked)
+			wantPanic(t, name+" for the slot's next session", func() { command(s) })
+		})
 	}
 }

@@ -11,174 +11,189 @@ import (
 	"ticketing.example/lease"
 )
 
-// An edge is an instant at which two things may happen to a waiter at once. Each
-// is carried out for a moment around that instant: in either order, in the same
-// nanosecond, one apart, and a tick of the wheel apart, in every phase of a tick.
-// The model judges each command, so that what is found is: a free key with live
-// waiters, a second holder, a key that stays shut, an attempt with two outcomes
-// or none.
+// An edge is a race between two actions that both affect the first waiter of a key. They are due one second after
+// the key was granted and the waiter queued.
 type edge struct {
-	name string
-	// hold and wait are the holder's lease and the first waiter's wait. The edge
-	// is a second after both began.
-	hold, wait uint8
-	one, other func(r *edgeRunner)
+	name         string
+	leaseSeconds uint8 // the holder's lease; 1 makes it expire at the edge
+	waitSeconds  uint8 // the first waiter's wait; 1 makes it time out at the edge
+	one, other   func(*edgeRunner)
+	stream       uint64 // the second seed of the random generator
 }
 
 var edges = []edge{
-	{"wait end and grant", 5, 1, (*edgeRunner).tick, (*edgeRunner).giveUp},
-	{"release and expiry", 1, 5, (*edgeRunner).giveUp, (*edgeRunner).tick},
-	{"disconnect and grant", 5, 5, (*edgeRunner).disconnect, (*edgeRunner).giveUp},
-	{"cancel and hand-over", 1, 5, (*edgeRunner).disconnect, (*edgeRunner).tick},
+	{name: "timeout and release", leaseSeconds: 5, waitSeconds: 1, one: (*edgeRunner).fireTimers, other: (*edgeRunner).releaseKey, stream: 18},
+	{name: "release and expiry", leaseSeconds: 1, waitSeconds: 5, one: (*edgeRunner).releaseKey, other: (*edgeRunner).fireTimers, stream: 18},
+	{name: "disconnect and release", leaseSeconds: 5, waitSeconds: 5, one: (*edgeRunner).disconnectWaiter, other: (*edgeRunner).releaseKey, stream: 20},
+	{name: "disconnect and expiry", leaseSeconds: 1, waitSeconds: 5, one: (*edgeRunner).disconnectWaiter, other: (*edgeRunner).fireTimers, stream: 20},
 }
 
-// edgeOffsets are the instants around an edge.
+// edgeOffsets are how early or late an action may happen: exactly on time, or off by nanoseconds or by about a tick.
 var edgeOffsets = []time.Duration{-tick - 1, -tick, 1 - tick, -2, -1, 0, 0, 0, 1, 2, tick - 1, tick, tick + 1}
 
-// edgeRounds is how often each edge is tried: a million times with SOAK, and a
-// tenth of that without the race detector, which takes its time.
+// However a race for a waiter turns out, the key never has two holders, is never free while a live waiter queues,
+// and never stays locked; and each attempt gets one outcome. The model (model_test.go) checks that after each command.
+func TestEdges(t *testing.T) {
+	need.Slow(t)
+	for _, e := range edges {
+		t.Run(e.name, func(t *testing.T) {
+			r := newEdgeRunner(t, e)
+			rounds := edgeRounds()
+			results := map[edgeResult]int{}
+			for range rounds {
+				results[r.round(e)]++
+			}
+			r.drain()
+			t.Logf("rounds by result: %+v", results)
+
+			// If one side nearly always won, the test would not be at the edge.
+			frequent := 0
+			for _, n := range results {
+				if n >= rounds/20 {
+					frequent++
+				}
+			}
+			wantAtLeast(t, "the number of results that 5 % of the rounds have", frequent, 2)
+		})
+	}
+}
+
+// edgeRounds returns how often each race is run.
 func edgeRounds() int {
 	switch {
 	case os.Getenv("SOAK") != "":
 		return 1_000_000
-	case invariants.Race:
+	case invariants.Race: // the race detector is slow
 		return 10_000
 	}
 	return 100_000
 }
 
-// unaided spares the millions of commands the looking up of who calls Helper.
-type unaided struct{ *testing.T }
+// edgeResult says how one race turned out.
+type edgeResult struct {
+	release string // the answer to the holder's release; empty if the race has none
+	holder  string // who has the key afterwards
+}
 
-func (unaided) Helper() {}
-
-// edgeRunner runs rounds on one shard that is empty between them.
+// edgeRunner runs rounds of a race on one shard, which is empty between them.
 type edgeRunner struct {
 	*runner
 	random *rand.Rand
-	key    string
-	hash   uint64
-	waiter Session
-	answer string         // the answer to the last release
-	seen   map[string]int // counts the outcomes of the rounds
+
+	// The current round.
+	key         string
+	hash        uint64
+	firstWaiter Session
+	result      edgeResult
 }
 
-// TestEdges is the race of two things for one waiter, again and again.
-func TestEdges(t *testing.T) {
-	need.Slow(t)
-	for _, e := range edges {
-		t.Run(e.name, func(t *testing.T) {
-			const seed = 1
-			r := &edgeRunner{
-				runner: &runner{failer: unaided{t}, now: start, gens: map[Session]uint16{}, holders: map[uint64]uint64{}, every: 1009},
-				random: rand.New(rand.NewPCG(seed, uint64(len(e.name)))), seen: map[string]int{},
-			}
-			r.model = &model{failer: r, maxWaiters: 10, maxKeys: 1000, maxTotal: 1000, keys: map[string]*modelKey{}}
-			r.shard = New(Config{MaxWaiters: 10, Budgets: NewBudgets(1000, 1000), Loops: testLoops}, r.now)
-			rounds := edgeRounds()
-			for range rounds {
-				r.round(e)
-			}
-			r.drain()
-			t.Log(r.seen)
-			often := 0
-			for _, n := range r.seen {
-				if n >= rounds/20 {
-					often++
-				}
-			}
-			if often < 2 {
-				t.Fatalf("the edge is hardly met: %v", r.seen)
-			}
-		})
-	}
+// withoutHelper disables testing.T.Helper, which is too slow for millions of commands.
+type withoutHelper struct{ *testing.T }
+
+func (withoutHelper) Helper() {}
+
+func newEdgeRunner(t *testing.T, e edge) *edgeRunner {
+	const seed, noExtensions = 1, 0
+	r := newRunner(withoutHelper{t}, nil)
+	r.checkEvery = 1009 // a prime, so that the checks fall on all steps of a round
+	r.boot(limits{queue: 10, keys: 1000, waiters: 1000}, noExtensions, singleNode)
+	return &edgeRunner{runner: r, random: rand.New(rand.NewPCG(seed, e.stream))}
 }
 
-// round sets the scene, lets both things happen and checks how it ended.
-func (r *edgeRunner) round(e edge) {
-	r.trace, r.issued, r.winner = r.trace[:0], r.issued[:0], 0
-	r.answer = ""
-	r.jump(time.Duration(r.random.Int64N(int64(3 * tick))))
+// round runs the race once, on a random key with up to two more waiters behind the first.
+func (r *edgeRunner) round(e edge) edgeResult {
+	const waiterLeaseSeconds, longWaitSeconds = 9, 200
+	r.trace = r.trace[:0]
+	r.issued = r.issued[:0]
+	r.lastHandedOwner = 0
+	r.result = edgeResult{}
+
+	r.jump(time.Duration(r.random.Int64N(int64(3 * tick)))) // the edge may fall anywhere within a tick
 	k := testKeys[r.random.IntN(len(testKeys))]
 	r.key, r.hash = k.key, k.hash
-	r.waiter = r.sessionIn(1, 1)
-	r.expect(r.tryAcquire(r.key, r.hash, r.sessionIn(0, 0), 0, e.hold), Granted)
-	at := r.now.Add(time.Second)
-	r.expect(r.tryAcquire(r.key, r.hash, r.waiter, e.wait, 9), Parked)
-	first := r.owners
-	behind := r.random.IntN(3)
-	for range behind {
-		r.expect(r.tryAcquire(r.key, r.hash, r.sessionIn(2, 0), 200, 9), Parked)
+	r.firstWaiter = r.sessionAt(1, 1)
+	wantEqual(r, "the holder's outcome", r.acquire(r.key, r.hash, r.sessionAt(0, 0), 0, e.leaseSeconds), Granted)
+	wantEqual(r, "the first waiter's outcome", r.acquire(r.key, r.hash, r.firstWaiter, e.waitSeconds, waiterLeaseSeconds), Parked)
+	firstOwner := r.lastOwner
+	laterWaiters := r.random.IntN(3)
+	for range laterWaiters {
+		wantEqual(r, "a later waiter's outcome", r.acquire(r.key, r.hash, r.sessionAt(0, 2), longWaitSeconds, waiterLeaseSeconds), Parked)
 	}
 
-	one, other := at.Add(r.offset()), at.Add(r.offset())
-	if one < other || one == other && r.random.IntN(2) == 0 {
-		r.at(one, e.one)
-		r.at(other, e.other)
-	} else {
-		r.at(other, e.other)
-		r.at(one, e.one)
-	}
-	r.at(max(r.now, at.Add(2*tick)), (*edgeRunner).tick)
-
-	ends := "no client"
-	switch holder := r.model.keys[r.key]; {
-	case holder == nil || holder.ends <= r.now:
-	case r.winner == first:
-		ends = "the first"
+	r.race(e, r.now.Add(time.Second))
+	switch {
+	case !r.model.isHeld(r.now, r.key):
+		r.result.holder = "nobody"
+	case r.lastHandedOwner == firstOwner:
+		r.result.holder = "the first waiter"
 	default:
-		ends = "the next"
+		r.result.holder = "another client"
 	}
-	r.seen[r.answer+ends+" holds it"]++
-	// Each holder releases the key: it goes through the queue and is free.
-	for n := 0; n < behind+2 && r.model.keys[r.key] != nil; n++ {
-		r.giveUp()
-	}
-	if r.model.keys[r.key] != nil || r.shard.Keys() != 0 || r.shard.Waiters() != 0 {
-		r.Fatalf("%d keys stay shut, %d wait", r.shard.Keys(), r.shard.Waiters())
-	}
+	result := r.result
+
+	r.releaseUntilFree(2 + laterWaiters)
+	return result
 }
 
-func (r *edgeRunner) offset() time.Duration { return edgeOffsets[r.random.IntN(len(edgeOffsets))] }
+// race does the edge's two actions at random offsets from due, and then lets late timers fire.
+func (r *edgeRunner) race(e edge, due lease.Instant) {
+	oneAt := due.Add(r.randomOffset())
+	otherAt := due.Add(r.randomOffset())
+	oneIsFirst := oneAt < otherAt
+	if oneAt == otherAt {
+		oneIsFirst = r.random.IntN(2) == 0
+	}
+	if oneIsFirst {
+		r.doAt(oneAt, e.one)
+		r.doAt(otherAt, e.other)
+	} else {
+		r.doAt(otherAt, e.other)
+		r.doAt(oneAt, e.one)
+	}
+	r.doAt(max(r.now, due.Add(2*tick)), (*edgeRunner).fireTimers)
+}
 
-func (r *edgeRunner) at(when lease.Instant, do func(*edgeRunner)) {
+// releaseUntilFree checks that the key is free after at most one release for each of its clients.
+func (r *edgeRunner) releaseUntilFree(clients int) {
+	for n := 0; n < clients && r.model.keys[r.key] != nil; n++ {
+		r.releaseKey()
+	}
+	if k := r.model.keys[r.key]; k != nil {
+		r.Fatalf("token %d holds the key after %d releases, want it free", k.token, clients)
+	}
+	wantEqual(r, "Keys() after the round", r.shard.Keys(), 0)
+	wantEqual(r, "Waiters() after the round", r.shard.Waiters(), 0)
+}
+
+func (r *edgeRunner) randomOffset() time.Duration {
+	return edgeOffsets[r.random.IntN(len(edgeOffsets))]
+}
+
+func (r *edgeRunner) doAt(when lease.Instant, action func(*edgeRunner)) {
 	r.jump(when.Sub(r.now))
-	do(r)
+	action(r)
 }
 
-func (r *edgeRunner) expect(got, want Outcome) {
-	if got != want {
-		r.Fatalf("%v, want %v", got, want)
-	}
-}
-
-func (r *edgeRunner) sessionIn(slot uint32, loop uint16) Session {
-	who := Session{Slot: slot, Loop: loop}
-	who.Gen = r.gens[who]
-	return who
-}
-
-// tick is what time alone does: by the loop's alarm, or by a command on
-// another key.
-func (r *edgeRunner) tick() {
+// fireTimers makes the shard notice the time, by Advance or by a command on another key.
+func (r *edgeRunner) fireTimers() {
 	if r.random.IntN(4) == 0 {
-		r.tryRelease("another", 99, 1)
+		const hash, token = 99, 1
+		r.release("another", hash, token)
 		return
 	}
 	r.advance(r.now)
 }
 
-// giveUp releases the key for its last known holder.
-func (r *edgeRunner) giveUp() {
+// releaseKey releases the key with the token of its latest holder.
+func (r *edgeRunner) releaseKey() {
 	var token uint64
 	if k := r.model.keys[r.key]; k != nil {
 		token = k.token
 	}
-	r.answer = "N, "
-	if r.tryRelease(r.key, r.hash, token) {
-		r.answer = "R, "
+	r.result.release = NotHeld.String()
+	if r.release(r.key, r.hash, token) {
+		r.result.release = Released.String()
 	}
 }
 
-// disconnect ends the first waiter's session; the slot's next user comes at once.
-func (r *edgeRunner) disconnect() { r.end(r.waiter) }
+func (r *edgeRunner) disconnectWaiter() { r.disconnect(r.firstWaiter) }

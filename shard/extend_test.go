@@ -1,6 +1,9 @@
 package shard
 
+// An extension sets a lease to expire a given number of seconds from now. MaxHold limits the total time of a hold.
+
 import (
+	"fmt"
 	"math"
 	"math/rand/v2"
 	"testing"
@@ -9,183 +12,212 @@ import (
 	"ticketing.example/lease"
 )
 
-func newExtending(maxHold time.Duration) *Shard {
-	return New(Config{MaxWaiters: 10, Budgets: NewBudgets(100, 100), Loops: 1, MaxHold: maxHold}, start)
+func newShardWithMaxHold(maxHold time.Duration) *Shard {
+	cfg := limits{queue: 10, keys: 100, waiters: 100}.config()
+	cfg.MaxHold = maxHold
+	return New(cfg, start)
 }
 
-func extends(t *testing.T, s *Shard, now lease.Instant, a *Attempt, token uint64, seconds uint32, want bool) {
-	t.Helper()
-	if got := s.Extend(now, a.Key, a.Hash, token, seconds); got != want {
-		t.Errorf("extend by %d s, %v after the start: %v, want %v", seconds, now.Sub(start), got, want)
-	}
-}
-
-// A lease ends when the last extension said, to the nanosecond, later or earlier than
-// before. The waiter behind it gets the key then.
-func TestExtend(t *testing.T) {
-	for _, seconds := range []uint32{1, 19, 20, 250, 251, 3600} {
-		s, a := newExtending(time.Hour+5*time.Second), attempt("k")
-		token := wantAcquire(t, s, start, a, Granted)
-		now := start.Add(5*time.Second + 123)
-		if seconds == 3600 {
-			now -= 123
-		}
-		extends(t, s, now, a, token+1, seconds, false)
-		extends(t, s, now, attempt("other"), token, seconds, false)
-		extends(t, s, now, a, token, 0, false)
-		extends(t, s, now, a, token, seconds, true)
-		end := now.Add(lease.Seconds(seconds))
-		saved := uint32(0)
-		s.Locks(now+1, func(_ []byte, _ uint64, left uint32) { saved = left })
-		if saved != seconds {
-			t.Errorf("%d s: after a restart the lease would be %d s", seconds, saved)
-		}
-		wantAcquire(t, s, end-1, attempt("k"), Parked)
-		if s.Advance(end - 1); outcomes(s) != "" {
-			t.Errorf("%d s: handed over too early", seconds)
-		}
-		if s.Advance(end.Add(tick)); outcomes(s) != "granted k 0;" {
-			t.Errorf("%d s: not handed over", seconds)
-		}
-		extends(t, s, end.Add(tick), a, token, 1, false)
-	}
-}
-
-// The end of a lease that is made earlier wakes the shard in time for those that wait.
-func TestExtendToAnEarlierEnd(t *testing.T) {
-	s, a := newExtending(time.Hour), attempt("k")
-	token := wantAcquire(t, s, start, a, Granted)
-	wantAcquire(t, s, start, attempt("k"), Parked)
-	extends(t, s, start, a, token, 2, true)
-	if next := s.Next(); next > start.Add(2*time.Second+tick) {
-		t.Errorf("the shard sleeps for %v", next.Sub(start))
-	}
-}
-
-// A short renewal leaves a long lease as it is, which the pause after a crash would not cover.
-// Its change makes the answer wait for the write of that lease.
-func TestRenewalKeepsAHoldStored(t *testing.T) {
-	s, a := newExtending(24*time.Hour), attempt("k")
-	token := wantAcquire(t, s, start, a, Granted)
-	end := start.Add(time.Hour)
-	for _, step := range []struct {
-		after time.Duration
-		x     Extension
-		want  lease.Instant // the stored deadline
+// The holder's extension sets the expiry to the nanosecond, whether that is later or earlier than before.
+func TestExtensionSetsTheExpiry(t *testing.T) {
+	const maxHold = time.Hour + 5*time.Second
+	const oddInstant = start + lease.Instant(5*time.Second+123)
+	for _, c := range []struct {
+		now     lease.Instant
+		seconds uint32
 	}{
-		{0, Extension{Seconds: 3600, Store: true}, end},
-		{time.Second, Extension{Seconds: 30, Renew: true}, end},
-		{3570*time.Second - 1, Extension{Seconds: 30, Renew: true}, end},
-		{3570 * time.Second, Extension{Seconds: 30, Renew: true}, 0}, // now the pause covers it
+		{oddInstant, 1},
+		{oddInstant, 19},
+		{oddInstant, 20},
+		{oddInstant, 250}, // the longest lease of a grant
+		{oddInstant, 251},
+		{start.Add(5 * time.Second), 3600}, // exactly up to maxHold
 	} {
-		step.x.Attempt, step.x.Token, step.x.Level2 = *a, token, true
-		outcome := s.ExtendWith(start.Add(step.after), &step.x)
-		if changes := s.TakeChanges(); outcome != Extended || len(changes) != 1 || changes[0].Deadline != step.want {
-			t.Errorf("after %v: %v with %+v, want the deadline %v", step.after, outcome, changes, step.want)
-		}
+		t.Run(fmt.Sprintf("%d s", c.seconds), func(t *testing.T) {
+			s := newShardWithMaxHold(maxHold)
+			token := wantAcquire(t, s, start, attempt("k"), Granted)
+
+			// A wrong token, a wrong key and 0 seconds are refused.
+			wantExtend(t, s, c.now, "k", token+1, c.seconds, NotHeld)
+			wantExtend(t, s, c.now, "other", token, c.seconds, NotHeld)
+			wantExtend(t, s, c.now, "k", token, 0, NotHeld)
+
+			wantExtend(t, s, c.now, "k", token, c.seconds, Extended)
+			var savedSeconds uint32
+			s.Locks(c.now+1, func(_ []byte, _ uint64, seconds uint32) { savedSeconds = seconds })
+			wantEqual(t, "the lease that is saved for a restart, in seconds,", savedSeconds, c.seconds)
+
+			expiry := c.now.Add(lease.Seconds(c.seconds))
+			wantAcquire(t, s, expiry-1, attempt("k"), Parked)
+			s.Advance(expiry - 1)
+			wantEvents(t, s, "1 ns before the expiry")
+			s.Advance(expiry.Add(tick))
+			wantEvents(t, s, "after the expiry", event{outcome: Granted, key: "k"})
+			wantExtend(t, s, expiry.Add(tick), "k", token, 1, NotHeld)
+		})
 	}
 }
 
-// MaxHold counts from the grant, over all extensions and a change of the leader.
-func TestMaxHold(t *testing.T) {
-	const most = 600 * time.Second
-	s, a := newExtending(most), attempt("k")
+func TestShortenedLeaseWakesTheShardInTimeForItsWaiter(t *testing.T) {
+	const seconds = 2
+	s := newShardWithMaxHold(time.Hour)
+	token := wantAcquire(t, s, start, attempt("k"), Granted)
+	wantAcquire(t, s, start, attempt("k"), Parked)
+	wantExtend(t, s, start, "k", token, seconds, Extended)
+	wantAtMost(t, "the time until Next()", s.Next().Sub(start), seconds*time.Second+tick)
+}
+
+// A long lease is stored on disk, because the pause after a crash would not cover it. A short renewal does not shorten
+// it, so the hold stays stored until a renewal reaches the long lease's expiry. Each renewal reports a change, which
+// makes its answer wait for the disk.
+func TestRenewalKeepsAHoldStored(t *testing.T) {
+	const notStored = 0
+	s := newShardWithMaxHold(24 * time.Hour)
+	a := attempt("k")
 	token := wantAcquire(t, s, start, a, Granted)
-	for now := start; now < start.Add(most-10*time.Second); now = now.Add(10 * time.Second) {
-		extends(t, s, now, a, token, 20, true)
+	expiry := start.Add(time.Hour)
+	renewal := Extension{Seconds: 30, Renew: true}
+	for _, step := range []struct {
+		name         string
+		now          lease.Instant
+		extension    Extension
+		wantDeadline lease.Instant
+	}{
+		{"the long extension", start, Extension{Seconds: 3600, Store: true}, expiry},
+		{"an early renewal", start.Add(time.Second), renewal, expiry},
+		{"a renewal up to 1 ns before the expiry", expiry.Add(-30*time.Second - 1), renewal, expiry},
+		{"a renewal up to the expiry", expiry.Add(-30 * time.Second), renewal, notStored},
+	} {
+		x := step.extension
+		x.Attempt, x.Token, x.Level2 = *a, token, true
+		wantEqual(t, "the outcome of "+step.name, s.ExtendWith(step.now, &x), Extended)
+		changes := s.TakeChanges()
+		wantEqual(t, "the number of changes after "+step.name, len(changes), 1)
+		wantEqual(t, "the stored deadline after "+step.name, changes[0].Deadline, step.wantDeadline)
 	}
-	now := start.Add(most - 10*time.Second)
-	extends(t, s, now, a, token, 11, false)
-	extends(t, s, now+1, a, token, 10, false)
-	extends(t, s, now, a, token, 10, true)
-	extends(t, s, now, a, token, math.MaxUint32, false)
-
-	next := newExtending(most)
-	next.Load(start, a.Key, a.Hash, token, most-time.Second/2, 300*time.Second)
-	extends(t, next, start, a, token, 301, false)
-	extends(t, next, start, a, token, 300, true)
-
-	off := newExtending(0)
-	extends(t, off, start, a, wantAcquire(t, off, start, a, Granted), 1, false)
 }
 
-// A million races between extension, release and expiry, each within a nanosecond of
-// the end of the lease: no early end, no late end, never a second holder.
-func TestExtensionRaces(t *testing.T) {
-	s, a := newExtending(10*time.Second), attempt("k")
+func TestMaxHoldCountsFromTheGrant(t *testing.T) {
+	const maxHold = 600 * time.Second
+	t.Run("over many extensions", func(t *testing.T) {
+		s := newShardWithMaxHold(maxHold)
+		token := wantAcquire(t, s, start, attempt("k"), Granted)
+		tenSecondsLeft := start.Add(maxHold - 10*time.Second)
+		for now := start; now < tenSecondsLeft; now = now.Add(10 * time.Second) {
+			wantExtend(t, s, now, "k", token, 20, Extended)
+		}
+		wantExtend(t, s, tenSecondsLeft, "k", token, 11, NotHeld)
+		wantExtend(t, s, tenSecondsLeft+1, "k", token, 10, NotHeld)
+		wantExtend(t, s, tenSecondsLeft, "k", token, 10, Extended)
+		wantExtend(t, s, tenSecondsLeft, "k", token, math.MaxUint32, NotHeld)
+	})
+	t.Run("across a failover", func(t *testing.T) {
+		const token, elapsed = 1, 300 * time.Second
+		s := newShardWithMaxHold(maxHold)
+		s.Load(start, []byte("k"), hashOf("k"), token, maxHold-time.Second/2, elapsed)
+		wantExtend(t, s, start, "k", token, 301, NotHeld)
+		wantExtend(t, s, start, "k", token, 300, Extended)
+	})
+}
+
+func TestMaxHoldOfZeroDisablesExtensions(t *testing.T) {
+	s := newShardWithMaxHold(0)
+	token := wantAcquire(t, s, start, attempt("k"), Granted)
+	wantExtend(t, s, start, "k", token, 1, NotHeld)
+}
+
+// A key is held until exactly its expiry: releases and extensions succeed before it, and try-locks from it on. The
+// test sends a million random commands, many of them within a nanosecond of the expiry.
+func TestCommandsAgreeOnTheInstantOfExpiry(t *testing.T) {
+	const maxHold, leaseSeconds = 10 * time.Second, 3
+	s := newShardWithMaxHold(maxHold)
+	a := tryLock("k")
+	a.LeaseSeconds = leaseSeconds
 	random := rand.New(rand.NewPCG(1, 18))
-	now, granted, end, token := start, lease.Instant(0), lease.Instant(0), uint64(0) // the key is held until end
-	a.WaitSeconds, a.LeaseSeconds = 0, 3
-	counts := map[string]int{}
+	now := start
+	var granted, expiry lease.Instant // of the latest hold; a release moves the expiry to its own instant
+	var token uint64
+	successes := map[string]int{}
 	for range 1_000_000 {
 		switch random.IntN(4) {
-		case 0:
+		case 0: // no time passes
 		case 1:
 			now = now.Add(time.Duration(random.IntN(int(time.Second))))
 		default:
-			now = max(now, end.Add(time.Duration(random.IntN(3)-1)))
+			offset := time.Duration(random.IntN(3) - 1)
+			now = max(now, expiry.Add(offset))
 		}
-		held := now < end
+		held := now < expiry
 		switch random.IntN(4) {
 		case 0:
 			if got := s.Release(now, a.Key, a.Hash, token); got != held {
-				t.Fatalf("release %v before the end: %v", end.Sub(now), got)
+				t.Fatalf("release %v before the expiry returned %v, want %v", expiry.Sub(now), got, held)
 			}
 			if held {
-				end = now
-				counts["released"]++
+				expiry = now
+				successes["releases"]++
 			}
 		case 1:
-			outcome, next := s.Acquire(now, a)
-			if (outcome == Granted) == held {
-				t.Fatalf("acquire %v before the end: %v", end.Sub(now), outcome)
+			want := Granted
+			if held {
+				want = TimedOut
+			}
+			got, newToken := s.Acquire(now, a)
+			if got != want {
+				t.Fatalf("try-lock %v before the expiry is %v, want %v", expiry.Sub(now), got, want)
 			}
 			if !held {
-				granted, end, token = now, now.Add(3*time.Second), next
-				counts["granted"]++
+				granted, expiry, token = now, now.Add(leaseSeconds*time.Second), newToken
+				successes["try-locks"]++
 			}
 		default:
 			seconds := 1 + random.Uint32N(4)
-			to := now.Add(lease.Seconds(seconds))
-			want := held && to <= granted.Add(10*time.Second)
+			newExpiry := now.Add(lease.Seconds(seconds))
+			want := held && newExpiry <= granted.Add(maxHold)
 			if got := s.Extend(now, a.Key, a.Hash, token, seconds); got != want {
-				t.Fatalf("extend %v before the end, %v after the grant, by %d s: %v", end.Sub(now), now.Sub(granted), seconds, got)
+				t.Fatalf("extension for %d s, %v after the grant and %v before the expiry, returned %v, want %v",
+					seconds, now.Sub(granted), expiry.Sub(now), got, want)
 			}
 			if want {
-				end = to
-				counts["extended"]++
+				expiry = newExpiry
+				successes["extensions"]++
 			}
 		}
 	}
-	for what, n := range counts {
-		if n < 10_000 {
-			t.Errorf("only %d times %s", n, what)
-		}
+	for _, commands := range []string{"releases", "try-locks", "extensions"} {
+		wantAtLeast(t, "the number of successful "+commands, successes[commands], 10_000)
 	}
 }
 
-func TestWhichExtensionIsAPeriodicRenewal(t *testing.T) {
+// A cluster may delay records that no client waits for: the renewals of holds that were extended before and have 5 s
+// or more left. PeriodicRenewals counts them, but is 0 if there is any other record.
+func TestPeriodicRenewalsCountsOnlyRenewalsThatCanWait(t *testing.T) {
+	const extensionSeconds = 30
 	for name, c := range map[string]struct {
-		left        time.Duration
-		renew, keep bool
-		otherLease  uint8
-		want        int
+		left              time.Duration // of the lease, at the second extension
+		renew, keep       bool
+		otherLeaseSeconds uint8 // the lease of another key
+		want              int
 	}{
-		"a renewal with 5 s left": {left: 5 * time.Second, renew: true, otherLease: 250, want: 1},
-		"one with less":           {left: 5*time.Second - 1, renew: true, otherLease: 250},
-		"one beside an expiry":    {left: 5 * time.Second, renew: true, otherLease: 1},
-		"an explicit extension":   {left: 20 * time.Second, otherLease: 250},
-		"a keep":                  {left: 20 * time.Second, keep: true, otherLease: 250},
+		"renewal with 5 s left":           {left: 5 * time.Second, renew: true, otherLeaseSeconds: 250, want: 1},
+		"renewal with less than 5 s left": {left: 5*time.Second - 1, renew: true, otherLeaseSeconds: 250, want: 0},
+		"renewal and another's expiry":    {left: 5 * time.Second, renew: true, otherLeaseSeconds: 1, want: 0},
+		"explicit extension":              {left: 20 * time.Second, otherLeaseSeconds: 250, want: 0},
+		"keep":                            {left: 20 * time.Second, keep: true, otherLeaseSeconds: 250, want: 0},
 	} {
-		s := New(Config{MaxWaiters: 1, Budgets: NewBudgets(10, 10), Loops: 1, Journal: true, MaxHold: time.Hour}, start)
-		wantAcquire(t, s, start, &Attempt{Key: []byte("other"), LeaseSeconds: c.otherLease}, Granted)
-		x := Extension{Attempt: *attempt("k"), Token: wantAcquire(t, s, start, attempt("k"), Granted), Seconds: 30, Level2: true}
-		s.Confirm(start, s.Grants())
-		s.ExtendWith(start, &x)
-		s.TakeRecords(nil)
-		x.Renew, x.Keep = c.renew, c.keep
-		if o := s.ExtendWith(start.Add(30*time.Second-c.left), &x); o != Extended || s.PeriodicRenewals() != c.want {
-			t.Errorf("%s: %v, and %d periodic renewals", name, o, s.PeriodicRenewals())
-		}
+		t.Run(name, func(t *testing.T) {
+			s := New(Config{MaxWaiters: 1, Budgets: NewBudgets(10, 10), Loops: 1, Journal: true, MaxHold: time.Hour}, start)
+			wantAcquire(t, s, start, &Attempt{Key: []byte("other"), LeaseSeconds: c.otherLeaseSeconds}, Granted)
+			token := wantAcquire(t, s, start, attempt("k"), Granted)
+			s.Confirm(start, s.Grants())
+			x := Extension{Attempt: *attempt("k"), Token: token, Seconds: extensionSeconds, Level2: true}
+			s.ExtendWith(start, &x)
+			s.TakeRecords(nil)
+
+			x.Renew, x.Keep = c.renew, c.keep
+			now := start.Add(extensionSeconds*time.Second - c.left)
+			wantEqual(t, "the outcome of the second extension", s.ExtendWith(now, &x), Extended)
+			wantEqual(t, "PeriodicRenewals()", s.PeriodicRenewals(), c.want)
+		})
 	}
 }

@@ -1,59 +1,83 @@
 package shard
 
 import (
+	"math"
 	"slices"
 	"time"
 
+	"ticketing.example/cluster/replica"
 	"ticketing.example/lease"
 )
 
-// model is the specification's idea of one shard, in maps and slices, with no
-// thought for speed. It does not predict: it is told what the shard answered
-// and says whether that was right, because timers may be up to a tick late and
-// keys that end in one step may end in any order.
+// model is the specification of exclusive locks on one shard (protocol.md §3, §4, §7), in plain maps and slices.
+//
+// It judges the shard instead of predicting it, because more than one behavior is right: a timer may fire up to a
+// tick late, and leases that expire together may be noticed in any order. So after each command, the runner
+// (runner_test.go) calls the model's method of the same name with the shard's answer and effects. The method fails
+// the test if the specification forbids them, and otherwise updates the model.
+//
+// Messages print keys with %.4s, because test keys are up to 128 bytes long.
 type model struct {
 	failer
-	maxWaiters, maxKeys, maxTotal int
-	maxHold                       time.Duration
+	limits  limits
+	maxHold time.Duration
+	journal bool // the shard is in a cluster, so a lease starts when its grant is confirmed
 
-	keys map[string]*modelKey
-	last uint64 // token
-
+	keys        map[string]*modelKey
+	lastToken   uint64
 	pausedUntil lease.Instant
+	unconfirmed []uint64 // the tokens of grants whose leases have not started, in order
 
-	journal           bool     // leases start with confirm
-	pending           []uint64 // tokens of the grants that are not confirmed
-	loaded, abandoned uint64
+	activeKeys                    int // Shard.Keys after the last command; includes expiries that it has not noticed
+	keyAdmission, waiterAdmission modelAdmission
 
-	attempts                            int
-	granted, timedOut, left, parked     uint64
-	busy                                [BusyTokens + 1]uint64
-	released, notHeld, handovers        uint64
-	extended, notExtended               uint64
-	releasedNanos, waitNanos, fullNanos uint64 // sums: holds released; waits until a grant; leases not released
-
-	keysUsed              int // entries of the shard when it was last looked at
-	keysGate, waitersGate modelGate
+	// What the shard must have counted.
+	attempts  uint64
+	counters  Counters // without Expiries and the histograms
+	waitNanos uint64   // the sum of the waits that led to a grant
+	holdNanos uint64   // the sum of the holds that were released, or whose expiry was noticed
 }
 
-// modelKey is a key that was granted and not released. If its lease has ended
-// it is free, and what stays of it is only what the shard has yet to notice.
+// modelKey is the latest hold of a key, and its queue. From expires on the key is free, even if it is still in
+// model.keys.
 type modelKey struct {
-	token uint64
-	ends  lease.Instant
-	lease time.Duration // the time from grant to expiry; 0 if released, or the holder is unknown
-	queue []modelWaiter
+	token   uint64
+	expires lease.Instant // Never while the grant is unconfirmed
+	lease   time.Duration // from the grant to the expiry; 0 if the hold was released, or its holder is unknown
+	queue   []modelWaiter
 }
+
+// granted returns when the lease began.
+func (k *modelKey) granted() lease.Instant { return k.expires.Add(-k.lease) }
 
 type modelWaiter struct {
-	owner   uint64
-	session Session
-	since   lease.Instant
-	ends    lease.Instant
-	lease   uint8
+	owner        uint64
+	session      Session
+	since        lease.Instant
+	deadline     lease.Instant
+	leaseSeconds uint8
 }
 
-// queueOf returns the queue of a key, empty if the key is free.
+// effects are what a command did besides answering.
+type effects struct {
+	events     []keyedEvent
+	activeKeys int // Shard.Keys after the command
+}
+
+type keyedEvent struct {
+	Event
+	key string
+}
+
+// noKey stands for the key of a command that has none.
+const noKey = ""
+
+func (m *model) isHeld(now lease.Instant, key string) bool {
+	k := m.keys[key]
+	return k != nil && now < k.expires
+}
+
+// queueOf returns the queue of a key, which is empty if the key is free.
 func (m *model) queueOf(key string) []modelWaiter {
 	if k := m.keys[key]; k != nil {
 		return k.queue
@@ -68,296 +92,371 @@ func (m *model) waiters() (n int) {
 	return n
 }
 
-// acquire judges the answer to an attempt, and the events that came with it.
-func (m *model) acquire(now lease.Instant, a *Attempt, got Outcome, token uint64, events []modelEvent, keys int) {
+func (m *model) admitsKey(now lease.Instant) bool {
+	return m.keyAdmission.admits(now, m.activeKeys, m.limits.keys)
+}
+
+func (m *model) admitsWaiter(now lease.Instant) bool {
+	return m.waiterAdmission.admits(now, m.waiters(), m.limits.waiters)
+}
+
+// outcomeOf returns the outcome that an attempt must get. The order of the cases decides between refusals.
+func (m *model) outcomeOf(now lease.Instant, a *Attempt) Outcome {
+	key := string(a.Key)
+	switch {
+	case m.isHeld(now, key):
+		switch {
+		case a.WaitSeconds == 0:
+			return TimedOut
+		case len(m.queueOf(key)) >= m.limits.queue:
+			return BusyQueue
+		case !m.admitsWaiter(now):
+			return BusyWaiters
+		}
+		return Parked
+	case now < m.pausedUntil: // the key may have an unknown holder
+		switch {
+		case a.WaitSeconds == 0:
+			return TimedOut
+		case !m.admitsWaiter(now):
+			return BusyWaiters
+		case !m.admitsKey(now):
+			return BusyKeys
+		}
+		return Parked
+	case !m.admitsKey(now):
+		return BusyKeys
+	case m.lastToken >= maxToken:
+		return BusyTokens
+	}
+	return Granted
+}
+
+func (m *model) acquire(now lease.Instant, a *Attempt, got Outcome, token uint64, fx effects) {
 	m.Helper()
 	key := string(a.Key)
-	m.time(now, events, key)
-	k := m.keys[key]
-	held := k != nil && k.ends > now
-	freed := m.keysUsed - keys // keys that expiry freed before the attempt was handled
-	if got == Granted || got == Parked && !held {
-		freed++
-	}
-	m.giveKeys(freed)
-	m.attempts++
+	m.judgeEvents(now, fx.events, key)
+	held := m.isHeld(now, key)
 
-	want := Granted
-	switch {
-	case !held && now < m.pausedUntil && a.WaitSeconds == 0:
-		want = TimedOut
-	case !held && now < m.pausedUntil && m.waitersGate.shut(now, m.waiters(), m.maxTotal):
-		want = BusyWaiters
-	case !held && m.keysGate.shut(now, m.keysUsed, m.maxKeys):
-		want = BusyKeys
-	case !held && m.last >= maxToken && now >= m.pausedUntil:
-		want = BusyTokens
-	case !held && now < m.pausedUntil:
-		want = Parked
-		k = m.holdUnknown(now, key, k)
-	case !held:
-	case a.WaitSeconds == 0:
-		want = TimedOut
-	case len(k.queue) >= m.maxWaiters:
-		want = BusyQueue
-	case m.waitersGate.shut(now, m.waiters(), m.maxTotal):
-		want = BusyWaiters
-	default:
-		want = Parked
+	// Expiries that the shard noticed before it handled the attempt may have opened the admission of keys.
+	keysBeforeAttempt := fx.activeKeys
+	if got == Granted || got == Parked && !held {
+		keysBeforeAttempt--
 	}
-	if got != want {
-		m.Fatalf("acquire %.4s: %v, want %v", key, got, want)
+	m.shrinkKeysTo(keysBeforeAttempt)
+
+	if want := m.outcomeOf(now, a); got != want {
+		m.Fatalf("acquire of %.4s is %v, want %v", key, got, want)
 	}
-	if (got == Granted) != (token != 0) {
-		m.Fatalf("%v with token %d", got, token)
-	}
+	m.checkToken(got, token)
+
+	m.attempts++
 	switch got {
 	case Granted:
-		if k != nil {
-			m.fullNanos += uint64(k.lease)
-		}
+		m.forget(key)
 		m.grant(now, key, token, a.LeaseSeconds, nil)
-		m.keysUsed++
-		m.keysGate.taken(now, m.keysUsed, m.maxKeys)
+		m.takeKeyPermit(now)
 	case Parked:
-		m.parked++
-		k.queue = append(k.queue, modelWaiter{
-			owner: a.Owner, session: a.Session, since: now, ends: now.Add(lease.Seconds(a.WaitSeconds)), lease: a.LeaseSeconds,
-		})
-		m.waitersGate.taken(now, m.waiters(), m.maxTotal)
-	case TimedOut:
-		m.timedOut++
-	default:
-		m.busy[got]++
-		if got == BusyTokens { // a key permit was taken and released
-			m.keysGate.taken(now, m.keysUsed+1, m.maxKeys)
-			m.keysGate.given(m.keysUsed, m.maxKeys)
+		if !held {
+			m.holdUnknown(now, key)
 		}
+		m.park(now, a)
+	case TimedOut:
+		m.counters.TimedOut++
+	case BusyQueue:
+		m.counters.BusyQueue++
+	case BusyWaiters:
+		m.counters.BusyWaiters++
+	case BusyKeys:
+		m.counters.BusyKeys++
+	case BusyTokens:
+		m.counters.BusyTokens++
+		m.takeKeyPermit(now) // the shard takes a permit before it finds that no token is left
+		m.shrinkKeysTo(m.activeKeys - 1)
 	}
 }
 
-// holdUnknown makes an unknown client the holder of a key until the pause ends.
-func (m *model) holdUnknown(now lease.Instant, key string, former *modelKey) *modelKey {
-	if former != nil {
-		m.fullNanos += uint64(former.lease)
-	}
-	m.loaded++
-	m.keysUsed++
-	m.keysGate.taken(now, m.keysUsed, m.maxKeys)
-	m.keys[key] = &modelKey{token: 1<<63 - 1, ends: m.pausedUntil}
-	return m.keys[key]
+func (m *model) park(now lease.Instant, a *Attempt) {
+	m.counters.Parked++
+	k := m.keys[string(a.Key)]
+	k.queue = append(k.queue, modelWaiter{
+		owner: a.Owner, session: a.Session, since: now, deadline: now.Add(lease.Seconds(a.WaitSeconds)), leaseSeconds: a.LeaseSeconds,
+	})
+	m.waiterAdmission.taken(now, m.waiters(), m.limits.waiters)
 }
 
-// resume ends the pause.
-func (m *model) resume(now lease.Instant, events []modelEvent, keys int) {
+// holdUnknown makes an unknown client the holder of a key until the pause is over.
+func (m *model) holdUnknown(now lease.Instant, key string) {
+	m.forget(key)
+	m.counters.Loaded++
+	m.takeKeyPermit(now)
+	m.keys[key] = &modelKey{token: math.MaxInt64, expires: m.pausedUntil}
+}
+
+func (m *model) release(now lease.Instant, key string, token uint64, got bool, fx effects) {
+	m.Helper()
+	k := m.keys[key]
+	want := m.isHeld(now, key) && k.token == token
+	if got != want {
+		m.Fatalf("release of %.4s with token %d returned %v, want %v", key, token, got, want)
+	}
+	switch {
+	case want:
+		m.counters.Released++
+		if k.expires != lease.Never { // else its lease has not started
+			m.holdNanos += uint64(now.Sub(k.granted()))
+		}
+		k.expires, k.lease = now, 0
+	case token != 0: // token 0 is a client's probe, not a failure
+		m.counters.NotHeld++
+	}
+	m.finishCommandOn(now, key, fx)
+}
+
+func (m *model) extend(now lease.Instant, key string, token uint64, seconds uint32, got bool, fx effects) {
+	m.Helper()
+	k := m.keys[key]
+	expires := now.Add(lease.Seconds(seconds))
+	holdsConfirmedGrant := m.isHeld(now, key) && k.token == token && k.expires != lease.Never
+	want := holdsConfirmedGrant && expires.Sub(k.granted()) <= m.maxHold
+	if got != want {
+		m.Fatalf("extension of %.4s with token %d returned %v, want %v", key, token, got, want)
+	}
+	if want {
+		m.counters.Extended++
+		k.lease = expires.Sub(k.granted())
+		k.expires = expires
+	} else {
+		m.counters.NotExtended++
+	}
+	m.finishCommandOn(now, key, fx)
+}
+
+// finishCommandOn judges the effects of a release or an extension, either of which notices that its key is free.
+func (m *model) finishCommandOn(now lease.Instant, key string, fx effects) {
+	m.Helper()
+	m.judgeEvents(now, fx.events, key)
+	if !m.isHeld(now, key) {
+		m.forget(key)
+	}
+	m.shrinkKeysTo(fx.activeKeys)
+}
+
+func (m *model) removeWaiters(now lease.Instant, closed Session, fx effects) {
+	m.Helper()
+	m.judgeEvents(now, fx.events, noKey)
+	for _, k := range m.keys {
+		before := len(k.queue)
+		k.queue = slices.DeleteFunc(k.queue, func(w modelWaiter) bool { return w.session == closed })
+		m.counters.Left += uint64(before - len(k.queue))
+	}
+	m.returnWaiterPermits()
+	m.shrinkKeysTo(fx.activeKeys)
+}
+
+func (m *model) advance(now lease.Instant, fx effects) {
+	m.Helper()
+	m.judgeEvents(now, fx.events, noKey)
+	m.shrinkKeysTo(fx.activeKeys)
+}
+
+// resume ends the pause, and with it the holds of unknown clients.
+func (m *model) resume(now lease.Instant, fx effects) {
 	m.Helper()
 	m.pausedUntil = now
 	for _, k := range m.keys {
 		if k.lease == 0 {
-			k.ends = min(k.ends, now)
+			k.expires = min(k.expires, now)
 		}
 	}
-	m.time(now, events, "")
-	m.giveKeys(m.keysUsed - keys)
+	m.advance(now, fx)
 }
 
-// release judges the answer to a release.
-func (m *model) release(now lease.Instant, key string, token uint64, got bool, events []modelEvent, keys int) {
+// confirm starts the leases of the n oldest unconfirmed grants.
+func (m *model) confirm(now lease.Instant, n int, fx effects) {
 	m.Helper()
-	k := m.keys[key]
-	want := k != nil && k.token == token && k.ends > now
-	if got != want {
-		m.Fatalf("release %.4s token %d: %v, want %v", key, token, got, want)
-	}
-	if want {
-		m.released++
-		if k.ends != lease.Never { // else its lease has not started
-			m.releasedNanos += uint64(now.Sub(k.ends) + k.lease)
-		}
-		k.ends = now // the holder is gone
-		k.lease = 0
-	} else {
-		m.notHeld += min(token, 1) // 0 is a probe
-	}
-	m.time(now, events, key)
-	if k := m.keys[key]; k != nil && k.ends <= now {
-		m.fullNanos += uint64(k.lease) // noticed, or lease 0: released
-		delete(m.keys, key)
-	}
-	m.giveKeys(m.keysUsed - keys)
-}
-
-// extend judges the answer to an extension.
-func (m *model) extend(now lease.Instant, key string, token uint64, seconds uint32, got bool, events []modelEvent, keys int) {
-	m.Helper()
-	k := m.keys[key]
-	ends := now.Add(lease.Seconds(seconds))
-	want := k != nil && k.token == token && now < k.ends && k.ends != lease.Never && ends.Sub(k.ends)+k.lease <= m.maxHold
-	if got != want {
-		m.Fatalf("extend %.4s token %d: %v, want %v", key, token, got, want)
-	}
-	if want {
-		m.extended++
-		k.ends, k.lease = ends, ends.Sub(k.ends)+k.lease
-	} else {
-		m.notExtended++
-	}
-	m.time(now, events, key)
-	if k := m.keys[key]; k != nil && k.ends <= now {
-		m.fullNanos += uint64(k.lease)
-		delete(m.keys, key)
-	}
-	m.giveKeys(m.keysUsed - keys)
-}
-
-// leave takes the waiters of a session away.
-func (m *model) leave(now lease.Instant, who Session, events []modelEvent, keys int) {
-	m.Helper()
-	m.time(now, events, "")
-	for _, k := range m.keys {
-		k.queue = slices.DeleteFunc(k.queue, func(w modelWaiter) bool {
-			if w.session == who {
-				m.left++
-				return true
+	m.judgeEvents(now, fx.events, noKey)
+	for _, token := range m.unconfirmed[:n] {
+		for _, k := range m.keys {
+			if k.token == token && k.expires == lease.Never {
+				k.expires = now.Add(k.lease)
 			}
-			return false
-		})
+		}
 	}
-	m.giveWaiters()
-	m.giveKeys(m.keysUsed - keys)
+	m.unconfirmed = m.unconfirmed[n:]
+	m.shrinkKeysTo(fx.activeKeys)
 }
 
-// advance judges what time alone did.
-func (m *model) advance(now lease.Instant, events []modelEvent, keys int) {
+// abandon drops all keys and waiters. unfinished has the holds whose release or expiry the shard has not recorded.
+func (m *model) abandon(unfinished map[string]replica.Held) {
 	m.Helper()
-	m.time(now, events, "")
-	m.giveKeys(m.keysUsed - keys)
+	m.counters.Left += uint64(m.waiters())
+	for key, k := range m.keys {
+		if unfinished[key].Token != k.token {
+			m.holdNanos += uint64(k.lease)
+		}
+	}
+	m.counters.Abandoned += uint64(m.activeKeys)
+	m.keys, m.unconfirmed = map[string]*modelKey{}, nil
+	m.returnWaiterPermits()
+	m.shrinkKeysTo(0)
 }
 
-// time judges the events of a command and checks whether one is missing. touched
-// is the key the command is about: it is dealt with to the nanosecond.
-func (m *model) time(now lease.Instant, events []modelEvent, touched string) {
+// load restores a hold, even while the admission of keys is closed.
+func (m *model) load(now lease.Instant, h replica.Held) {
+	m.counters.Loaded++
+	m.keys[h.Key] = &modelKey{token: h.Token, expires: now.Add(h.Lease), lease: h.Lease}
+	m.activeKeys++
+	m.keyAdmission.takenAnyway(now, m.activeKeys, m.limits.keys)
+}
+
+// judgeEvents judges the events of a command, and checks that none is missing. Timeouts and hand-overs may be less
+// than a tick late, except the hand-over of commandKey, which must be exact.
+func (m *model) judgeEvents(now lease.Instant, events []keyedEvent, commandKey string) {
 	m.Helper()
 	for _, e := range events {
-		m.event(now, e)
+		m.judgeEvent(now, e)
 	}
-	m.giveWaiters()
-	const late = lease.Instant(tick) - 1
+	m.returnWaiterPermits()
+	overdue := now.Add(-(tick - 1))
 	for key, k := range m.keys {
-		free := k.ends <= now-late || k.ends <= now && key == touched
+		handOverIsDue := k.expires <= overdue || k.expires <= now && key == commandKey
 		for _, w := range k.queue {
-			if w.ends <= now-late {
-				m.Fatalf("owner %d waits on %.4s past its deadline, by %d ns", w.owner, key, now-w.ends)
+			if w.deadline <= overdue {
+				m.Fatalf("owner %d still waits for %.4s %v after its deadline, want a timeout", w.owner, key, now.Sub(w.deadline))
 			}
-			if free {
-				m.Fatalf("owner %d waits on %.4s, which is free since %d ns", w.owner, key, now-k.ends)
+			if handOverIsDue {
+				m.Fatalf("owner %d still waits for %.4s %v after it became free, want a grant", w.owner, key, now.Sub(k.expires))
 			}
 		}
 	}
 }
 
-// event judges the outcome of a waiter.
-func (m *model) event(now lease.Instant, e modelEvent) {
+// judgeEvent judges the outcome of one waiter, and removes the waiter from its queue.
+func (m *model) judgeEvent(now lease.Instant, e keyedEvent) {
 	m.Helper()
-	queue := m.queueOf(e.key)
-	at := slices.IndexFunc(queue, func(w modelWaiter) bool { return w.owner == e.Owner })
-	if at < 0 || queue[at].session != e.Session {
-		m.Fatalf("%v for owner %d of %v, who does not wait on %.4s", e.Kind, e.Owner, e.Session, e.key)
+	position := slices.IndexFunc(m.queueOf(e.key), func(w modelWaiter) bool { return w.owner == e.Owner })
+	if position < 0 {
+		m.Fatalf("owner %d got %v for %.4s, want no event: it is not in the queue", e.Owner, e.Kind, e.key)
 	}
-	k, w := m.keys[e.key], queue[at]
-	k.queue = slices.Delete(queue, at, at+1)
+	k := m.keys[e.key]
+	w := k.queue[position]
+	wantEqual(m, "the event's session", e.Session, w.session)
+	k.queue = slices.Delete(k.queue, position, position+1)
 	switch e.Kind {
 	case TimedOut:
-		if w.ends > now {
-			m.Fatalf("owner %d timed out %d ns early", w.owner, w.ends-now)
+		if now < w.deadline {
+			m.Fatalf("owner %d timed out %v before its deadline", w.owner, w.deadline.Sub(now))
 		}
-		m.timedOut++
+		m.counters.TimedOut++
 	case Granted:
-		if k.ends > now {
-			m.Fatalf("%.4s granted to owner %d, %d ns before its lease ends", e.key, w.owner, k.ends-now)
-		}
-		if w.ends <= now {
-			m.Fatalf("owner %d granted %d ns after its wait ended", w.owner, now-w.ends)
-		}
-		for _, ahead := range k.queue[:at] {
-			if ahead.ends > now {
-				m.Fatalf("owner %d granted before owner %d", w.owner, ahead.owner)
+		m.checkMayHandOver(now, e, k, w)
+		for _, ahead := range k.queue[:position] {
+			if now < ahead.deadline {
+				m.Fatalf("%.4s was granted to owner %d, want owner %d, which is ahead in the queue", e.key, w.owner, ahead.owner)
 			}
 		}
-		m.handovers++
-		m.fullNanos += uint64(k.lease) // 0 if it was released
+		m.counters.Handovers++
 		m.waitNanos += uint64(now.Sub(w.since))
-		m.grant(now, e.key, e.Token, w.lease, k.queue)
-	case BusyTokens:
-		if m.last < maxToken || k.ends > now || w.ends <= now {
-			m.Fatalf("owner %d was refused a token", w.owner)
-		}
-		m.busy[BusyTokens]++
+		m.forget(e.key)
+		m.grant(now, e.key, e.Token, w.leaseSeconds, k.queue)
+	case BusyTokens: // in place of a grant
+		m.checkMayHandOver(now, e, k, w)
+		wantAtLeast(m, "the last token at a refusal for lack of tokens", m.lastToken, maxToken)
+		m.counters.BusyTokens++
 	default:
-		m.Fatalf("event %v", e.Kind)
+		m.Fatalf("owner %d got %v, want %v, %v or %v", w.owner, e.Kind, TimedOut, Granted, BusyTokens)
 	}
-	if (e.Kind == Granted) != (e.Token != 0) {
-		m.Fatalf("%v with token %d", e.Kind, e.Token)
+	m.checkToken(e.Kind, e.Token)
+}
+
+// checkMayHandOver checks that the key k is free, and that the wait of w has not timed out.
+func (m *model) checkMayHandOver(now lease.Instant, e keyedEvent, k *modelKey, w modelWaiter) {
+	m.Helper()
+	if now < k.expires {
+		m.Fatalf("owner %d got %v for %.4s %v before the holder's lease expires, want no event", w.owner, e.Kind, e.key, k.expires.Sub(now))
+	}
+	if now >= w.deadline {
+		m.Fatalf("owner %d got %v for %.4s %v after its deadline, want %v", w.owner, e.Kind, e.key, now.Sub(w.deadline), TimedOut)
 	}
 }
 
-// grant makes a token the holder of a key that is free.
-func (m *model) grant(now lease.Instant, key string, token uint64, seconds uint8, queue []modelWaiter) {
+func (m *model) checkToken(o Outcome, token uint64) {
 	m.Helper()
-	if token <= m.last || token > maxToken {
-		m.Fatalf("token %d after %d", token, m.last)
+	if (o == Granted) != (token != 0) {
+		m.Fatalf("outcome %v has token %d, want a token with a grant and 0 otherwise", o, token)
 	}
-	m.last = token
-	m.granted++
-	ends := now.Add(lease.Seconds(seconds))
+}
+
+// grant makes a token the holder of a free key.
+func (m *model) grant(now lease.Instant, key string, token uint64, leaseSeconds uint8, queue []modelWaiter) {
+	m.Helper()
+	wantAtLeast(m, "the new token", token, m.lastToken+1)
+	wantAtMost(m, "the new token", token, maxToken)
+	m.lastToken = token
+	m.counters.Granted++
+	expires := now.Add(lease.Seconds(leaseSeconds))
 	if m.journal {
-		ends = lease.Never
-		m.pending = append(m.pending, token)
+		expires = lease.Never
+		m.unconfirmed = append(m.unconfirmed, token)
 	}
-	m.keys[key] = &modelKey{token: token, ends: ends, lease: lease.Seconds(seconds), queue: queue}
+	m.keys[key] = &modelKey{token: token, expires: expires, lease: lease.Seconds(leaseSeconds), queue: queue}
 }
 
-// giveKeys takes note that n keys were found to be free.
-func (m *model) giveKeys(n int) {
+// forget removes the finished hold of a key, if there is one. If it has expired, it counts with its whole lease.
+func (m *model) forget(key string) {
+	if k := m.keys[key]; k != nil {
+		m.holdNanos += uint64(k.lease)
+		delete(m.keys, key)
+	}
+}
+
+func (m *model) takeKeyPermit(now lease.Instant) {
+	m.activeKeys++
+	m.keyAdmission.taken(now, m.activeKeys, m.limits.keys)
+}
+
+// shrinkKeysTo accepts the shard's number of active keys, which falls as it notices expiries.
+func (m *model) shrinkKeysTo(n int) {
 	m.Helper()
-	if n < 0 {
-		m.Fatalf("%d keys too many have an entry", -n)
+	wantAtMost(m, "the number of active keys", n, m.activeKeys)
+	if n < m.activeKeys {
+		m.keyAdmission.returned(n, m.limits.keys)
 	}
-	m.keysUsed -= n
-	if n > 0 {
-		m.keysGate.given(m.keysUsed, m.maxKeys)
-	}
+	m.activeKeys = n
 }
 
-// giveWaiters takes note that waiters may have gone.
-func (m *model) giveWaiters() {
-	m.waitersGate.given(m.waiters(), m.maxTotal)
+func (m *model) returnWaiterPermits() {
+	m.waiterAdmission.returned(m.waiters(), m.limits.waiters)
 }
 
-// modelGate is an admission of §7.
-type modelGate struct {
-	closed bool
-	since  lease.Instant
+// modelAdmission specifies Admission (§7.1). It closes at 90 % of its limit. It opens below 75 %, or below 90 % after
+// 2 s. The methods get the number of permits in use after the change that they report.
+type modelAdmission struct {
+	closed   bool
+	closedAt lease.Instant
 }
 
-func (g *modelGate) taken(now lease.Instant, used, limit int) {
-	g.closed = false
-	g.loaded(now, used, limit)
+func (a *modelAdmission) taken(now lease.Instant, used, limit int) {
+	a.closed = false
+	a.takenAnyway(now, used, limit)
 }
 
-// loaded is taken for what no admission refuses: it opens nothing.
-func (g *modelGate) loaded(now lease.Instant, used, limit int) {
+func (a *modelAdmission) takenAnyway(now lease.Instant, used, limit int) {
 	if used*10 >= limit*9 {
-		g.closed, g.since = true, now
+		a.closed, a.closedAt = true, now
 	}
 }
 
-func (g *modelGate) given(used, limit int) {
+func (a *modelAdmission) returned(used, limit int) {
 	if used*4 < limit*3 {
-		g.closed = false
+		a.closed = false
 	}
 }
 
-func (g *modelGate) shut(now lease.Instant, used, limit int) bool {
-	return g.closed && (used*10 >= limit*9 || now < g.since.Add(2*time.Second))
+func (a *modelAdmission) admits(now lease.Instant, used, limit int) bool {
+	if !a.closed {
+		return true
+	}
+	return used*10 < limit*9 && now >= a.closedAt.Add(2*time.Second)
 }

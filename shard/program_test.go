@@ -1,15 +1,17 @@
 package shard
 
+// A program is a string of bytes that the runner (runner_test.go) turns into commands on a shard.
+
 import (
 	"math/rand/v2"
 	"testing"
 
 	"pgregory.net/rapid"
 
-	_ "ticketing.example/internal/test/seed" // every run draws the same
+	_ "ticketing.example/internal/test/seed" // fixes rapid's seed, so that runs are repeatable
 )
 
-// randomProgram returns a program whose bytes are as random as they come.
+// randomProgram returns uniformly random bytes.
 func randomProgram(seed uint64, length int) []byte {
 	random := rand.New(rand.NewPCG(seed, 0))
 	program := make([]byte, length)
@@ -19,27 +21,27 @@ func randomProgram(seed uint64, length int) []byte {
 	return program
 }
 
-// TestPrograms runs random programs against the model. Rapid draws only their
-// seed and length: its own bytes are mostly small, and so of few commands. A
-// program that fails is printed up to where it failed.
+// For any sequence of commands, a shard behaves as the model (model_test.go) specifies. Rapid draws only a program's
+// seed and length, because it prefers small bytes, which would choose few of the commands.
 func TestPrograms(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		seed := rapid.Uint64().Draw(t, "seed")
 		length := rapid.IntRange(0, 3000).Draw(t, "length")
-		run(t, randomProgram(seed, length), rapid.Bool().Draw(t, "journal"))
+		d := deployment(rapid.Bool().Draw(t, "journal"))
+		runProgram(t, randomProgram(seed, length), d)
 	})
 }
 
-// FuzzPrograms runs what the fuzzer makes up. A program that failed once goes to
-// testdata, and is run with the tests from then on.
+// FuzzPrograms is TestPrograms for the fuzzer's programs. The fuzzer saves one that fails in testdata, where it
+// becomes a regression test.
 func FuzzPrograms(f *testing.F) {
 	for seed := range uint64(16) {
 		f.Add(randomProgram(seed, 300))
 	}
 	f.Fuzz(func(t *testing.T, program []byte) {
 		if len(program) < 4096 {
-			run(t, program, false)
-			run(t, program, true)
+			runProgram(t, program, singleNode)
+			runProgram(t, program, inCluster)
 		}
 	})
 }

@@ -45,6 +45,12 @@ const (
 	attemptLease        = attemptLeaseSeconds * time.Second
 )
 
+// Names for arguments of the rigs.
+const (
+	noWait    = 0 // the wait of a try-lock
+	oneHolder = 1 // the limit of an exclusive lock
+)
+
 func hashOf(key string) uint64 { return xxhash.Sum64String(key) }
 
 // attempt returns an acquire request for an exclusive lock. Its owner and session are zero.
@@ -66,17 +72,36 @@ func readLock(key string) *Attempt {
 	return a
 }
 
+// holdKind is a case of a test that applies to locks, semaphores and sets alike.
+type holdKind struct {
+	name  string
+	keys  string // one key, or a set's keys with spaces between them
+	limit uint16 // how many holders may share the key
+}
+
 // failer is the part of testing.T that rapid.T and the rigs have too.
 type failer interface {
 	Helper()
 	Fatalf(format string, args ...any)
 }
 
+// show formats a value for a failure message. An instant is shown as the time since start.
+func show(value any) string {
+	at, isInstant := value.(lease.Instant)
+	switch {
+	case !isInstant || at == 0:
+		return fmt.Sprintf("%+v", value)
+	case at == lease.Never:
+		return "Never"
+	}
+	return at.Sub(start).String()
+}
+
 // wantEqual stops the test unless got, the value of what, equals want.
 func wantEqual[T comparable](f failer, what string, got, want T) {
 	if got != want {
 		f.Helper() // only on failure, because it is slow and the rigs check millions of values
-		f.Fatalf("%s is %+v, want %+v", what, got, want)
+		f.Fatalf("%s is %s, want %s", what, show(got), show(want))
 	}
 }
 
@@ -84,7 +109,7 @@ func wantEqual[T comparable](f failer, what string, got, want T) {
 func wantAtMost[T ~int | ~int64 | ~uint32 | ~uint64](f failer, what string, got, most T) {
 	if got > most {
 		f.Helper()
-		f.Fatalf("%s is %v, want at most %v", what, got, most)
+		f.Fatalf("%s is %s, want at most %s", what, show(got), show(most))
 	}
 }
 
@@ -92,7 +117,7 @@ func wantAtMost[T ~int | ~int64 | ~uint32 | ~uint64](f failer, what string, got,
 func wantAtLeast[T ~int | ~int64 | ~uint32 | ~uint64](f failer, what string, got, least T) {
 	if got < least {
 		f.Helper()
-		f.Fatalf("%s is %v, want at least %v", what, got, least)
+		f.Fatalf("%s is %s, want at least %s", what, show(got), show(least))
 	}
 }
 

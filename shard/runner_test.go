@@ -2,349 +2,407 @@ package shard
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
 	"ticketing.example/lease"
 )
 
-// runner interprets a program, a string of bytes, as commands on a shard and
-// holds everything the shard answers against the model. The same programs are
-// the property test's, the fuzzer's and the regression seeds'.
+// runner executes commands on one shard, and has the model (model_test.go) judge each. If a check fails, it prints
+// the last commands.
+//
+// The commands come from a program, which is any string of bytes. Each byte makes one choice: first the shard's
+// configuration, then a command, its arguments, the next command, and so on. So random tests, the fuzzer and the
+// regression cases in testdata share one format. A change to the choices or their order changes what those cases do.
 type runner struct {
 	failer
-	source  []byte // the whole program
-	program []byte // the rest of source
-	shard   *Shard
-	model   *model
-	now     lease.Instant
-	gens    map[Session]uint16 // the generation of each loop and slot
-	issued  []uint64           // every token there was
-	owners  uint64             // attempts so far; each has its own owner
-	winner  uint64             // owner of the last attempt that was granted after waiting
-	holders map[uint64]uint64  // the owner of each token
-	trace   []line
-	every   int // the whole state is checked once per this many commands; 0: after each
-	checks  int
-	log     *log // nil: a shard without a journal
+	shard *Shard
+	model *model
+	log   *clusterLog // nil on a single node
+	now   lease.Instant
+
+	program []byte
+	used    int // the number of the program's bytes that have made their choice
+
+	generations     map[Session]uint16 // by loop and slot, with Gen 0
+	lastOwner       uint64             // each attempt has a new owner
+	issued          []uint64           // all tokens, in order
+	ownerOf         map[uint64]uint64  // by token
+	lastHandedOwner uint64             // the owner of the last waiter that was granted
+
+	commands   int // the number of commands so far
+	checkEvery int // the whole state is checked once in this many commands
+	trace      []traceLine
 }
 
+// The sessions of a program.
 const (
 	testLoops = 2
-	testSlots = 3
+	testSlots = 3 // per loop
 )
 
-// testKeys are of all kinds of storage, and their hashes of all kinds of
-// collision: equal, equal in the half that counts, neighbours that want the
-// same slot, and at the end of the table so that a run wraps around.
+// testKeys have lengths on both sides of each limit of the key store (28 and 64 bytes), and hashes that collide in
+// each possible way.
 var testKeys = []struct {
 	key  string
 	hash uint64
 }{
+	// Equal hashes.
 	{"a", 7},
 	{"b", 7},
 	{strings.Repeat("c", 24), 7},
+	// Equal to those in the low half, which is all that the table uses.
 	{strings.Repeat("d", 28), 0xabcd<<32 | 7},
 	{strings.Repeat("e", 29), 0xabcd<<32 | 7},
-	{strings.Repeat("f", 64), uint64(unspread(0xffffffff))},
-	{strings.Repeat("g", 65), uint64(unspread(0xffffffff))},
-	{strings.Repeat("h", 128), uint64(unspread(0xfffffffe))},
-	{strings.Repeat("h", 127) + "i", uint64(unspread(0x00000001))},
+	// In the table's last slot, so that probing wraps around.
+	{strings.Repeat("f", 64), hashWithFragment(0xffffffff)},
+	{strings.Repeat("g", 65), hashWithFragment(0xffffffff)},
+	{strings.Repeat("h", 128), hashWithFragment(0xfffffffe)},
+	// In the table's first slot.
+	{strings.Repeat("h", 127) + "i", hashWithFragment(0x00000001)},
 	{"j", 0},
 	{"k", 1 << 63},
+	// No collision.
 	{"l", 123456789},
 }
 
-// unspread returns the hash with a given fragment.
-func unspread(fragment uint32) uint32 {
-	inverse := uint32(1)
-	for range 5 { // Newton: each round doubles the bits that are right
+// hashWithFragment is the inverse of fragmentOf.
+func hashWithFragment(fragment uint32) uint64 {
+	inverse := uint32(1) // of the factor in fragmentOf, modulo 2^32
+	for range 5 {        // Newton's method: each round doubles the number of correct bits
 		inverse *= 2 - 0x9e3779b1*inverse
 	}
-	return fragment * inverse
+	return uint64(fragment * inverse)
 }
 
+// The values from which a program chooses.
 var (
-	testWaits  = []uint8{0, 1, 1, 2, 3, 255}
-	testLeases = []uint8{1, 1, 2, 3, 5, 250}
-	testJumps  = []time.Duration{
+	testWaitSeconds      = []uint8{0, 1, 1, 2, 3, 255}
+	testLeaseSeconds     = []uint8{1, 1, 2, 3, 5, 250}
+	testExtensionSeconds = []uint32{1, 2, 3, 250, 300, 100_000}
+	testQueueLimits      = []int{1, 2, 3, 4, 8, 10}
+	testServerLimits     = []int{1, 2, 3, 4, 8, 10, 20, 1000}
+	testDurations        = []time.Duration{
 		1, 99 * time.Microsecond, tick - 1, tick, tick + 1, time.Millisecond, time.Second / 2,
 		time.Second - 1, time.Second, time.Second + 1, 3 * time.Second, 5 * time.Second, 20 * time.Second, time.Hour,
 	}
-	testHolds  = []uint32{1, 2, 3, 250, 300, 100_000}
-	testLimits = []int{1, 2, 3, 4, 8, 10, 20, 1000}
 )
 
-// run runs a program to its end and then the shard until it is empty.
-func run(f failer, program []byte, journal bool) {
+// deployment says where a rig's shards run. In a cluster they keep a journal.
+type deployment bool
+
+const (
+	singleNode deployment = false
+	inCluster  deployment = true
+)
+
+// newRunner returns a runner without a shard. The caller must call boot.
+func newRunner(f failer, program []byte) *runner {
+	return &runner{
+		failer: f, program: program, now: start, checkEvery: 1,
+		generations: map[Session]uint16{}, ownerOf: map[uint64]uint64{},
+	}
+}
+
+// boot creates an empty shard and its model.
+func (r *runner) boot(l limits, maxHold time.Duration, d deployment) {
+	cfg := l.config()
+	cfg.Loops = testLoops
+	cfg.MaxHold = maxHold
+	cfg.Journal = d == inCluster
+	r.shard = New(cfg, r.now)
+	r.model = &model{failer: r, limits: l, maxHold: maxHold, journal: cfg.Journal, keys: map[string]*modelKey{}}
+}
+
+// runProgram executes a program, and then lets time pass until the shard is empty.
+func runProgram(f failer, program []byte, d deployment) {
 	f.Helper()
-	r := &runner{failer: f, source: program, program: program, now: start, gens: map[Session]uint16{}, holders: map[uint64]uint64{}}
-	r.model = &model{
-		failer:     r,
-		maxWaiters: testLimits[r.next(6)],
-		maxKeys:    testLimits[r.next(len(testLimits))],
-		maxTotal:   testLimits[r.next(len(testLimits))],
-		maxHold:    time.Hour,
-		keys:       map[string]*modelKey{},
+	r := newRunner(f, program)
+	l := limits{queue: choose(r, testQueueLimits), keys: choose(r, testServerLimits), waiters: choose(r, testServerLimits)}
+	r.boot(l, time.Hour, d)
+	if r.next(8) == 7 { // tokens are about to run out
+		r.model.lastToken = maxToken - uint64(r.next(16))
+		r.shard.budgets.Tokens = NewTokens(r.model.lastToken)
 	}
-	b := NewBudgets(r.model.maxKeys, r.model.maxTotal)
-	if r.next(8) == 7 {
-		r.model.last = maxToken - uint64(r.next(16))
-		b.Tokens = NewTokens(r.model.last)
-	}
-	r.shard = New(Config{MaxWaiters: r.model.maxWaiters, Budgets: b, Loops: testLoops, MaxHold: r.model.maxHold, Journal: journal}, r.now)
-	if journal {
-		r.log = newLog(r.model.last)
-		r.model.journal = true
+	if d == inCluster {
+		r.log = newClusterLog(r.model.lastToken)
 	} else if r.next(4) == 3 {
-		r.model.pausedUntil = r.now.Add(testJumps[r.next(len(testJumps))])
-		r.shard.Pause(r.model.pausedUntil, 0)
-		r.logf("pause for %v", r.model.pausedUntil.Sub(r.now))
+		r.pause(choose(r, testDurations))
 	}
-	for len(r.program) > 0 {
+	for r.used < len(r.program) {
 		r.step()
 	}
 	r.drain()
 }
 
-// next takes the next byte of the program, below n.
+// next uses the program's next byte to choose a number below n. After the program's end it returns 0.
 func (r *runner) next(n int) int {
-	if len(r.program) == 0 {
+	if r.used == len(r.program) {
 		return 0
 	}
-	b := int(r.program[0]) % n
-	r.program = r.program[1:]
-	return b
+	b := r.program[r.used]
+	r.used++
+	return int(b) % n
 }
 
-// step runs one command.
+func choose[T any](r *runner, values []T) T { return values[r.next(len(values))] }
+
+func (r *runner) chooseSession() Session {
+	slot := r.next(testSlots)
+	loop := r.next(testLoops)
+	return r.sessionAt(uint16(loop), uint32(slot))
+}
+
+// step chooses one command and executes it. The width of a case is the command's frequency.
 func (r *runner) step() {
 	r.Helper()
-	ops := 17
+	choices := 17
 	if r.log != nil {
-		ops = 20
+		choices = 20
 	}
-	switch op := r.next(ops); {
-	case op < 6:
-		r.acquire()
-	case op < 10:
-		r.release()
-	case op < 11:
-		r.leave()
-	case op < 12:
+	switch n := r.next(choices); {
+	case n < 6:
+		k := choose(r, testKeys)
+		r.acquire(k.key, k.hash, r.chooseSession(), choose(r, testWaitSeconds), choose(r, testLeaseSeconds))
+	case n < 10:
+		r.releaseOrExtend()
+	case n < 11:
+		r.disconnect(r.chooseSession())
+	case n < 12:
 		r.advance(r.now)
-	case op < 13:
-		r.jump(testJumps[r.next(len(testJumps))]) // and no Advance: the next command has to see to it
-	case op < 14:
-		r.advance(r.now.Add(testJumps[r.next(len(testJumps))]))
-	case op < 15:
+	case n < 13:
+		r.jump(choose(r, testDurations))
+	case n < 14:
+		r.advance(r.now.Add(choose(r, testDurations)))
+	case n < 15: // to when the shard asks to be woken, or 1 ns before
 		if at := r.shard.Next(); at != lease.Never {
-			r.advance(max(r.now, at.Add(-time.Duration(r.next(2)))))
+			early := time.Duration(r.next(2))
+			r.advance(max(r.now, at.Add(-early)))
 		}
-	case op < 16: // jump to the exact end of a wait or a lease, or just before
-		if at := r.model.earliest(r.next(8)); at != lease.Never {
-			r.jump(max(0, at.Sub(r.now)-time.Duration(r.next(2))))
+	case n < 16: // to the deadline of a wait or a lease, or 1 ns before
+		if at := r.chooseDeadline(); at != lease.Never {
+			early := time.Duration(r.next(2))
+			r.jump(max(0, at.Sub(r.now)-early))
 		}
 	case r.log == nil:
 		r.resume()
-	case op < 18:
-		r.confirm(uint64(r.next(int(r.shard.Grants()-r.log.confirmed) + 1)))
-	case op < 19:
-		r.confirm(r.shard.Grants() - r.log.confirmed)
+	case n < 18:
+		r.confirm(r.next(r.unconfirmed() + 1))
+	case n < 19:
+		r.confirm(r.unconfirmed())
 	default:
 		if r.next(4) == 0 {
-			r.newLeader()
+			r.failOver()
 		}
 	}
 }
 
-func (r *runner) session() Session {
-	who := Session{Slot: uint32(r.next(testSlots)), Loop: uint16(r.next(testLoops))}
-	gen := r.gens[who]
-	who.Gen = gen
-	return who
+// chooseDeadline returns one of the 8 earliest deadlines of waits and leases, or Never if there is none.
+func (r *runner) chooseDeadline() lease.Instant {
+	n := r.next(8)
+	var deadlines []lease.Instant
+	for _, k := range r.model.keys {
+		deadlines = append(deadlines, k.expires)
+		for _, w := range k.queue {
+			deadlines = append(deadlines, w.deadline)
+		}
+	}
+	if len(deadlines) == 0 {
+		return lease.Never
+	}
+	slices.Sort(deadlines)
+	return deadlines[n%len(deadlines)]
 }
 
-func (r *runner) acquire() {
+// releaseOrExtend usually releases a key with the token of its latest holder, or with 0 if none is known.
+func (r *runner) releaseOrExtend() {
 	r.Helper()
-	k := testKeys[r.next(len(testKeys))]
-	r.tryAcquire(k.key, k.hash, r.session(), testWaits[r.next(len(testWaits))], testLeases[r.next(len(testLeases))])
+	k := choose(r, testKeys)
+	var token uint64
+	if held := r.model.keys[k.key]; held != nil && held.lease != 0 {
+		token = held.token
+	}
+	switch n := r.next(8); {
+	case n == 6 && len(r.issued) > 0: // any token, probably a stale one or that of another key
+		age := r.next(len(r.issued))
+		r.release(k.key, k.hash, r.issued[len(r.issued)-1-age])
+	case n == 7:
+		r.extend(k.key, k.hash, token, choose(r, testExtensionSeconds))
+	default:
+		r.release(k.key, k.hash, token)
+	}
 }
 
-func (r *runner) tryAcquire(key string, hash uint64, who Session, wait, lease uint8) Outcome {
+// sessionAt returns the session that uses a slot of a loop now.
+func (r *runner) sessionAt(loop uint16, slot uint32) Session {
+	session := Session{Loop: loop, Slot: slot}
+	session.Gen = r.generations[session]
+	return session
+}
+
+// connectionOf returns the connection number that the runner gives to an owner's attempt.
+func connectionOf(owner uint64) uint32 { return uint32(owner) + 1000 }
+
+func (r *runner) acquire(key string, hash uint64, session Session, waitSeconds, leaseSeconds uint8) Outcome {
 	r.Helper()
-	r.owners++
-	a := Attempt{Key: []byte(key), Hash: hash, Owner: r.owners, Session: who, WaitSeconds: wait, LeaseSeconds: lease, Connection: connectionOf(r.owners)}
+	r.lastOwner++
+	a := Attempt{
+		Key: []byte(key), Hash: hash, Owner: r.lastOwner, Session: session, Connection: connectionOf(r.lastOwner),
+		WaitSeconds: waitSeconds, LeaseSeconds: leaseSeconds,
+	}
 	outcome, token := r.shard.Acquire(r.now, &a)
-	r.logf("acquire %.4s owner %d of %v wait %d lease %d: %v %d", key, a.Owner, who, wait, lease, outcome, token)
-	r.model.acquire(r.now, &a, outcome, token, r.events(), r.shard.Keys())
-	clear(a.Key) // the shard must not have kept it
+	r.tracef("acquire %.4s, owner %d, session %v, wait %d s, lease %d s: %v, token %d", key, a.Owner, session, waitSeconds, leaseSeconds, outcome, token)
+	r.model.acquire(r.now, &a, outcome, token, r.takeEffects())
+	clear(a.Key) // the shard must not retain the slice
 	if outcome == Granted {
-		r.holders[token] = a.Owner
-		r.issued = append(r.issued, token)
+		r.rememberGrant(token, a.Owner)
 	}
 	r.check()
 	return outcome
 }
 
-func (r *runner) release() {
+func (r *runner) rememberGrant(token, owner uint64) {
+	r.ownerOf[token] = owner
+	r.issued = append(r.issued, token)
+}
+
+func (r *runner) release(key string, hash, token uint64) bool {
 	r.Helper()
-	k := testKeys[r.next(len(testKeys))]
-	var token uint64
-	if held := r.model.keys[k.key]; held != nil && held.lease != 0 { // else the holder is unknown
-		token = held.token
-	}
-	switch kind := r.next(8); {
-	case kind == 6 && len(r.issued) > 0:
-		token = r.issued[len(r.issued)-1-r.next(len(r.issued))%len(r.issued)]
-	case kind == 7:
-		r.extend(k.key, k.hash, token, testHolds[r.next(len(testHolds))])
-		return
-	}
-	r.tryRelease(k.key, k.hash, token)
+	ok := r.shard.Release(r.now, []byte(key), hash, token)
+	r.tracef("release %.4s, token %d: %v", key, token, ok)
+	r.model.release(r.now, key, token, ok, r.takeEffects())
+	r.check()
+	return ok
 }
 
 func (r *runner) extend(key string, hash, token uint64, seconds uint32) {
 	r.Helper()
 	ok := r.shard.Extend(r.now, []byte(key), hash, token, seconds)
-	r.logf("extend %.4s token %d by %d s: %v", key, token, seconds, ok)
-	r.model.extend(r.now, key, token, seconds, ok, r.events(), r.shard.Keys())
+	r.tracef("extend %.4s, token %d, for %d s: %v", key, token, seconds, ok)
+	r.model.extend(r.now, key, token, seconds, ok, r.takeEffects())
 	r.check()
-	if ok && r.log != nil && r.log.decided.keys[key].Lease != lease.Seconds(seconds) {
-		r.Fatalf("by the records the lease is now %v", r.log.decided.keys[key].Lease)
+	if ok && r.log != nil {
+		wantEqual(r, "the lease in the extension's record", r.log.decided.holds[key].Lease, lease.Seconds(seconds))
 	}
 }
 
-func (r *runner) tryRelease(key string, hash, token uint64) bool {
+// disconnect closes a session. The next session in its slot has the next generation.
+func (r *runner) disconnect(session Session) {
 	r.Helper()
-	ok := r.shard.Release(r.now, []byte(key), hash, token)
-	r.logf("release %.4s token %d: %v", key, token, ok)
-	r.model.release(r.now, key, token, ok, r.events(), r.shard.Keys())
-	r.check()
-	return ok
-}
-
-func (r *runner) leave() {
-	r.Helper()
-	r.end(r.session())
-}
-
-// end ends a session; its slot's next user has another generation.
-func (r *runner) end(who Session) {
-	r.Helper()
-	r.shard.RemoveWaiters(r.now, who)
-	r.logf("leave %v", who)
-	r.model.leave(r.now, who, r.events(), r.shard.Keys())
-	r.gens[Session{Slot: who.Slot, Loop: who.Loop}]++
+	r.shard.RemoveWaiters(r.now, session)
+	r.tracef("disconnect session %v", session)
+	r.model.removeWaiters(r.now, session, r.takeEffects())
+	r.generations[Session{Slot: session.Slot, Loop: session.Loop}]++
 	r.check()
 }
 
+// jump lets time pass without a call of Advance, so the next command must catch up.
 func (r *runner) jump(d time.Duration) {
 	r.now = r.now.Add(d)
-	r.logf("%v later, at %v", d, r.now.Sub(start))
+	r.tracef("jump by %v to %v", d, r.now.Sub(start))
 }
 
 func (r *runner) advance(to lease.Instant) {
 	r.Helper()
 	r.now = to
 	r.shard.Advance(to)
-	r.logf("advance to %v", to.Sub(start))
-	r.model.advance(r.now, r.events(), r.shard.Keys())
+	r.tracef("advance to %v", to.Sub(start))
+	r.model.advance(r.now, r.takeEffects())
 	r.check()
-	if at := r.shard.Next(); at <= to {
-		r.Fatalf("after Advance(%d) Next is %d", to, at)
+	if next := r.shard.Next(); next <= to {
+		r.Fatalf("Next() is %v after an Advance to %v, want a later instant", next.Sub(start), to.Sub(start))
 	}
 }
 
-// resume ends a pause, if there is one.
+// pause starts a pause in which no hold can be adopted.
+func (r *runner) pause(d time.Duration) {
+	r.model.pausedUntil = r.now.Add(d)
+	r.shard.Pause(r.model.pausedUntil, 0)
+	r.tracef("pause for %v", d)
+}
+
+// resume ends the pause, if there is one.
 func (r *runner) resume() {
 	r.Helper()
 	if r.now < r.model.pausedUntil {
 		r.shard.Resume(r.now)
-		r.logf("resume")
-		r.model.resume(r.now, r.events(), r.shard.Keys())
+		r.tracef("resume")
+		r.model.resume(r.now, r.takeEffects())
 		r.check()
 	}
 }
 
-// drain lets time end everything, and checks whether the shard is as new. A
-// grant may be released before it is committed: the empty shard still expects
-// its confirmation.
+// drain lets every wait time out and every lease expire, and checks that the shard is then like a new one.
 func (r *runner) drain() {
 	r.Helper()
-	for n := 0; ; n++ {
-		if r.log != nil {
-			r.confirm(r.shard.Grants() - r.log.confirmed)
+	const maxAdvances = 2000
+	for advances := 0; ; advances++ {
+		if r.log != nil { // even an empty shard awaits the confirmation of grants that were released early
+			r.confirm(r.unconfirmed())
 		}
 		if r.shard.Next() == lease.Never {
 			break
 		}
-		if n > 2000 {
-			r.Fatalf("not empty after %d advances", n)
+		if advances > maxAdvances {
+			r.Fatalf("the shard has %d keys after %d calls of Advance, want 0", r.shard.Keys(), advances)
 		}
 		r.advance(max(r.now, r.shard.Next()))
 	}
-	r.model.finish(r.shard)
+	r.model.compareHoldTime(r.shard)
 	checkEmpty(r, r.shard)
 }
 
-// modelEvent is an event as the model reads it.
-type modelEvent struct {
-	Event
-	key string
-}
-
-// events takes the shard's events away from it.
-func (r *runner) events() []modelEvent {
-	var events []modelEvent
+// takeEffects returns the effects of the last command, and clears the shard's events.
+func (r *runner) takeEffects() effects {
+	var events []keyedEvent
 	for _, e := range r.shard.Events() {
-		events = append(events, modelEvent{e, string(r.shard.EventKey(&e))})
-		r.logf("    %v %.4s owner %d of %v token %d", e.Kind, events[len(events)-1].key, e.Owner, e.Session, e.Token)
+		key := string(r.shard.EventKey(&e))
+		events = append(events, keyedEvent{e, key})
+		r.tracef("    event: %v %.4s, owner %d, session %v, token %d", e.Kind, key, e.Owner, e.Session, e.Token)
 		if e.Kind == Granted {
-			r.holders[e.Token] = e.Owner
-			r.issued = append(r.issued, e.Token)
-			r.winner = e.Owner
+			r.rememberGrant(e.Token, e.Owner)
+			r.lastHandedOwner = e.Owner
 		}
 	}
 	r.shard.ClearEvents()
-	if len(r.shard.Events()) != 0 || len(r.shard.arena) != 0 {
-		r.Fatalf("%d events and %d B of keys after ClearEvents", len(r.shard.Events()), len(r.shard.arena))
-	}
-	return events
+	wantEqual(r, "the number of events after ClearEvents", len(r.shard.Events()), 0)
+	wantEqual(r, "the size of the events' keys after ClearEvents", len(r.shard.arena), 0)
+	return effects{events: events, activeKeys: r.shard.Keys()}
 }
 
-// check holds the shard's state against the model's and against itself.
+// check follows each command. It compares the shard with its records and with the model, and checks its invariants.
 func (r *runner) check() {
 	r.Helper()
 	if r.log != nil {
 		r.replayRecords()
 	}
-	if r.checks++; r.checks%max(r.every, 1) == 0 {
+	r.commands++
+	if r.commands%r.checkEvery == 0 {
+		listSteps := 1 + r.commands%3
 		r.model.compare(r.now, r.shard)
-		r.compareList()
+		r.model.compareList(r.now, r.shard, listSteps, r.ownerOf)
 		checkState(r, r.shard)
 	}
 }
 
-func (r *runner) logf(format string, args ...any) {
-	r.trace = append(r.trace, line{format, args})
-}
-
-// line is a line of the trace, made when it is shown.
-type line struct {
+// traceLine describes a command or an event. It is formatted only after a failure, to save time.
+type traceLine struct {
 	format string
 	args   []any
 }
 
-func (l line) String() string { return fmt.Sprintf(l.format, l.args...) }
+func (r *runner) tracef(format string, args ...any) {
+	r.trace = append(r.trace, traceLine{format, args})
+}
 
-// Fatalf fails with the commands that led there.
+// Fatalf stops the test, and shows the program up to here and its last commands.
 func (r *runner) Fatalf(format string, args ...any) {
 	r.Helper()
-	done := r.source[:len(r.source)-len(r.program)]
+	const shownLines = 40
 	var trace strings.Builder
-	for _, l := range r.trace[max(0, len(r.trace)-40):] {
-		fmt.Fprintln(&trace, l)
+	for _, line := range r.trace[max(0, len(r.trace)-shownLines):] {
+		fmt.Fprintf(&trace, line.format+"\n", line.args...)
 	}
-	r.failer.Fatalf("%s\nprogram %q\nends:\n%s", fmt.Sprintf(format, args...), done, &trace)
+	r.failer.Fatalf("%s\nprogram: %q\nlast commands:\n%s", fmt.Sprintf(format, args...), r.program[:r.used], trace.String())
 }

@@ -1,5 +1,8 @@
 package shard
 
+// This file tests when a shard notices expired leases. A key with waiters has a timer. The others are left to the
+// sweep: a pass over all keys every 5 s, in batches.
+
 import (
 	"fmt"
 	"testing"
@@ -8,92 +11,105 @@ import (
 	"ticketing.example/lease"
 )
 
-func nextIs(t *testing.T, s *Shard, want lease.Instant) {
+// wantNext checks when the shard asks to be woken.
+func wantNext(t *testing.T, s *Shard, want lease.Instant) {
 	t.Helper()
-	if next := s.Next(); next != want {
-		t.Fatalf("Next is %v after the start, want %v", next.Sub(start), want.Sub(start))
-	}
+	wantEqual(t, "Next()", s.Next(), want)
 }
 
-// TestSweepTimes holds that the sweep runs 5 s after the first key came, then
-// every 5 s, and not at all without a key.
-func TestSweepTimes(t *testing.T) {
+// The sweep runs 5 s after the first key was granted, then every 5 s, and never in an empty shard.
+func TestSweepRunsEvery5SecondsWhileThereAreKeys(t *testing.T) {
+	second := func(n int) lease.Instant { return start.Add(time.Hour + time.Duration(n)*time.Second) }
 	s := newShard(limits{queue: 10, keys: 100, waiters: 100})
-	nextIs(t, s, lease.Never)
-	now := start.Add(time.Hour)
+	wantNext(t, s, lease.Never)
+
 	a := attempt("a")
 	a.LeaseSeconds = 12
-	token := wantAcquire(t, s, now, a, Granted)
-	nextIs(t, s, now.Add(5*time.Second))
-	wantAcquire(t, s, now.Add(time.Second), attempt("b"), Granted)
-	for n := 1; n <= 4; n++ { // a's lease ends at 12 s, b's at 21
-		at := now.Add(time.Duration(n) * 5 * time.Second)
-		nextIs(t, s, at)
-		s.Advance(at - 1)
-		nextIs(t, s, at)
-		if n == 3 && s.Keys() != 2 {
-			t.Fatalf("%d keys before the sweep", s.Keys())
-		}
-		s.Advance(at)
-		if want := 2 - n/3; s.Keys() != want {
-			t.Fatalf("%d keys after sweep %d, want %d", s.Keys(), n, want)
-		}
+	token := wantAcquire(t, s, second(0), a, Granted) // expires at second 12
+	wantNext(t, s, second(5))
+	wantAcquire(t, s, second(1), attempt("b"), Granted) // expires at second 21
+	for _, sweep := range []struct{ second, keysBefore, keysAfter int }{
+		{second: 5, keysBefore: 2, keysAfter: 2},
+		{second: 10, keysBefore: 2, keysAfter: 2},
+		{second: 15, keysBefore: 2, keysAfter: 1},
+		{second: 20, keysBefore: 1, keysAfter: 1},
+	} {
+		due := second(sweep.second)
+		wantNext(t, s, due)
+		s.Advance(due - 1)
+		wantNext(t, s, due)
+		wantEqual(t, fmt.Sprint("Keys() 1 ns before second ", sweep.second), s.Keys(), sweep.keysBefore)
+		s.Advance(due)
+		wantEqual(t, fmt.Sprint("Keys() at second ", sweep.second), s.Keys(), sweep.keysAfter)
 	}
-	s.Advance(now.Add(25 * time.Second))
-	nextIs(t, s, lease.Never)
-	wantRelease(t, s, now.Add(25*time.Second), "a", token, NotHeld)
-	if c := s.Counters(); c.Expiries != 2 || c.HoldNanos.SumNanos != uint64(32*time.Second) {
-		t.Errorf("%d expiries, held for %v", c.Expiries, time.Duration(c.HoldNanos.SumNanos))
-	}
-	token = wantAcquire(t, s, now.Add(26*time.Second), attempt("c"), Granted)
-	nextIs(t, s, now.Add(31*time.Second))
-	wantRelease(t, s, now.Add(26*time.Second), "c", token, Released)
-	nextIs(t, s, lease.Never)
+	s.Advance(second(25))
+	wantNext(t, s, lease.Never)
+	wantRelease(t, s, second(25), "a", token, NotHeld)
+
+	// A hold counts until its expiry, not until the sweep that noticed it.
+	wantEqual(t, "Counters.Expiries", s.Counters().Expiries, 2)
+	wantEqual(t, "the sum of Counters.HoldNanos", time.Duration(s.Counters().HoldNanos.SumNanos), 12*time.Second+attemptLease)
+
+	// The next key starts a new schedule.
+	token = wantAcquire(t, s, second(26), attempt("c"), Granted)
+	wantNext(t, s, second(31))
+	wantRelease(t, s, second(26), "c", token, Released)
+	wantNext(t, s, lease.Never)
 }
 
-// TestSweepBatches checks that a pass over many keys is done in batches of bounded work, a millisecond apart,
-// and finds exactly those whose lease has ended.
-func TestSweepBatches(t *testing.T) {
-	const keys = 20_000
+// A pass over many keys removes exactly the expired ones. So that it does not block the event loop, it works in
+// batches a millisecond apart, each of which scans and frees a bounded number of keys.
+func TestSweepWorksInBoundedBatches(t *testing.T) {
+	const (
+		keys     = 20_000
+		expired  = keys / 2
+		live     = keys - expired
+		maxFrees = sweepFrees + sweepStep // exclusive; a batch checks its count only after each step
+	)
 	s := newShard(limits{queue: 10, keys: 1 << 20, waiters: 100})
+	leaseSeconds := []uint8{1, 1, 250, 250}
 	for n := range keys {
 		a := attempt(fmt.Sprint(n))
-		a.LeaseSeconds = uint8(1 + n/2%2*249)
+		a.LeaseSeconds = leaseSeconds[n%len(leaseSeconds)]
 		wantAcquire(t, s, start, a, Granted)
 	}
-	now, pieces := start.Add(5*time.Second), 0
-	for nextIs(t, s, now); s.Next() == now; pieces++ {
+
+	// The first pass is limited by how many keys a batch may free.
+	now := start.Add(5 * time.Second)
+	delays := 0 // between batches
+	for {
+		wantNext(t, s, now)
 		before := s.Keys()
 		s.Advance(now)
-		if freed := before - s.Keys(); freed >= sweepFrees+sweepStep {
-			t.Fatalf("%d keys freed in one piece", freed)
-		}
+		wantAtMost(t, "the number of keys that one batch frees", before-s.Keys(), maxFrees-1)
 		if s.Next() > now.Add(sweepBatchDelay) {
 			break
 		}
 		now = now.Add(sweepBatchDelay)
+		delays++
 	}
-	nextIs(t, s, now.Add(5*time.Second))
-	if s.Keys() != keys/2 || s.budgets.Keys.Used() != keys/2 {
-		t.Errorf("%d keys are left, %d used", s.Keys(), s.budgets.Keys.Used())
-	}
-	if pieces < keys/2/(sweepFrees+sweepStep) || pieces > keys/2/sweepFrees+keys/sweepBatch {
-		t.Errorf("%d pieces", pieces)
-	}
-	now, pieces = now.Add(5*time.Second), 0 // nothing to free this time
-	for ; s.Next() == now; pieces++ {
+	wantNext(t, s, now.Add(5*time.Second))
+	wantEqual(t, "Keys() after the first pass", s.Keys(), live)
+	wantEqual(t, "Budgets.Keys.Used() after the first pass", s.budgets.Keys.Used(), live)
+	wantAtLeast(t, "the number of delays in the first pass", delays, expired/maxFrees)
+	wantAtMost(t, "the number of delays in the first pass", delays, expired/sweepFrees+keys/sweepBatch)
+
+	// The second pass frees nothing, and is limited by how many keys a batch may scan.
+	now = now.Add(5 * time.Second)
+	batches := 0
+	for s.Next() == now {
 		s.Advance(now)
 		now = now.Add(sweepBatchDelay)
+		batches++
 	}
-	if want := keys/2/sweepBatch + 1; pieces != want && pieces != want+1 || s.Keys() != keys/2 {
-		t.Errorf("%d pieces, %d keys", pieces, s.Keys())
-	}
+	wantAtLeast(t, "the number of batches in the second pass", batches, live/sweepBatch+1)
+	wantAtMost(t, "the number of batches in the second pass", batches, live/sweepBatch+2)
+	wantEqual(t, "Keys() after the second pass", s.Keys(), live)
 	checkState(t, s)
 }
 
-// TestSweepBeginsAnew holds that a pass that was cut short because the last key
-// went leaves nothing of it to the next.
-func TestSweepBeginsAnew(t *testing.T) {
+// If the shard becomes empty in the middle of a pass, the next pass starts from the first entry, not where that stopped.
+func TestSweepStartsOverAfterTheShardWasEmpty(t *testing.T) {
 	const keys = 20_000
 	s := newShard(limits{queue: 10, keys: 1 << 20, waiters: 100})
 	tokens := make([]uint64, keys)
@@ -101,82 +117,81 @@ func TestSweepBeginsAnew(t *testing.T) {
 		tokens[n] = wantAcquire(t, s, start, attempt(fmt.Sprint(n)), Granted)
 	}
 	now := start.Add(5 * time.Second)
-	s.Advance(now)
+	s.Advance(now) // only the first batch
 	for n := range keys {
 		wantRelease(t, s, now, fmt.Sprint(n), tokens[n], Released)
 	}
-	nextIs(t, s, lease.Never)
+	wantNext(t, s, lease.Never)
+
 	a := attempt("last")
 	a.LeaseSeconds = 1
 	wantAcquire(t, s, now, a, Granted)
-	nextIs(t, s, now.Add(5*time.Second))
+	wantNext(t, s, now.Add(5*time.Second))
 	s.Advance(s.Next())
-	if s.Keys() != 0 {
-		t.Errorf("%d keys after the sweep", s.Keys())
+	wantEqual(t, "Keys() after the next sweep", s.Keys(), 0)
+}
+
+// Three clients hold a key in turn, while a fourth waits. The first releases it, and the leases of the other two
+// expire. Each must expire at its own time, not at that of an earlier holder.
+func TestFormerHoldersTimerDoesNotExpireALaterLease(t *testing.T) {
+	for _, leaseSeconds := range [][3]uint8{{1, 5, 2}, {9, 2, 5}, {3, 3, 3}, {250, 1, 250}, {1, 250, 1}} {
+		t.Run(fmt.Sprint("leases ", leaseSeconds), func(t *testing.T) {
+			s := newShard(limits{queue: 10, keys: 10, waiters: 100})
+			withLease := func(seconds uint8) *Attempt {
+				a := attempt("k")
+				a.WaitSeconds, a.LeaseSeconds = 255, seconds
+				return a
+			}
+			token := wantAcquire(t, s, start, withLease(leaseSeconds[0]), Granted)
+			wantAcquire(t, s, start, withLease(leaseSeconds[1]), Parked)
+			wantAcquire(t, s, start, withLease(leaseSeconds[2]), Parked)
+			wantAcquire(t, s, start, withLease(1), Parked)
+			now := start.Add(500 * time.Millisecond)
+			wantRelease(t, s, now, "k", token, Released)
+
+			handOvers := 1
+			for _, seconds := range leaseSeconds[1:] {
+				expiry := now.Add(lease.Seconds(seconds))
+				for s.Next() < expiry {
+					s.Advance(s.Next())
+					wantEqual(t, fmt.Sprintf("the number of hand-overs before the lease of %d s expires", seconds), len(s.Events()), handOvers)
+				}
+				now = s.Next()
+				wantAtMost(t, "the time from the expiry to Next()", now.Sub(expiry), tick-1)
+				s.Advance(now)
+				handOvers++
+				wantEqual(t, fmt.Sprintf("the number of hand-overs after the lease of %d s expired", seconds), len(s.Events()), handOvers)
+			}
+		})
 	}
 }
 
-// TestTimerOfFormerHolder holds that a lease with a queue ends when it ends,
-// whatever the lease before it was: longer, shorter or equal.
-func TestTimerOfFormerHolder(t *testing.T) {
-	for _, leases := range [][3]uint8{{1, 5, 2}, {9, 2, 5}, {3, 3, 3}, {250, 1, 250}, {1, 250, 1}} {
-		s := newShard(limits{queue: 10, keys: 10, waiters: 100})
-		a := attempt("k")
-		a.WaitSeconds = 255
-		a.LeaseSeconds = leases[0]
-		token := wantAcquire(t, s, start, a, Granted)
-		for _, seconds := range leases[1:] {
-			a.LeaseSeconds = seconds
-			wantAcquire(t, s, start, a, Parked)
-		}
-		a.LeaseSeconds = 1
-		wantAcquire(t, s, start, a, Parked)
-		now := start.Add(500 * time.Millisecond)
-		wantRelease(t, s, now, "k", token, Released)
-		for n := 1; n < 3; n++ {
-			end := now.Add(lease.Seconds(leases[n]))
-			for s.Next() < end {
+// After a hand-over, the new holder's lease expires on time for the next waiter, whether it is shorter or longer than
+// the lease before.
+func TestLeaseAfterAHandOverExpiresOnTime(t *testing.T) {
+	for _, c := range []struct{ firstLease, secondLease uint8 }{{20, 1}, {1, 20}, {5, 5}} {
+		t.Run(fmt.Sprintf("%d s after %d s", c.secondLease, c.firstLease), func(t *testing.T) {
+			s := newShard(limits{queue: 10, keys: 100, waiters: 100})
+			client := func(owner uint64, leaseSeconds uint8) *Attempt {
+				a := attempt("k")
+				a.Owner, a.WaitSeconds, a.LeaseSeconds = owner, 100, leaseSeconds
+				return a
+			}
+			now := start.Add(time.Hour)
+			token := wantAcquire(t, s, now, client(0, c.firstLease), Granted)
+			wantAcquire(t, s, now, client(1, c.secondLease), Parked)
+			wantAcquire(t, s, now, client(2, attemptLeaseSeconds), Parked)
+			now = now.Add(500 * time.Millisecond)
+			wantRelease(t, s, now, "k", token, Released)
+
+			expiry := now.Add(lease.Seconds(c.secondLease))
+			for s.Waiters() > 0 && now <= expiry {
 				now = s.Next()
 				s.Advance(now)
-				if len(s.Events()) != n {
-					t.Fatalf("leases %v: %d grants before lease %d ended", leases, len(s.Events()), n)
-				}
 			}
-			if s.Next() >= end.Add(tick) {
-				t.Fatalf("leases %v: lease %d ends at %v, Next is %v", leases, n, end.Sub(start), s.Next().Sub(start))
-			}
-			now = s.Next()
-			s.Advance(now)
-			if len(s.Events()) != n+1 {
-				t.Fatalf("leases %v: %d grants after lease %d ended", leases, len(s.Events()), n)
-			}
-		}
-	}
-}
-
-// The lease of a waiter that was granted the key ends in time for the next waiter, whether it is
-// shorter or longer than the lease before.
-func TestLeaseAfterAHandOverEndsInTime(t *testing.T) {
-	for _, leases := range [][2]uint8{{20, 1}, {1, 20}, {5, 5}} {
-		s := newShard(limits{queue: 10, keys: 100, waiters: 100})
-		now := start.Add(time.Hour)
-		all := [3]*Attempt{attempt("k"), attempt("k"), attempt("k")}
-		for i, a := range all {
-			a.Owner, a.WaitSeconds = uint64(i), 100
-		}
-		all[0].LeaseSeconds, all[1].LeaseSeconds = leases[0], leases[1]
-		token := wantAcquire(t, s, now, all[0], Granted)
-		wantAcquire(t, s, now, all[1], Parked)
-		wantAcquire(t, s, now, all[2], Parked)
-		now = now.Add(500 * time.Millisecond)
-		wantRelease(t, s, now, "k", token, Released)
-		ends := now.Add(lease.Seconds(leases[1]))
-		for s.Waiters() > 0 && now <= ends {
-			now = s.Next()
-			s.Advance(now)
-		}
-		if s.Waiters() > 0 || now < ends || now.Sub(ends) >= tick {
-			t.Errorf("leases of %v s: after %v, %d clients wait; want 0 at %v", leases, now.Sub(start), s.Waiters(), ends.Sub(start))
-		}
+			wantEqual(t, "Waiters() after the expiry", s.Waiters(), 0)
+			wantAtLeast(t, "the time from the expiry to the hand-over", now.Sub(expiry), 0)
+			wantAtMost(t, "the time from the expiry to the hand-over", now.Sub(expiry), tick-1)
+		})
 	}
 }

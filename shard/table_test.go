@@ -1,65 +1,43 @@
 package shard
 
+// This file tests index, the hash table of table.go. A slot holds an entry's number and a fragment: 32 bits of its
+// key's hash, which determine its home position. A search probes from there up to the first empty slot. A table
+// consists of segments that are allocated on first use. A resize moves the slots from the old table to the main one,
+// a few at each insertion or removal.
+
 import (
+	"fmt"
 	"runtime"
+	"strings"
 	"testing"
 
 	"pgregory.net/rapid"
 
-	_ "ticketing.example/internal/test/seed" // every run draws the same
+	_ "ticketing.example/internal/test/seed" // fixes rapid's seed, so that runs are repeatable
 )
 
-// checkIndex checks every slot of an index: each is in the table that is
-// asked for it, with no empty slot between its home and its place.
-func checkIndex(f failer, x *index) {
-	f.Helper()
-	if noSlots != (segment{}) {
-		f.Fatalf("the segment of no slots has slots")
-	}
-	n := 0
-	for _, t := range x.tables() {
-		pos := uint32(0)
-		for t.at(pos) != 0 {
-			pos++
-		}
-		run := uint32(0) // full slots before pos
-		for range t.slots {
-			pos = t.next(pos)
-			slot := t.at(pos)
-			if slot == 0 {
-				run = 0
-				continue
-			}
-			fragment := uint32(slot >> 32)
-			if x.tableOf(fragment) != t {
-				f.Fatalf("fragment %#x is in the table that is not searched for it", fragment)
-			}
-			if t.distance(t.home(fragment), pos) > run {
-				f.Fatalf("fragment %#x is at %d, behind an empty slot", fragment, pos)
-			}
-			run++
-			n++
-		}
-	}
-	if n != x.count {
-		f.Fatalf("%d slots filled, count %d", n, x.count)
-	}
+const slotBytes = 8
+
+func newIndex() *index {
+	x := new(index)
+	x.init()
+	return x
 }
 
-// tables returns the tables that an index has now.
-func (x *index) tables() []*table {
-	if x.moving() {
-		return []*table{&x.main, &x.old}
-	}
-	return []*table{&x.main}
-}
+func makeSlot(fragment, entry uint32) uint64 { return uint64(fragment)<<32 | uint64(entry) }
 
-// searchIn returns where a slot is, like locate, but comes back if it is not there.
-func searchIn(x *index, want uint64) (t *table, pos uint32, found bool) {
-	t = x.tableOf(uint32(want >> 32))
-	for pos = t.home(uint32(want >> 32)); ; pos = t.next(pos) {
+// randomFragment returns a well-distributed fragment for an entry.
+func randomFragment(entry uint32) uint32 { return fragmentOf(uint64(entry) * 0x9e3779b97f4a7c15 >> 13) }
+
+func randomSlot(entry uint32) uint64 { return makeSlot(randomFragment(entry), entry) }
+
+// search returns the position of a slot's value, or the empty position at which it would be inserted.
+func search(x *index, slot uint64) (t *table, pos uint32, found bool) {
+	fragment := uint32(slot >> 32)
+	t = x.tableOf(fragment)
+	for pos = t.home(fragment); ; pos = t.next(pos) {
 		switch t.at(pos) {
-		case want:
+		case slot:
 			return t, pos, true
 		case 0:
 			return t, pos, false
@@ -67,234 +45,328 @@ func searchIn(x *index, want uint64) (t *table, pos uint32, found bool) {
 	}
 }
 
-// fragments are makers of fragments, from kind to hostile.
-var fragments = []func(n uint32) uint32{
-	func(n uint32) uint32 { return fragmentOf(uint64(n) * 0x9e3779b97f4a7c15 >> 13) }, // random
-	func(n uint32) uint32 { return n << 8 },                                           // ascending
-	func(n uint32) uint32 { return ^(n % 16) },                                        // at the end, so that runs wrap around
-	func(n uint32) uint32 { return n % 3 << 31 },                                      // two homes, and the very first
-	func(n uint32) uint32 { return 0x80000000 - n%4000 },                              // around a segment's edge
-	func(n uint32) uint32 { return n * 0x01000001 },
+func insertSlot(f failer, x *index, slot uint64) {
+	t, pos, found := search(x, slot)
+	if found {
+		f.Fatalf("slot %#x is found before its insertion, want it absent", slot)
+	}
+	x.insert(t, pos, slot)
 }
 
-// TestIndexModel puts slots in and takes them out in bulk, through growth and
-// shrinking, and looks for each of them.
-func TestIndexModel(t *testing.T) {
+// removeSlot panics if the slot is not found.
+func removeSlot(x *index, slot uint64) { x.remove(x.locate(uint32(slot>>32), uint32(slot))) }
+
+// tablesOf returns the main table, and during a resize the old one.
+func tablesOf(x *index) []*table {
+	if x.moving() {
+		return []*table{&x.main, &x.old}
+	}
+	return []*table{&x.main}
+}
+
+// checkIndex checks that a search would find each slot, and that the count is right.
+func checkIndex(f failer, x *index) {
+	f.Helper()
+	checkPlaceholderIsEmpty(f)
+	filled := 0
+	for _, t := range tablesOf(x) {
+		// Go around the table once, from an empty slot on.
+		pos := uint32(0)
+		for t.at(pos) != 0 {
+			pos++
+		}
+		filledBefore := uint32(0) // the filled slots directly before pos
+		for range t.slots {
+			pos = t.next(pos)
+			slot := t.at(pos)
+			if slot == 0 {
+				filledBefore = 0
+				continue
+			}
+			fragment := uint32(slot >> 32)
+			if x.tableOf(fragment) != t {
+				f.Fatalf("slot %#x is in the table of %d slots, want it in the other, which is searched for it", slot, t.slots)
+			}
+			if home := t.home(fragment); t.distance(home, pos) > filledBefore {
+				f.Fatalf("slot %#x is at %d, behind an empty slot; want none between there and its home, %d", slot, pos, home)
+			}
+			filledBefore++
+			filled++
+		}
+	}
+	wantEqual(f, "the index's count", x.count, filled)
+}
+
+// checkPlaceholderIsEmpty checks noSlots, which all tables share in place of their unallocated segments.
+func checkPlaceholderIsEmpty(f failer) {
+	if noSlots != (segment{}) {
+		f.Helper()
+		f.Fatalf("the shared placeholder noSlots has been written to, want it empty")
+	}
+}
+
+// wantShrunk checks that an empty index is back at its initial size.
+func wantShrunk(f failer, x *index) {
+	f.Helper()
+	wantEqual(f, "whether the empty index is resizing", x.moving(), false)
+	wantEqual(f, "the number of segments of the empty index", len(x.main.segments), 1)
+}
+
+// fragmentPatterns are distributions of fragments. Those with many collisions are slow, so they insert fewer slots.
+var fragmentPatterns = []struct {
+	fragmentOf func(entry uint32) uint32
+	maxInserts int
+}{
+	{randomFragment, 4500},
+	{func(n uint32) uint32 { return n << 8 }, 800},             // ascending
+	{func(n uint32) uint32 { return ^(n % 16) }, 50},           // in the last slot, so that probing wraps around
+	{func(n uint32) uint32 { return n % 3 << 31 }, 50},         // in the first slot and the middle one
+	{func(n uint32) uint32 { return 0x80000000 - n%4000 }, 50}, // around the middle, where segments may meet
+	{func(n uint32) uint32 { return n * 0x01000001 }, 800},     // at regular distances
+}
+
+// modelledIndex is an index together with the slots that it must have.
+type modelledIndex struct {
+	failer
+	index     *index
+	slots     []uint64
+	has       map[uint64]bool // the same slots
+	lastEntry uint32
+}
+
+func (m *modelledIndex) insert(n int, fragmentOf func(entry uint32) uint32) {
+	for range n {
+		m.lastEntry++
+		slot := makeSlot(fragmentOf(m.lastEntry), m.lastEntry)
+		insertSlot(m, m.index, slot)
+		m.slots = append(m.slots, slot)
+		m.has[slot] = true
+	}
+}
+
+// remove removes up to n slots, in an order that stride scrambles.
+func (m *modelledIndex) remove(n, stride int) {
+	for i := 0; i < n && len(m.slots) > 0; i++ {
+		at, last := i*stride%len(m.slots), len(m.slots)-1
+		slot := m.slots[at]
+		m.slots[at] = m.slots[last]
+		m.slots = m.slots[:last]
+		delete(m.has, slot)
+		removeSlot(m.index, slot)
+	}
+}
+
+func (m *modelledIndex) check() {
+	checkIndex(m, m.index)
+	wantEqual(m, "the index's count", m.index.count, len(m.slots))
+	for _, t := range tablesOf(m.index) {
+		for _, seg := range t.segments {
+			for _, slot := range seg {
+				if slot != 0 && !m.has[slot] {
+					m.Fatalf("slot %#x is in the index, want it removed", slot)
+				}
+			}
+		}
+	}
+}
+
+// Through growth and shrinking, an index has exactly the slots that were inserted and not removed.
+func TestIndexHasExactlyTheInsertedSlots(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		var x index
-		x.init()
-		var live []uint64
-		has := map[uint64]bool{}
-		entry, moves := uint32(0), 0
-		look := func() {
-			checkIndex(t, &x)
-			if x.count != len(live) {
-				t.Fatalf("count %d, want %d", x.count, len(live))
-			}
-			for _, table := range x.tables() {
-				for _, seg := range table.segments {
-					for _, slot := range seg {
-						if slot != 0 && !has[slot] {
-							t.Fatalf("slot %#x is back", slot)
-						}
-					}
-				}
-			}
-		}
-		put := func(make func(uint32) uint32, n int) {
-			for range n {
-				entry++
-				slot := uint64(make(entry))<<32 | uint64(entry)
-				table, pos, found := searchIn(&x, slot)
-				if found {
-					t.Fatalf("slot %#x is there", slot)
-				}
-				was := x.moving()
-				x.insert(table, pos, slot)
-				if x.moving() && !was {
-					moves++
-				}
-				live = append(live, slot)
-				has[slot] = true
-			}
-		}
-		cut := func(n, step int) {
-			for i := 0; i < n && len(live) > 0; i++ {
-				at := i * step % len(live)
-				slot := live[at]
-				live[at] = live[len(live)-1]
-				live = live[:len(live)-1]
-				delete(has, slot)
-				table, pos := x.locate(uint32(slot>>32), uint32(slot))
-				x.remove(table, pos)
-			}
-		}
+		m := &modelledIndex{failer: t, index: newIndex(), has: map[uint64]bool{}}
 		for range rapid.IntRange(1, 6).Draw(t, "rounds") {
-			kind := rapid.IntRange(0, len(fragments)-1).Draw(t, "kind")
-			most := []int{4500, 800, 50, 50, 50, 800}[kind] // long runs of full slots take long
-			if rapid.Bool().Draw(t, "put") {
-				put(fragments[kind], rapid.IntRange(0, most).Draw(t, "n"))
+			pattern := fragmentPatterns[rapid.IntRange(0, len(fragmentPatterns)-1).Draw(t, "pattern")]
+			if rapid.Bool().Draw(t, "insert") {
+				m.insert(rapid.IntRange(0, pattern.maxInserts).Draw(t, "n"), pattern.fragmentOf)
 			} else {
-				cut(rapid.IntRange(0, 6000).Draw(t, "n"), rapid.IntRange(1, 9999).Draw(t, "step"))
+				m.remove(rapid.IntRange(0, 6000).Draw(t, "n"), rapid.IntRange(1, 9999).Draw(t, "stride"))
 			}
-			look()
+			m.check()
 		}
-		for len(live) > 0 {
-			cut(5000, 7)
-			look()
+		for len(m.slots) > 0 {
+			m.remove(5000, 7)
+			m.check()
 		}
-		if x.moving() || len(x.main.segments) != 1 {
-			t.Fatalf("emptied, and %d segments", len(x.main.segments))
-		}
+		wantShrunk(t, m.index)
 	})
 }
 
-// TestIndexMovesSlowly holds that growth and shrinking are spread over many
-// commands, and over before the next is due.
-func TestIndexMovesSlowly(t *testing.T) {
-	var x index
-	x.init()
-	const n = 100_000
-	steps, most := 0, uint32(0)
-	watch := func(change func()) {
-		moved, moving := x.moved, x.moving()
-		change()
-		if !moving || !x.moving() {
+// A resize is spread over many operations, and finishes before the next is due. The table is never too full, and
+// never much larger than its entries need.
+func TestIndexResizesInSmallSteps(t *testing.T) {
+	const entries, maxMovedPerStep, maxBytesPerEntry = 100_000, 200, 18
+	x := newIndex()
+	steps := 0 // operations in the middle of a resize
+	observe := func(operation func()) {
+		wasMoving, movedBefore := x.moving(), x.moved
+		operation()
+		if !wasMoving || !x.moving() {
 			return
 		}
 		steps++
-		if x.moved < moved {
-			t.Fatal("a move began before the last was over")
+		if x.moved < movedBefore {
+			t.Fatalf("the number of moved slots fell from %d to %d, want no new resize before the last has finished", movedBefore, x.moved)
 		}
-		most = max(most, x.moved-moved)
-		if x.main.slots <= 2*segmentSlots && x.old.slots <= 2*segmentSlots {
-			checkIndex(t, &x) // at each step of the smallest moves
-		}
-	}
-	for i := uint32(1); i <= n; i++ {
-		f := fragments[0](i)
-		table, pos, _ := searchIn(&x, uint64(f)<<32|uint64(i))
-		watch(func() { x.insert(table, pos, uint64(f)<<32|uint64(i)) })
-		if full := x.count * 8; full > int(x.main.slots)*7 {
-			t.Fatalf("%d of %d slots are full", x.count, x.main.slots)
-		}
-		if each := float64(x.main.slots) * 8 / float64(x.count); i > 10_000 && each > 18 {
-			t.Fatalf("the table has %.1f B for each of %d keys", each, i)
+		wantAtMost(t, "the number of slots that one operation moves", x.moved-movedBefore, maxMovedPerStep)
+		if x.main.slots <= 2*segmentSlots && x.old.slots <= 2*segmentSlots { // too slow for larger tables
+			checkIndex(t, x)
 		}
 	}
-	for i := uint32(1); i <= n; i++ {
-		table, pos := x.locate(fragments[0](i), i)
-		watch(func() { x.remove(table, pos) })
-		if slots := int(x.main.slots); x.count > 0 && slots > segmentSlots && slots > x.count*16 {
-			t.Fatalf("%d slots for %d keys", slots, x.count)
+	for entry := uint32(1); entry <= entries; entry++ {
+		observe(func() { insertSlot(t, x, randomSlot(entry)) })
+		slots := int(x.main.slots)
+		wantAtMost(t, "the number of entries, which may fill 7/8 of the table,", x.count, slots*7/8)
+		if x.count > 10_000 {
+			wantAtMost(t, "the table's size in bytes", slots*slotBytes, x.count*maxBytesPerEntry)
 		}
 	}
-	if steps < n/16 || most > 200 {
-		t.Errorf("%d steps, the longest %d slots", steps, most)
+	for entry := uint32(1); entry <= entries; entry++ {
+		observe(func() { removeSlot(x, randomSlot(entry)) })
+		if slots := int(x.main.slots); x.count > 0 && slots > segmentSlots {
+			wantAtMost(t, "the number of slots, which may be 16 per entry,", slots, x.count*16)
+		}
 	}
+	wantAtLeast(t, "the number of operations that the resizes took", steps, entries/16)
 }
 
-// TestIndexMovesTheLast holds that what is put into the very last slot that a
-// move comes to is not forgotten.
-func TestIndexMovesTheLast(t *testing.T) {
-	var x index
-	x.init()
-	put := func(home, entry uint32) (slot uint64) {
-		slot = uint64(home<<(32-segmentBits))<<32 | uint64(entry)
-		table, pos, _ := searchIn(&x, slot)
-		x.insert(table, pos, slot)
+// A resize starts behind an empty slot of the old table, and reaches that slot last. What is inserted there
+// meanwhile must be moved too.
+func TestResizeMovesWhatWasInsertedIntoItsLastSlot(t *testing.T) {
+	x := newIndex()
+	entry := uint32(0)
+	insertAt := func(home uint32) (slot uint64) { // a position in the initial table of one segment
+		entry++
+		slot = makeSlot(home<<(32-segmentBits), entry)
+		insertSlot(t, x, slot)
 		return slot
 	}
-	entry := uint32(1)
-	for ; !x.moving(); entry++ {
-		put(100+entry, entry)
+	for home := uint32(101); !x.moving(); home++ {
+		insertAt(home)
 	}
-	if x.start != 1 {
-		t.Fatalf("the move starts at %d", x.start)
+	wantEqual(t, "the position at which the resize starts", x.start, 1)
+	last := insertAt(0)
+	for home := uint32(1500); x.moving(); home++ {
+		insertAt(home)
 	}
-	last := put(0, entry)
-	for n := uint32(0); x.moving(); n++ {
-		put(1500+n, entry+1+n)
-	}
-	if _, _, found := searchIn(&x, last); !found {
-		t.Error("it is lost")
-	}
-	checkIndex(t, &x)
+	_, _, found := search(x, last)
+	wantEqual(t, "whether the slot from position 0 is found after the resize", found, true)
+	checkIndex(t, x)
 }
 
-// TestIndexTakesTheOldAway holds that a table being emptied gives its segments
-// to the new one on the way, and that a new one has only those it needs.
-func TestIndexTakesTheOldAway(t *testing.T) {
-	var x index
-	x.init()
-	var before, after runtime.MemStats
-	runtime.ReadMemStats(&before)
-	segments := func() (n int) {
-		for _, t := range x.tables() {
-			for _, seg := range t.segments {
-				if seg != &noSlots {
-					n++
-				}
+func allocatedSegments(x *index) (n int) {
+	for _, t := range tablesOf(x) {
+		for _, seg := range t.segments {
+			if seg != &noSlots {
+				n++
 			}
 		}
-		return n
 	}
-	for i := uint32(1); i <= 190_000; i++ {
-		f := fragments[0](i)
-		table, pos, _ := searchIn(&x, uint64(f)<<32|uint64(i))
-		x.insert(table, pos, uint64(f)<<32|uint64(i))
-		if have, want := segments(), len(x.main.segments)+3; have > want {
-			t.Fatalf("%d segments made, the table is of %d", have, want)
-		}
+	return n
+}
+
+// A resize does not need the memory of both tables at once: the new table takes over the segments that the old one
+// has emptied, and allocates others only when it uses them.
+func TestResizeReusesTheOldTablesSegments(t *testing.T) {
+	x := newIndex()
+	var before, after runtime.MemStats
+	runtime.ReadMemStats(&before)
+	for entry := uint32(1); entry <= 190_000; entry++ {
+		insertSlot(t, x, randomSlot(entry))
+		wantAtMost(t, "the number of segments in both tables", allocatedSegments(x), len(x.main.segments)+3)
 	}
-	if x.moving() {
-		t.Fatal("still moving")
-	}
+	wantEqual(t, "whether the index is still resizing", x.moving(), false)
 	runtime.ReadMemStats(&after)
-	made, most := after.TotalAlloc-before.TotalAlloc, uint64(len(x.main.segments))*segmentSlots*8*3/2
-	if made > most { // some segments of each earlier size are left over
-		t.Errorf("%d B were made for a table of %d segments, want at most %d", made, len(x.main.segments), most)
-	}
+	tableBytes := uint64(len(x.main.segments)) * segmentSlots * slotBytes
+	// Each resize leaves a few segments as garbage.
+	wantAtMost(t, "the number of bytes allocated during all growth", after.TotalAlloc-before.TotalAlloc, tableBytes*3/2)
 }
 
 // A new leader presizes all shards alike, but the holders of a shared key are all in one. So another may shrink a
-// table whose segments were never allocated.
+// table whose segments were never allocated. It must not reuse their shared placeholder as a real segment.
 func TestPresizedIndexShrinks(t *testing.T) {
 	t.Cleanup(func() { noSlots = segment{} }) // a failure must not spread to other tests
-	var x index
+	x := new(index)
 	x.presize(10_000)
 	for entry := uint32(1); entry <= segmentSlots; entry++ {
-		slot := uint64(entry%2)<<63 | uint64(entry) // two keys take turns
-		table, pos, _ := searchIn(&x, slot)
-		x.insert(table, pos, slot)
-		if noSlots != (segment{}) {
-			t.Fatalf("entry %d is in the segment that all tables share", entry)
-		}
-		x.remove(x.locate(uint32(slot>>32), entry))
+		slot := makeSlot(entry%2<<31, entry) // two fragments take turns
+		insertSlot(t, x, slot)
+		checkPlaceholderIsEmpty(t)
+		removeSlot(x, slot)
 	}
-	checkIndex(t, &x)
-	if x.moving() || len(x.main.segments) != 1 {
-		t.Errorf("%d segments are left, moving: %v", len(x.main.segments), x.moving())
+	checkIndex(t, x)
+	wantShrunk(t, x)
+}
+
+// A node may become leader again while its emptied table still shrinks, and may get far more or fewer keys than it
+// expects. Presizing must end that resize, which would hold up growth.
+func TestIndexCanBePresizedAgain(t *testing.T) {
+	x := new(index)
+	for _, load := range []struct{ expected, actual uint32 }{{30_000, 10}, {0, 10_000}, {30_000, 1000}, {2048, 10_000}} {
+		x.presize(int(load.expected))
+		wantEqual(t, fmt.Sprintf("whether the index is resizing after presize(%d)", load.expected), x.moving(), false)
+		for entry := uint32(1); entry <= load.actual; entry++ {
+			insertSlot(t, x, randomSlot(entry))
+		}
+		checkIndex(t, x)
+		for entry := uint32(1); entry <= load.actual; entry++ {
+			removeSlot(x, randomSlot(entry))
+		}
+		checkIndex(t, x)
 	}
 }
 
-// A node may lead again while its emptied table still shrinks, and may get far more or fewer keys than it expects.
-func TestIndexIsPresizedAgain(t *testing.T) {
-	var x index
-	for _, load := range []struct{ expected, keys uint32 }{{30_000, 10}, {0, 10_000}, {30_000, 1000}, {2048, 10_000}} {
-		x.presize(int(load.expected))
-		if x.moving() {
-			t.Fatalf("%+v: the resize of the last table goes on, and holds up growth", load)
-		}
-		for entry := uint32(1); entry <= load.keys; entry++ {
-			slot := uint64(fragments[0](entry))<<32 | uint64(entry)
-			table, pos, _ := searchIn(&x, slot)
-			x.insert(table, pos, slot)
-		}
-		checkIndex(t, &x)
-		for entry := uint32(1); entry <= load.keys; entry++ {
-			x.remove(x.locate(fragments[0](entry), entry))
-		}
-		checkIndex(t, &x)
+// A shard keeps keys apart whose hashes collide, while its table grows and shrinks.
+func TestKeysWithCollidingHashesStayApart(t *testing.T) {
+	const many, few = 20_000, 300 // colliding keys are slow
+	patterns := []struct {
+		keys int
+		hash func(n int) uint64
+	}{
+		{few, func(int) uint64 { return 42 }},                                   // equal
+		{few, func(n int) uint64 { return uint64(n)<<32 | 43 }},                 // equal in the half that the table uses
+		{few, func(n int) uint64 { return hashWithFragment(^uint32(n % 3)) }},   // in the last slot, so that probing wraps around
+		{many, func(n int) uint64 { return hashOf(fmt.Sprint(n)) }},             // random
+		{many, func(n int) uint64 { return hashWithFragment(uint32(n) * 1e6) }}, // ascending
+		{many, func(n int) uint64 { return hashOf(fmt.Sprint(-n)) }},            // random
 	}
+	type hold struct {
+		key         []byte
+		hash, token uint64
+	}
+	s := newShard(limits{queue: 10, keys: 1 << 20, waiters: 100})
+	var holds []hold
+	for n := range many {
+		for p, pattern := range patterns {
+			if n < pattern.keys {
+				key := fmt.Appendf(nil, "%d of kind %d, %s", n, p, strings.Repeat("x", n%90))
+				a := Attempt{Key: key, Hash: pattern.hash(n), LeaseSeconds: 100}
+				token := wantAcquire(t, s, start, &a, Granted)
+				holds = append(holds, hold{key, a.Hash, token})
+			}
+		}
+		if n%4999 == 0 {
+			checkState(t, s)
+		}
+	}
+
+	// Each key is held, and not by the token of the next.
+	for _, h := range holds {
+		wantAcquire(t, s, start, &Attempt{Key: h.key, Hash: h.hash, LeaseSeconds: 1}, TimedOut)
+		if s.Release(start, h.key, h.hash, h.token+1) {
+			t.Fatalf("release of %q with another key's token returned true, want false", h.key)
+		}
+	}
+
+	// The first hold is released first, and then the others from the last one backward.
+	for left := len(holds); left > 0; left-- {
+		h := holds[0]
+		holds[0] = holds[left-1]
+		if !s.Release(start, h.key, h.hash, h.token) {
+			t.Fatalf("release of %q with its token returned false, want true", h.key)
+		}
+		if left%9973 == 0 {
+			checkState(t, s)
+		}
+	}
+	checkEmpty(t, s)
 }
