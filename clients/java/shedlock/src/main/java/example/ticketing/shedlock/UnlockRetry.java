@@ -4,14 +4,16 @@ import example.ticketing.NotHeldException;
 import example.ticketing.Ticket;
 import example.ticketing.TicketingClient;
 import example.ticketing.TicketingException;
+import java.time.Duration;
 import java.util.concurrent.TimeUnit;
 import net.javacrumbs.shedlock.core.LockConfiguration;
 
 /**
  * Repeats an unlock that an outage has failed. Otherwise every host would skip the job until lockAtMostFor.
  *
- * <p>It releases by token, once lockAtLeastFor is over. It gives up at lockAtMostFor, because the lock has then
- * expired, and a new cluster may grant the same token. A closed client or an interrupt ends it too.
+ * <p>It is done as soon as a server answers, and does not wait for lockAtLeastFor: a server that has lost its state
+ * may grant the same token to another holder, whose key a late release would free. It gives up at lockAtMostFor, when
+ * the lock has expired. A closed client or an interrupt ends it too.
  */
 final class UnlockRetry {
   private final TicketingClient client;
@@ -35,15 +37,11 @@ final class UnlockRetry {
   }
 
   private void run() {
-    long atLeastNanos = TimeUnit.NANOSECONDS.convert(configuration.getLockAtLeastFor());
     long atMostNanos = TimeUnit.NANOSECONDS.convert(configuration.getLockAtMostFor());
     try {
-      while (ageNanos() < atLeastNanos) {
-        TimeUnit.NANOSECONDS.sleep(atLeastNanos - ageNanos());
-      }
       while (ageNanos() < atMostNanos) {
-        boolean isFinal = tryRelease();
-        if (isFinal) {
+        boolean mustRepeat = unlockOnce();
+        if (!mustRepeat) {
           return;
         }
         Thread.sleep(TicketingLockProvider.RETRY_DELAY.toMillis());
@@ -53,19 +51,27 @@ final class UnlockRetry {
     }
   }
 
-  /** Returns false after an outage, and true if another try would change nothing. */
-  private boolean tryRelease() {
+  /** Keeps the key for the rest of lockAtLeastFor, or else releases it. Returns whether that must be repeated. */
+  private boolean unlockOnce() {
+    long atLeastNanos = TimeUnit.NANOSECONDS.convert(configuration.getLockAtLeastFor());
+    long restNanos = atLeastNanos - ageNanos();
     try {
-      client.release(ticket.keys().get(0), ticket.token());
-    } catch (NotHeldException alreadyFree) {
-      return true;
+      if (restNanos > 0) {
+        ticket.keepFor(Duration.ofNanos(restNanos));
+      } else {
+        client.release(ticket.keys().get(0), ticket.token()); // the ticket has expired, and would await no answer
+      }
+      return false;
+    } catch (NotHeldException e) {
+      // A ticket whose keep is unanswered expires at lockAtLeastFor. The server may then still have the lock.
+      return restNanos > 0 && ageNanos() >= atLeastNanos;
     } catch (TicketingException e) {
       if (TicketingLockProvider.isOutage(e)) {
-        return false;
+        return true;
       }
       warnStillLocked(e.getMessage());
+      return false;
     }
-    return true;
   }
 
   private long ageNanos() {

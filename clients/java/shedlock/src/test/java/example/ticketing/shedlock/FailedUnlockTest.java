@@ -7,6 +7,7 @@ import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
+import example.ticketing.Inspection;
 import example.ticketing.Server;
 import example.ticketing.TicketingClient;
 import example.ticketing.TicketingException;
@@ -26,6 +27,8 @@ import org.junit.jupiter.api.io.TempDir;
 /** A job ends while its server is down. The server has the lock on disk, and nobody but the provider frees it. */
 class FailedUnlockTest {
   private static final Duration AT_MOST = ofMinutes(10);
+  /** A release fails after 5 s, so an outage of this length takes more than one try. */
+  private static final Duration LONGER_THAN_A_RELEASE = ofSeconds(6);
 
   private Server server;
   private TicketingClient client;
@@ -46,8 +49,19 @@ class FailedUnlockTest {
   }
 
   @Test
-  void keyIsFreedOnceTheServerIsBack() {
+  void keyIsFreedOnceTheServerIsBack() throws InterruptedException {
     failToUnlock(lock(ZERO));
+    Thread.sleep(LONGER_THAN_A_RELEASE.toMillis());
+    server.start();
+    Server.until(() -> holders() == 0);
+    Server.until(() -> releasers().isEmpty());
+  }
+
+  /** The unlock fails after 15 s, so lockAtLeastFor ends during the next try. */
+  @Test
+  void keyIsFreedIfLockAtLeastForEndsDuringTheOutage() throws InterruptedException {
+    failToUnlock(lock(ofSeconds(17)));
+    Thread.sleep(2_000 + LONGER_THAN_A_RELEASE.toMillis());
     server.start();
     Server.until(() -> holders() == 0);
     Server.until(() -> releasers().isEmpty());
@@ -66,6 +80,34 @@ class FailedUnlockTest {
     Server.until(() -> releasers().isEmpty());
   }
 
+  /** A release long after the outage could meet another holder with the same token, on a server without its state. */
+  @Test
+  void retriesEndOnceTheServerHasKeptTheKey() {
+    Duration atLeast = ofMinutes(5);
+    failToUnlock(lock(atLeast));
+    server.start();
+    Server.until(() -> releasers().isEmpty());
+    Duration left = inspect().left();
+    assertTrue(left.compareTo(atLeast) <= 0, "the key stays locked for " + left + ", want at most " + atLeast);
+    assertEquals(1, holders(), "holders before lockAtLeastFor");
+  }
+
+  @Test
+  void retriesEndAtLockAtMostFor() {
+    var configuration = new LockConfiguration(Instant.now(), name, ofSeconds(12), ZERO);
+    failToUnlock(new TicketingLockProvider(client).lock(configuration).orElseThrow());
+    Server.until(() -> releasers().isEmpty());
+  }
+
+  @Test
+  void secondFailedUnlockStartsNoFurtherThread() {
+    SimpleLock lock = lock(ofMinutes(5));
+    failToUnlock(lock);
+    Thread releaser = onlyReleaser();
+    assertThrows(TicketingException.class, lock::unlock);
+    assertEquals(List.of(releaser), releasers());
+  }
+
   /** Above 250 s, the ticket schedules no release of its own. */
   @Test
   void lockThatAwaitsItsReleaseCannotBeExtended() {
@@ -77,8 +119,17 @@ class FailedUnlockTest {
   }
 
   @Test
-  void closeEndsTheRetries() {
-    failToUnlock(lock(ZERO));
+  void closeEndsTheRetriesOfARelease() {
+    assertThatCloseEndsTheRetries(lock(ZERO));
+  }
+
+  @Test
+  void closeEndsTheRetriesOfAKeep() {
+    assertThatCloseEndsTheRetries(lock(ofMinutes(5)));
+  }
+
+  private void assertThatCloseEndsTheRetries(SimpleLock lock) {
+    failToUnlock(lock);
     Thread releaser = onlyReleaser();
     client.close();
     Server.until(() -> !releaser.isAlive());
@@ -112,8 +163,12 @@ class FailedUnlockTest {
   }
 
   private int holders() {
+    return inspect().holders();
+  }
+
+  private Inspection inspect() {
     try (TicketingClient observer = server.client()) {
-      return observer.inspect("shedlock/" + name).holders();
+      return observer.inspect("shedlock/" + name);
     }
   }
 
