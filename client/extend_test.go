@@ -618,6 +618,36 @@ func TestClient_5_4_KeepEndsTheTicketEarlier(t *testing.T) {
 	}
 }
 
+// A job follows a lower MAX_HOLD, but no raise. Its errors name the limit that has ended it.
+func TestClient_9_4_ErrorsNameTheMaxHoldThatApplied(t *testing.T) {
+	inVirtualTime(t, nil, func(r *rig) {
+		r.srv.MaxHold(time.Hour)
+		ticket := r.mustAcquire("k", client.AutoExtend())
+		ctx, cancel := ticket.Context(r.ctx)
+		defer cancel()
+		for _, maxHold := range []time.Duration{2 * time.Minute, time.Hour} {
+			r.srv.MaxHold(maxHold)
+			for _, conn := range r.srv.Conns() { // as in a restart
+				conn.Cut()
+			}
+			time.Sleep(25 * sec) // two renewals
+		}
+		<-ctx.Done()
+		if ended := r.elapsed(); ended > 2*time.Minute {
+			t.Errorf("the context has ended after %v, want at most the lower MAX_HOLD of 2m0s", ended)
+		}
+
+		const want = "MAX_HOLD of 2m0s has ended the lock; a raise helps only later jobs"
+		if err := ticket.RenewalErr(); !strings.Contains(fmt.Sprint(err), want) {
+			t.Errorf("RenewalErr is %v, want it to contain %q", err, want)
+		}
+		time.Sleep(2 * sec) // the server's lease expires too
+		if err := ticket.Release(r.ctx); !strings.Contains(fmt.Sprint(err), want) {
+			t.Errorf("the error of the release is %v, want it to contain %q", err, want)
+		}
+	})
+}
+
 // The server is restarted with a lower MAX_HOLD. The client asks again, and the contexts of old and
 // new tickets end in time.
 func TestClient_5_1_ALowerMaxHold(t *testing.T) {
