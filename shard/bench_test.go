@@ -22,11 +22,16 @@ type bench struct {
 	sink    uint64 // takes results, so that the compiler keeps their computation
 }
 
+const (
+	benchLeaseSeconds = 250
+	timePerOperation  = 500 * time.Nanosecond // how far most benchmarks move the clock
+)
+
 func newBench() *bench {
 	b := &bench{now: start}
 	b.Shard = New(Config{MaxWaiters: maxQueue, Budgets: NewBudgets(1<<24, 1<<16), Loops: 1}, start)
 	copy(b.key[:], "orders/customer/")
-	b.attempt = Attempt{Key: b.key[:], WaitSeconds: 1, LeaseSeconds: 250}
+	b.attempt = Attempt{Key: b.key[:], WaitSeconds: 1, LeaseSeconds: benchLeaseSeconds}
 	return b
 }
 
@@ -78,7 +83,7 @@ func BenchmarkPair(b *testing.B) {
 			b.ResetTimer()
 			defer reportCPU(b)()
 			for b.Loop() {
-				s.now += 500
+				s.now = s.now.Add(timePerOperation)
 				s.selectKey(keys + at)
 				_, token := s.Acquire(s.now, &s.attempt)
 				if !s.Release(s.now, s.attempt.Key, s.attempt.Hash, token) {
@@ -119,7 +124,7 @@ func BenchmarkPipeline(b *testing.B) {
 				b.ResetTimer()
 				defer reportCPU(b)()
 				for b.Loop() {
-					s.now += 500
+					s.now = s.now.Add(timePerOperation)
 					forBatch(prefetch)
 					forBatch(func(i int) { s.Release(s.now, s.attempt.Key, s.attempt.Hash, uint64(tokens[i])) })
 					for i := at; i < at+batch; i++ {
@@ -151,7 +156,7 @@ func BenchmarkHandOver(b *testing.B) {
 	b.ReportAllocs()
 	defer reportCPU(b)()
 	for b.Loop() {
-		s.now += 500
+		s.now = s.now.Add(timePerOperation)
 		if !s.Release(s.now, s.attempt.Key, s.attempt.Hash, token) {
 			b.Fatal("Release returned false, want true")
 		}
@@ -165,15 +170,17 @@ func BenchmarkHandOver(b *testing.B) {
 // BenchmarkParkTimeout measures an attempt that queues for a held key and times out. About 5000 attempts wait at a
 // time, for 64 keys.
 func BenchmarkParkTimeout(b *testing.B) {
+	const keys, sessions = 64, 1000
+	const betweenAttempts = time.Second / 5000 // each waits for a second
 	s := newBench()
-	s.hold(64)
+	s.hold(keys)
 	at, outcomes := 0, 0
 	b.ReportAllocs()
 	defer reportCPU(b)()
 	for b.Loop() {
-		s.now += 200_000
-		s.selectKey(at % 64)
-		s.attempt.Session.Slot = uint32(at % 1000)
+		s.now = s.now.Add(betweenAttempts)
+		s.selectKey(at % keys)
+		s.attempt.Session.Slot = uint32(at % sessions)
 		at++
 		s.Acquire(s.now, &s.attempt)
 		if s.now >= s.Next() {
@@ -213,7 +220,7 @@ func BenchmarkSweep(b *testing.B) {
 	})
 	b.Run("frees", func(b *testing.B) {
 		s := newBench()
-		expiry := s.now.Add(250 * time.Second)
+		expiry := s.now.Add(benchLeaseSeconds * time.Second)
 		freed := 0
 		b.ReportAllocs()
 		for b.Loop() {

@@ -218,13 +218,22 @@ func TestTokensStayWithinTheirReservation(t *testing.T) {
 	// A higher bound lets tokens continue.
 	tokens.Reserve(bound + 10 + goroutines)
 	wantNextToken(t, tokens, slices.Max(issued)+1)
+}
 
-	// A bound of 0 stops them.
+func TestReservationOfZeroStopsTokens(t *testing.T) {
+	const last, available = math.MaxInt64 / 2, 100
+	tokens := NewTokens(last)
+	tokens.Reserve(last + tokenMargin + available)
+	wantNextToken(t, tokens, last+1)
+
 	tokens.Reserve(0)
 	wantNoToken(t, tokens)
 	wantEqual(t, "Left() with nothing reserved", tokens.Left(), 0)
+}
 
-	// No bound lets them exceed maxToken.
+func TestNoReservationLetsTokensExceedMaxToken(t *testing.T) {
+	tokens := NewTokens(math.MaxInt64 / 2)
+	tokens.Reserve(0)
 	tokens.Reserve(math.MaxUint64)
 	tokens.Reset(maxToken - 1)
 	wantNextToken(t, tokens, maxToken)
@@ -236,6 +245,7 @@ func TestTokensStayWithinTheirReservation(t *testing.T) {
 func TestBudgetsAreSafeForConcurrentUse(t *testing.T) {
 	const limit, goroutines, rounds = 100, 8, 3000
 	const closesAt = limit * 9 / 10
+	const returnEvery = 7 // rounds; the goroutines take turns
 	b := NewBudgets(limit, limit)
 	lane := NewLane(limit)
 	var tokensOf [goroutines][]uint64
@@ -261,7 +271,7 @@ func TestBudgetsAreSafeForConcurrentUse(t *testing.T) {
 				if used := lane.Used(); used > limit {
 					t.Errorf("the lane's Used() is %d, want at most %d", used, limit)
 				}
-				if round%7 == g%7 {
+				if round%returnEvery == g%returnEvery {
 					returnPermits()
 				}
 				token, _ := b.Tokens.Next()

@@ -3,7 +3,8 @@ package shard
 import "testing"
 
 func TestOutcomeHasItsNameForMetricsOrNone(t *testing.T) {
-	for o, want := range map[Outcome]string{0: "none", Granted: "granted", BusyTokens: "busy_tokens", MaybeDone: "maybe_done", 200: "none"} {
+	const unset, undefined = 0, 200
+	for o, want := range map[Outcome]string{unset: "none", Granted: "granted", BusyTokens: "busy_tokens", MaybeDone: "maybe_done", undefined: "none"} {
 		if got := o.String(); got != want {
 			t.Errorf("the name of outcome %d is %q, want %q", o, got, want)
 		}

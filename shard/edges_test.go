@@ -18,7 +18,7 @@ type edge struct {
 	leaseSeconds uint8 // the holder's lease; 1 makes it expire at the edge
 	waitSeconds  uint8 // the first waiter's wait; 1 makes it time out at the edge
 	one, other   func(*edgeRunner)
-	stream       uint64 // the second seed of the random generator
+	stream       uint64 // the second seed of the random generator; arbitrary, but fixed so that a failure repeats
 }
 
 var edges = []edge{
@@ -46,14 +46,15 @@ func TestEdges(t *testing.T) {
 			r.drain()
 			t.Logf("rounds by result: %+v", results)
 
-			// If one side nearly always won, the test would not be at the edge.
+			// The race is real only if it often turns out in different ways.
+			const frequentPercent = 5
 			frequent := 0
 			for _, n := range results {
-				if n >= rounds/20 {
+				if n >= rounds*frequentPercent/100 {
 					frequent++
 				}
 			}
-			wantAtLeast(t, "the number of results that 5 % of the rounds have", frequent, 2)
+			wantAtLeast(t, "the number of results that each occur in 5 % of the rounds or more", frequent, 2)
 		})
 	}
 }
@@ -103,6 +104,7 @@ func newEdgeRunner(t *testing.T, e edge) *edgeRunner {
 // round runs the race once, on a random key with up to two more waiters behind the first.
 func (r *edgeRunner) round(e edge) edgeResult {
 	const waiterLeaseSeconds, longWaitSeconds = 9, 200
+	const maxLaterWaiters = 2
 	r.trace = r.trace[:0]
 	r.issued = r.issued[:0]
 	r.lastHandedOwner = 0
@@ -111,13 +113,15 @@ func (r *edgeRunner) round(e edge) edgeResult {
 	r.jump(time.Duration(r.random.Int64N(int64(3 * tick)))) // the edge may fall anywhere within a tick
 	k := testKeys[r.random.IntN(len(testKeys))]
 	r.key, r.hash = k.key, k.hash
+	// Separate sessions, so that the first waiter's disconnect affects nobody else.
+	holderSession, laterSession := r.sessionAt(0, 0), r.sessionAt(0, 2)
 	r.firstWaiter = r.sessionAt(1, 1)
-	wantEqual(r, "the holder's outcome", r.acquire(r.key, r.hash, r.sessionAt(0, 0), 0, e.leaseSeconds), Granted)
+	wantEqual(r, "the holder's outcome", r.acquire(r.key, r.hash, holderSession, noWait, e.leaseSeconds), Granted)
 	wantEqual(r, "the first waiter's outcome", r.acquire(r.key, r.hash, r.firstWaiter, e.waitSeconds, waiterLeaseSeconds), Parked)
 	firstOwner := r.lastOwner
-	laterWaiters := r.random.IntN(3)
+	laterWaiters := r.random.IntN(maxLaterWaiters + 1)
 	for range laterWaiters {
-		wantEqual(r, "a later waiter's outcome", r.acquire(r.key, r.hash, r.sessionAt(0, 2), longWaitSeconds, waiterLeaseSeconds), Parked)
+		wantEqual(r, "a later waiter's outcome", r.acquire(r.key, r.hash, laterSession, longWaitSeconds, waiterLeaseSeconds), Parked)
 	}
 
 	r.race(e, r.now.Add(time.Second))
@@ -131,7 +135,8 @@ func (r *edgeRunner) round(e edge) edgeResult {
 	}
 	result := r.result
 
-	r.releaseUntilFree(2 + laterWaiters)
+	const holderAndFirstWaiter = 2
+	r.releaseUntilFree(holderAndFirstWaiter + laterWaiters)
 	return result
 }
 

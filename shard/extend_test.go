@@ -76,7 +76,8 @@ func TestRenewalKeepsAHoldStored(t *testing.T) {
 	a := attempt("k")
 	token := wantAcquire(t, s, start, a, Granted)
 	expiry := start.Add(time.Hour)
-	renewal := Extension{Seconds: 30, Renew: true}
+	const renewalSeconds = 30
+	renewal := Extension{Seconds: renewalSeconds, Renew: true}
 	for _, step := range []struct {
 		name         string
 		now          lease.Instant
@@ -85,8 +86,8 @@ func TestRenewalKeepsAHoldStored(t *testing.T) {
 	}{
 		{"the long extension", start, Extension{Seconds: 3600, Store: true}, expiry},
 		{"an early renewal", start.Add(time.Second), renewal, expiry},
-		{"a renewal up to 1 ns before the expiry", expiry.Add(-30*time.Second - 1), renewal, expiry},
-		{"a renewal up to the expiry", expiry.Add(-30 * time.Second), renewal, notStored},
+		{"a renewal up to 1 ns before the expiry", expiry.Add(-renewalSeconds*time.Second - 1), renewal, expiry},
+		{"a renewal up to the expiry", expiry.Add(-renewalSeconds * time.Second), renewal, notStored},
 	} {
 		x := step.extension
 		x.Attempt, x.Token, x.Level2 = *a, token, true
@@ -115,8 +116,9 @@ func TestMaxHoldCountsFromTheGrant(t *testing.T) {
 		const token, elapsed = 1, 300 * time.Second
 		s := newShardWithMaxHold(maxHold)
 		s.Load(start, []byte("k"), hashOf("k"), token, maxHold-time.Second/2, elapsed)
-		wantExtend(t, s, start, "k", token, 301, NotHeld)
-		wantExtend(t, s, start, "k", token, 300, Extended)
+		const secondsLeft = uint32((maxHold - elapsed) / time.Second)
+		wantExtend(t, s, start, "k", token, secondsLeft+1, NotHeld)
+		wantExtend(t, s, start, "k", token, secondsLeft, Extended)
 	})
 }
 

@@ -20,6 +20,9 @@ const (
 	grantToToken2  = "g" + "\x00\x00\x00\x00\x00\x00\x00\x02" + "\x14" + "\x01k"
 )
 
+// firstGrant is the number by which Confirm commits a shard's first grant.
+const firstGrant = 1
+
 // wantRecords takes the shard's records and checks them.
 func wantRecords(t *testing.T, s *Shard, want string) {
 	t.Helper()
@@ -34,14 +37,14 @@ func TestLeaseStartsAtConfirm(t *testing.T) {
 	wantAcquire(t, s, start, attempt("k"), Granted)
 	committed := start.Add(10 * attemptLease)
 	waiter := attempt("k")
-	waiter.WaitSeconds = 255
+	waiter.WaitSeconds = 255 // outlasts the lease
 	wantAcquire(t, s, committed, waiter, Parked)
 	s.Advance(committed)
 	wantEvents(t, s, "before the commit")
 	_, visible := s.Look(committed, waiter.Key, waiter.Hash, 0, nil)
 	wantEqual(t, "whether Look shows the uncommitted grant", visible, false)
 
-	s.Confirm(committed, 1)
+	s.Confirm(committed, firstGrant)
 	expiry := committed.Add(attemptLease)
 	s.Advance(expiry - 1)
 	wantEvents(t, s, "1 ns before the expiry")
@@ -62,7 +65,7 @@ func TestSweepSparesAnUncommittedGrant(t *testing.T) {
 	wantEqual(t, "Keys() after an hour without a commit", s.Keys(), 1)
 
 	s.TakeRecords(nil)
-	s.Confirm(committed, 1)
+	s.Confirm(committed, firstGrant)
 	for now := committed; s.Keys() != 0; now = s.Next() {
 		s.Advance(now)
 	}
@@ -111,18 +114,20 @@ func TestLoadIsNotRefused(t *testing.T) {
 	const closesAt = 9 // 90 % of the limit
 	s := newJournaled(limits{queue: 10, keys: 10, waiters: 10})
 	admission := s.budgets.Keys
-	for loaded, key := range []string{"a", "b", "c", "d", "e", "f", "g", "h", "i", "j"} {
+	keys := []string{"a", "b", "c", "d", "e", "f", "g", "h", "i", "j"}
+	for loaded, key := range keys {
 		if got, want := admission.Open(start), loaded < closesAt; got != want {
 			t.Fatalf("with %d keys loaded, Open() is %v, want %v", loaded, got, want)
 		}
 		token := uint64(loaded + 1)
-		s.Load(start, []byte(key), hashOf(key), token, 20*time.Second, 0)
+		s.Load(start, []byte(key), hashOf(key), token, attemptLease, noneElapsed)
 	}
 	wantAcquire(t, s, start, attempt("new"), BusyKeys)
 
-	wantRelease(t, s, start, "a", 1, Released)
-	wantEqual(t, "Keys() after a release", s.Keys(), 9)
-	wantEqual(t, "Budgets.Keys.Used() after a release", admission.Used(), 9)
+	const tokenOfA = 1
+	wantRelease(t, s, start, "a", tokenOfA, Released)
+	wantEqual(t, "Keys() after a release", s.Keys(), len(keys)-1)
+	wantEqual(t, "Budgets.Keys.Used() after a release", admission.Used(), len(keys)-1)
 	wantAtLeast(t, "the size of the records after a release", len(s.TakeRecords(nil)), 1)
 }
 

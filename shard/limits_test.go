@@ -37,35 +37,77 @@ func TestFullQueueRefusesOnlyFurtherWaitersOfItsKey(t *testing.T) {
 	}
 }
 
-func TestLimitOnWaitersClosesAt90PercentAndOpensBelow75(t *testing.T) {
-	const queueLimit = 7
-	s := newShard(limits{queue: queueLimit, keys: 10, waiters: 10})
-	attemptInSlot := func(key string, slot uint32) *Attempt {
-		a := attempt(key)
-		a.Session.Slot = slot
-		return a
-	}
+// The sessions of newShardAtItsLimitOnWaiters, by slot.
+const (
+	waitersForA = 7 // one in each slot from 0 on; they fill the key's queue
+
+	firstForA, secondForA, lastForA = 0, 1, waitersForA - 1
+
+	// Any other slots would do for these.
+	waitsForB       = 100
+	waitsForNothing = 99
+)
+
+func attemptInSlot(key string, slot uint32) *Attempt {
+	a := attempt(key)
+	a.Session.Slot = slot
+	return a
+}
+
+// newShardAtItsLimitOnWaiters returns a shard with 9 of 10 waiters: seven fill the queue of "a", and two wait for "b".
+// It has refused one attempt, at the full queue.
+func newShardAtItsLimitOnWaiters(t *testing.T) *Shard {
+	t.Helper()
+	s := newShard(limits{queue: waitersForA, keys: 10, waiters: 10})
 	wantAcquire(t, s, start, attempt("a"), Granted)
 	wantAcquire(t, s, start, attempt("b"), Granted)
-
-	// Seven sessions fill the queue of "a". Two waiters for "b" bring the server to 9 of 10.
-	for slot := range uint32(queueLimit) {
+	for slot := range uint32(waitersForA) {
 		wantAcquire(t, s, start, attemptInSlot("a", slot), Parked)
 	}
 	wantAcquire(t, s, start, attempt("a"), BusyQueue)
-	forB := attemptInSlot("b", 100)
-	wantAcquire(t, s, start, forB, Parked)
-	wantAcquire(t, s, start, forB, Parked)
-	wantAcquire(t, s, start, forB, BusyWaiters)
-	wantAcquire(t, s, start, attempt("a"), BusyQueue) // the queue's limit is checked first
-	wantAcquire(t, s, start, attempt("c"), Granted)   // a free key needs no waiter
+	wantAcquire(t, s, start, attemptInSlot("b", waitsForB), Parked)
+	wantAcquire(t, s, start, attemptInSlot("b", waitsForB), Parked)
+	return s
+}
 
-	// The admission is still closed at 8 waiters, and open at 6.
-	s.RemoveWaiters(start, Session{Slot: 0})
+func disconnectSlots(s *Shard, slots ...uint32) {
+	for _, slot := range slots {
+		s.RemoveWaiters(start, Session{Slot: slot})
+	}
+}
+
+func TestLimitOnWaitersClosesAt90PercentAndOpensBelow75(t *testing.T) {
+	s := newShardAtItsLimitOnWaiters(t)
+	forB := attemptInSlot("b", waitsForB)
+	wantAcquire(t, s, start, forB, BusyWaiters) // at 9 of 10
+
+	disconnectSlots(s, firstForA)
+	wantAcquire(t, s, start, forB, BusyWaiters) // at 8 of 10
+
+	disconnectSlots(s, lastForA)
+	wantAcquire(t, s, start, forB, Parked) // at 7 of 10
+}
+
+func TestFullQueueIsReportedBeforeTheLimitOnWaiters(t *testing.T) {
+	s := newShardAtItsLimitOnWaiters(t)
+	wantAcquire(t, s, start, attempt("a"), BusyQueue)
+}
+
+func TestLimitOnWaitersDoesNotRefuseAFreeKey(t *testing.T) {
+	s := newShardAtItsLimitOnWaiters(t)
+	wantAcquire(t, s, start, attempt("c"), Granted)
+}
+
+// The counters tell the two kinds of refusal apart, and count a disconnect only if it removes a waiter.
+func TestCountersOfWaitersAndTheirRefusals(t *testing.T) {
+	s := newShardAtItsLimitOnWaiters(t) // 9 Parked, 1 BusyQueue
+	forB := attemptInSlot("b", waitsForB)
 	wantAcquire(t, s, start, forB, BusyWaiters)
-	s.RemoveWaiters(start, Session{Slot: 6})
-	s.RemoveWaiters(start, Session{Slot: 1})
-	s.RemoveWaiters(start, Session{Slot: 99}) // has no waiter
+	wantAcquire(t, s, start, attempt("a"), BusyQueue)
+	wantAcquire(t, s, start, attempt("c"), Granted)
+	disconnectSlots(s, firstForA)
+	wantAcquire(t, s, start, forB, BusyWaiters)
+	disconnectSlots(s, lastForA, secondForA, waitsForNothing)
 	wantAcquire(t, s, start, forB, Parked)
 
 	c := s.Counters()
@@ -75,42 +117,63 @@ func TestLimitOnWaitersClosesAt90PercentAndOpensBelow75(t *testing.T) {
 	wantEqual(t, "Counters.BusyWaiters", c.BusyWaiters, 2)
 }
 
-// The limit on keys refuses only new keys. A key counts until it is released, or the shard notices its expiry.
-func TestLimitOnKeysClosesAt90PercentAndOpensBelow75(t *testing.T) {
-	const maxKeys, closesAt, opensAt = 20, 18, 14
-	s := newShard(limits{queue: 5, keys: maxKeys, waiters: 100})
-	key := func(n int) string { return fmt.Sprint("key ", n) }
-	var tokens []uint64
-	for n := range closesAt {
-		tokens = append(tokens, wantAcquire(t, s, start, attempt(key(n)), Granted))
+// The admission of keys in newShardAtItsLimitOnKeys.
+const keysLimit, keysCloseAt, keysOpenAt = 20, 18, 14
+
+func numberedKey(n int) string { return fmt.Sprint("key ", n) }
+
+// newShardAtItsLimitOnKeys returns a shard that holds 18 of 20 keys, and their tokens by the key's number.
+func newShardAtItsLimitOnKeys(t *testing.T) (s *Shard, tokens []uint64) {
+	t.Helper()
+	s = newShard(limits{queue: 5, keys: keysLimit, waiters: 100})
+	for n := range keysCloseAt {
+		tokens = append(tokens, wantAcquire(t, s, start, attempt(numberedKey(n)), Granted))
 	}
+	return s, tokens
+}
+
+// The limit on keys refuses only new keys.
+func TestLimitOnKeysClosesAt90PercentAndOpensBelow75(t *testing.T) {
+	s, tokens := newShardAtItsLimitOnKeys(t)
 	wantAcquire(t, s, start, attempt("new"), BusyKeys)
 	wantAcquire(t, s, start, tryLock("new"), BusyKeys)
 
 	// A held key can still be awaited and handed over, which leaves it active.
-	wantAcquire(t, s, start, attempt(key(0)), Parked)
-	wantRelease(t, s, start, key(0), tokens[0], Released)
+	wantAcquire(t, s, start, attempt(numberedKey(0)), Parked)
+	wantRelease(t, s, start, numberedKey(0), tokens[0], Released)
 
 	// The admission stays closed at 17, 16 and 15 keys.
 	for n := 1; n <= 3; n++ {
-		wantRelease(t, s, start, key(n), tokens[n], Released)
+		wantRelease(t, s, start, numberedKey(n), tokens[n], Released)
 		wantAcquire(t, s, start, attempt("new"), BusyKeys)
 	}
-	wantRelease(t, s, start, key(4), tokens[4], Released)
+	wantRelease(t, s, start, numberedKey(4), tokens[4], Released)
 	wantAcquire(t, s, start, attempt("new"), Granted)
-	wantEqual(t, "the number of active keys after reopening", s.budgets.Keys.Used(), opensAt+1)
+	wantEqual(t, "the number of active keys after reopening", s.budgets.Keys.Used(), keysOpenAt+1)
+}
+
+func TestExpiredKeyCountsAgainstTheLimitUntilTheShardNotices(t *testing.T) {
+	// One key is handed over, and releases reopen the admission for one more key.
+	s, tokens := newShardAtItsLimitOnKeys(t)
+	wantAcquire(t, s, start, attempt(numberedKey(0)), Parked)
+	wantRelease(t, s, start, numberedKey(0), tokens[0], Released)
+	for n := 1; n <= keysCloseAt-keysOpenAt; n++ {
+		wantRelease(t, s, start, numberedKey(n), tokens[n], Released)
+	}
+	wantAcquire(t, s, start, attempt("new"), Granted)
 
 	// All leases expire, but a command notices only that of its own key.
+	const releasedLate, acquiredAgain = 5, 6 // two of the keys that were not released
 	expiry := start.Add(attemptLease)
-	wantRelease(t, s, expiry, key(5), tokens[5], NotHeld)
-	wantEqual(t, "the number of active keys after a late release", s.budgets.Keys.Used(), opensAt)
+	wantRelease(t, s, expiry, numberedKey(releasedLate), tokens[releasedLate], NotHeld)
+	wantEqual(t, "the number of active keys after a late release", s.budgets.Keys.Used(), keysOpenAt)
 
 	// An expired key counts as a new one, so a closed admission refuses it.
-	for n := range closesAt - opensAt {
+	for n := range keysCloseAt - keysOpenAt {
 		wantAcquire(t, s, expiry, attempt(fmt.Sprint("more ", n)), Granted)
 	}
-	wantAcquire(t, s, expiry, attempt(key(6)), BusyKeys)
-	wantEqual(t, "the number of active keys after an expired key was refused", s.budgets.Keys.Used(), closesAt-1)
+	wantAcquire(t, s, expiry, attempt(numberedKey(acquiredAgain)), BusyKeys)
+	wantEqual(t, "the number of active keys after an expired key was refused", s.budgets.Keys.Used(), keysCloseAt-1)
 }
 
 func TestLimitsOfOneAdmitOneKeyAndOneWaiter(t *testing.T) {
@@ -198,6 +261,7 @@ func TestConcurrentShardsShareTheirLimits(t *testing.T) {
 // checks that tokens ascend and that no admission exceeds 90 %. It may run on any goroutine.
 func overload(t *testing.T, s *Shard, prefix string) {
 	const acquires, keys, releaseEvery, disconnectEvery = 5000, 30, 50, 200
+	const stride = 7            // has no factor in common with keys, so it visits them all in a scattered order
 	held := map[string]uint64{} // tokens by key
 	collectHandOvers := func() (greatestToken uint64) {
 		for _, e := range s.Events() {
@@ -213,7 +277,7 @@ func overload(t *testing.T, s *Shard, prefix string) {
 	lastToken := uint64(0)
 	for i := range acquires {
 		now = now.Add(time.Millisecond)
-		key := fmt.Sprint(prefix, i*7%keys)
+		key := fmt.Sprint(prefix, i*stride%keys)
 		outcome, token := s.Acquire(now, attempt(key))
 		if outcome == Granted {
 			held[key] = token

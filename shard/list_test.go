@@ -24,8 +24,8 @@ func TestLookShowsAHoldAndItsFirstWaiters(t *testing.T) {
 	var arrivals []Waiting
 	for n := range 1 + waiters {
 		at := start.Add(time.Duration(n) * time.Second)
-		a := Attempt{Key: key, Hash: hash, Owner: holderOwner + uint64(n), Connection: uint32(n + 1), WaitSeconds: 10, LeaseSeconds: 20}
-		arrivals = append(arrivals, Waiting{Owner: a.Owner, Connection: a.Connection, Since: at, Deadline: at.Add(10 * time.Second)})
+		a := Attempt{Key: key, Hash: hash, Owner: holderOwner + uint64(n), Connection: uint32(n + 1), WaitSeconds: attemptWaitSeconds, LeaseSeconds: attemptLeaseSeconds}
+		arrivals = append(arrivals, Waiting{Owner: a.Owner, Connection: a.Connection, Since: at, Deadline: at.Add(attemptWaitSeconds * time.Second)})
 		s.Acquire(at, &a)
 	}
 	queue := arrivals[1:]
@@ -50,7 +50,7 @@ func TestLookShowsAHoldAndItsFirstWaiters(t *testing.T) {
 		wantEqual(t, "held", held, false)
 	})
 	t.Run("at the expiry of the lease", func(t *testing.T) {
-		_, held := s.Look(start.Add(20*time.Second), key, hash, 0, nil)
+		_, held := s.Look(start.Add(attemptLease), key, hash, 0, nil)
 		wantEqual(t, "held", held, false)
 	})
 }
@@ -90,8 +90,9 @@ func TestGaveUpIsWhenAClientLastStoppedWaiting(t *testing.T) {
 	acquireAfter(20*time.Second, noWait)
 	wantGaveUp("after a second failed try-lock", now)
 
-	acquireAfter(time.Second, 30)
-	deadline := now.Add(30 * time.Second)
+	const waitSeconds = 30
+	acquireAfter(time.Second, waitSeconds)
+	deadline := now.Add(waitSeconds * time.Second)
 	acquireAfter(time.Second, noWait)
 	wantEqual(t, "GaveUp while a client waits", gaveUp(), 0)
 	now = deadline.Add(time.Second)
@@ -101,7 +102,7 @@ func TestGaveUpIsWhenAClientLastStoppedWaiting(t *testing.T) {
 	acquireAfter(time.Second, noWait)
 	wantGaveUp("after a timeout and a failed try-lock", now)
 
-	acquireAfter(10*time.Second, 30)
+	acquireAfter(10*time.Second, waitSeconds)
 	now = now.Add(10 * time.Second)
 	s.RemoveWaiters(now, Session{})
 	wantGaveUp("after a waiter's disconnect", now)

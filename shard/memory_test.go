@@ -13,12 +13,19 @@ import (
 	"ticketing.example/lease"
 )
 
-// The sizes of an entry and a waiter determine the memory per lock. What all CPUs write has two cache lines to
-// itself, against false sharing.
-func TestSizes(t *testing.T) {
-	const cacheLine = 64
+// cacheLine is the size of a CPU's cache line in bytes.
+const cacheLine = 64
+
+// Each held key needs an entry, and each queued attempt a waiter. A new field in either costs memory for every lock.
+func TestSizesOfAnEntryAndAWaiter(t *testing.T) {
+	const waiterBytes = 80 // what its fields need today; raise it only on purpose
 	wantEqual(t, "the size of an entry", unsafe.Sizeof(entry{}), cacheLine)
-	wantEqual(t, "the size of a waiter", unsafe.Sizeof(waiter{}), 80)
+	wantEqual(t, "the size of a waiter", unsafe.Sizeof(waiter{}), waiterBytes)
+}
+
+// All CPUs write to the budgets. Each is padded to two cache lines, so that a write to one does not evict its
+// neighbour from the other CPUs' caches (false sharing).
+func TestSizesOfBudgetsPreventFalseSharing(t *testing.T) {
 	wantEqual(t, "the size of Admission", unsafe.Sizeof(Admission{}), 2*cacheLine)
 	wantEqual(t, "the size of Lane", unsafe.Sizeof(Lane{}), 2*cacheLine)
 	wantEqual(t, "the size of Tokens", unsafe.Sizeof(Tokens{}), 2*cacheLine)
@@ -90,6 +97,7 @@ func TestMemory(t *testing.T) {
 	const (
 		keys, waiters         = 100_000, 50_000
 		awaitedKeys, sessions = 100, 1000
+		waitSeconds           = 10
 		maxBytesPerLock       = 96
 		maxBytesPerWaiter     = 110
 		maxBytesLeft          = 300_000
@@ -97,7 +105,7 @@ func TestMemory(t *testing.T) {
 	s := newShard(limits{queue: maxQueue, keys: 1 << 20, waiters: 1 << 20})
 	tokens := make([]uint64, keys)
 	var key [24]byte
-	a := Attempt{Key: key[:], WaitSeconds: 10, LeaseSeconds: 200}
+	a := Attempt{Key: key[:], WaitSeconds: waitSeconds, LeaseSeconds: 200}
 	selectKey := func(n int) {
 		binary.BigEndian.PutUint64(key[16:], uint64(n))
 		a.Hash = xxhash.Sum64(key[:])
@@ -121,7 +129,7 @@ func TestMemory(t *testing.T) {
 	t.Logf("%.1f bytes per waiter", float64(withWaiters-withLocks)/waiters)
 	wantAtMost(t, "the number of bytes per waiter", (withWaiters-withLocks)/waiters, maxBytesPerWaiter)
 
-	afterWaits := start.Add(10*time.Second + tick)
+	afterWaits := start.Add(waitSeconds*time.Second + tick)
 	s.Advance(afterWaits)
 	wantEqual(t, "the number of timeouts", len(s.Events()), waiters)
 	s.ClearEvents()

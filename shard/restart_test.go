@@ -44,14 +44,15 @@ func TestHoldsSurviveARestart(t *testing.T) {
 	for _, h := range saved {
 		wantEqual(t, "the saved token of "+h.Key, h.Token, tokens[h.Key])
 		wantAtLeast(t, "the saved lease of "+h.Key, h.Lease, uptime+1)
-		next.Load(restart, []byte(h.Key), hashOf(h.Key), h.Token, h.Lease, 0)
+		next.Load(restart, []byte(h.Key), hashOf(h.Key), h.Token, h.Lease, noneElapsed)
 	}
 
-	// Eight holds have each length of lease. Four are released 1 ns before they expire, and four too late.
+	// Of the holds with each length of lease, half are released 1 ns before they expire, and half too late.
+	const holdsPerLength = keys / longestLease
 	slices.SortFunc(saved, func(a, b replica.Held) int { return cmp.Compare(a.Lease, b.Lease) })
 	for i, h := range saved {
 		expiry := restart.Add(h.Lease)
-		if i%8 < 4 {
+		if i%holdsPerLength < holdsPerLength/2 {
 			wantRelease(t, next, expiry-1, h.Key, h.Token, Released)
 		} else {
 			wantRelease(t, next, expiry, h.Key, h.Token, NotHeld)

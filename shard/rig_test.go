@@ -47,8 +47,9 @@ const (
 
 // Names for arguments of the rigs.
 const (
-	noWait    = 0 // the wait of a try-lock
-	oneHolder = 1 // the limit of an exclusive lock
+	noWait      = 0 // the wait of a try-lock
+	oneHolder   = 1 // the limit of an exclusive lock
+	noneElapsed = 0 // the elapsed part of a loaded lease that starts afresh
 )
 
 func hashOf(key string) uint64 { return xxhash.Sum64String(key) }

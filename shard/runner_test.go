@@ -154,7 +154,7 @@ func (r *runner) chooseSession() Session {
 	return r.sessionAt(uint16(loop), uint32(slot))
 }
 
-// step chooses one command and executes it. The width of a case is the command's frequency.
+// step chooses one command and executes it. The more values of n a case covers, the more frequent its command.
 func (r *runner) step() {
 	r.Helper()
 	choices := 17

@@ -85,7 +85,9 @@ func (r *runner) replayRecords() {
 		}
 		key := string(s.keys.keyOf(e))
 		hold := replica.Held{Key: key, Token: e.token, Lease: lease.Seconds(e.leaseSeconds)}
-		if e.flags&extended != 0 { // the entry does not have the recorded lease, which runner.extend checks
+		if e.flags&extended != 0 {
+			// An entry does not store the length of an extension, so there is nothing to compare here.
+			// runner.extend checks that length in the record.
 			hold.Lease = log.decided.holds[key].Lease
 		}
 		holds[key] = hold
@@ -140,7 +142,7 @@ func (r *runner) failOver() {
 	r.model.lastToken = log.committed.lastToken
 	for _, k := range testKeys {
 		if h, ok := log.committed.holds[k.key]; ok {
-			s.Load(r.now, []byte(h.Key), k.hash, h.Token, h.Lease, 0)
+			s.Load(r.now, []byte(h.Key), k.hash, h.Token, h.Lease, noneElapsed)
 			r.tracef("load %.4s, token %d, lease %v", h.Key, h.Token, h.Lease)
 			r.model.load(r.now, h)
 		}

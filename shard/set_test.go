@@ -60,7 +60,8 @@ func TestEachSharedHoldCountsAsAnActiveKey(t *testing.T) {
 	wantAcquire(t, s, start, readLock("k"), Granted)
 }
 
-// A reader that only the limit on keys holds back is granted by the next sweep after there is room.
+// Each reader counts as an active key, so the limit on keys can keep one waiting although no writer has its key.
+// Once there is room, the next sweep grants it.
 func TestReadersAreGrantedWhenTheAdmissionOfKeysReopens(t *testing.T) {
 	s := newShard(limits{queue: 10, keys: 2, waiters: 10})
 	writer := wantAcquire(t, s, start, attempt("k"), Granted)
@@ -76,7 +77,7 @@ func TestReadersAreGrantedWhenTheAdmissionOfKeysReopens(t *testing.T) {
 func TestSetsAndSharedHoldsAllocateNothing(t *testing.T) {
 	w := &world{now: start}
 	w.boot(NewBudgets(100, 100))
-	// The world's own delivery allocates, so this test has another.
+	// deliverAllMail replaces world.settle, whose own allocations would be counted.
 	deliverAllMail := func() {
 		const rounds = 8 // a request and a reply for each of four keys
 		for range rounds {

@@ -1,12 +1,15 @@
 package shard
 
-// A hold that is released within a second is short, and usually gets no note in the operators' history. The exception
-// is a key that KEY_GROUPS lists, here "a" and "b". Each such key has a ration of 10 notes a minute.
+// A hold released within a second is short. It is noted in the operators' history only if KEY_GROUPS lists its exact
+// key, here "a" and "b". Each such key has a ration of notes.
 
 import (
 	"testing"
 	"time"
 )
+
+// ration is how many short holds of one key are noted in a minute.
+const ration = 10
 
 // holdFor acquires a key or a set, and releases it after d.
 func (o *observedNode) holdFor(t *testing.T, keys string, limit uint16, d time.Duration) {
@@ -41,7 +44,6 @@ func TestShortHoldIsNotedOnlyForAListedKey(t *testing.T) {
 }
 
 func TestShortHoldsAreRationedByKey(t *testing.T) {
-	const ration = 10 // notes a minute
 	o := newObservedNode()
 	notesFor := func(holds int, keys string) int {
 		t.Helper()
@@ -54,10 +56,11 @@ func TestShortHoldsAreRationedByKey(t *testing.T) {
 
 	// A long hold, other keys of the group, and sets do not use the ration of "a".
 	o.holdFor(t, "a", oneHolder, time.Second)
-	wantEqual(t, "the number of notes for 20 holds of a/1", notesFor(20, "a/1"), 0)
-	wantEqual(t, "the number of notes for 20 holds of a set", notesFor(20, "a b"), 0)
-	wantEqual(t, "the number of notes for 20 holds of a", notesFor(20, "a"), ration)
-	wantEqual(t, "the number of notes for 20 holds of b", notesFor(20, "b"), ration)
+	const tooMany = 2 * ration
+	wantEqual(t, "the number of notes for 20 holds of a/1", notesFor(tooMany, "a/1"), 0)
+	wantEqual(t, "the number of notes for 20 holds of a set", notesFor(tooMany, "a b"), 0)
+	wantEqual(t, "the number of notes for 20 holds of a", notesFor(tooMany, "a"), ration)
+	wantEqual(t, "the number of notes for 20 holds of b", notesFor(tooMany, "b"), ration)
 
 	// The ration is renewed after a minute, and suffices for holds at exactly its rate.
 	o.advance(time.Minute - 1)
@@ -74,20 +77,37 @@ type noteCounter int
 
 func (c *noteCounter) Observe(Note) { *c++ }
 
-// Noting a short hold allocates nothing, and still works after Abandon has rebuilt the shard.
-func TestShortHoldsAllocateNothingAndOutlastALossOfLeadership(t *testing.T) {
-	var notes noteCounter
-	s := New(Config{MaxWaiters: 1, Budgets: NewBudgets(10, 10), Loops: 1, Journal: true, Observer: &notes, Groups: testGroups}, start)
+// newShardAfterLostLeadership returns a cluster's shard that Abandon has rebuilt.
+func newShardAfterLostLeadership(notes *noteCounter) *Shard {
+	s := New(Config{MaxWaiters: 1, Budgets: NewBudgets(10, 10), Loops: 1, Journal: true, Observer: notes, Groups: testGroups}, start)
 	s.Abandon(start)
 	s.journal = nil // nothing here commits its records
+	return s
+}
 
+// shortHolder returns a function that lets a second pass, and then acquires and releases "a".
+func shortHolder(s *Shard) (holdOnce func()) {
 	now := start
 	a := Attempt{Key: []byte("a"), LeaseSeconds: 30}
-	allocs := testing.AllocsPerRun(99, func() { // and one run to warm up
+	return func() {
 		now = now.Add(time.Second)
 		_, token := s.Acquire(now, &a)
 		s.Release(now, a.Key, a.Hash, token)
-	})
-	wantEqual(t, "the number of allocations per hold", allocs, 0)
-	wantEqual(t, "the number of notes for 100 holds in 100 s, which is two rations,", notes, 20)
+	}
+}
+
+func TestShortHoldsAreStillNotedAfterALossOfLeadership(t *testing.T) {
+	const holds, minutesBegun = 100, 2 // at one hold a second
+	var notes noteCounter
+	holdOnce := shortHolder(newShardAfterLostLeadership(&notes))
+	for range holds {
+		holdOnce()
+	}
+	wantEqual(t, "the number of notes", notes, minutesBegun*ration)
+}
+
+func TestShortHoldsAllocateNothing(t *testing.T) {
+	const holds, warmUps = 100, 1 // AllocsPerRun adds a run to warm up
+	holdOnce := shortHolder(newShardAfterLostLeadership(new(noteCounter)))
+	wantEqual(t, "the number of allocations per hold", testing.AllocsPerRun(holds-warmUps, holdOnce), 0)
 }

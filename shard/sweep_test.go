@@ -11,6 +11,9 @@ import (
 	"ticketing.example/lease"
 )
 
+// betweenSweeps is the time from one pass to the next, as protocol.md §7 specifies it.
+const betweenSweeps = 5 * time.Second
+
 // wantNext checks when the shard asks to be woken.
 func wantNext(t *testing.T, s *Shard, want lease.Instant) {
 	t.Helper()
@@ -46,15 +49,30 @@ func TestSweepRunsEvery5SecondsWhileThereAreKeys(t *testing.T) {
 	wantNext(t, s, lease.Never)
 	wantRelease(t, s, second(25), "a", token, NotHeld)
 
-	// A hold counts until its expiry, not until the sweep that noticed it.
-	wantEqual(t, "Counters.Expiries", s.Counters().Expiries, 2)
-	wantEqual(t, "the sum of Counters.HoldNanos", time.Duration(s.Counters().HoldNanos.SumNanos), 12*time.Second+attemptLease)
-
 	// The next key starts a new schedule.
 	token = wantAcquire(t, s, second(26), attempt("c"), Granted)
 	wantNext(t, s, second(31))
 	wantRelease(t, s, second(26), "c", token, Released)
 	wantNext(t, s, lease.Never)
+}
+
+func TestSweptHoldCountsUntilItsExpiryNotUntilTheSweep(t *testing.T) {
+	const shortLeaseSeconds = 12 // expires between two sweeps, as does the other lease
+	s := newShard(limits{queue: 10, keys: 100, waiters: 100})
+	now := start.Add(time.Hour)
+	a := attempt("a")
+	a.LeaseSeconds = shortLeaseSeconds
+	token := wantAcquire(t, s, now, a, Granted)
+	wantAcquire(t, s, now.Add(time.Second), attempt("b"), Granted)
+	for range attemptLease/betweenSweeps + 1 {
+		now = now.Add(betweenSweeps)
+		s.Advance(now)
+	}
+	wantRelease(t, s, now, "a", token, NotHeld) // a late release must not count the hold again
+
+	c := s.Counters()
+	wantEqual(t, "Counters.Expiries", c.Expiries, 2)
+	wantEqual(t, "the sum of Counters.HoldNanos", time.Duration(c.HoldNanos.SumNanos), shortLeaseSeconds*time.Second+attemptLease)
 }
 
 // A pass over many keys removes exactly the expired ones. So that it does not block the event loop, it works in
@@ -67,7 +85,7 @@ func TestSweepWorksInBoundedBatches(t *testing.T) {
 		maxFrees = sweepFrees + sweepStep // exclusive; a batch checks its count only after each step
 	)
 	s := newShard(limits{queue: 10, keys: 1 << 20, waiters: 100})
-	leaseSeconds := []uint8{1, 1, 250, 250}
+	leaseSeconds := []uint8{1, 1, 250, 250} // half expire before the first pass, and half outlast the test
 	for n := range keys {
 		a := attempt(fmt.Sprint(n))
 		a.LeaseSeconds = leaseSeconds[n%len(leaseSeconds)]
@@ -75,7 +93,7 @@ func TestSweepWorksInBoundedBatches(t *testing.T) {
 	}
 
 	// The first pass is limited by how many keys a batch may free.
-	now := start.Add(5 * time.Second)
+	now := start.Add(betweenSweeps)
 	delays := 0 // between batches
 	for {
 		wantNext(t, s, now)
@@ -88,14 +106,14 @@ func TestSweepWorksInBoundedBatches(t *testing.T) {
 		now = now.Add(sweepBatchDelay)
 		delays++
 	}
-	wantNext(t, s, now.Add(5*time.Second))
+	wantNext(t, s, now.Add(betweenSweeps))
 	wantEqual(t, "Keys() after the first pass", s.Keys(), live)
 	wantEqual(t, "Budgets.Keys.Used() after the first pass", s.budgets.Keys.Used(), live)
 	wantAtLeast(t, "the number of delays in the first pass", delays, expired/maxFrees)
 	wantAtMost(t, "the number of delays in the first pass", delays, expired/sweepFrees+keys/sweepBatch)
 
 	// The second pass frees nothing, and is limited by how many keys a batch may scan.
-	now = now.Add(5 * time.Second)
+	now = now.Add(betweenSweeps)
 	batches := 0
 	for s.Next() == now {
 		s.Advance(now)
@@ -116,7 +134,7 @@ func TestSweepStartsOverAfterTheShardWasEmpty(t *testing.T) {
 	for n := range keys {
 		tokens[n] = wantAcquire(t, s, start, attempt(fmt.Sprint(n)), Granted)
 	}
-	now := start.Add(5 * time.Second)
+	now := start.Add(betweenSweeps)
 	s.Advance(now) // only the first batch
 	for n := range keys {
 		wantRelease(t, s, now, fmt.Sprint(n), tokens[n], Released)
@@ -126,7 +144,7 @@ func TestSweepStartsOverAfterTheShardWasEmpty(t *testing.T) {
 	a := attempt("last")
 	a.LeaseSeconds = 1
 	wantAcquire(t, s, now, a, Granted)
-	wantNext(t, s, now.Add(5*time.Second))
+	wantNext(t, s, now.Add(betweenSweeps))
 	s.Advance(s.Next())
 	wantEqual(t, "Keys() after the next sweep", s.Keys(), 0)
 }

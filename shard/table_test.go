@@ -184,7 +184,8 @@ func TestIndexHasExactlyTheInsertedSlots(t *testing.T) {
 			m.check()
 		}
 		for len(m.slots) > 0 {
-			m.remove(5000, 7)
+			const batch, stride = 5000, 7
+			m.remove(batch, stride)
 			m.check()
 		}
 		wantShrunk(t, m.index)
@@ -240,12 +241,13 @@ func TestResizeMovesWhatWasInsertedIntoItsLastSlot(t *testing.T) {
 		insertSlot(t, x, slot)
 		return slot
 	}
-	for home := uint32(101); !x.moving(); home++ {
+	const firstHomeBefore, firstHomeDuring = 101, 1500 // of the slots inserted before and during the resize; far from 0
+	for home := uint32(firstHomeBefore); !x.moving(); home++ {
 		insertAt(home)
 	}
 	wantEqual(t, "the position at which the resize starts", x.start, 1)
 	last := insertAt(0)
-	for home := uint32(1500); x.moving(); home++ {
+	for home := uint32(firstHomeDuring); x.moving(); home++ {
 		insertAt(home)
 	}
 	_, _, found := search(x, last)
@@ -267,12 +269,14 @@ func allocatedSegments(x *index) (n int) {
 // A resize does not need the memory of both tables at once: the new table takes over the segments that the old one
 // has emptied, and allocates others only when it uses them.
 func TestResizeReusesTheOldTablesSegments(t *testing.T) {
+	const entries = 190_000    // at this count no resize is in progress
+	const maxExtraSegments = 3 // beyond those of the new table
 	x := newIndex()
 	var before, after runtime.MemStats
 	runtime.ReadMemStats(&before)
-	for entry := uint32(1); entry <= 190_000; entry++ {
+	for entry := uint32(1); entry <= entries; entry++ {
 		insertSlot(t, x, randomSlot(entry))
-		wantAtMost(t, "the number of segments in both tables", allocatedSegments(x), len(x.main.segments)+3)
+		wantAtMost(t, "the number of segments in both tables", allocatedSegments(x), len(x.main.segments)+maxExtraSegments)
 	}
 	wantEqual(t, "whether the index is still resizing", x.moving(), false)
 	runtime.ReadMemStats(&after)
@@ -318,6 +322,10 @@ func TestIndexCanBePresizedAgain(t *testing.T) {
 // A shard keeps keys apart whose hashes collide, while its table grows and shrinks.
 func TestKeysWithCollidingHashesStayApart(t *testing.T) {
 	const many, few = 20_000, 300 // colliding keys are slow
+
+	// checkState is slow too, so it runs only now and then.
+	const roundsPerCheck, releasesPerCheck = 4999, 9973
+
 	patterns := []struct {
 		keys int
 		hash func(n int) uint64
@@ -344,7 +352,7 @@ func TestKeysWithCollidingHashesStayApart(t *testing.T) {
 				holds = append(holds, hold{key, a.Hash, token})
 			}
 		}
-		if n%4999 == 0 {
+		if n%roundsPerCheck == 0 {
 			checkState(t, s)
 		}
 	}
@@ -364,7 +372,7 @@ func TestKeysWithCollidingHashesStayApart(t *testing.T) {
 		if !s.Release(start, h.key, h.hash, h.token) {
 			t.Fatalf("release of %q with its token returned false, want true", h.key)
 		}
-		if left%9973 == 0 {
+		if left%releasesPerCheck == 0 {
 			checkState(t, s)
 		}
 	}
