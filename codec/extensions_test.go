@@ -13,29 +13,29 @@ func TestExtensionRequests(t *testing.T) {
 		wait, lease  = 0, 1 // seconds
 		keep         = true
 
-		// Values of the limit, the maximum number of holders.
-		noLimit, exclusive, twoHolders = 0, 1, 2
+		// Values of the limit, the maximum number of holders. An acquire needs at least 1.
+		limitZero, exclusive, twoHolders = 0, 1, 2
 	)
 	for name, c := range map[string]struct {
 		frame  []byte
 		reason Reason
 	}{
-		"longest wait, lease and set": {AppendAcquireWith(nil, owner, MaxLongWait, 250, exclusive, longestKeys(16)), ReasonNone},
+		"longest wait, lease and set": {AppendAcquireWith(nil, owner, MaxLongWait, refMaxLease, exclusive, longestKeys(refMaxSetKeys)), ReasonNone},
 		"read lock":                   {AppendAcquireWith(nil, owner, wait, lease, LimitShared, "k"), ReasonNone},
-		"release of a set":            {AppendRelease(nil, token, longestKeys(16)), ReasonNone},
-		"extend with keep":            {AppendExtendWith(nil, token, lease, noLimit, keep, "a b"), ReasonNone},
+		"release of a set":            {AppendRelease(nil, token, longestKeys(refMaxSetKeys)), ReasonNone},
+		"extend with keep":            {AppendExtendWith(nil, token, lease, limitZero, keep, "a b"), ReasonNone},
 		"cancel":                      {AppendCancel(nil, owner, "a b"), ReasonNone},
 
 		"wait too long":        {AppendAcquireWith(nil, owner, MaxLongWait+1, lease, exclusive, "k"), ReasonBadRequest},
-		"acquire with limit 0": {AppendAcquireWith(nil, owner, wait, lease, noLimit, "k"), ReasonBadRequest},
-		"lease 251":            {AppendAcquireWith(nil, owner, wait, 251, exclusive, "k"), ReasonBadLease},
+		"acquire with limit 0": {AppendAcquireWith(nil, owner, wait, lease, limitZero, "k"), ReasonBadRequest},
+		"lease too long":       {AppendAcquireWith(nil, owner, wait, refMaxLease+1, exclusive, "k"), ReasonBadLease},
 		"extend by 0 s":        {AppendExtendWith(nil, token, 0, exclusive, !keep, "k"), ReasonBadLease},
 
 		"set as a semaphore":              {AppendAcquireWith(nil, owner, wait, lease, twoHolders, "a b"), ReasonBadKey},
 		"descending keys":                 {AppendCancel(nil, owner, "b a"), ReasonBadKey},
 		"trailing space":                  {AppendRelease(nil, token, "a "), ReasonBadKey},
-		"17 keys":                         {AppendRelease(nil, token, "a b c d e f g h i j k l m n o p q"), ReasonBadKey},
-		"17 long keys":                    {AppendRelease(nil, token, longestKeys(17)), ReasonLineTooLong},
+		"one key too many":                {AppendRelease(nil, token, "a b c d e f g h i j k l m n o p q"), ReasonBadKey},
+		"one long key too many":           {AppendRelease(nil, token, longestKeys(refMaxSetKeys+1)), ReasonLineTooLong},
 		"set in an acquire of protocol 1": {AppendAcquire(nil, owner, wait, lease, "a b"), ReasonBadKey},
 	} {
 		_, got := parseAs(Protocol1Extended, c.frame)
@@ -56,7 +56,7 @@ func TestExtensionRequests(t *testing.T) {
 // A hello enables the extensions, and carries the client's ID and a name of up to 96 bytes.
 func TestHelloWithALegalName(t *testing.T) {
 	clientID := [ClientIDSize]byte{7}
-	for _, name := range []string{"", "web-1 <b>é</b>", strings.Repeat("n", 96)} {
+	for _, name := range []string{"", "web-1 <b>é</b>", strings.Repeat("n", refMaxName)} {
 		if !CheckName(name) {
 			t.Errorf("CheckName(%q) = false, want true", name)
 		}
@@ -82,7 +82,7 @@ func TestHelloWithALegalName(t *testing.T) {
 // A hello is refused if its name is too long or has a control character.
 func TestHelloWithAnIllegalName(t *testing.T) {
 	clientID := [ClientIDSize]byte{7}
-	for _, name := range []string{strings.Repeat("n", 97), "a\x1b", "\u009b"} {
+	for _, name := range []string{strings.Repeat("n", refMaxName+1), "a\x1b", "\u009b"} {
 		if CheckName(name) {
 			t.Errorf("CheckName(%q) = true, want false", name)
 		}

@@ -7,16 +7,17 @@ import (
 
 // The largest frames have the sizes of §1.2, and the exported constants state them.
 func TestLargestFrames(t *testing.T) {
+	const owner, token, wait, seconds = 1, 1, 255, 1 // their values do not change a size
 	key := letters(MaxKey)
 	for _, c := range []struct {
 		name           string
 		frame          []byte
 		constant, want int
 	}{
-		{"acquire", AppendAcquire(nil, 1, 255, 250, key), MaxAcquire, 140},
-		{"release", AppendRelease(nil, 1, key), MaxRelease, 138},
-		{"extend", AppendExtend(nil, 1, 1, key), MaxExtend, 142},
-		{"grant", AppendGranted(nil, 1, 1, key), MaxGranted, 146},
+		{"acquire", AppendAcquire(nil, owner, wait, refMaxLease, key), MaxAcquire, 140},
+		{"release", AppendRelease(nil, token, key), MaxRelease, 138},
+		{"extend", AppendExtend(nil, token, seconds, key), MaxExtend, 142},
+		{"grant", AppendGranted(nil, token, owner, key), MaxGranted, 146},
 	} {
 		if len(c.frame) != c.want {
 			t.Errorf("the largest %s has %d bytes, want %d", c.name, len(c.frame), c.want)

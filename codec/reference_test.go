@@ -22,6 +22,12 @@ const (
 	refMaxLease = 250 // seconds
 )
 
+// Limits of the extensions and of protocol 3. The reference reads neither, but their tests pin these values.
+const (
+	refMaxSetKeys = 16
+	refMaxName    = 96 // bytes
+)
+
 // The size of the header that follows each op, from the table of §1.
 var (
 	refRequestHeaders = map[byte]int{'A': 10, 'R': 8, 'K': 12}

@@ -61,14 +61,14 @@ func replyCases() []parseCase {
 // withinLimit is wanted of the complete ones that fit. "So far" means that no '\n' has arrived.
 func longReplyCases(head string, withinLimit any) []parseCase {
 	op := head[:1]
-	room := 192 - len(head)
+	room := refMaxLine - len(head)
 	return []parseCase{
 		{op + ", 191 bytes", head + letters(room-1) + "\n", withinLimit},
 		{op + ", 192 bytes so far", head + letters(room), "need more"},
 		{op + ", 192 bytes", head + letters(room) + "\n", withinLimit},
 		{op + ", 193 bytes so far", head + letters(room+1), ErrReplyTooLong},
 		{op + ", 193 bytes", head + letters(room+1) + "\n", ErrReplyTooLong},
-		{op + ", 194 bytes of non-ASCII text", head + strings.Repeat("é", 97), ErrReplyTooLong},
+		{op + ", 194 bytes of non-ASCII text", head + strings.Repeat("é", refMaxLine/2+1), ErrReplyTooLong},
 	}
 }
 

@@ -29,7 +29,7 @@ func requestCases() []parseCase {
 		{"release header of newlines", "R" + newlineID, "need more"},
 		{"release header of newlines and key", release(newlineID, "k"), "frame"},
 		{"owner 0", acquire(0, 1, zeroID, "k"), "frame"},
-		{"owner of all ones", acquire(255, 250, "\xff\xff\xff\xff\xff\xff\xff\xff", "k"), "frame"},
+		{"owner of all ones", acquire(255, refMaxLease, "\xff\xff\xff\xff\xff\xff\xff\xff", "k"), "frame"},
 		{"token 0", release(zeroID, "k"), "frame"},
 		{"extend op alone", "K", "need more"},
 		{"extend header", "K" + newlineID + "\n\n\n\n", "need more"},
@@ -48,13 +48,13 @@ func requestCases() []parseCase {
 
 		// The lease is checked before the key, and both only when the frame is complete (§1.4).
 		{"bad lease before bad key", acquire(0, 0, someID, ""), "bad_lease"},
-		{"bad lease before bad UTF-8", acquire(0, 251, someID, "\xff"), "bad_lease"},
+		{"bad lease before bad UTF-8", acquire(0, refMaxLease+1, someID, "\xff"), "bad_lease"},
 		{"bad lease is not reported before the frame is whole", "A\x00\x00" + someID + "k", "need more"},
 		{"bad key is not reported before the frame is whole", "R" + someID + " \xff", "need more"},
 	}
 	for _, lease := range []int{0, 1, 2, 10, 249, 250, 251, 252, 254, 255} {
 		want := "frame"
-		if lease == 0 || lease >= 251 {
+		if lease == 0 || lease > refMaxLease {
 			want = "bad_lease"
 		}
 		cases = append(cases, parseCase{fmt.Sprint("lease ", lease), acquire(30, byte(lease), someID, "key"), want})
@@ -71,7 +71,7 @@ func requestCases() []parseCase {
 		{"extend", "K" + someID + "\x00\x00\x01\x00", "bad_key"},
 		{"extend by 0 s", "K" + newlineID + "\x00\x00\x00\x00", "bad_lease"},
 	} {
-		room := 192 - len(op.head)
+		room := refMaxLine - len(op.head)
 		cases = append(cases,
 			parseCase{op.name + ", 191 bytes so far", op.head + letters(room-1), "need more"},
 			parseCase{op.name + ", 192 bytes so far", op.head + letters(room), "need more"},
@@ -213,7 +213,7 @@ func randomRequests(random *rand.Rand) []byte {
 		case 0:
 			stream = append(stream, byte(OpKeepAlive))
 		case 1:
-			lease := 1 + random.IntN(250)
+			lease := 1 + random.IntN(refMaxLease)
 			if oneIn(30) {
 				lease = random.IntN(256)
 			}

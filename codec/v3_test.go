@@ -99,21 +99,21 @@ func TestV3InvalidRequests(t *testing.T) {
 		fault  Status
 		reason Reason
 	}{
-		"valid: lease 250, unusual key": {frame: AppendV3Acquire(nil, id, wait, 250, []byte("\x00\té"))},
-		"valid: the longest frame":      {frame: AppendV3Release(nil, id, token, []byte(longestKeys(16)))},
+		"valid: longest lease, unusual key": {frame: AppendV3Acquire(nil, id, wait, refMaxLease, []byte("\x00\té"))},
+		"valid: the longest frame":          {frame: AppendV3Release(nil, id, token, []byte(longestKeys(refMaxSetKeys)))},
 
 		// The lease and the token are checked before the keys.
-		"lease 251, empty key":     {frame: AppendV3Acquire(nil, id, wait, 251, nil), fault: StatusBadLease},
-		"lease 0, descending keys": {frame: AppendV3Acquire(nil, id, wait, 0, []byte("b a")), fault: StatusBadLease},
-		"token 0, empty key":       {frame: AppendV3Release(nil, id, 0, nil), fault: StatusBadToken},
+		"lease too long, empty key": {frame: AppendV3Acquire(nil, id, wait, refMaxLease+1, nil), fault: StatusBadLease},
+		"lease 0, descending keys":  {frame: AppendV3Acquire(nil, id, wait, 0, []byte("b a")), fault: StatusBadLease},
+		"token 0, empty key":        {frame: AppendV3Release(nil, id, 0, nil), fault: StatusBadToken},
 
 		"empty key":                  {frame: acquireKeys(""), fault: StatusBadKey},
-		"key of 129 bytes":           {frame: acquireKeys(letters(129)), fault: StatusBadKey},
+		"key too long":               {frame: acquireKeys(letters(refMaxKey + 1)), fault: StatusBadKey},
 		"key with a carriage return": {frame: acquireKeys("k\r"), fault: StatusBadKey},
 		"key with a space":           {frame: fromHex("41 000d 0000000000000001 00 01 612062"), fault: StatusBadKey},
 
 		// A set is checked in this order: the count and the lengths, each key, the order of the keys.
-		"17 keys, one of them bad":         {frame: acquireKeys("a b c d e f g h i j k l m n o p \xff"), fault: StatusBadKeySet},
+		"one key too many, and it is bad":  {frame: acquireKeys("a b c d e f g h i j k l m n o p \xff"), fault: StatusBadKeySet},
 		"set of no keys":                   {frame: fromHex("53 000b 0000000000000001 00 01 00"), fault: StatusBadKeySet},
 		"set whose last key is cut":        {frame: fromHex("53 000d 0000000000000001 00 01 01 02 61"), fault: StatusBadKeySet},
 		"set with a byte too many":         {frame: fromHex("53 000e 0000000000000001 00 01 01 01 61 00"), fault: StatusBadKeySet},
