@@ -5,11 +5,17 @@ import (
 	"time"
 )
 
-// loadedWheel returns a wheel with n timers that are spread over 30 s, and its current time.
+const (
+	loadedSpan       = 30 * time.Second // how far ahead the timers of a loaded wheel reach
+	timePerOperation = time.Microsecond // how far the clock moves between two Adds
+)
+
+// loadedWheel returns a wheel with n timers that are spread over loadedSpan, and its current time.
 func loadedWheel(n int) (*Wheel, Instant) {
 	w, now := NewWheel(1), Instant(1)
 	for i := range n {
-		w.Add(now.Add(time.Duration(i%30_000)*time.Millisecond), uint32(i))
+		ahead := (time.Duration(i) * time.Millisecond) % loadedSpan
+		w.Add(now.Add(ahead), uint32(i))
 	}
 	return w, now
 }
@@ -19,7 +25,7 @@ func BenchmarkAddCancel(b *testing.B) {
 	w, now := loadedWheel(100_000)
 	b.ReportAllocs()
 	for b.Loop() {
-		now += 1000
+		now = now.Add(timePerOperation)
 		w.Cancel(w.Add(now.Add(10*time.Second), 1))
 	}
 }
@@ -29,12 +35,12 @@ func BenchmarkAddCancelAlone(b *testing.B) {
 	w, now := NewWheel(1), Instant(1)
 	b.ReportAllocs()
 	for b.Loop() {
-		now += 1000
+		now = now.Add(timePerOperation)
 		w.Cancel(w.Add(now.Add(10*time.Second), 1))
 	}
 }
 
-// BenchmarkExpire measures the whole life of a timer among 100,000: it is added 30 s ahead, cascades once
+// BenchmarkExpire measures the whole life of a timer among 100,000: it is added loadedSpan ahead, cascades once
 // and expires.
 func BenchmarkExpire(b *testing.B) {
 	w, now := loadedWheel(100_000)
@@ -43,7 +49,7 @@ func BenchmarkExpire(b *testing.B) {
 		for {
 			value, ok := w.Expire(now)
 			if ok {
-				w.Add(now.Add(30*time.Second), value)
+				w.Add(now.Add(loadedSpan), value)
 				break
 			}
 			now = w.Next()

@@ -180,13 +180,14 @@ func TestSecondCancelPanics(t *testing.T) {
 // After each burst of timers has expired, the wheel is as small as a new one.
 func TestBurstReleasesItsMemory(t *testing.T) {
 	const bursts, timers = 3, 100_000
+	const delay, maxSpread = 5 * time.Second, 20 * time.Millisecond
 	now := Instant(1)
 	w := NewWheel(now)
 	emptyCap := w.Cap()
 	for range bursts {
 		for i := range uint32(timers) {
-			spread := time.Duration(i%20_000) * time.Microsecond
-			w.Add(now.Add(5*time.Second+spread), i)
+			spread := (time.Duration(i) * time.Microsecond) % maxSpread
+			w.Add(now.Add(delay+spread), i)
 		}
 		if got := w.Len(); got != timers {
 			t.Fatalf("Len is %d during the burst, want %d", got, timers)
@@ -195,7 +196,7 @@ func TestBurstReleasesItsMemory(t *testing.T) {
 			t.Fatalf("Cap is %d during the burst, want at least %d", got, timers)
 		}
 
-		now = now.Add(6 * time.Second)
+		now = now.Add(delay + time.Second) // after every deadline
 		expired := 0
 		for {
 			if _, ok := w.Expire(now); !ok {
@@ -221,7 +222,11 @@ func TestInstantArithmetic(t *testing.T) {
 	if got := Seconds(uint8(0)); got != 0 {
 		t.Errorf("Seconds(0) = %v, want 0", got)
 	}
-	if distant := Instant(1 << 62); Never <= distant { // 146 years
+}
+
+func TestNeverIsAfterAnyRealInstant(t *testing.T) {
+	const distant = Instant(1 << 62) // 146 years
+	if Never <= distant {
 		t.Errorf("Never is %d, want it after %d", Never, distant)
 	}
 }
