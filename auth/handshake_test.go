@@ -11,6 +11,9 @@ import (
 
 const testNonce = "aZ09-_xy"
 
+// refMaxLine is the most bytes that a line of the handshake may have, with its '\n' (§8.4).
+const refMaxLine = 256
+
 // testSecrets are the secrets that the server accepts in most tests.
 var testSecrets = [][]byte{
 	[]byte("first"),
@@ -26,7 +29,6 @@ func newTestHandshake() *Handshake {
 // refHandshake is the reference for Handshake.Step. It reads a client's stream one byte at a time, and returns the
 // verdict and how many bytes it needed for that. The server accepts the given digests.
 func refHandshake(stream []byte, digests []string) (needed int, v Verdict) {
-	const maxLine = 256 // with its '\n' (§8.4)
 	line := ""
 	for i, c := range stream {
 		if c == '\n' {
@@ -36,7 +38,7 @@ func refHandshake(stream []byte, digests []string) (needed int, v Verdict) {
 			return i + 1, Denied
 		}
 		line += string([]byte{c})
-		if len(line) == maxLine {
+		if len(line) == refMaxLine {
 			return i + 1, TooLong
 		}
 	}
@@ -67,6 +69,13 @@ func checkHandshake(t testing.TB, stream []byte, serverSecrets [][]byte) {
 	}
 }
 
+// checkStream checks the verdict on a client's whole stream, and then compares each prefix with the reference.
+func checkStream(t testing.TB, stream []byte, serverSecrets [][]byte, want Verdict) {
+	t.Helper()
+	checkStep(t, newTestHandshake(), stream, mustSecrets(t, serverSecrets...), want)
+	checkHandshake(t, stream, serverSecrets)
+}
+
 // checkStep checks the verdict of one Step. Step must consume the digest's line if it accepts, and otherwise nothing.
 func checkStep(t testing.TB, h *Handshake, received []byte, secrets *Secrets, want Verdict) {
 	t.Helper()
@@ -90,6 +99,7 @@ func TestHandshake(t *testing.T) {
 	// The last character's lowest bit is padding, so a lenient decoder would read both digests as the same bytes.
 	last := strings.IndexByte(refAlphabet, right[DigestSize-1])
 	nonCanonical := right[:DigestSize-1] + string(refAlphabet[last^1])
+	const roomAfterDigest = refMaxLine - DigestSize - len("\n")
 	x := func(n int) string { return strings.Repeat("x", n) }
 	for _, c := range []struct {
 		name, stream string
@@ -125,18 +135,17 @@ func TestHandshake(t *testing.T) {
 		{"upper case", strings.ToUpper(right) + "\n", Denied},
 		{"the greeting sent back", "SHA-256 " + testNonce + "\n", Denied},
 
-		// A line may have 256 bytes with its newline. "So far" means that no newline has arrived.
-		{"255 bytes so far", x(255), NeedMore},
-		{"255 bytes and a newline, 256 in all", x(255) + "\n", Denied},
-		{"right and 212 more bytes, 256 in all", right + x(212) + "\n", Denied},
-		{"256 bytes so far", x(256), TooLong},
-		{"256 bytes and a newline, 257 in all", x(256) + "\n", TooLong},
-		{"right and 213 more bytes, 257 in all", right + x(213) + "\n", TooLong},
-		{"too long, then right", x(256) + "\n" + right + "\n", TooLong},
+		// "So far" means that no newline has arrived.
+		{"room for only the newline so far", x(refMaxLine - 1), NeedMore},
+		{"the longest line", x(refMaxLine-1) + "\n", Denied},
+		{"the longest line, which begins right", right + x(roomAfterDigest) + "\n", Denied},
+		{"no room for the newline so far", x(refMaxLine), TooLong},
+		{"one byte too long", x(refMaxLine) + "\n", TooLong},
+		{"one byte too long, and begins right", right + x(roomAfterDigest+1) + "\n", TooLong},
+		{"too long, then right", x(refMaxLine) + "\n" + right + "\n", TooLong},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			checkStep(t, newTestHandshake(), []byte(c.stream), mustSecrets(t, testSecrets...), c.want)
-			checkHandshake(t, []byte(c.stream), testSecrets)
+			checkStream(t, []byte(c.stream), testSecrets, c.want)
 		})
 	}
 }
@@ -149,9 +158,9 @@ func TestHandshakeDeniesStandardBase64(t *testing.T) {
 		secret := fmt.Append(nil, "secret ", i)
 		right := refDigest(secret, testNonce)
 		standard := toStandard.Replace(right)
-		checkHandshake(t, []byte(right+"\n"), [][]byte{secret})
-		checkHandshake(t, []byte(standard+"\n"), [][]byte{secret})
+		checkStream(t, []byte(right+"\n"), [][]byte{secret}, Accepted)
 		if standard != right {
+			checkStream(t, []byte(standard+"\n"), [][]byte{secret}, Denied)
 			differing++
 		}
 	}
@@ -165,7 +174,7 @@ func TestHandshakeDeniesADigestWithOneWrongBit(t *testing.T) {
 	for bit := range DigestSize * 8 {
 		stream := []byte(right)
 		stream[bit/8] ^= 1 << (bit % 8)
-		checkHandshake(t, stream, testSecrets)
+		checkStream(t, stream, testSecrets, Denied)
 	}
 }
 
@@ -234,13 +243,14 @@ func TestBothSides(t *testing.T) {
 // FuzzHandshake compares Step with the reference. A fuzzer would never guess a right digest, so the stream has that of
 // testSecrets[which], if there is one, between the fuzzer's bytes.
 func FuzzHandshake(f *testing.F) {
+	noDigest := uint8(len(testSecrets))
 	f.Add([]byte(""), uint8(0), []byte("\n"))
 	f.Add([]byte(""), uint8(1), []byte("\nA\x01\x01"))
 	f.Add([]byte(" "), uint8(2), []byte("\n"))
 	f.Add([]byte(""), uint8(2), []byte("\r\n"))
-	f.Add(bytes.Repeat([]byte("x"), 256-DigestSize), uint8(0), []byte("\n"))
-	f.Add(bytes.Repeat([]byte("x"), 255), uint8(3), []byte("\n"))
-	f.Add(bytes.Repeat([]byte("x"), 256), uint8(3), []byte("\n"))
+	f.Add(bytes.Repeat([]byte("x"), refMaxLine-DigestSize), uint8(0), []byte("\n"))
+	f.Add(bytes.Repeat([]byte("x"), refMaxLine-1), noDigest, []byte("\n"))
+	f.Add(bytes.Repeat([]byte("x"), refMaxLine), noDigest, []byte("\n"))
 	f.Fuzz(func(t *testing.T, before []byte, which uint8, after []byte) {
 		if len(before) > 600 || len(after) > 600 {
 			t.Skip("a longer stream is slow to check, and has no new cases")

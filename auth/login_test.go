@@ -56,7 +56,7 @@ func TestLoginFails(t *testing.T) {
 		{"another protocol", "", "220 mail.example ESMTP\n", nil, `"220 mail.example ESMTP", is not a greeting`},
 		{"an empty line", loginSecret, "\n", nil, `"", is not a greeting`},
 		{"a line that is too long", loginSecret, strings.Repeat("x", 300), nil, `xxx", is not a greeting`},
-		{"the longest line", loginSecret, strings.Repeat("x", 255) + "\n", nil, `xxx", is not a greeting`},
+		{"the longest line", loginSecret, strings.Repeat("x", refMaxLine-1) + "\n", nil, `xxx", is not a greeting`},
 		{"closed before the greeting", loginSecret, "", io.EOF, "waiting for the greeting"},
 		{"closed within the greeting", "", "none no_non", io.EOF, "waiting for the greeting"},
 	} {

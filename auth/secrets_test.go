@@ -56,19 +56,20 @@ func TestNewSecretsRefusesAnEmptySecret(t *testing.T) {
 	checkErrorText(t, err, "secret 2", "hush", "quiet")
 }
 
-func TestNewSecretsKeepsVerbatimCopies(t *testing.T) {
+func TestCallerOfNewSecretsMayReuseItsBytes(t *testing.T) {
 	given := []byte("hush")
 	secrets := mustSecrets(t, given, []byte(" "))
-	if got := secrets.Len(); got != 2 {
-		t.Fatalf("Len is %d, want 2", got)
-	}
-
-	// The caller may reuse its bytes.
 	given[0] = 'X'
 	checkVerdict(t, secrets, "hush", Accepted)
 	checkVerdict(t, secrets, "Xush", Denied)
+}
 
-	// Every byte counts, also a space.
+// Every byte of a secret counts, also a space.
+func TestNewSecretsKeepsSecretsVerbatim(t *testing.T) {
+	secrets := mustSecrets(t, []byte("hush"), []byte(" "))
+	if got := secrets.Len(); got != 2 {
+		t.Fatalf("Len is %d, want 2", got)
+	}
 	checkVerdict(t, secrets, " ", Accepted)
 	checkVerdict(t, secrets, "", Denied)
 	checkVerdict(t, secrets, "hus", Denied)
