@@ -243,8 +243,16 @@ func TestEntriesOfOtherKinds(t *testing.T) {
 		if m.Hash() != before {
 			t.Errorf("%s: the state's hash is %x after Apply, want it unchanged at %x", name, m.Hash(), before)
 		}
-		if moved := m.Index() == 1 && m.Term() == 1; moved != (c.want != ErrVersion) {
-			t.Errorf("%s: at index %d of term %d", name, m.Index(), m.Term())
+		// A misfit is skipped, but an entry of an unknown version leaves the state before it.
+		wantIndex, wantTerm := uint64(1), uint64(1)
+		if c.want == ErrVersion {
+			wantIndex, wantTerm = 0, 0
+		}
+		if got := m.Index(); got != wantIndex {
+			t.Errorf("%s: the index is %d after Apply, want %d", name, got, wantIndex)
+		}
+		if got := m.Term(); got != wantTerm {
+			t.Errorf("%s: the term is %d after Apply, want %d", name, got, wantTerm)
 		}
 		if c.data[0] != version {
 			want := fmt.Sprintf("version %d, this program knows versions 3 and 4", c.data[0])

@@ -178,7 +178,7 @@ func TestCertificatesReplaceNothing(t *testing.T) {
 	} {
 		_, stderr, code := runCerts(t, dir, args...)
 		if code == 0 {
-			t.Errorf("%v: exit code is 0, want a failure", args)
+			t.Errorf("certs with the arguments %q: exit code is 0, want a failure that says %q", args, says)
 		}
 		if !strings.Contains(stderr, says) {
 			t.Errorf("%v: stderr is %q, want it to contain %q", args, stderr, says)
@@ -261,11 +261,19 @@ func TestNamesAndHostsOfCertificates(t *testing.T) {
 	} {
 		dir := t.TempDir()
 		_, _, code := runCerts(t, dir, "--", given)
-		if (code == 0) != ok || code != 0 && code != exitSetting {
-			t.Errorf("%s: exit %d", given, code)
+		wantCode := exitSetting
+		if ok {
+			wantCode = 0
 		}
-		if files := glob(t, dir); (len(files) != 0) != ok {
-			t.Errorf("%s: made %v", given, files)
+		if code != wantCode {
+			t.Errorf("certs %q: exit code is %d, want %d", given, code, wantCode)
+		}
+		files := glob(t, dir)
+		if ok && len(files) == 0 {
+			t.Errorf("certs %q made no files, want certificates", given)
+		}
+		if !ok && len(files) != 0 {
+			t.Errorf("certs %q made the files %q, want none", given, files)
 		}
 	}
 }

@@ -235,7 +235,7 @@ func post(t *testing.T, url, path, body string, header ...string) (int, api.Clus
 	defer resp.Body.Close()
 	var answer api.ClusterAnswer
 	data, _ := io.ReadAll(resp.Body)
-	if err := json.Unmarshal(data, &answer); err != nil && resp.StatusCode != 405 {
+	if err := json.Unmarshal(data, &answer); err != nil {
 		t.Errorf("POST %s: body is %q, want JSON: %v", path, data, err)
 	}
 	return resp.StatusCode, answer
@@ -343,7 +343,7 @@ func TestClusterChangesThatAreRefused(t *testing.T) {
 	}
 	select {
 	case change := <-f.changes:
-		t.Errorf("asked for: %s", change)
+		t.Errorf("the cluster was asked for the change %q, want none after refused requests", change)
 	default:
 	}
 }

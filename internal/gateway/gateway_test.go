@@ -259,7 +259,8 @@ func TestExposedAddressNeedsSecretAndTLS(t *testing.T) {
 	cert := servertest.NewCA(t).Issue("server")
 	encrypted := " --tls-cert-file=" + cert.CertFile + " --tls-key-file=" + cert.KeyFile
 	for flags, code := range map[string]int{"": 2, "--auth-secret=s": 2, encrypted: 2, "--auth-secret=s" + encrypted: 0, "--allow-insecure": 0} {
-		if out := servertest.Run(t, code, strings.Fields("serve --check --http-addr=0.0.0.0:0 "+flags)...); code != 0 && !strings.Contains(out, "HTTP_ADDR") {
+		out := servertest.Run(t, code, strings.Fields("serve --check --http-addr=0.0.0.0:0 "+flags)...)
+		if code != 0 && !strings.Contains(out, "HTTP_ADDR") {
 			t.Errorf("with the flags %q, the error is %q, want it to name HTTP_ADDR", flags, out)
 		}
 	}

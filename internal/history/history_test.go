@@ -81,10 +81,11 @@ func TestOnePrefixCannotPushAnotherOut(t *testing.T) {
 
 func TestPeriodOverlapsWaitOrHold(t *testing.T) {
 	r := newRecorder(1)
-	r.note(100, "k", shard.Note{Waited: 10 * time.Second, Held: 30 * time.Second})
-	for second, want := range map[int]int{59: 0, 60: 1, 100: 1, 101: 0} {
+	const waitBegan, holdEnded = 60, 100 // seconds; between them lie the wait and the hold
+	r.note(holdEnded, "k", shard.Note{Waited: 10 * time.Second, Held: 30 * time.Second})
+	for second, want := range map[int]int{waitBegan - 1: 0, waitBegan: 1, holdEnded: 1, holdEnded + 1: 0} {
 		if got := r.Events(Query{Since: at(second), Until: at(second)}).Matching; got != want {
-			t.Errorf("at %d: %d events", second, got)
+			t.Errorf("%d events overlap second %d, want %d", got, second, want)
 		}
 	}
 }
@@ -100,15 +101,17 @@ func TestTop(t *testing.T) {
 	}
 	r.note(300, "b", shard.Note{Waited: time.Second})
 	want := []api.TopKey{{Key: "b", WaitedSeconds: 4, Timeouts: 1}, {Key: "a", WaitedSeconds: 2}}
-	top := r.Top(at(3670), Query{Limit: 2})
+	// Top reaches back an hour from the start of the current minute, so it leaves out "old".
+	const hour, coveredSince = 3600, 60 // seconds
+	top := r.Top(at(coveredSince+hour+10), Query{Limit: 2})
 	if !slices.Equal(top.Keys, want) {
 		t.Errorf("the top keys are %+v, want %+v", top.Keys, want)
 	}
-	if got, want := top.Coverage[0].Since, at(60); !got.Equal(want) {
+	if got, want := top.Coverage[0].Since, at(coveredSince); !got.Equal(want) {
 		t.Errorf("the top keys cover the time since %v, want %v", got, want)
 	}
 	if got := r.Events(Query{Key: "a"}).Matching; got != 1 {
-		t.Errorf("short waits are no event, but there are %d", got)
+		t.Errorf(`the key "a" has %d events, want 1: its hold, but not its short waits`, got)
 	}
 }
 

@@ -11,8 +11,13 @@ func TestPlot(t *testing.T) {
 		{"a", "kA", []Point{{0, 100}, {1, 0}, {2, 5000}, {3, 200}}},
 	}}
 	text := string(p.SVG())
-	if strings.Count(text, "M") != 2 || strings.Count(text, "h.01") != 1 {
-		t.Errorf("gaps: %s", text)
+	// The value 0 is a gap. It splits the curve in two, and leaves the first point alone, as a dot.
+	const startOfPart, dot = "M", "h.01" // in an SVG path
+	if got := strings.Count(text, startOfPart); got != 2 {
+		t.Errorf("the curve has %d parts, want 2:\n%s", got, text)
+	}
+	if got := strings.Count(text, dot); got != 1 {
+		t.Errorf("the curve has %d dots, want 1:\n%s", got, text)
 	}
 	for _, pt := range p.Curves[0].Points {
 		if pt.Y == 0 {

@@ -113,9 +113,17 @@ func TestAMemberThatNobodyReaches(t *testing.T) {
 				problems += o.Name + ": " + o.Text + "\n"
 			}
 		}
-		hasProblems := strings.Contains(problems, c.problem) && (c.problem != "" || problems == "")
-		if summary(steps) != c.steps || strings.Join(blamed, " ") != c.blamed || !hasProblems {
-			t.Errorf("%s: steps %q, want %q; want %q blamed, and %q in:\n%+v", c.name, summary(steps), c.steps, c.blamed, c.problem, outcomes)
+		if got := summary(steps); got != c.steps {
+			t.Errorf("%s: the steps are %q, want %q", c.name, got, c.steps)
+		}
+		if got := strings.Join(blamed, " "); got != c.blamed {
+			t.Errorf("%s: the nodes whose firewall is blamed are %q, want %q; outcomes: %+v", c.name, got, c.blamed, outcomes)
+		}
+		if c.problem == "" && problems != "" {
+			t.Errorf("%s: the problems are %q, want none", c.name, problems)
+		}
+		if !strings.Contains(problems, c.problem) {
+			t.Errorf("%s: the problems are %q, want them to contain %q", c.name, problems, c.problem)
 		}
 	}
 }
