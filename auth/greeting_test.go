@@ -173,7 +173,8 @@ func TestNonceHasOnlyBase64URLCharacters(t *testing.T) {
 	}
 }
 
-// FuzzParseGreeting checks that a line is read as requiring a secret exactly if AppendGreeting writes that line.
+// FuzzParseGreeting checks that a refused line gives the zero Greeting, and that an accepted line requires a secret
+// exactly if AppendGreeting writes that line.
 func FuzzParseGreeting(f *testing.F) {
 	f.Add([]byte("SHA-256 aZ09-_xy"))
 	f.Add([]byte("SHA-256 aZ09-_x+"))

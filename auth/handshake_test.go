@@ -197,8 +197,8 @@ func TestVerdictNames(t *testing.T) {
 // nonceEntropy is how many random bytes make a nonce.
 const nonceEntropy = 6
 
-// checkBothSides runs a handshake between Login and Step. The server must accept the client exactly if their secrets
-// are equal. Neither side may consume what follows the handshake: a reply, and the client's requests.
+// checkBothSides runs a handshake between Login and Step. The server must accept the client exactly if it has
+// the client's secret. Neither side may consume what follows the handshake: a reply, and the client's requests.
 func checkBothSides(t testing.TB, entropy, serverSecret, clientSecret []byte, requests string) {
 	t.Helper()
 	nonce, err := NewNonce(bytes.NewReader(entropy))
@@ -215,11 +215,12 @@ func checkBothSides(t testing.TB, entropy, serverSecret, clientSecret []byte, re
 		t.Fatalf("Login left %q unread, want %q", got, reply)
 	}
 
+	const olderSecret = "an older one"
 	want := Denied
-	if bytes.Equal(serverSecret, clientSecret) {
+	if bytes.Equal(serverSecret, clientSecret) || string(clientSecret) == olderSecret {
 		want = Accepted
 	}
-	secrets := mustSecrets(t, []byte("an older one"), serverSecret)
+	secrets := mustSecrets(t, []byte(olderSecret), serverSecret)
 	checkStep(t, &Handshake{Nonce: nonce}, append(conn.fromClient.Bytes(), requests...), secrets, want)
 }
 

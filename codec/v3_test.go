@@ -132,7 +132,11 @@ func TestV3InvalidRequests(t *testing.T) {
 			t.Errorf("%s: the outcome is %v, want %v", name, got, want)
 		}
 		if command.Fault != c.fault {
-			t.Errorf("%s: the fault is Status %d, want %d", name, command.Fault, c.fault)
+			t.Errorf("%s: the fault is %q, want %q", name, faultNames[command.Fault], faultNames[c.fault])
 		}
 	}
+}
+
+var faultNames = map[Status]string{
+	0: "none", StatusBadKey: "bad key", StatusBadLease: "bad lease", StatusBadKeySet: "bad key set", StatusBadToken: "bad token",
 }

@@ -107,11 +107,17 @@ func TestAdmissionReopensAfterADelayBelow90Percent(t *testing.T) {
 	a.Give(1)
 	wantEqual(t, "Take at 89 %, 1 ns before the second delay is over,", a.Take(reopensAgain-1), false)
 
-	// TakeAnyway closes the admission like Take.
+	// TakeAnyway gets a permit during that delay, which goes on.
 	a.TakeAnyway(reopens)
 	a.Give(2)
 	wantEqual(t, "Take at 88 % right after TakeAnyway reached 90 %", a.Take(reopens), false)
 	wantEqual(t, "Take at 88 % after the second delay", a.Take(reopensAgain), true)
+
+	// TakeAnyway starts a new delay like Take.
+	a.TakeAnyway(reopensAgain)
+	a.Give(1)
+	wantEqual(t, "Take at 89 % during the third delay", a.Take(reopensAgain), false)
+	wantEqual(t, "Take at 89 % after the third delay", a.Take(reopensAgain.Add(reopenAfter)), true)
 }
 
 // A Take that would have reached 90 %, but loses the race to another goroutine, does not close the admission.

@@ -288,7 +288,8 @@ func overload(t *testing.T, s *Shard, prefix string) {
 		}
 		lastToken = max(lastToken, token)
 		for name, a := range map[string]*Admission{"Keys": s.budgets.Keys, "Waiters": s.budgets.Waiters} {
-			if used, most := a.Used(), a.Limit()*9/10; used > most {
+			const most = 36 // 90 % of the test's limits of 40
+			if used := a.Used(); used > most {
 				t.Errorf("Budgets.%s.Used() is %d, want at most %d", name, used, most)
 			}
 		}

@@ -76,6 +76,9 @@ func TestProcsAreRaisedFromFirstEnterToLastLeave(t *testing.T) {
 
 	g.Leave()
 	awaitProcs(t, "after the last Leave", 1)
+
+	g.Enter()
+	checkProcs(t, "after another Enter", raised)
 }
 
 func TestProcsAreRaisedForEachConcurrentWorker(t *testing.T) {
