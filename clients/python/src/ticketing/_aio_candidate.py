@@ -4,14 +4,13 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import inspect
 from collections.abc import Awaitable, Callable
 from typing import TYPE_CHECKING, Any
 
 from ._candidacy import OVERRUN_POLL, SIGNAL_POLL, BaseCandidate, LeaderTerm
-from ._errors import InvalidInputError, TicketingError
+from ._errors import TicketingError
 from ._inputs import Duration
-from ._ticket import begin_block, end_block
+from ._ticket import begin_block, check_awaitable, end_block
 
 if TYPE_CHECKING:
     from ._aio import AsyncClient, AsyncTicket
@@ -125,7 +124,7 @@ class AsyncCandidate(BaseCandidate):
         try:
             while ticket.held:  # the work may have swallowed its cancellation
                 with term.step():
-                    await _check_result(self._work(ticket))
+                    await check_awaitable(self._work(ticket), "candidate")
                 if ticket.held:
                     await asyncio.sleep(self._interval)
         except asyncio.CancelledError as error:
@@ -147,16 +146,6 @@ class AsyncCandidate(BaseCandidate):
             await asyncio.wait(futures, timeout=seconds, return_when=asyncio.FIRST_COMPLETED)
         except asyncio.CancelledError:
             self.stop()
-
-
-def _check_result(result: object) -> Awaitable[object]:
-    """Only a call shows whether a plain function, such as a lambda or a decorator's wrapper, returns a coroutine."""
-    if not inspect.isawaitable(result):
-        raise InvalidInputError(
-            f"work returned {type(result).__name__}, must return an awaitable: define it with async def, "
-            "or use Client.candidate for blocking work"
-        )
-    return result
 
 
 def _resolve(future: asyncio.Future[None]) -> None:
