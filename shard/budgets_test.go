@@ -107,7 +107,8 @@ func TestAdmissionReopensAfterADelayBelow90Percent(t *testing.T) {
 	a.Give(1)
 	wantEqual(t, "Take at 89 %, 1 ns before the second delay is over,", a.Take(reopensAgain-1), false)
 
-	// TakeAnyway gets a permit during that delay, which goes on.
+	// TakeAnyway gets a permit although the admission is closed. It comes at the instant when that delay began,
+	// so the delay's end stays.
 	a.TakeAnyway(reopens)
 	a.Give(2)
 	wantEqual(t, "Take at 88 % right after TakeAnyway reached 90 %", a.Take(reopens), false)
@@ -237,7 +238,7 @@ func TestReservationOfZeroStopsTokens(t *testing.T) {
 	wantEqual(t, "Left() with nothing reserved", tokens.Left(), 0)
 }
 
-func TestNoReservationLetsTokensExceedMaxToken(t *testing.T) {
+func TestTokensStopAtMaxTokenWhateverIsReserved(t *testing.T) {
 	tokens := NewTokens(math.MaxInt64 / 2)
 	tokens.Reserve(0)
 	tokens.Reserve(math.MaxUint64)
