@@ -42,6 +42,15 @@ func TestLockNamesARevokedSecret(t *testing.T) {
 
 // A running job does not follow a raise of MAX_HOLD. Its error must not blame the server, which answers.
 func TestLockNamesTheMaxHoldFromBeforeARaise(t *testing.T) {
+	checkErrorAfterNewMaxHold(t, time.Hour, "raise it for longer commands; the limit for this job was 20s, and a raise helps only later jobs")
+}
+
+func TestLockNamesNoLimitAfterARestartWithoutMaxHold(t *testing.T) {
+	checkErrorAfterNewMaxHold(t, 0, "raise it for longer commands")
+}
+
+// checkErrorAfterNewMaxHold changes MAX_HOLD from 20 s while a job runs, and checks the advice with which lock exits.
+func checkErrorAfterNewMaxHold(t *testing.T, maxHold time.Duration, advice string) {
 	t.Parallel()
 	s := newPeer(t, nil, scripted.Honest())
 	s.Extensions()
@@ -51,11 +60,11 @@ func TestLockNamesTheMaxHoldFromBeforeARaise(t *testing.T) {
 	if !servertest.Until(func() bool { return slices.ContainsFunc(s.Frames(), isRenewal) }) {
 		t.Fatal("no renewal has arrived, want one")
 	}
-	s.MaxHold(time.Hour)
+	s.MaxHold(maxHold)
 	for _, conn := range s.Conns() { // as in a restart
 		conn.Cut()
 	}
-	const want = "the server's MAX_HOLD has ended the lock: raise it for longer commands; the limit for this job was 20s, and a raise helps only later jobs\n"
+	want := "the server's MAX_HOLD has ended the lock: " + advice + "\n"
 	if _, stderr := job.Exits(exitLeaseExpired); !strings.HasSuffix(stderr, want) {
 		t.Errorf("stderr is %q, want it to end with %q", stderr, want)
 	}

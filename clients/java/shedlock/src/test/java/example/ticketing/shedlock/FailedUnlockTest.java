@@ -88,7 +88,8 @@ class FailedUnlockTest {
     server.start();
     Server.until(() -> releasers().isEmpty());
     Duration left = inspect().left();
-    assertTrue(left.compareTo(atLeast) <= 0, "the key stays locked for " + left + ", want at most " + atLeast);
+    Duration most = atLeast.minusSeconds(10); // the unlock has failed after 15 s
+    assertTrue(left.compareTo(most) <= 0, "the key stays locked for " + left + ", want at most " + most);
     assertEquals(1, holders(), "holders before lockAtLeastFor");
   }
 
