@@ -208,9 +208,10 @@ describe("tryHold", { concurrency: 4, timeout: 120_000 }, () => {
   test("fails, and keeps no key, if the work returns a generator", async (t) => {
     const { client, other } = await start(t);
     for (const generator of [function* () {}, async function* () {}]) {
-      const work = async () => generator();
-      await assert.rejects(client.tryHold("k", { keepMs: 3_600_000 }, work), /work has returned a generator/);
-      assert.equal((await other.inspect("k")).holders, 0);
+      for (const work of [() => generator(), async () => generator()]) {
+        await assert.rejects(client.tryHold("k", { keepMs: 3_600_000 }, work), /work has returned a generator/);
+        assert.equal((await other.inspect("k")).holders, 0);
+      }
     }
   });
 
