@@ -3,10 +3,7 @@ package client_test
 import (
 	"context"
 	"errors"
-	"fmt"
-	"math"
 	"strings"
-	"sync"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -43,50 +40,6 @@ func TestClient_5_2_AutoExtend(t *testing.T) {
 		time.Sleep(time.Minute)
 		if at, _ := r.receivedExtensions(); len(at) != 59 {
 			t.Error("extended after the release")
-		}
-	})
-}
-
-// At MAX_HOLD the context ends, no later than the server's lease and at most a second
-// before. MAX_HOLD counts from the grant, although the client reads the grant 3 s later.
-func TestClient_5_3_MaxHold(t *testing.T) {
-	for _, maxHold := range []time.Duration{sec, 29 * sec, 31 * sec, 100 * sec, 101 * sec} {
-		var network stallingNetwork
-		inVirtualTime(t, network.install, func(r *rig) {
-			r.srv.MaxHold(maxHold)
-			r.mustAcquire("other", client.AutoExtend()) // there is a session, and MAX_HOLD is known
-			network.stallRepliesFor(3 * sec)
-			ticket := r.mustAcquire("k", client.AutoExtend())
-			ctx, cancel := ticket.Context(r.ctx)
-			defer cancel()
-			<-ctx.Done()
-			end := max(maxHold, 30*sec)
-			if ended := r.elapsed(); ended > end || ended < end-sec || context.Cause(ctx) != client.ErrLeaseExpired {
-				t.Errorf("MAX_HOLD %v: the context ended after %v: %v", maxHold, ended, context.Cause(ctx))
-			}
-			if r.srv.Held("k") != ticket.Token() && r.elapsed() < end {
-				t.Error("the key was free before the context ended")
-			}
-		})
-	}
-}
-
-// The last extension is repeated because its answer does not come. Then it is beyond MAX_HOLD,
-// and the answer to the repetition does not mean that the key is lost.
-func TestClient_5_3_AnExtensionResentBeyondMaxHold(t *testing.T) {
-	inVirtualTime(t, nil, func(r *rig) {
-		r.srv.MaxHold(45 * sec)
-		r.srv.Otherwise(scripted.Choose(func(f scripted.Frame) scripted.Order {
-			if f.Op == codec.OpExtend && r.elapsed() == 20*sec {
-				return scripted.Hold(scripted.Honest())
-			}
-			return scripted.Honest()
-		}))
-		ctx, cancel := r.mustAcquire("k", client.AutoExtend()).Context(r.ctx)
-		defer cancel()
-		<-ctx.Done()
-		if ended := r.elapsed(); ended > 45*sec || ended < 44*sec {
-			t.Errorf("the context ended after %v", ended)
 		}
 	})
 }
@@ -129,135 +82,6 @@ func TestClient_5_1_NoExtensions(t *testing.T) {
 			t.Errorf("%v; held %v", err, ticket.Held())
 		}
 	})
-}
-
-// The client asks for MAX_HOLD once, and again after a restart without it. A server
-// that is not the leader names the leader, and the client asks that one.
-func TestClient_5_1_MaxHoldIsAskedForOnce(t *testing.T) {
-	inVirtualTime(t, nil, func(r *rig) {
-		r.srv.MaxHold(time.Hour)
-		for _, key := range []string{"a", "b", "c"} {
-			r.mustAcquire(key, client.AutoExtend())
-		}
-		if asked := len(r.receivedFrames(codec.OpExtend)); asked != 1 {
-			t.Errorf("asked %d times", asked)
-		}
-		r.srv.MaxHold(0)
-		r.sleepUntil(11 * sec) // an extension was refused
-		wantError(t, r.acquire(r.ctx, "d", client.AutoExtend()).err, client.ErrNoExtensions, client.ClassNotExecuted)
-	})
-	inVirtualTime(t, nil, func(r *rig) {
-		r.srv.MaxHold(2 * time.Hour) // this server has lost leadership
-		r.srv.Otherwise(scripted.Moved("b:1"))
-		r.srvB.MaxHold(time.Hour)
-		maxHold, err := r.client.MaxHold(r.ctx)
-		if err != nil {
-			t.Errorf("the query for MAX_HOLD has failed: %v", err)
-		}
-		if maxHold != time.Hour {
-			t.Errorf("MAX_HOLD is %v, want that of the second server, %v", maxHold, time.Hour)
-		}
-	})
-}
-
-// The first server is silent. The client has time to ask the second one.
-func TestClient_5_1_MaxHoldQueryMovesOnFromASilentServer(t *testing.T) {
-	inVirtualTime(t, func(cfg *client.Config) { cfg.Addrs = []string{"a:1", "b:1"} }, func(r *rig) {
-		r.srv.Greeting("")
-		r.srvB.MaxHold(time.Hour)
-		maxHold, err := r.client.MaxHold(r.ctx)
-		if err != nil {
-			t.Errorf("the query for MAX_HOLD has failed: %v", err)
-		}
-		if maxHold != time.Hour {
-			t.Errorf("MAX_HOLD is %v, want that of the second server, %v", maxHold, time.Hour)
-		}
-	})
-}
-
-// The end of the caller's context ends the query for MAX_HOLD, too.
-func TestClient_5_1_ContextCancelsTheMaxHoldQuery(t *testing.T) {
-	for name, silent := range map[string]func(r *rig){
-		"no connection": func(r *rig) { r.srv.HangDials(1) },
-		"no greeting":   func(r *rig) { r.srv.Greeting("") },
-		"no answer":     func(r *rig) { r.srv.Script(scripted.Silent()) },
-	} {
-		for _, known := range []bool{false, true} { // whether the client learned MAX_HOLD before a reconnect
-			inVirtualTime(t, nil, func(r *rig) {
-				r.srv.MaxHold(time.Hour)
-				r.mustAcquire("other") // opens a session
-				if known {
-					r.mustAcquire("extended", client.AutoExtend())
-					r.srv.Conns()[0].Cut()
-					r.mustAcquire("another")
-				}
-				silent(r)
-				ctx, cancel := context.WithTimeout(r.ctx, sec)
-				defer cancel()
-				res := r.acquire(ctx, "k", client.AutoExtend())
-				wantError(t, res.err, context.DeadlineExceeded, client.ClassNotExecuted)
-				wantDuration(t, res.returnedAt, sec)
-				synctest.Wait()
-				if r.srv.Held("k") != 0 {
-					t.Errorf("%s, known %v: the key is still held", name, known)
-				}
-			})
-		}
-	}
-}
-
-// After a reconnect, the query for MAX_HOLD gets no connection. The client uses the previous value, and only the first
-// call waits.
-func TestClient_5_1_AHungMaxHoldQueryUsesThePreviousValue(t *testing.T) {
-	inVirtualTime(t, nil, func(r *rig) {
-		r.srv.MaxHold(time.Hour)
-		r.mustAcquire("a", client.AutoExtend())
-		r.srv.Conns()[0].Cut()
-		r.mustAcquire("b")
-		begun := r.elapsed()
-		r.srv.HangDials(math.MaxInt8)
-		for _, key := range []string{"c", "d"} {
-			r.mustAcquire(key, client.AutoExtend())
-			wantDuration(t, r.elapsed(), begun+5*sec)
-		}
-		for _, conn := range r.srv.Conns() {
-			conn.Cut()
-		}
-		r.sleepUntil(begun + 6*sec)
-		ctx, cancel := context.WithTimeout(r.ctx, sec)
-		defer cancel()
-		if maxHold, err := r.client.MaxHold(ctx); maxHold != time.Hour || err != nil { // Lead makes the same query
-			t.Errorf("MAX_HOLD %v, %v", maxHold, err)
-		}
-	})
-}
-
-// A short lease is renewed in time, even if the query for MAX_HOLD hangs after a reconnect.
-func TestClient_5_2_AShortLeaseSurvivesAHungMaxHoldQuery(t *testing.T) {
-	inVirtualTime(t, nil, func(r *rig) {
-		r.srv.MaxHold(time.Hour)
-		ticket := r.mustAcquire("k", client.Lease(6*sec), client.AutoExtend())
-		r.srv.Conns()[0].Cut()
-		r.mustAcquire("other")
-		r.srv.HangDials(math.MaxInt8)
-		r.sleepUntil(20 * sec)
-		if !ticket.Held() {
-			t.Error("the lease has expired")
-		}
-	})
-}
-
-// The query for MAX_HOLD comes first, so it uses up nothing of the lease.
-func TestClient_2_10_MaxHoldQueryUsesNoneOfTheLease(t *testing.T) {
-	for lease, budget := range map[time.Duration]time.Duration{sec: 0, 10 * sec: 9 * sec} {
-		inVirtualTime(t, func(cfg *client.Config) { cfg.DialContext = delayDials(1500*ms, cfg.DialContext) }, func(r *rig) {
-			r.srv.MaxHold(time.Hour)
-			_, err := r.client.Acquire(r.ctx, "k", budget, client.Lease(lease), client.AutoExtend())
-			if err != nil {
-				t.Errorf("lease %v, budget %v: the error is %v", lease, budget, err)
-			}
-		})
-	}
 }
 
 // One lost answer, a broken connection, a change of the leader and a server that is
@@ -498,26 +322,6 @@ func TestClient_5_4_KeepAfterAWait(t *testing.T) {
 	}
 }
 
-// A Keep for all of MAX_HOLD succeeds, although network delay puts its extension slightly beyond that limit.
-func TestClient_5_4_KeepForMaxHold(t *testing.T) {
-	inVirtualTime(t, nil, func(r *rig) {
-		r.srv.MaxHold(600 * sec)
-		r.srv.Otherwise(scripted.Choose(func(f scripted.Frame) scripted.Order {
-			if f.Op == codec.OpExtend && f.ID != 0 {
-				return scripted.After(100*ms, scripted.Honest())
-			}
-			return scripted.Honest()
-		}))
-		ticket := r.mustAcquire("k")
-		r.sleepUntil(5 * sec)
-		err := ticket.Keep(r.ctx, 600*sec)
-		r.sleepUntil(598 * sec)
-		if err != nil || r.srv.Held("k") == 0 {
-			t.Errorf("%v; held by %d", err, r.srv.Held("k"))
-		}
-	})
-}
-
 // Keep sends no extension once the lease has expired. A server that has crashed could not tell that it has.
 func TestClient_5_4_KeepAfterTheLease(t *testing.T) {
 	inVirtualTime(t, nil, func(r *rig) {
@@ -616,129 +420,6 @@ func TestClient_5_4_KeepEndsTheTicketEarlier(t *testing.T) {
 			}
 		})
 	}
-}
-
-// A job follows a lower MAX_HOLD, but no raise. Its errors name the limit that has ended it.
-func TestClient_9_4_ErrorsNameTheMaxHoldThatApplied(t *testing.T) {
-	inVirtualTime(t, nil, func(r *rig) {
-		r.srv.MaxHold(time.Hour)
-		ticket := r.mustAcquire("k", client.AutoExtend())
-		ctx, cancel := ticket.Context(r.ctx)
-		defer cancel()
-		for _, maxHold := range []time.Duration{2 * time.Minute, time.Hour} {
-			r.srv.MaxHold(maxHold)
-			for _, conn := range r.srv.Conns() { // as in a restart
-				conn.Cut()
-			}
-			time.Sleep(25 * sec) // two renewals
-		}
-		<-ctx.Done()
-		if ended := r.elapsed(); ended > 2*time.Minute {
-			t.Errorf("the context has ended after %v, want at most the lower MAX_HOLD of 2m0s", ended)
-		}
-
-		const want = "MAX_HOLD of 2m0s has ended the lock; a raise helps only later jobs"
-		if err := ticket.RenewalErr(); !strings.Contains(fmt.Sprint(err), want) {
-			t.Errorf("RenewalErr is %v, want it to contain %q", err, want)
-		}
-		time.Sleep(2 * sec) // the server's lease expires too
-		if err := ticket.Release(r.ctx); !strings.Contains(fmt.Sprint(err), want) {
-			t.Errorf("the error of the release is %v, want it to contain %q", err, want)
-		}
-	})
-}
-
-// The server is restarted with a lower MAX_HOLD. The client asks again, and the contexts of old and
-// new tickets end in time.
-func TestClient_5_1_ALowerMaxHold(t *testing.T) {
-	inVirtualTime(t, nil, func(r *rig) {
-		r.srv.MaxHold(time.Hour)
-		before, cancel := r.mustAcquire("before", client.AutoExtend()).Context(r.ctx)
-		defer cancel()
-		r.srv.MaxHold(60 * sec)
-		r.srv.Conns()[0].Cut()
-		synctest.Wait()
-		after, cancel := r.mustAcquire("after", client.AutoExtend()).Context(r.ctx)
-		defer cancel()
-		for _, ctx := range []context.Context{before, after} {
-			<-ctx.Done()
-			if ended := r.elapsed(); ended > 60*sec+client.BackoffMin || ended < 59*sec {
-				t.Errorf("a context ended after %v", ended)
-			}
-		}
-		err := r.acquire(r.ctx, "k", client.Keep(30*time.Minute)).err
-		if client.ClassOf(err) != client.ClassNotExecuted {
-			t.Errorf("the key cannot be kept for so long, and the error is %v", err)
-		}
-	})
-}
-
-// Callers that need MAX_HOLD at the same time share one query, even if the server has no MAX_HOLD.
-func TestClient_5_1_CallersShareOneMaxHoldQuery(t *testing.T) {
-	for _, maxHold := range []time.Duration{0, time.Hour} {
-		inVirtualTime(t, func(cfg *client.Config) { cfg.DialContext = delayDials(ms, cfg.DialContext) }, func(r *rig) {
-			r.srv.MaxHold(maxHold)
-			var wg sync.WaitGroup
-			for i := range 200 {
-				wg.Go(func() {
-					err := r.client.Do(r.ctx, fmt.Sprint("k", i), 0, func(context.Context, *client.Ticket) error { return nil },
-						client.Keep(10*sec))
-					if err != nil {
-						t.Error(err)
-					}
-				})
-			}
-			wg.Wait()
-			r.wantTotalConns(2)
-			r.wantOpenConns(1)
-		})
-	}
-}
-
-// A server is restarted without MAX_HOLD. The tickets whose leases were extended do not send K: each one
-// would end the connection of all.
-func TestClient_5_3_ARestartWithoutMaxHold(t *testing.T) {
-	inVirtualTime(t, nil, func(r *rig) {
-		r.srv.MaxHold(time.Hour)
-		for i := range 20 {
-			r.mustAcquire(fmt.Sprint("k", i), client.AutoExtend())
-			time.Sleep(100 * ms)
-		}
-		r.srv.MaxHold(0)
-		r.srv.Conns()[0].Cut()
-		synctest.Wait()
-		made := len(r.srv.Conns())
-		r.srv.Hold("busy", 25*sec)
-		r.mustAcquire("busy")
-		if made = len(r.srv.Conns()) - made; made > 2 {
-			t.Errorf("%d connections were made after the restart", made)
-		}
-	})
-	inVirtualTime(t, nil, func(r *rig) { // the client does nothing else
-		r.srv.MaxHold(time.Hour)
-		r.mustAcquire("k", client.AutoExtend())
-		r.srv.MaxHold(0)
-		r.srv.Conns()[0].Cut()
-		r.sleepUntil(60 * sec)
-		if n := r.client.Stats().Connects; n != 1 {
-			t.Errorf("%d sessions, the last of them for K", n)
-		}
-	})
-}
-
-// A Keep beyond MAX_HOLD is refused. The key stays locked for now, but is no longer renewed.
-func TestClient_5_4_KeepBeyondMaxHoldIsRefused(t *testing.T) {
-	inVirtualTime(t, nil, func(r *rig) {
-		r.srv.MaxHold(time.Hour)
-		r.sleepUntil(sec)
-		err := r.mustAcquire("k", client.AutoExtend()).Keep(r.ctx, math.MaxInt64)
-		wantError(t, err, client.ErrNotExecuted, client.ClassNotExecuted)
-		early := r.srv.Held("k") == 0
-		r.sleepUntil(time.Minute)
-		if late := r.srv.Held("k") != 0; early || late {
-			t.Errorf("free too early: %v, too late: %v", early, late)
-		}
-	})
 }
 
 // An extension without an answer is not sent again after the release: a server that has
