@@ -12,8 +12,9 @@ import net.javacrumbs.shedlock.core.LockConfiguration;
  * Repeats an unlock that an outage has failed. Otherwise every host would skip the job until lockAtMostFor.
  *
  * <p>It is done as soon as a server answers, and does not wait for lockAtLeastFor: a server that has lost its state
- * may grant the same token to another holder, whose key a late release would free. It gives up at lockAtMostFor, when
- * the lock has expired. A closed client or an interrupt ends it too.
+ * may grant the same token to another holder, whose key a late release would free. It gives up at lockAtMostFor, and
+ * leaves the lease to expire. That is not logged, because the unlock has already thrown. A closed client or an
+ * interrupt ends it too.
  */
 final class UnlockRetry {
   private final TicketingClient client;
@@ -59,7 +60,8 @@ final class UnlockRetry {
       if (restNanos > 0) {
         ticket.keepFor(Duration.ofNanos(restNanos));
       } else {
-        client.release(ticket.keys().get(0), ticket.token()); // the ticket has expired, and would await no answer
+        // After a failed keep, the ticket has expired by now, and its own release would await no answer.
+        client.release(ticket.keys().get(0), ticket.token());
       }
       return false;
     } catch (NotHeldException e) {
