@@ -42,6 +42,19 @@ def decorated(function: Callable[..., None]) -> Callable[..., None]:
     return wrapper
 
 
+class Proxy:
+    """Passes for the function `stop`, as wrapt's proxies do, but has a signature of its own."""
+
+    __signature__ = inspect.signature(stop_because)
+
+    def __getattribute__(self, name: str) -> object:
+        if name in ("__class__", "__code__"):
+            return getattr(stop, name)
+        return object.__getattribute__(self, name)
+
+    def __call__(self, reason: str) -> None: ...
+
+
 PLAIN: dict[str, Any] = {
     "a function": stop,
     "a lambda": lambda: None,
@@ -70,6 +83,7 @@ WRONG: dict[str, Any] = {
     "a partial that lacks an argument": functools.partial(stop_because),
     "a decorated function with an argument": decorated(stop_because),
     "a callable object with an argument": WorkerWithArgument(),
+    "a proxy with an argument": Proxy(),
     "an async function": stop_later,
     "an async method": Worker().stop_later,
     "an async partial": functools.partial(stop_later),
