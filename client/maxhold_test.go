@@ -238,6 +238,25 @@ func TestClient_9_4_ErrorsNameTheMaxHoldThatApplied(t *testing.T) {
 	})
 }
 
+// A lower MAX_HOLD counts as soon as the client knows it, and not only from the next renewal.
+func TestClient_5_1_AtMaxHoldFollowsALowerMaxHoldAtOnce(t *testing.T) {
+	inVirtualTime(t, nil, func(r *rig) {
+		r.srv.MaxHold(time.Hour)
+		ticket := r.mustAcquire("k", client.AutoExtend(), client.Lease(30*sec))
+		if ticket.AtMaxHold() {
+			t.Error("AtMaxHold is true under a MAX_HOLD of 1h, want false")
+		}
+
+		r.srv.MaxHold(30 * sec)
+		r.srv.Conns()[0].Cut() // as in a restart
+		synctest.Wait()
+		r.mustAcquire("another", client.AutoExtend()) // the client learns the new value
+		if !ticket.AtMaxHold() {
+			t.Error("AtMaxHold is false under a MAX_HOLD of one lease, want true")
+		}
+	})
+}
+
 // The server is restarted with a lower MAX_HOLD. The client asks again, and the contexts of old and
 // new tickets end in time.
 func TestClient_5_1_ALowerMaxHold(t *testing.T) {
