@@ -55,6 +55,13 @@ class Proxy:
     def __call__(self, reason: str) -> None: ...
 
 
+class UncallableProxy:
+    """Passes for a method, as wrapt's ObjectProxy does, but cannot be called."""
+
+    def __getattribute__(self, name: str) -> object:
+        return getattr(Worker().stop, name)
+
+
 PLAIN: dict[str, Any] = {
     "a function": stop,
     "a lambda": lambda: None,
@@ -84,6 +91,7 @@ WRONG: dict[str, Any] = {
     "a decorated function with an argument": decorated(stop_because),
     "a callable object with an argument": WorkerWithArgument(),
     "a proxy with an argument": Proxy(),
+    "a proxy that cannot be called": UncallableProxy(),
     "an async function": stop_later,
     "an async method": Worker().stop_later,
     "an async partial": functools.partial(stop_later),
