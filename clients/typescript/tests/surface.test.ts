@@ -54,6 +54,10 @@ interface Client extends AsyncDisposable {
     <T>(key: string | readonly string[], work: Work<Ticket, T>): Promise<T>;
     <T>(key: string | readonly string[], options: HoldOptions, work: Work<Ticket, T>): Promise<T>;
   };
+  tryHold: {
+    (key: string | readonly string[], work: Work<Ticket, unknown>): Promise<boolean>;
+    (key: string | readonly string[], options: HoldOptions, work: Work<Ticket, unknown>): Promise<boolean>;
+  };
   inspect: (key: string) => Promise<KeyInfo>;
   acquire: (key: string, options: LockOptions) => Promise<Ticket>;
   lock: <T>(key: string, options: WorkOptions, work: Work<Ticket, T>) => Promise<T>;
