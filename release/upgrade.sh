@@ -4,7 +4,7 @@
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
-untagged_releases="5fc972db 82fba94d f6af5e8a 9024a66c 32206553 fdeea51a 037fdb5d e61b8b1b fa29f3a8 d25deac9 f1a12b96 15a41184 96eb693 2b963cf a4bcbb9 3d719dd" # 0.16.0 down to 0.1.0
+untagged_releases="a540b7d4 5fc972db 82fba94d f6af5e8a 9024a66c 32206553 fdeea51a 037fdb5d e61b8b1b fa29f3a8 d25deac9 f1a12b96 15a41184 96eb693 2b963cf a4bcbb9 3d719dd" # 0.17.0 down to 0.1.0
 if [ -z "${FROM:-}" ]; then
 	for release in $(git tag --merged HEAD^ | grep -Ex 'v[0-9]+(\.[0-9]+){2}') $untagged_releases; do
 		FROM=$release release/upgrade.sh

@@ -17,6 +17,7 @@ var Releases = map[string]string{
 	"0.10.0": "037fdb5d", "0.11.0": "fdeea51a", "0.12.0": "32206553", "0.13.0": "9024a66c", "0.14.0": "f6af5e8a",
 	"0.15.0": "82fba94d",
 	"0.16.0": "5fc972db",
+	"0.17.0": "a540b7d4",
 }
 
 // ReleasedProgram returns the program of one of the Releases. It builds it from the git history, once per clone.
