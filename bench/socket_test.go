@@ -1,0 +1,148 @@
+package bench
+
+import (
+	"context"
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"os"
+	"strings"
+	"testing"
+	"time"
+
+	"ticketing.example/auth"
+	"ticketing.example/internal/test/servertest"
+)
+
+// oneSlot is a timed run with one attempt at a time.
+func oneSlot(addr string, duration time.Duration) Config {
+	cfg := small(addr)
+	cfg.Connections, cfg.Pipeline, cfg.Ops, cfg.Duration = 1, 1, 0, duration
+	return cfg
+}
+
+func mustRun(ctx context.Context, t *testing.T, cfg Config) *Result {
+	t.Helper()
+	result, err := Run(ctx, cfg)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return result
+}
+
+// listen returns a listener, with or without TLS, and what a client needs for it.
+func listen(t *testing.T, withTLS bool) (net.Listener, *tls.Config) {
+	listener := servertest.Listen(t)
+	t.Cleanup(func() { listener.Close() })
+	if !withTLS {
+		return listener, nil
+	}
+	certificates := []tls.Certificate{servertest.NewCA(t).Issue("server").Certificate}
+	return tls.NewListener(listener, &tls.Config{Certificates: certificates}), &tls.Config{InsecureSkipVerify: true}
+}
+
+// greet accepts one connection, greets it, and passes it to then.
+func greet(listener net.Listener, then func(net.Conn)) {
+	conn, err := listener.Accept()
+	if err != nil {
+		return
+	}
+	defer conn.Close()
+	_, _ = io.WriteString(conn, auth.OpenGreeting)
+	then(conn)
+}
+
+// socketsTo returns the local addresses of the sockets to addr that the kernel keeps, in any state.
+func socketsTo(t *testing.T, addr string) map[string]bool {
+	t.Helper()
+	server, err := net.ResolveTCPAddr("tcp", addr)
+	if err != nil {
+		t.Fatal(err)
+	}
+	table, err := os.ReadFile("/proc/net/tcp")
+	if err != nil {
+		t.Skip(err)
+	}
+	ip := server.IP.To4()
+	remote := fmt.Sprintf("%02X%02X%02X%02X:%04X", ip[3], ip[2], ip[1], ip[0], server.Port)
+	found := map[string]bool{}
+	for line := range strings.Lines(string(table)) {
+		if fields := strings.Fields(line); fields[2] == remote {
+			found[fields[1]] = true
+		}
+	}
+	return found
+}
+
+// A run leaves no local port in TIME_WAIT.
+func TestPortsAreFreeAfterARun(t *testing.T) {
+	t.Parallel()
+	for name, change := range map[string]func(*testing.T, *Config){
+		"plain": func(*testing.T, *Config) {},
+		"TLS": func(t *testing.T, c *Config) {
+			c.Addrs, c.TLS = []string{tlsFront(t, c.Addrs[0])}, &tls.Config{InsecureSkipVerify: true}
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			cfg := small(serve(t, nil))
+			cfg.Ops = 100
+			change(t, &cfg)
+			before := socketsTo(t, cfg.Addrs[0]) // of an earlier server with this port
+			mustRun(t.Context(), t, cfg)
+			for local := range socketsTo(t, cfg.Addrs[0]) {
+				if !before[local] {
+					t.Errorf("the kernel keeps the socket %s, want none", local)
+				}
+			}
+		})
+	}
+}
+
+// A reset would discard the requests that have not reached the server.
+func TestNoResetWithARequestInFlight(t *testing.T) {
+	t.Parallel()
+	listener, _ := listen(t, false)
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	closed := make(chan error, 1)
+	go greet(listener, func(conn net.Conn) {
+		_, err := conn.Read(make([]byte, 1))
+		cancel()
+		_, rest := io.Copy(io.Discard, conn)
+		closed <- errors.Join(err, rest)
+	})
+	mustRun(ctx, t, oneSlot(listener.Addr().String(), time.Hour))
+	if err := <-closed; err != nil {
+		t.Errorf("the server's read ended with %v, want an orderly close", err)
+	}
+}
+
+// A server that does not read cannot hold back the result of a run with TLS.
+func TestBridgeEndsWhileItsWriteBlocks(t *testing.T) {
+	t.Parallel()
+	listener, encryption := listen(t, true)
+	go greet(listener, func(net.Conn) { <-t.Context().Done() })
+	r := &run{cfg: Config{TLS: encryption}}
+	s, err := r.dial(t.Context(), listener.Addr().String(), false)
+	if err != nil {
+		t.Fatal(err)
+	}
+	plain := os.NewFile(uintptr(s.fd), "plain")
+	for err == nil { // until all buffers are full
+		_ = plain.SetWriteDeadline(time.Now().Add(300 * time.Millisecond))
+		_, err = plain.Write(make([]byte, 64<<10))
+	}
+	plain.Close()
+	ended := make(chan struct{})
+	go func() {
+		r.bridges.wait()
+		close(ended)
+	}()
+	select {
+	case <-ended:
+	case <-time.After(time.Minute):
+		t.Error("the bridge still runs after a minute, want it to end")
+	}
+}
