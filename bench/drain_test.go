@@ -4,6 +4,7 @@ import (
 	"context"
 	"io"
 	"net"
+	"sync"
 	"testing"
 	"time"
 )
@@ -25,5 +26,58 @@ func TestCancelledInTheDrain(t *testing.T) {
 	wantNoViolations(t, result)
 	if result.Unanswered != 1 {
 		t.Errorf("%d requests are unanswered, want 1", result.Unanswered)
+	}
+}
+
+// A closed loop shows a stall that ends after the measurement, wherever it began.
+func TestStallAcrossTheEnd(t *testing.T) {
+	t.Parallel()
+	const stall = 2 * time.Second
+	for name, c := range map[string]struct {
+		warmup time.Duration
+		slots  int
+		reply  string // the kind that stalls, from its first request on
+	}{
+		"a grant":          {0, 1, "granted"},
+		"a release":        {0, 1, "released"},
+		"from the warm-up": {stall / 4, 1, "granted"},
+		"a contended key":  {0, 8, "granted"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			freeze := sync.OnceFunc(func() { time.Sleep(stall) })
+			server := newLiar(t, func(l *liar) {
+				if c.reply == "granted" {
+					l.acquire = func(*liar, *liarAttempt) bool { freeze(); return false }
+				} else {
+					l.release = func(*liar, *liarConn, uint64, string) bool { freeze(); return false }
+				}
+			})
+			cfg := oneSlot(server.addr, stall/2)
+			cfg.Warmup, cfg.Pipeline, cfg.Dist = c.warmup, c.slots, Single
+			result := mustRun(t.Context(), t, cfg)
+			if c.reply == "released" && result.Counts.Granted == 0 {
+				t.Skip("the machine was too slow to send a release within the measurement")
+			}
+			if got := time.Duration(result.Latency[c.reply].Max); got < stall {
+				t.Errorf("the longest latency is %v, want at least %v", got, stall)
+			}
+		})
+	}
+}
+
+// The drain releases every grant at once, so the waits that it ends must stay out of a closed loop's latencies.
+func TestDrainLeavesAQueueOutOfTheLatencies(t *testing.T) {
+	t.Parallel()
+	for name, hold := range map[string]time.Duration{"a steady queue": 25 * time.Millisecond, "a queue that outlasts the run": 400 * time.Millisecond} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			cfg := oneSlot(serve(t, nil), time.Second)
+			cfg.Dist, cfg.Pipeline, cfg.Hold, cfg.Warmup = Single, 21, hold, time.Second
+			result := mustRun(t.Context(), t, cfg)
+			if most := int64(cfg.Pipeline / 4); result.Late > most { // a busy machine may really stall a few
+				t.Errorf("the latencies include %d replies of the drain, want at most %d", result.Late, most)
+			}
+		})
 	}
 }
