@@ -30,3 +30,13 @@ func (s *schedule) missed(before int64) (n int64) {
 	}
 	return n
 }
+
+// skipTo drops the attempts that were due before the given time.
+func (s *schedule) skipTo(at int64) { s.n += s.missed(at) }
+
+// firstDueFrom returns the instant of the first attempt that is not due before the given time.
+func (s *schedule) firstDueFrom(at int64) int64 {
+	rest := *s
+	rest.skipTo(at)
+	return rest.due()
+}
