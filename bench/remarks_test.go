@@ -1,0 +1,59 @@
+package bench
+
+import (
+	"bytes"
+	"strings"
+	"testing"
+)
+
+// Each figure that could mislead gets a remark, and a sound run gets none.
+func TestRemarks(t *testing.T) {
+	busyThreads := CPU{Generator: 19, Process: 20}
+	for name, c := range map[string]struct {
+		change func(*Result)
+		want   string // the last remark contains it; empty means no remark
+	}{
+		"sound":                 {func(*Result) {}, ""},
+		"try-locks":             {func(r *Result) { r.Setup.Wait, r.Counts.Timeout = 0, 7 }, ""},
+		"timeouts":              {func(r *Result) { r.Counts.Timeout = 7 }, "7 attempts timed out"},
+		"busy":                  {func(r *Result) { r.Counts.Busy = 7 }, "7 attempts were refused as busy, but count in attempts/s; ticketing status"},
+		"no reply":              {func(r *Result) { r.Counts = Counts{} }, "nothing was measured"},
+		"too few slots":         {func(r *Result) { r.Setup.Rate, r.Setup.Hold = 500, 2 }, "at most 128 grants/s"},
+		"just enough slots":     {func(r *Result) { r.Setup.Rate, r.Setup.Hold = 128, 2 }, "rate NOT sustained"},
+		"busy threads":          {func(r *Result) { r.CPU = busyThreads }, "raise --threads"},
+		"busy host":             {func(r *Result) { r.CPU = CPU{Generator: 8, Process: 38} }, "its host's CPU time"},
+		"own server":            {func(r *Result) { r.Setup.InProcess, r.CPU = true, busyThreads }, ""},
+		"own server, open loop": {func(r *Result) { r.Setup.InProcess, r.Setup.Rate, r.CPU = true, 500, busyThreads }, "raise --threads"},
+		"sustained":             {func(r *Result) { r.Setup.Rate, r.Sustained, r.CPU = 100, new(true), busyThreads }, "rate sustained"},
+		"few slots, a timeout": {func(r *Result) {
+			r.Setup.Rate, r.Setup.Hold = 500, 2
+			r.Setup.Wait, r.Counts.Timeout = 0, 1
+		}, "at most 128 grants/s"},
+	} {
+		r := &Result{
+			Host: Host{CPUs: 4}, Setup: Setup{Connections: 16, Pipeline: 16, Threads: 2, Wait: 30},
+			Seconds: 10, Counts: Counts{Granted: 1000}, CPU: CPU{Generator: 10, Process: 12},
+		}
+		c.change(r)
+		var b bytes.Buffer
+		r.writeRemarks(&b)
+		remarks := strings.TrimSpace(b.String())
+		last := remarks[strings.LastIndex(remarks, "\n")+1:]
+		if c.want == "" && remarks != "" {
+			t.Errorf("%s: the remarks are %q, want none", name, remarks)
+		}
+		if !strings.Contains(last, c.want) {
+			t.Errorf("%s: the last remark is %q, want it to contain %q", name, last, c.want)
+		}
+	}
+}
+
+func TestNoReplyIsNotVerified(t *testing.T) {
+	var b bytes.Buffer
+	if err := (&Result{Seconds: 1}).WriteTable(&b); err != nil {
+		t.Fatal(err)
+	}
+	if strings.Contains(b.String(), "verified") {
+		t.Errorf("a run without a reply is called verified:\n%s", b.String())
+	}
+}
