@@ -1,6 +1,10 @@
 package main
 
 import (
+	"encoding/json"
+	"os"
+	"os/exec"
+	"os/signal"
 	"strings"
 	"syscall"
 	"testing"
@@ -31,5 +35,58 @@ func TestBenchStopped(t *testing.T) {
 				t.Errorf("the result lacks %q:\n%s", want, stdout)
 			}
 		})
+	}
+}
+
+// A closed terminal and timeout(1) end a run with its result, although each may send its signal twice.
+func TestBenchKeepsItsResult(t *testing.T) {
+	t.Parallel()
+	for name, c := range map[string]struct {
+		command, running string
+		signal           syscall.Signal
+	}{
+		"hangup":            {"bench --duration=10m --warmup=0s", " of 600 s, ", syscall.SIGHUP},
+		"timeout":           {"bench --duration=10m --warmup=0s", " of 600 s, ", syscall.SIGTERM},
+		"failover, hangup":  {"bench failover --clients=2", rehearsalReady, syscall.SIGHUP},
+		"failover, timeout": {"bench failover --clients=2", rehearsalReady, syscall.SIGTERM},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			if signal.Ignored(c.signal) {
+				t.Skipf("bench would inherit that %v is ignored", c.signal)
+			}
+			s, path := start(t, []string{"MAX_HOLD=1h"}), t.TempDir()+"/result.json"
+			args := append(strings.Fields(c.command), "--rate=100", "--json="+path)
+			r := servertest.StartJob(t, servertest.ClientCommand(s, nil, args...))
+			r.AwaitStderr(c.running)
+			s.Signal(syscall.SIGSTOP) // so that the run is still ending when the second signal comes
+			defer s.Signal(syscall.SIGCONT)
+			time.Sleep(100 * time.Millisecond)
+			r.Signal(c.signal)
+			time.Sleep(50 * time.Millisecond)
+			_ = r.Cmd.Process.Signal(c.signal)
+			r.AwaitExit()
+			text, err := os.ReadFile(path)
+			if err != nil {
+				t.Fatal(err)
+			}
+			if !json.Valid(text) {
+				t.Errorf("bench ended with %v and the result %q, want JSON", r.Cmd.ProcessState, text)
+			}
+		})
+	}
+}
+
+func TestBenchUnderNohup(t *testing.T) {
+	t.Parallel()
+	plain := servertest.ClientCommand(start(t, nil), nil, "bench", "--duration=2s", "--warmup=0s", "--rate=100", "--json=-")
+	cmd := exec.Command("sh", append([]string{"-c", `trap "" HUP; exec "$@"`, "sh", plain.Path}, plain.Args[1:]...)...)
+	cmd.Env = plain.Env
+	r := servertest.StartJob(t, cmd)
+	r.AwaitStderr(" of 2 s, ")
+	_ = cmd.Process.Signal(syscall.SIGHUP)
+	_, stderr := r.Exits(exitOK)
+	if strings.Contains(stderr, "interrupted") {
+		t.Errorf("an ignored SIGHUP has interrupted the run:\n%s", stderr)
 	}
 }
