@@ -1,0 +1,69 @@
+package main
+
+import (
+	"os"
+	"strings"
+	"syscall"
+	"testing"
+
+	"ticketing.example/internal/test/need"
+	"ticketing.example/internal/test/servertest"
+)
+
+func benchOnce(t *testing.T, stdout *os.File, flags ...string) *servertest.Job {
+	cmd := servertest.ClientCommand(nil, nil, append([]string{"bench", "--ops=1", "--warmup=0s"}, flags...)...)
+	if stdout != nil {
+		cmd.Stdout = stdout
+	}
+	return servertest.StartJob(t, cmd)
+}
+
+// The report would overwrite the JSON.
+func TestBenchRefusesOneFileForBoth(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	exitsSaying(t, benchOnce(t, nil, "--json="+dir+"/result", "--report="+dir+"/./result"), exitSetting, "must be another file")
+	exitsSaying(t, benchOnce(t, nil, "--json=/dev/null", "--report=/dev/null"), exitOK, "verified")
+}
+
+func TestBenchRefusesAFullDisk(t *testing.T) {
+	t.Parallel()
+	const full = "no space left on device; must be a file that can be written"
+	exitsSaying(t, benchOnce(t, nil, "--json=/dev/full"), exitSetting, full)
+
+	dir := t.TempDir()
+	need.Require(t, syscall.Mount("tmpfs", dir, "tmpfs", 0, "size=512k"))
+	defer syscall.Unmount(dir, syscall.MNT_DETACH)
+	exitsSaying(t, benchOnce(t, nil, "--json="+dir+"/fits.json", "--report="+dir+"/fits.html"), exitOK, "verified")
+	_ = os.WriteFile(dir+"/filler", make([]byte, 512<<10), 0o644)
+	exitsSaying(t, benchOnce(t, nil, "--report="+dir+"/new.html"), exitSetting, full)
+	exitsSaying(t, rehearse(t, nil, "--addr="+servertest.FreeAddr(), "--json="+dir+"/new.json"), exitSetting, full)
+	stdout, err := os.Create(dir + "/stdout")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer stdout.Close()
+	exitsSaying(t, benchOnce(t, stdout, "--json=-"), exitSetting, full)
+}
+
+// A result replaces a longer file whole, and a run without a result leaves it alone.
+func TestBenchOverAnOldFile(t *testing.T) {
+	t.Parallel()
+	path, old := t.TempDir()+"/result.json", strings.Repeat("old ", 10_000)
+	content := func() string {
+		text, err := os.ReadFile(path)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return string(text)
+	}
+	writeFile(t, path, old)
+	benchOnce(t, nil, "--json="+path, "--addr="+servertest.FreeAddr()).Exits(exitNoSession)
+	if got := content(); got != old {
+		t.Errorf("after a run without a result the file has %d bytes, want the %d old ones", len(got), len(old))
+	}
+	benchOnce(t, nil, "--json="+path).Exits(exitOK)
+	if got := content(); !strings.HasSuffix(got, "}\n") {
+		t.Errorf("the file ends with %q, want the end of the JSON", got[max(len(got)-20, 0):])
+	}
+}
