@@ -14,7 +14,7 @@ const quotasNamed = 4
 
 // limits describes each reason for a refusal, except quotas and STATE_DIR, which have findings of their own.
 var limits = []struct{ reason, what, cure string }{
-	{"connections", "new clients at MAX_CONNECTIONS or a user's max_connections", "see who has most with `ticketing connections`, or raise the limit"},
+	{"connections", "new clients at MAX_CONNECTIONS or a user's max_connections", "see who has most with `ticketing connections`, or raise the limit (MAX_CONNECTIONS is at most 8,192)"},
 	{vitals.AcceptErrors, "new clients for lack of file descriptors or memory", "see its log, and raise the limit"},
 	{"keys", "acquires at its limit of held keys", "see `ticketing keys`; hold fewer, or on a single node raise MAX_KEYS"},
 	{"waiters", "acquires at MAX_TOTAL_WAITERS", "see what clients wait for with `ticketing keys`, or raise the limit"},
