@@ -7,6 +7,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"ticketing.example/internal/test/servertest"
 )
 
 // A run that is cancelled after its measurement does not wait until the replies are overdue.
@@ -69,11 +71,17 @@ func TestStallAcrossTheEnd(t *testing.T) {
 // The drain releases every grant at once, so the waits that it ends must stay out of a closed loop's latencies.
 func TestDrainLeavesAQueueOutOfTheLatencies(t *testing.T) {
 	t.Parallel()
-	for name, hold := range map[string]time.Duration{"a steady queue": 25 * time.Millisecond, "a queue that outlasts the run": 400 * time.Millisecond} {
+	for name, c := range map[string]struct{ hold, delay time.Duration }{
+		"a steady queue":                {hold: 25 * time.Millisecond},
+		"a queue that outlasts the run": {hold: 400 * time.Millisecond},
+		"a distant server":              {delay: 75 * time.Millisecond}, // a handover takes longer than an interval
+	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			cfg := oneSlot(serve(t, nil), time.Second)
-			cfg.Dist, cfg.Pipeline, cfg.Hold, cfg.Warmup = Single, 21, hold, time.Second
+			route, relay := servertest.Route{Addr: serve(t, nil), Delay: c.delay}, servertest.Listen(t)
+			servertest.Relay(t, relay, func(int) servertest.Route { return route })
+			cfg := oneSlot(relay.Addr().String(), time.Second)
+			cfg.Dist, cfg.Pipeline, cfg.Hold, cfg.Warmup = Single, 21, c.hold, time.Second
 			result := mustRun(t.Context(), t, cfg)
 			if most := int64(cfg.Pipeline / 4); result.Late > most { // a busy machine may really stall a few
 				t.Errorf("the latencies include %d replies of the drain, want at most %d", result.Late, most)
