@@ -27,6 +27,7 @@ func TestBenchStopped(t *testing.T) {
 			s.Signal(syscall.SIGSTOP) // so that requests are in flight
 			r.AwaitStderr(line)
 			r.Signal(syscall.SIGSTOP)
+			time.Sleep(500 * time.Millisecond) // until all its threads have stopped
 			s.Signal(syscall.SIGCONT)
 			time.Sleep(bench.Defaults().Patience + time.Second)
 			r.Signal(syscall.SIGCONT)
