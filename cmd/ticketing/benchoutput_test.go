@@ -26,24 +26,29 @@ func TestBenchRefusesOneFileForBoth(t *testing.T) {
 	exitsSaying(t, benchOnce(t, nil, "--json=/dev/null", "--report=/dev/null"), exitOK, "verified")
 }
 
-func TestBenchRefusesAFullDisk(t *testing.T) {
-	t.Parallel()
-	const full = "no space left on device; must be a file that can be written"
-	exitsSaying(t, benchOnce(t, nil, "--json=/dev/full"), exitSetting, full)
+const benchDiskFull = "no space left on device; must be a file that can be written"
 
+func TestBenchRefusesDevFull(t *testing.T) {
+	t.Parallel()
+	exitsSaying(t, benchOnce(t, nil, "--json=/dev/full"), exitSetting, benchDiskFull)
+}
+
+func TestBenchRefusesAFullDisk(t *testing.T) {
+	need.Slow(t)
+	t.Parallel()
 	dir := t.TempDir()
 	need.Require(t, syscall.Mount("tmpfs", dir, "tmpfs", 0, "size=512k"))
 	defer syscall.Unmount(dir, syscall.MNT_DETACH)
 	exitsSaying(t, benchOnce(t, nil, "--json="+dir+"/fits.json", "--report="+dir+"/fits.html"), exitOK, "verified")
 	_ = os.WriteFile(dir+"/filler", make([]byte, 512<<10), 0o644)
-	exitsSaying(t, benchOnce(t, nil, "--report="+dir+"/new.html"), exitSetting, full)
-	exitsSaying(t, rehearse(t, nil, "--addr="+servertest.FreeAddr(), "--json="+dir+"/new.json"), exitSetting, full)
+	exitsSaying(t, benchOnce(t, nil, "--report="+dir+"/new.html"), exitSetting, benchDiskFull)
+	exitsSaying(t, rehearse(t, nil, "--addr="+servertest.FreeAddr(), "--json="+dir+"/new.json"), exitSetting, benchDiskFull)
 	stdout, err := os.Create(dir + "/stdout")
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer stdout.Close()
-	exitsSaying(t, benchOnce(t, stdout, "--json=-"), exitSetting, full)
+	exitsSaying(t, benchOnce(t, stdout, "--json=-"), exitSetting, benchDiskFull)
 }
 
 // A result replaces a longer file whole, and a run without a result leaves it alone.
