@@ -41,7 +41,7 @@ func StateDir(t testing.TB) string {
 func tempDirInMemory(t testing.TB, minFree uint64) string {
 	t.Helper()
 	var fs unix.Statfs_t
-	if err := unix.Statfs(tmpfsPath, &fs); err != nil || fs.Bavail*uint64(fs.Bsize) < minFree {
+	if err := unix.Statfs(tmpfsPath, &fs); err != nil || fs.Bavail*uint64(fs.Frsize) < minFree {
 		return t.TempDir()
 	}
 	dir, err := os.MkdirTemp(tmpfsPath, "ticketing-test-")
