@@ -43,6 +43,9 @@ func (s *Server) addClusterRoutes(mux *http.ServeMux) {
 	mux.HandleFunc("GET /cluster", s.handleCluster)
 	for path, change := range map[string]func(context.Context, *api.ClusterChange) error{
 		"add": func(ctx context.Context, c *api.ClusterChange) error {
+			if s.cluster.Status().Leader == "" { // AddMember would refuse by a list of members that may be outdated
+				return replica.ErrNotLeader
+			}
 			return s.cluster.AddMember(ctx, c.Name, c.Peer, c.Client)
 		},
 		"remove":   func(ctx context.Context, c *api.ClusterChange) error { return s.cluster.RemoveMember(ctx, c.Name) },

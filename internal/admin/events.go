@@ -12,6 +12,7 @@ import (
 	"sync"
 	"time"
 
+	"ticketing.example/cluster/replica"
 	"ticketing.example/internal/admin/api"
 	"ticketing.example/internal/history"
 )
@@ -76,9 +77,18 @@ func (s *Server) historyQuery(w http.ResponseWriter, r *http.Request, allowed ..
 	q, err := parseHistoryQuery(r.URL.Query(), allowed)
 	if err != nil {
 		writeJSON(w, http.StatusBadRequest, api.ClusterAnswer{Error: err.Error()})
+		return q, false
 	}
-	return q, err == nil
+	if !isFromNode(r) && s.waitsToJoin() { // it knows no member to ask, so its empty history would look complete
+		code, refusal := s.responseFor(replica.ErrNotLeader)
+		writeJSON(w, code, refusal)
+		return q, false
+	}
+	return q, true
 }
+
+// waitsToJoin reports whether this node is meant for a cluster, but knows none of its members yet.
+func (s *Server) waitsToJoin() bool { return s.cluster != nil && len(s.cluster.Status().Members) == 0 }
 
 func parseHistoryQuery(query url.Values, allowed []string) (q history.Query, err error) {
 	times := map[string]*time.Time{"since": &q.Since, "until": &q.Until}
