@@ -1,13 +1,16 @@
 package admin
 
 import (
+	"context"
 	"encoding/json"
 	"net/http"
 	"net/http/httptest"
+	"regexp"
 	"strings"
 	"testing"
 	"time"
 
+	"ticketing.example/cluster/replica"
 	"ticketing.example/internal/admin/api"
 	"ticketing.example/loop"
 )
@@ -31,6 +34,7 @@ func TestPauseIsTold(t *testing.T) {
 		"/readyz":  "ready, but no key is granted until ",
 		"/status":  `"paused_until": "`,
 		"/metrics": "ticketing_pause_seconds 2",
+		"/keys":    `"paused": true`,
 	} {
 		code, body, _ := request(t, s, "GET", path)
 		if code != 200 {
@@ -59,6 +63,52 @@ func TestPauseInABrowser(t *testing.T) {
 	url, _ := listen(t, newServer(t, paused()))
 	if dom := browse(t, chromium(t), url, "--dump-dom"); !strings.Contains(dom, `class="state paused" role="status">no key is granted until `) {
 		t.Errorf("the page does not tell of the pause: %s", dom)
+	}
+}
+
+func TestForgottenHoldersInABrowser(t *testing.T) {
+	url, _ := listen(t, newServer(t, paused()))
+	dom := browse(t, chromium(t), url+"/#deploy", "--dump-dom")
+	for _, id := range []string{"no-keys", "one-holder"} {
+		text := regexp.MustCompile(`id="` + id + `"[^<]*`).FindString(dom)
+		if want := "may have forgotten holders"; !strings.Contains(text, want) {
+			t.Errorf("the page has %s, want %q there", text, want)
+		}
+	}
+}
+
+// electedCluster is a leader that serves after some looks at its status.
+type electedCluster struct {
+	fakeCluster
+	looksLeft    int
+	resumedEarly bool
+}
+
+func (e *electedCluster) Status() replica.Status {
+	e.looksLeft--
+	return replica.Status{Node: "n1", Leader: "n1", Serving: e.looksLeft <= 0}
+}
+
+func (e *electedCluster) Resume(context.Context) error {
+	e.resumedEarly = e.looksLeft > 0
+	return nil
+}
+
+// A leader that is still loading the locks would say that there is no pause, and then begin it.
+func TestResumeWaitsForANewLeaderToServe(t *testing.T) {
+	s := newServer(t, paused())
+	leader := &electedCluster{looksLeft: 4}
+	s.cluster = leader
+	r := httptest.NewRequest("POST", "/resume", strings.NewReader("{}"))
+	r.RemoteAddr = "127.0.0.1:5000"
+	r.Header.Set("Content-Type", "application/json")
+	w := httptest.NewRecorder()
+	s.Handler().ServeHTTP(w, r)
+	if w.Code != http.StatusOK {
+		t.Errorf("status is %d, want 200: %s", w.Code, w.Body)
+	}
+	if leader.resumedEarly {
+		t.Error("the pause was cancelled before the leader served, want after")
 	}
 }
 

@@ -12,6 +12,8 @@ export const counted = (n, noun) => `${whole.format(n)} ${noun}${n === 1 ? "" : 
 /** Polling leaves a table alone while the pointer is over it, so that rows do not move before a click. @param {string} id */
 export const isPointedAt = (id) => matchMedia("(hover: hover)").matches && byId(id).matches(":hover");
 export const pausedSuffix = " · paused while you point at it";
+export const forgottenHolders =
+  "in the pause after a crash or recovery, the server may have forgotten holders that are still working";
 
 export const make = (tag, className, ...children) => {
   const e = document.createElement(tag);
