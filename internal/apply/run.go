@@ -292,7 +292,8 @@ func (r *run) execute(steps []plan.Step) {
 		}
 		if open := responses[i].OldConnections; open > 0 {
 			r.printf("warning of %s: open connections with an old or removed secret: %d. They work until they close; "+
-				"ticketing connections --old-secret on a node lists them, and the dashboard closes them", step.On, open)
+				"ticketing connections --old-secret on a node lists them, and the dashboard closes them. "+
+				"The list lacks idle connections to a follower, so if a secret has leaked, restart every node", step.On, open)
 		}
 		if problem := responses[i].Error + responses[i].ReloadError; problem != "" {
 			r.printf("%s: %s", step.On, problem)
