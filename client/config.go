@@ -30,9 +30,12 @@ type Config struct {
 	// New makes the first call. Later calls run one at a time on another goroutine; if one is slow, a later
 	// connection uses its result. Close cancels the context, and does not wait for the call.
 	SecretFunc func(ctx context.Context) ([]byte, error)
-	// TLS wraps the connections. Nil: plaintext. An empty ServerName is filled
-	// in from the address. If a server refuses a new certificate from GetClientCertificate, the client presents
-	// the last accepted one.
+	// TLS wraps the connections. Nil: plaintext. If a server refuses a new certificate from GetClientCertificate, the
+	// client presents the last accepted one.
+	//
+	// An empty ServerName is filled in from the address, unless InsecureSkipVerify is set without VerifyConnection.
+	// For an IP address, Go leaves the ServerName of VerifyConnection's argument empty, and an empty
+	// x509.VerifyOptions.DNSName accepts any host. So check an IP address yourself.
 	TLS *tls.Config
 	// Sessions is the maximum number of pipelined connections to a server; further ones are opened when calls
 	// overlap. 0 means 2, with the second opened only beyond 256 concurrent calls.
