@@ -1,7 +1,9 @@
 /** The client while its server is away or restarted, and while the client itself is closed. */
 import assert from "node:assert/strict";
+import { execFile } from "node:child_process";
 import { after, before, describe, test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
+import { promisify } from "node:util";
 
 import {
   Client,
@@ -79,6 +81,25 @@ describe("outage", { concurrency: true, timeout: 120_000 }, () => {
       relay.to();
     }
     for (const warning of warnings) assert.ok(warning.includes(`keeps trying: ${relay.address}: `), warning);
+  });
+
+  test("the only warning of an outage is that of the failed release, and has our type", async () => {
+    const program = `
+      import { setTimeout as sleep } from "node:timers/promises";
+      import { Client } from "${new URL("../src/index.js", import.meta.url)}";
+      import { startRelay } from "${new URL("server.js", import.meta.url)}";
+      process.on("warning", ({ name }) => console.log(name));
+      const relay = await startRelay();
+      relay.to("${extending.address}");
+      const client = new Client(relay.address);
+      const work = () => {
+        relay.stop();
+        return sleep(4000); // without the ticket's signal, a renewal is still due when the lease expires
+      };
+      await client.hold("warned", { leaseMs: 3000 }, work).catch(() => {});
+      await client.close();`;
+    const { stdout } = await promisify(execFile)(process.execPath, ["--input-type=module", "--eval", program]);
+    assert.equal(stdout, "TicketingWarning\n");
   });
 
   test("a lease is to be extended: the call waits for its server as long as others", async (t) => {
