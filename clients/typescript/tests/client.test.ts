@@ -509,6 +509,7 @@ test("the README has the examples as they are", async (t) => {
     assert.ok(readme.includes(`\`\`\`ts\n${text}\`\`\``), name);
     await conclusive(async () => assert.match(await run(name, extending.address), output)); // a resent release warns
   }
+  assert.equal(await run("errors", extending.address), "another host is writing it, or has written it\n");
 });
 
 test("the programs of the overview run, and the cron job only once", async (t) => {
