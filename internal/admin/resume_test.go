@@ -3,6 +3,8 @@ package admin
 import (
 	"context"
 	"encoding/json"
+	"errors"
+	"math"
 	"net/http"
 	"net/http/httptest"
 	"regexp"
@@ -109,6 +111,28 @@ func TestResumeWaitsForANewLeaderToServe(t *testing.T) {
 	}
 	if leader.resumedEarly {
 		t.Error("the pause was cancelled before the leader served, want after")
+	}
+}
+
+func TestResumeFailsIfTheLeaderDoesNotServe(t *testing.T) {
+	s := newServer(t, paused())
+	leader := &electedCluster{looksLeft: math.MaxInt}
+	s.cluster = leader
+	ctx, cancel := context.WithTimeout(t.Context(), 3*servingPollInterval)
+	defer cancel()
+	if err := s.resumeCluster(ctx); !errors.Is(err, errNotServing) {
+		t.Errorf("the error is %v, want %v", err, errNotServing)
+	}
+	if leader.resumedEarly {
+		t.Error("the pause was cancelled, want it left as it is")
+	}
+}
+
+func TestFreeingNothingTellsOfForgottenHolders(t *testing.T) {
+	url, _ := listen(t, newServer(t, paused()))
+	_, answer := post(t, url, "/keys/free", `{"key":"deploy","token":"7"}`)
+	if !strings.Contains(answer.Error, api.ForgottenHolders) {
+		t.Errorf("the error is %q, want %q in it", answer.Error, api.ForgottenHolders)
 	}
 }
 
