@@ -124,21 +124,6 @@ var jobCases = []Case{
 		}, formHold),
 	},
 	{
-		Name: "a second keep does not count on the lease that the first has shortened",
-		Rule: "client-rules.md §9.1",
-		Why:  "It would succeed, and the key would be free at the end of the first keep.",
-		run: func(r *run) {
-			j := r.newJob(formHold)
-			j.server.MaxHold(100 * time.Second)
-			j.begin(request{}, 250)
-			j.wantStep(request{Step: stepKeep, Keep: 90}, done)
-			j.model, _ = j.after(keepConfirmed)
-			_, result := j.after(keepTooLong)
-			j.wantStep(request{Step: stepKeep, Keep: 200}, result) // above MAX_HOLD, but within the original lease
-			j.end(stepReturn, done)
-		},
-	},
-	{
 		Name: "no renewal is sent while a keep or a release is in flight",
 		Rule: "client-rules.md §9.2",
 		Why:  "It would lengthen a short keep, or lock the key again after a crash.",
@@ -273,6 +258,25 @@ var jobCases = []Case{
 			j.server.Close()
 			j.awaitLoss(j.server.addr)
 		}, formHold),
+	},
+}
+
+// secondKeepCases are apart from jobCases, so that the numbers of released cases stay.
+var secondKeepCases = []Case{
+	{
+		Name: "a second keep does not count on the lease that the first has shortened",
+		Rule: "client-rules.md §9.1",
+		Why:  "It would succeed, and the key would be free at the end of the first keep.",
+		run: func(r *run) {
+			j := r.newJob(formHold)
+			j.server.MaxHold(100 * time.Second)
+			j.begin(request{}, 250)
+			j.wantStep(request{Step: stepKeep, Keep: 90}, done)
+			j.model, _ = j.after(keepConfirmed)
+			_, result := j.after(keepTooLong)
+			j.wantStep(request{Step: stepKeep, Keep: 200}, result) // above MAX_HOLD, but within the original lease
+			j.end(stepReturn, done)
+		},
 	},
 }
 
