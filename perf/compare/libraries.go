@@ -35,7 +35,7 @@ func (o *options) libraries() (titles []string, libraries []library) {
 		library
 	}{
 		{"Ticketing, three nodes", o.binary, goClient(3, hold)},
-		{"etcd, three nodes", "etcd", etcdMutex},
+		{"etcd, three nodes", "etcd", etcdMutexAtLeader},
 		{"Ticketing, one node", o.binary, goClient(1, hold)},
 		{"Redis, redsync", "redis-server", redsyncMutex},
 		{"Redis, rueidislock", "redis-server", rueidisLock},
@@ -61,7 +61,7 @@ func measureLibraries(o *options, out *figures) error {
 	for _, use := range uses {
 		titles, libraries := o.libraries()
 		if use.count == use.keys && o.isInstalled("redis-server") { // SET NX cannot wait, so it runs only without contention
-			titles, libraries = append(titles, "Redis, `SET NX PX` and `DEL` by rueidis"), append(libraries, rueidisSetNX)
+			titles, libraries = append(titles, "Redis, `SET NX PX` and `DEL` by rueidis"), append(libraries, rueidisSetNX(withoutNagle))
 		}
 		var contestants []contestant
 		for _, l := range libraries {
@@ -93,8 +93,10 @@ func measureGoClient(o *options, out *figures) error {
 	}{
 		{"a bare socket", o.binary, 1, 1, bareSocket, .8},
 		{"PostgreSQL", postgresProgram("initdb"), 1, 1, advisoryLock, 1.1},
-		{"rueidis", "redis-server", 1, 1, rueidisSetNX, 0},
-		{"rueidis", "redis-server", 1, 64, rueidisSetNX, 0},
+		{"rueidis", "redis-server", 1, 1, rueidisSetNX(withoutNagle), 0},
+		{"rueidis", "redis-server", 1, 64, rueidisSetNX(withoutNagle), 0},
+		{"rueidis", "redis-server", 1, 512, rueidisSetNX(withoutNagle), 0},
+		{"rueidis with Nagle's algorithm", "redis-server", 1, 512, rueidisSetNX(withNagle), 0},
 		{"acquire and release", o.binary, 1, 1, goClient(1, acquire), .9},
 		{"acquire and release", o.binary, 1, 64, goClient(1, acquire), .85},
 		{"acquire and release", o.binary, 3, 64, goClient(3, acquire), .9},
