@@ -6,7 +6,7 @@ import { once } from "node:events";
 
 const [locks, redis, seconds, rounds, library] = process.argv.slice(2);
 
-/** Each entry loads a library, and returns a function that does one pair. @type {Record<string, () => Promise<(key: string) => Promise<unknown>>>} */
+/** Each entry loads a library, and returns a function that does one pair. @type {Record<string, () => Promise<(key: string, callers: number) => Promise<unknown>>>} */
 const libraries = {
   "ticketing, Node": async () => {
     const { Client } = await import("../typescript/dist/index.js");
@@ -16,21 +16,23 @@ const libraries = {
   "redis-semaphore's `Mutex`, ioredis": async () => {
     const { Redis } = await import("ioredis");
     const { Mutex } = await import("redis-semaphore");
-    const connection = new Redis(`redis://${redis}`);
-    return async (key) => {
-      const mutex = new Mutex(connection, key, { lockTimeout: 30_000 });
+    // Automatic pipelining speeds up concurrent calls, and slows a single one.
+    const plain = new Redis(`redis://${redis}`);
+    const pipelined = new Redis(`redis://${redis}`, { enableAutoPipelining: true });
+    return async (key, callers) => {
+      const mutex = new Mutex(callers > 1 ? pipelined : plain, key, { lockTimeout: 30_000 });
       await mutex.acquire();
       await mutex.release();
     };
   },
 };
 
-/** @param {number} callers @param {(key: string) => Promise<unknown>} pair */
+/** @param {number} callers @param {(key: string, callers: number) => Promise<unknown>} pair */
 async function measure(callers, pair) {
   const run = async (i, end) => {
     const key = `compare-clients-${String(i).padStart(8, "0")}`;
     let pairs = 0;
-    for (; performance.now() < end; pairs++) await pair(key);
+    for (; performance.now() < end; pairs++) await pair(key, callers);
     return pairs;
   };
   const all = (end) => Promise.all(Array.from({ length: callers }, (_, i) => run(i, end)));

@@ -1,6 +1,7 @@
 """Benchmarks the Python clients against redis-py's Lock. run.py starts the servers and runs this program.
 
 A pair is one lock and unlock. Each measurement prints a JSON line with pairs per second and CPU microseconds per pair.
+Each caller of redis-py keeps a connection of its own, which is faster than taking one from the pool for each command.
 """
 
 from __future__ import annotations
@@ -11,6 +12,7 @@ import sys
 import threading
 import time
 from collections.abc import Awaitable, Callable
+from contextlib import AsyncExitStack, ExitStack
 
 import redis
 import redis.asyncio
@@ -19,6 +21,10 @@ import ticketing
 
 # LOCKS and REDIS are the addresses of Ticketing and Redis.
 LOCKS, REDIS, SECONDS, ROUNDS = sys.argv[1], sys.argv[2], float(sys.argv[3]), int(sys.argv[4])
+
+
+def key_of(caller: int) -> str:
+    return f"compare-clients-{caller:08}"
 
 
 def report(name: str, callers: int, pairs: int, elapsed: float, cpu: float) -> None:
@@ -31,7 +37,7 @@ def threads(name: str, callers: int, pair: Callable[[str], None]) -> None:
     begin = threading.Barrier(callers + 1)
 
     def run(i: int) -> None:
-        key = f"compare-clients-{i:08}"
+        key = key_of(i)
         pair(key)  # warm-up
         begin.wait()
         while time.perf_counter() < end:
@@ -54,7 +60,7 @@ async def tasks(name: str, callers: int, pair: Callable[[str], Awaitable[None]])
     counts = [0] * callers
 
     async def run(i: int, end: float) -> None:
-        key = f"compare-clients-{i:08}"
+        key = key_of(i)
         while time.perf_counter() < end:
             await pair(key)
             counts[i] += 1
@@ -74,9 +80,9 @@ def ticketing_pair(client: ticketing.Client) -> Callable[[str], None]:
     return pair
 
 
-def redis_pair(client: redis.Redis) -> Callable[[str], None]:
+def redis_pair(connections: dict[str, redis.Redis]) -> Callable[[str], None]:
     def pair(key: str) -> None:
-        with client.lock(key, timeout=30):
+        with connections[key].lock(key, timeout=30):
             pass
 
     return pair
@@ -91,10 +97,12 @@ async def asynchronous(callers: int) -> None:
 
         await tasks("ticketing, asyncio", callers, ours)
     host, port = REDIS.split(":")
-    async with redis.asyncio.Redis(host=host, port=int(port), max_connections=callers) as other:
+    async with AsyncExitStack() as stack:
+        pool = await stack.enter_async_context(redis.asyncio.Redis(host=host, port=int(port), max_connections=callers))
+        connections = {key_of(i): await stack.enter_async_context(pool.client()) for i in range(callers)}
 
         async def theirs(key: str) -> None:
-            async with other.lock(key, timeout=30):
+            async with connections[key].lock(key, timeout=30):
                 pass
 
         await tasks("redis-py's `Lock`, asyncio", callers, theirs)
@@ -106,8 +114,9 @@ def main() -> None:
         for callers in (1, 64):
             with ticketing.Client(LOCKS) as client:
                 threads("ticketing, threads", callers, ticketing_pair(client))
-            with redis.Redis(host=host, port=int(port)) as other:
-                threads("redis-py's `Lock`, threads", callers, redis_pair(other))
+            with redis.Redis(host=host, port=int(port)) as pool, ExitStack() as stack:
+                connections = {key_of(i): stack.enter_context(pool.client()) for i in range(callers)}
+                threads("redis-py's `Lock`, threads", callers, redis_pair(connections))
             asyncio.run(asynchronous(callers))
 
 
