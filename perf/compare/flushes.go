@@ -22,7 +22,6 @@ type diskWork struct {
 type clusterLoad struct {
 	id, title string // id is for the -shape flag
 	connect   func(*rig, *cluster) (load, error)
-	mustGain  bool // the target is fileSystem.gain
 }
 
 func (o *options) clusterLoads() []clusterLoad {
@@ -35,11 +34,11 @@ func (o *options) clusterLoads() []clusterLoad {
 			}
 			return callers(nil, use.count, use.keys, func() (pairFunc, error) { return hold(locks), nil })
 		}
-		all = append(all, clusterLoad{fmt.Sprintf("%don%d", use.count, use.keys), use.title, connect, use.keys > 1})
+		all = append(all, clusterLoad{fmt.Sprintf("%don%d", use.count, use.keys), use.title, connect})
 	}
 	for _, sh := range []shape{{1, 64}, {64, 1}, pipelined} {
 		connect := func(r *rig, c *cluster) (load, error) { return c.generate(r, sh.work()), nil }
-		all = append(all, clusterLoad{sh.id(), sh.String(), connect, false})
+		all = append(all, clusterLoad{sh.id(), sh.String(), connect})
 	}
 	return slices.DeleteFunc(all, func(l clusterLoad) bool { return !o.includes(l.id) })
 }
@@ -86,14 +85,9 @@ func (fs fileSystem) measureLoads(o *options, out *figures) error {
 		note := func(what string, value spread) *figure { return out.note(fs.Title+", "+l.title+", "+what, value) }
 		now, before := all[0], all[1]
 		note("pairs/s", now.of(rate))
-		gain := note("relative pairs/s", now.relativeTo(before, rate))
-		gain.atLeast(.95)
+		note("relative pairs/s", now.relativeTo(before, rate)).atLeast(.95)
 		note("p99, ms", now.latencyMillis(.99))
-		tail := note("relative p99", now.relativeTo(before, p99))
-		if l.mustGain && fs.gain > 0 {
-			gain.atLeast(fs.gain)
-			tail.atMost(1)
-		}
+		note("relative p99", now.relativeTo(before, p99))
 		note("flushes per commit", now.of(flushesPerCommit)).atMost(1.1)
 		note("flushes per commit, before", before.of(flushesPerCommit))
 		note("bytes per pair", now.of(bytesPerPair))

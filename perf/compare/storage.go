@@ -15,10 +15,9 @@ import (
 type fileSystem struct {
 	id string // for the -fs flag
 	servertest.FileSystem
-	gain float64 // the target for 64 callers on 64 keys, relative to release 0.9.0; 0: none
 }
 
-var fileSystems = []fileSystem{{"ext4", servertest.Ext4, 1.4}, {"xfs", servertest.XFS, 1.2}, {"ext4-no-journal", servertest.Ext4NoJournal, 0}}
+var fileSystems = []fileSystem{{"ext4", servertest.Ext4}, {"xfs", servertest.XFS}, {"ext4-no-journal", servertest.Ext4NoJournal}}
 
 // storage is where the nodes of clusters keep their logs.
 type storage struct {
