@@ -21,7 +21,7 @@ func measureCluster(o *options, out *figures) error {
 			return fmt.Errorf("%v: %w", sh, err)
 		}
 		if f := out.cell(sh.String(), "pairs/s", all[0].of(rate)); sh == pipelined {
-			f.atLeast(100_000)
+			f.atLeast(135_000)
 		}
 		out.cell(sh.String(), "acquire p50, ms", all[0].latencyMillis(.5))
 		out.cell(sh.String(), "p99, ms", all[0].latencyMillis(.99))

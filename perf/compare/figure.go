@@ -7,7 +7,7 @@ import (
 )
 
 // figure is one measured result, optionally with a target. A figure with a Column is a cell in a table of
-// the manual. One without is only printed.
+// the manual. One without is only printed. A target is what must not get worse, with a margin for noise.
 type figure struct {
 	Row    string
 	Column string // includes the unit

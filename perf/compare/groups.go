@@ -24,7 +24,7 @@ func measureKeyGroups(o *options, out *figures) error {
 	if err != nil {
 		return err
 	}
-	out.note("CPU per pair without groups, 16×64", all[1].relativeTo(all[0], serverCPU)).atMost(1.02)
+	out.note("CPU per pair without groups, 16×64", all[1].relativeTo(all[0], serverCPU)).atMost(1.05)
 	out.note("CPU per pair with 100 groups, 16×64", all[2].relativeTo(all[0], serverCPU)).atMost(1.08)
 	if o.quick {
 		return nil

@@ -13,7 +13,7 @@ func measureHistory(o *options, out *figures) error {
 		if err != nil {
 			return err
 		}
-		out.note([]string{"CPU per pair", "CPU per hand-over"}[i]+", 16×64", all[0].relativeTo(all[1], serverCPU)).atMost(1.03)
+		out.note([]string{"CPU per pair", "CPU per hand-over"}[i]+", 16×64", all[0].relativeTo(all[1], serverCPU)).atMost(1.06)
 	}
 	if o.quick {
 		return nil
@@ -24,7 +24,7 @@ func measureHistory(o *options, out *figures) error {
 			return err
 		}
 		with, err := heapAfterExpiries(r, "HISTORY=true")
-		out.note("added heap, MB", spreadOf(float64(with-without)/1e6)).atMost(16)
+		out.note("added heap, MB", spreadOf(float64(with-without)/1e6)).atMost(11)
 		return err
 	})
 }

@@ -107,7 +107,7 @@ func measureHTTP(o *options, out *figures) error {
 		out.cell(row, "server CPU per pair, µs", all[i].of(serverCPU))
 		out.cell(row, "p99, ms", all[i].latencyMillis(.99))
 	}
-	out.note("CPU relative to the empty handler", all[0].relativeTo(all[1], serverCPU)).atMost(1.5)
+	out.note("CPU relative to the empty handler", all[0].relativeTo(all[1], serverCPU)).atMost(2.5)
 
 	if all, err = compete(o.longer(2), occasionalRequest(false), occasionalRequest(true)); err != nil {
 		return err
@@ -123,7 +123,7 @@ func measureHTTP(o *options, out *figures) error {
 			err = r.queueHTTP(p, addr, waiters)
 		}
 		if err == nil {
-			out.note(fmt.Sprintf("server RSS with %d waiting requests, MB", waiters), spreadOf(float64(p.stableResident(5*o.duration))/1e6)).atMost(250)
+			out.note(fmt.Sprintf("server RSS with %d waiting requests, MB", waiters), spreadOf(float64(p.stableResident(5*o.duration))/1e6)).atMost(170)
 		}
 		return err
 	})

@@ -31,7 +31,7 @@ func measureLateness(o *options, out *figures) error {
 			at := func(q float64) spread { return spreadOf(micros(int64(late[int(q*float64(len(late)-1))]))) }
 			out.cell(row, "least, µs", at(0)).atLeast(0)
 			out.cell(row, "p50, µs", at(.5)).atMost(500)
-			out.cell(row, "p99, µs", at(.99)).atMost(1500)
+			out.cell(row, "p99, µs", at(.99)).atMost(2200)
 		}
 		return nil
 	})

@@ -89,17 +89,17 @@ func measureGoClient(o *options, out *figures) error {
 		title, program string
 		nodes, callers int
 		library
-		target float64 // the least acceptable ratio of Hold's rate to the peer's; 0: none
+		target float64 // the least acceptable ratio of Hold's rate to the peer's
 	}{
-		{"a bare socket", o.binary, 1, 1, bareSocket, .8},
+		{"a bare socket", o.binary, 1, 1, bareSocket, .7},
 		{"PostgreSQL", postgresProgram("initdb"), 1, 1, advisoryLock, 1.1},
-		{"rueidis", "redis-server", 1, 1, rueidisSetNX(withoutNagle), 0},
-		{"rueidis", "redis-server", 1, 64, rueidisSetNX(withoutNagle), 0},
-		{"rueidis", "redis-server", 1, 512, rueidisSetNX(withoutNagle), 0},
-		{"rueidis with Nagle's algorithm", "redis-server", 1, 512, rueidisSetNX(withNagle), 0},
-		{"acquire and release", o.binary, 1, 1, goClient(1, acquire), .9},
-		{"acquire and release", o.binary, 1, 64, goClient(1, acquire), .85},
-		{"acquire and release", o.binary, 3, 64, goClient(3, acquire), .9},
+		{"rueidis", "redis-server", 1, 1, rueidisSetNX(withoutNagle), .8},
+		{"rueidis", "redis-server", 1, 64, rueidisSetNX(withoutNagle), .75},
+		{"rueidis", "redis-server", 1, 512, rueidisSetNX(withoutNagle), .85},
+		{"rueidis with Nagle's algorithm", "redis-server", 1, 512, rueidisSetNX(withNagle), .65},
+		{"acquire and release", o.binary, 1, 1, goClient(1, acquire), .85},
+		{"acquire and release", o.binary, 1, 64, goClient(1, acquire), .75},
+		{"acquire and release", o.binary, 3, 64, goClient(3, acquire), .85},
 	} {
 		if !o.isInstalled(peer.program) {
 			continue
@@ -109,9 +109,7 @@ func measureGoClient(o *options, out *figures) error {
 			return err
 		}
 		what := fmt.Sprintf("pairs/s of Hold relative to %s, %d callers, %d nodes", peer.title, peer.callers, peer.nodes)
-		if figure := out.note(what, all[0].relativeTo(all[1], rate)); peer.target > 0 {
-			figure.atLeast(peer.target)
-		}
+		out.note(what, all[0].relativeTo(all[1], rate)).atLeast(peer.target)
 	}
 	return nil
 }

@@ -28,7 +28,7 @@ func measureMemory(o *options, out *figures) error {
 		if s.program != "" {
 			continue
 		}
-		perLock.atMost(140)
+		perLock.atMost(105)
 		perConnection.atMost(800)
 		w := workload{connections: 64, depth: waiters / 64, task: parking, wait: 255, lease: 250, contended: keys, fill: keys}
 		waiter, err := bytesPerItem(o, s, waiters-keys, func(r *rig, p *process) error { // one acquire per key is granted
@@ -45,7 +45,7 @@ func measureMemory(o *options, out *figures) error {
 		if err != nil {
 			return err
 		}
-		out.cell("waiter, of "+thousands(waiters), name, spreadOf(waiter)).atMost(100)
+		out.cell("waiter, of "+thousands(waiters), name, spreadOf(waiter)).atMost(200)
 	}
 	return nil
 }

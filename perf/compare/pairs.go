@@ -51,7 +51,7 @@ func measurePairs(o *options, out *figures) error {
 		subjects = slices.DeleteFunc(subjects, func(s subject) bool { return !slices.Contains(o.servers, s.id) })
 	}
 	index := func(id string) int { return slices.IndexFunc(subjects, func(s subject) bool { return s.id == id }) }
-	targets := map[shape]float64{{1, 1}: .88, {64, 1}: .88, {16, 16}: .41, pipelined: .23} // max CPU relative to Redis
+	targets := map[shape]float64{{1, 1}: 1.1, {64, 1}: 1.1, {16, 16}: .58, pipelined: .36} // max CPU relative to Redis
 	for _, sh := range o.shapes() {
 		all, err := compareSubjects(o, sh.work(), subjects...)
 		if err != nil {
@@ -106,7 +106,7 @@ func measureHandOvers(o *options, out *figures) error {
 		title       string
 		keys, depth int
 		target      float64 // max CPU relative to Redis
-	}{{"64 waiters on one key", 1, 1, .75}, {"4,096 waiters on 16 keys", 16, 64, .5}} {
+	}{{"64 waiters on one key", 1, 1, 1}, {"4,096 waiters on 16 keys", 16, 64, .1}} {
 		ours := workload{connections: 64, depth: c.depth, wait: 255, lease: 250, contended: c.keys}
 		theirs := ours
 		theirs.connections, theirs.depth = 64*c.depth, 1

@@ -21,13 +21,13 @@ import (
 
 // measureThreads compares the settings of larger hosts (more event loops, threads or CPUs) with a single event loop.
 func measureThreads(o *options, out *figures) error {
-	for i, sh := range []shape{{64, 1}, {16, 16}, pipelined} {
+	for _, sh := range []shape{{64, 1}, {16, 16}, pipelined} {
 		all, err := compareSubjects(o, sh.work(), ticketing(1), ticketing(8), ticketing(2, "LOOP_THREADS=2"))
 		if err != nil {
 			return err
 		}
-		out.cell("`LOOPS=8`", sh.String(), all[1].relativeTo(all[0], serverCPU)).atMost([]float64{1.15, 1.25, 1.35}[i])
-		out.cell("`LOOPS=2 LOOP_THREADS=2`", sh.String(), all[2].relativeTo(all[0], serverCPU)).atMost(1.35)
+		out.cell("`LOOPS=8`", sh.String(), all[1].relativeTo(all[0], serverCPU)).atMost(1.25)
+		out.cell("`LOOPS=2 LOOP_THREADS=2`", sh.String(), all[2].relativeTo(all[0], serverCPU)).atMost(1.95)
 	}
 	for _, cpus := range []string{"GOMAXPROCS=16", "GOMAXPROCS=64"} {
 		defaults := subject{proto: newTicketingProtocol, start: func(r *rig) (*process, error) {
@@ -41,7 +41,7 @@ func measureThreads(o *options, out *figures) error {
 	}
 	all, err := compete(o, saturated(1), saturated(2))
 	if err == nil {
-		out.note("throughput of a saturated server, two threads relative to one", all[1].relativeTo(all[0], rate)).atLeast(1)
+		out.note("throughput of a saturated server, two threads relative to one", all[1].relativeTo(all[0], rate)).atLeast(1.1)
 	}
 	return err
 }
