@@ -42,7 +42,7 @@ def start_servers() -> tuple[list[subprocess.Popen[str]], str, str]:
     locks = subprocess.Popen([program, "serve"], env=settings, stdout=subprocess.PIPE, text=True)
     assert locks.stdout is not None
     address = locks.stdout.readline().split()[1]  # client 127.0.0.1:41234
-    port = "7379"
+    port = "7379"  # must be free, or another server there would be measured
     options = ["--bind", "127.0.0.1", "--port", port, "--save", "", "--appendonly", "no", "--loglevel", "warning"]
     redis = subprocess.Popen(["redis-server", *options], stdout=subprocess.DEVNULL, text=True)
     time.sleep(1)
@@ -71,6 +71,7 @@ def table(samples: dict[tuple[str, int], list[dict[str, float]]]) -> str:
     for callers in (1, 64):
         for ours, theirs in SUBJECTS:
             figures = {name: medians(samples[name, callers]) for name in (ours, theirs)}
+            # The ratio is that of the medians, so that it matches the two figures in the table.
             ratios = [f"{one / other:.2f}" for one, other in zip(figures[ours], figures[theirs], strict=True)]
             for name, (faster, cheaper) in ((ours, ratios), (theirs, ["", ""])):
                 pairs, cpu = figures[name]

@@ -25,7 +25,7 @@ async function measure(name, jobMs, acquire) {
       await sleep(jobMs);
       holders--;
       await permit.release();
-      if (performance.now() > end) return jobs;
+      if (performance.now() > end) return jobs; // the job that ends after the measurement does not count
     }
   };
   const jobs = await Promise.all(Array.from({ length: CALLERS }, caller));

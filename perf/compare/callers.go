@@ -10,8 +10,7 @@ import (
 	"ticketing.example/internal/test/servertest"
 )
 
-// This file generates load through client libraries. A pair is one acquire and its release, and a load runs
-// one trial, a short measurement (see trials.go).
+// This file generates load through client libraries.
 
 // pairFunc acquires a key, calls granted, and releases the key.
 type pairFunc func(key string, granted func()) error

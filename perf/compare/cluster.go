@@ -13,7 +13,7 @@ import (
 )
 
 // measureCluster measures a three-node cluster that shares this machine's disk and CPUs, with and without
-// pipelining. A pair is one acquire and its release, and a shape is connections × requests in flight on each.
+// pipelining.
 func measureCluster(o *options, out *figures) error {
 	for _, sh := range []shape{{64, 1}, pipelined} {
 		all, err := compete(o.longer(2), threeNodes(o.binary, sh.work()))

@@ -52,7 +52,7 @@ var diskFaults = []diskFault{
 	{title: "the leader is killed, and a follower's disk is slow", nodes: 3, faulty: []int{1}, delay: isSlow, kill: true},
 }
 
-// diskCluster is a cluster with its clients, which know all nodes, and what a fault does to them.
+// diskCluster is a cluster with its clients, which know all nodes, and their measurements.
 type diskCluster struct {
 	nodes []*process // the leader first
 	pair  func(ctx context.Context, key string, granted func()) error
@@ -94,7 +94,7 @@ func measureDiskFaults(o *options, out *figures) error {
 	return nil
 }
 
-// measure strikes a cluster of each system at the same time.
+// measure injects the fault into one cluster of each system at the same time.
 func (f diskFault) measure(r *rig, systems []diskSystem, out *figures) (err error) {
 	clusters := make([]*diskCluster, len(systems))
 	for i, s := range systems {
@@ -102,7 +102,7 @@ func (f diskFault) measure(r *rig, systems []diskSystem, out *figures) (err erro
 			return fmt.Errorf("%s: %w", s.title, err)
 		}
 	}
-	length := 75 * r.duration // 15 s, which outlasts a lease
+	length := 75 * r.duration // 15 s with the usual trial of 200 ms, which outlasts a lease
 	ctx, cancel := context.WithTimeout(context.Background(), length+servertest.Timeout)
 	defer cancel()
 	for holder := range diskHolders {
@@ -221,7 +221,8 @@ func ticketingForDisks(binary string) func(*rig, int) (*diskCluster, error) {
 			return locks.Hold(ctx, key, func(context.Context, *client.Ticket) error { granted(); return nil })
 		}
 		c.hold = func(ctx context.Context, key string) (func() bool, error) {
-			own, err := r.connect(client.Config{}, started.nodes...) // the load would help it to notice a dead leader
+			// The holder has a client of its own, as an idle one does. The load's client would find a new leader sooner.
+			own, err := r.connect(client.Config{}, started.nodes...)
 			if err != nil {
 				return nil, err
 			}

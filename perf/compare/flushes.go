@@ -178,7 +178,7 @@ func (fs fileSystem) measureOutages(o *options, out *figures) error {
 			return fmt.Errorf("%s: %w", outage.id, err)
 		}
 		out.note(fs.Title+", "+outage.id+", ms", all[0].of(millis))
-		out.note(fs.Title+", relative "+outage.id, all[0].relativeTo(all[1], millis)).atMost(1.05) // equal binaries differ so much
+		out.note(fs.Title+", relative "+outage.id, all[0].relativeTo(all[1], millis)).atMost(1.05) // two runs of one binary differ by up to 5 %
 	}
 	return nil
 }
@@ -234,7 +234,7 @@ func (r *rig) restart(binary string, held int) (time.Duration, error) {
 	}
 	time.Sleep(r.warmup) // a leader loads its locks before it admits clients
 	elected := time.Now()
-	v, err = r.lockThrough(node, node) // the first client is backing off
+	v, err = r.lockThrough(node, node) // a new client, because the old one is in its reconnect backoff
 	if err != nil {
 		return 0, err
 	}

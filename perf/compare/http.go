@@ -13,8 +13,7 @@ import (
 	"ticketing.example/internal/test/servertest"
 )
 
-// This file benchmarks the server's HTTP API. A pair is one acquire and its release; trials.go defines rig,
-// load and contestant.
+// This file benchmarks the server's HTTP API.
 
 // httpConn is one keep-alive connection. It is cheaper than an http.Client, which leaves more CPU to the server.
 type httpConn struct {

@@ -10,8 +10,7 @@ import (
 	"ticketing.example/codec"
 )
 
-// This file benchmarks lock servers through their Go client libraries. A pair is one acquire and its release.
-// A contestant starts servers on a rig, and returns the load that measures them (trials.go).
+// This file benchmarks lock servers through their Go client libraries.
 
 // library starts the servers for one client library. Its result, newPair, gives each calling goroutine a
 // function that acquires and releases a key through that library.

@@ -47,8 +47,7 @@ var parts = []struct {
 // partsOnStorage are the parts with clusters on options.storage, which is named beside their figures.
 var partsOnStorage = []string{"libraries", "client", "cluster", "zones", "failover", "disks", "cluster-before", "zones-before"}
 
-// options holds the command line and the settings derived from it. A trial is one short measurement of one
-// server, and a pair is one acquire and its release.
+// options holds the command line and the settings derived from it.
 type options struct {
 	binary   string
 	before   string // an earlier binary, or empty
@@ -163,7 +162,7 @@ func serveAsFloor() {
 }
 
 func run() error {
-	runtime.LockOSThread() // servers die with the thread that started them
+	runtime.LockOSThread() // Pdeathsig kills a server when the thread that started it exits, so keep this thread
 	var names []string
 	for _, part := range parts {
 		names = append(names, part.name)

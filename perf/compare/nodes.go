@@ -11,7 +11,7 @@ import (
 	"ticketing.example/internal/test/servertest"
 )
 
-// This file starts a Ticketing cluster and generates load on its leader. trials.go defines rig, load and contestant.
+// This file starts a Ticketing cluster and generates load on its leader.
 
 // cluster is some nodes, each with a loopback address of its own and a log on the disk.
 type cluster struct {

@@ -16,7 +16,7 @@ func (s shape) String() string { return fmt.Sprintf("%d×%d", s.connections, s.d
 // id names the shape for the -shape flag.
 func (s shape) id() string { return fmt.Sprintf("%dx%d", s.connections, s.depth) }
 
-// work returns a workload of uncontended pairs, with a lease of 250 s. A pair is one acquire and its release.
+// work returns a workload of uncontended pairs, with a lease of 250 s.
 func (s shape) work() workload {
 	return workload{connections: s.connections, depth: s.depth, lease: 250}
 }
@@ -83,8 +83,9 @@ func measurePairs(o *options, out *figures) error {
 func measureManyConnections(o *options, out *figures) error {
 	ours := ticketing(defaultLoops(), highLimits...)
 	ours.title = "Ticketing"
-	subjects := o.installed(ours, redisSetDel)                                                // each needs 8,192 open files here
-	all, err := compareSubjects(o.longer(5), shape{o.size(8192, 512), 1}.work(), subjects...) // one request on each connection takes some 50 ms
+	subjects := o.installed(ours, redisSetDel)
+	// The trials are longer, because one request on every connection takes about 100 ms.
+	all, err := compareSubjects(o.longer(5), shape{o.size(8192, 512), 1}.work(), subjects...)
 	if err != nil {
 		return err
 	}

@@ -12,7 +12,7 @@ import (
 	"ticketing.example/internal/test/servertest"
 )
 
-// This file starts the servers that the load generator measures. trials.go defines rig, load and contestant.
+// This file starts the servers that the load generator measures.
 
 // subject is a server under test: how to start it, and the wire protocol that takes its locks.
 type subject struct {

@@ -15,9 +15,7 @@ import (
 	"ticketing.example/internal/test/servertest"
 )
 
-// This file measures how the server scales with CPUs. A pair is one acquire and its release, and a shape is
-// connections × requests in flight on each. atMost and atLeast set a figure's target. trials.go defines rig, load
-// and contestant.
+// This file measures how the server scales with CPUs.
 
 // measureThreads compares the settings of larger hosts (more event loops, threads or CPUs) with a single event loop.
 func measureThreads(o *options, out *figures) error {

@@ -64,7 +64,8 @@ type contestant func(*rig) (load, error)
 // series is the trials of one contestant, one per round.
 type series []*trial
 
-// errDisturbed marks a trial that must be repeated, because a busy machine can make any cluster elect a new leader.
+// errDisturbed marks a trial in which a call has failed, usually because a busy machine has caused an election.
+// Such a trial is discarded and repeated.
 var errDisturbed = errors.New("the trial was disturbed")
 
 // compete runs o.rounds rounds of one trial per contestant, and does so o.starts times with fresh servers. The
