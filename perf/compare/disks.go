@@ -117,7 +117,7 @@ func (f diskFault) measure(r *rig, systems []diskSystem, out *figures) (err erro
 	}
 	if err := runConcurrently(len(clusters), func(i int) (bool, error) {
 		time.Sleep(acquireInterval * time.Duration(i) / time.Duration(len(clusters))) // so that the loads take turns
-		return false, clusters[i].suffer(ctx, f, length)
+		return false, clusters[i].runUnderFault(ctx, f, length)
 	}); err != nil {
 		return err
 	}
@@ -141,15 +141,15 @@ func (f diskFault) measure(r *rig, systems []diskSystem, out *figures) (err erro
 	return nil
 }
 
-// suffer applies the fault for the given time, and locks a new key at each interval. It returns when all are granted.
-func (c *diskCluster) suffer(ctx context.Context, f diskFault, length time.Duration) error {
+// runUnderFault applies the fault for the given time, and locks a new key at each interval. It returns when all are granted.
+func (c *diskCluster) runUnderFault(ctx context.Context, f diskFault, length time.Duration) error {
 	var ends []func()
-	mend := sync.OnceFunc(func() {
+	endFault := sync.OnceFunc(func() {
 		for _, end := range ends {
 			end()
 		}
 	})
-	defer mend()
+	defer endFault()
 	for _, i := range f.faulty {
 		end, err := f.delay(c.nodes[i].Process)
 		if err != nil {
@@ -169,7 +169,7 @@ func (c *diskCluster) suffer(ctx context.Context, f diskFault, length time.Durat
 		time.Sleep(time.Until(due))
 		calls.Go(func() { c.lockOnce(ctx, due) })
 	}
-	mend()
+	endFault()
 	calls.Wait()
 	for _, p := range alive {
 		if !p.Running() {
