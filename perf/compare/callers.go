@@ -15,16 +15,12 @@ import (
 // pairFunc acquires a key, calls granted, and releases the key.
 type pairFunc func(key string, granted func()) error
 
-// runConcurrently starts one goroutine per caller, which repeats call until it returns false or an error.
-func runConcurrently(callers int, call func(caller int) (again bool, err error)) error {
+// runConcurrently runs call on one goroutine per caller, waits for all, and returns one of their errors.
+func runConcurrently(callers int, call func(caller int) error) error {
 	var all sync.WaitGroup
 	errs := make([]error, callers)
 	for i := range callers {
-		all.Go(func() {
-			for again := true; again && errs[i] == nil; {
-				again, errs[i] = call(i)
-			}
-		})
+		all.Go(func() { errs[i] = call(i) })
 	}
 	all.Wait()
 	return cmp.Or(errs...)
@@ -48,15 +44,13 @@ func callers(server *process, count, keys int, newPair func() (pairFunc, error))
 	return func(warmup, d time.Duration) (*trial, error) {
 		var p progress
 		failed := make(chan error, 1)
-		go func() { failed <- runConcurrently(count, func(i int) (bool, error) { return false, all[i].run(&p) }) }()
+		go func() { failed <- runConcurrently(count, func(i int) error { return all[i].run(&p) }) }()
 		time.Sleep(warmup)
 		p.recording.Store(true)
-		began := time.Now()
-		t := &trial{cpu: -cpu(), pairs: -p.pairs.Load(), latency: newHistogram()} // the end readings are added below
+		before := reading{nanos: nanotime(), cpu: cpu(), pairs: p.pairs.Load()}
 		time.Sleep(d)
-		servertest.Until(func() bool { return p.pairs.Load()+t.pairs > 0 || p.over.Load() }) // a busy machine needs longer
-		finished := p.pairs.Load()
-		t.wall, t.cpu, t.pairs = time.Since(began), t.cpu+cpu(), t.pairs+finished
+		servertest.Until(func() bool { return p.pairs.Load() > before.pairs || p.over.Load() }) // a busy machine needs longer
+		after := reading{pairs: p.pairs.Load(), nanos: nanotime(), cpu: cpu()}
 		p.over.Store(true)
 		select {
 		case err := <-failed:
@@ -66,7 +60,9 @@ func callers(server *process, count, keys int, newPair func() (pairFunc, error))
 		case <-time.After(servertest.Timeout):
 			return nil, fmt.Errorf("a caller still waits %v after its trial", servertest.Timeout)
 		}
-		t.latePairs = p.pairs.Load() - finished
+		t := after.since(before)
+		t.latePairs = p.pairs.Load() - after.pairs
+		t.latency = newHistogram()
 		for i := range all {
 			t.latency.Merge(all[i].latency)
 		}

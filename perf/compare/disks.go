@@ -40,6 +40,9 @@ type diskFault struct {
 	quick  bool // a quick run includes it
 }
 
+// leavesLeaderAndQuorum reports whether the leader stays alive, and a quorum has sound disks.
+func (f diskFault) leavesLeaderAndQuorum() bool { return !f.kill && 2*len(f.faulty) < f.nodes }
+
 var diskFaults = []diskFault{
 	{title: "the leader's disk hangs", nodes: 3, faulty: []int{0}, delay: hangs},
 	{title: "the leader's disk is slow", nodes: 3, faulty: []int{0}, delay: isSlow},
@@ -67,21 +70,22 @@ type diskCluster struct {
 }
 
 type diskSystem struct {
-	title     string
-	published bool
-	start     func(r *rig, nodes int) (*diskCluster, error)
+	title      string
+	published  bool
+	hasTargets bool
+	start      func(r *rig, nodes int) (*diskCluster, error)
 }
 
 func measureDiskFaults(o *options, out *figures) error {
 	if !o.isInstalled("strace") {
 		return nil
 	}
-	systems := []diskSystem{{"Ticketing", true, ticketingForDisks(o.binary)}}
+	systems := []diskSystem{{title: "Ticketing", published: true, hasTargets: true, start: ticketingForDisks(o.binary)}}
 	if o.before != "" {
-		systems = append(systems, diskSystem{"before", false, ticketingForDisks(o.before)})
+		systems = append(systems, diskSystem{title: "before", start: ticketingForDisks(o.before)})
 	}
 	if o.isInstalled("etcd") {
-		systems = append(systems, diskSystem{"etcd", true, etcdForDisks})
+		systems = append(systems, diskSystem{title: "etcd", published: true, start: etcdForDisks})
 	}
 	for _, f := range diskFaults {
 		if o.quick && !f.quick {
@@ -115,9 +119,9 @@ func (f diskFault) measure(r *rig, systems []diskSystem, out *figures) (err erro
 		}
 		time.Sleep(min(length, shortestLease) / 3 / diskHolders) // so that their renewals are spread evenly
 	}
-	if err := runConcurrently(len(clusters), func(i int) (bool, error) {
+	if err := runConcurrently(len(clusters), func(i int) error {
 		time.Sleep(acquireInterval * time.Duration(i) / time.Duration(len(clusters))) // so that the loads take turns
-		return false, clusters[i].runUnderFault(ctx, f, length)
+		return clusters[i].runUnderFault(ctx, f, length)
 	}); err != nil {
 		return err
 	}
@@ -133,7 +137,7 @@ func (f diskFault) measure(r *rig, systems []diskSystem, out *figures) (err erro
 		add("p99, ms", quantile(c.latencies, .99)/1000)
 		lost := add(leasesLost, float64(len(slices.DeleteFunc(c.holders, func(lost func() bool) bool { return !lost() }))))
 		lost.isCount = true
-		if i == 0 && !f.kill && 2*len(f.faulty) < f.nodes {
+		if s.hasTargets && f.leavesLeaderAndQuorum() {
 			gap.atMost(300)
 			lost.atMost(0)
 		}

@@ -53,7 +53,7 @@ func measureKills(o *options, out *figures, systems []failoverSystem, held int) 
 	for range o.size(7, 1) { // 1 in a quick run
 		for i, s := range systems {
 			took, err := s.trial(o, held)
-			for retry := 0; errors.Is(err, errDisturbed) && retry < 5; retry++ {
+			for retry := 0; errors.Is(err, errDisturbed) && retry < maxRepeats; retry++ {
 				took, err = s.trial(o, held)
 			}
 			if err != nil {

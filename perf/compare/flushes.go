@@ -167,7 +167,7 @@ var outages = []struct {
 }{{"start-up", restarts}, {"failover", failovers}}
 
 func (fs fileSystem) measureOutages(o *options, out *figures) error {
-	millis := func(t *trial) float64 { return 1000 * t.wall.Seconds() }
+	millis := func(t *trial) float64 { return 1000 * t.outage.Seconds() }
 	for _, outage := range outages {
 		if !o.includes(outage.id) {
 			continue
@@ -188,7 +188,7 @@ func failovers(binary string, held int) contestant {
 	return func(r *rig) (load, error) {
 		return func(_, _ time.Duration) (*trial, error) {
 			took, err := failoverSystem{start: ticketingClusterStarter(binary)}.trial(r.options, held)
-			return &trial{wall: took}, err
+			return &trial{outage: took}, err
 		}, nil
 	}
 }
@@ -200,7 +200,7 @@ func restarts(binary string, held int) contestant {
 		return func(_, _ time.Duration) (*trial, error) {
 			t := &trial{}
 			return t, r.withRig(func(r *rig) (err error) {
-				t.wall, err = r.restart(binary, held)
+				t.outage, err = r.restart(binary, held)
 				return err
 			})
 		}, nil

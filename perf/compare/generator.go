@@ -151,41 +151,50 @@ var epoch = time.Now()
 
 func nanotime() int64 { return int64(time.Since(epoch)) }
 
-// run performs one trial, and so implements load. Each total in t holds its negated start value until its end
-// value is added.
+// run performs one trial, and so implements load.
 func (g *generator) run(warmup, d time.Duration) (*trial, error) {
 	g.now = nanotime()
-	g.since, g.recording, g.latency = g.now, false, newHistogram()
-	start, end := g.now+int64(warmup), int64(0)
+	g.since = g.now
+	g.recording = false
+	g.latency = newHistogram()
+	warmupEnd := g.now + int64(warmup)
+	phaseEnd := warmupEnd // of the warm-up, and then of the measurement
 	cpu := g.server.CPU()
 	g.begin()
-	var t *trial
+	var before reading
 	for {
-		if !g.recording && g.now >= start {
-			t = &trial{wall: time.Duration(-g.now), cpu: -g.server.CPU(), pairs: -g.completed()}
-			g.recording, end = true, g.now+int64(d)
+		if !g.recording && g.now >= warmupEnd {
+			before = g.reading()
+			g.recording = true
+			phaseEnd = g.now + int64(d)
 		}
-		// On a busy machine the server may get no CPU during a trial, or only answer earlier requests.
-		// Continue until the trial has progress, CPU time and a latency sample.
-		if g.recording && g.now >= end && g.completed()+t.pairs > 0 && t.cpu+g.server.CPU() > 0 && g.latency.TotalCount() > 0 {
+		if g.recording && g.now >= phaseEnd && g.hasSample(before) {
 			break
 		}
-		if g.now > start+int64(d+servertest.Timeout) {
+		if g.now > warmupEnd+int64(d+servertest.Timeout) {
 			return nil, fmt.Errorf("%s: nothing done within %v", g.server.name, servertest.Timeout)
 		}
 		for g.halfLoad && 2*int64(g.server.CPU()-cpu) > nanotime()-g.since { // a sleep would be too coarse
 			runtime.Gosched()
 		}
-		if err := g.poll(int(max(start, end)-g.now)/int(time.Millisecond) + 1); err != nil {
+		if err := g.poll(int(phaseEnd-g.now)/int(time.Millisecond) + 1); err != nil {
 			return nil, fmt.Errorf("%s: %w", g.server.name, err)
 		}
 	}
-	t.cpu += g.server.CPU()
-	t.pairs += g.completed()
-	t.wall += time.Duration(g.now)
+	t := g.reading().since(before)
 	t.latency, g.recording = g.latency, false
 	t.unfairness = float64(slices.Max(g.grants)) / float64(max(1, slices.Min(g.grants)))
 	return t, nil
+}
+
+func (g *generator) reading() reading {
+	return reading{nanos: g.now, cpu: g.server.CPU(), pairs: g.completed()}
+}
+
+// hasSample reports whether the trial has progress, CPU time and a latency. On a busy machine, the server may get no CPU
+// during a trial, or only answer earlier requests.
+func (g *generator) hasSample(before reading) bool {
+	return g.completed() > before.pairs && g.server.CPU() > before.cpu && g.latency.TotalCount() > 0
 }
 
 // completed returns the work done so far: hand-overs if keys are contended, otherwise pairs.

@@ -29,8 +29,11 @@ func measureKeyGroups(o *options, out *figures) error {
 	if o.quick {
 		return nil
 	}
-	for i, s := range []subject{before, with} {
-		name := []string{"before", "with 100 groups"}[i]
+	for _, side := range []struct {
+		name string
+		subject
+	}{{"before", before}, {"with 100 groups", with}} {
+		name, s := side.name, side.subject
 		bytes, err := bytesPerLock(o, s)
 		if err != nil {
 			return err

@@ -8,12 +8,15 @@ import "ticketing.example/internal/test/servertest"
 func measureHistory(o *options, out *figures) error {
 	contended := pipelined.work()
 	contended.wait, contended.contended = 255, 16 // wait up to 255 s for one of 16 keys
-	for i, w := range []workload{pipelined.work(), contended} {
-		all, err := compareSubjects(o, w, ticketing(1), ticketing(1, "HISTORY=false"))
+	for _, load := range []struct {
+		title string
+		workload
+	}{{"CPU per pair", pipelined.work()}, {"CPU per hand-over", contended}} {
+		all, err := compareSubjects(o, load.workload, ticketing(1), ticketing(1, "HISTORY=false"))
 		if err != nil {
 			return err
 		}
-		out.note([]string{"CPU per pair", "CPU per hand-over"}[i]+", 16×64", all[0].relativeTo(all[1], serverCPU)).atMost(1.06)
+		out.note(load.title+", 16×64", all[0].relativeTo(all[1], serverCPU)).atMost(1.06)
 	}
 	if o.quick {
 		return nil

@@ -70,7 +70,8 @@ func (r *rig) gatewayPair(addr string) (pairFunc, error) {
 	c, err := r.dialHTTP(addr)
 	return func(key string, granted func()) error {
 		grant, err := c.post("/v1/acquire", `{"key":%q}`, key)
-		if granted(); err == nil {
+		granted()
+		if err == nil {
 			_, err = c.post("/v1/release", `{"key":%q,"token":%q}`, key, grant.Token)
 		}
 		return err

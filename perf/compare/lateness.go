@@ -25,9 +25,15 @@ func measureLateness(o *options, out *figures) error {
 		if err != nil {
 			return err
 		}
-		for i, late := range [][]time.Duration{leases, waits} {
+		for _, timer := range []struct {
+			row  string
+			late []time.Duration
+		}{
+			{"a lease expires, until the next waiter has its grant", leases},
+			{"a wait times out, until the caller is told", waits},
+		} {
+			row, late := timer.row, timer.late
 			slices.Sort(late)
-			row := []string{"a lease expires, until the next waiter has its grant", "a wait times out, until the caller is told"}[i]
 			at := func(q float64) spread { return spreadOf(micros(int64(late[int(q*float64(len(late)-1))]))) }
 			out.cell(row, "least, µs", at(0)).atLeast(0)
 			out.cell(row, "p50, µs", at(.5)).atMost(500)

@@ -1,13 +1,9 @@
 package main
 
 import (
-	"cmp"
 	"errors"
-	"flag"
 	"fmt"
 	"os"
-	"os/exec"
-	"path/filepath"
 	"runtime"
 	"slices"
 	"strings"
@@ -18,34 +14,34 @@ import (
 	"ticketing.example/perf/compare/floor"
 )
 
-// parts are the sections of the benchmark. A part's name also marks its table in the manual; see pageOf.
-var parts = []struct {
-	name    string
-	measure func(*options, *figures) error
-}{
-	{"libraries", measureLibraries},
-	{"client", measureGoClient},
-	{"pairs", measurePairs},
-	{"hand-overs", measureHandOvers},
-	{"cluster", measureCluster},
-	{"zones", measureZones},
-	{"failover", measureFailover},
-	{"disks", measureDiskFaults},
-	{"http", measureHTTP},
-	{"memory", measureMemory},
-	{"before", measureAgainstBefore},
-	{"cluster-before", measureClusterAgainstBefore},
-	{"zones-before", measureZonesAgainstBefore},
-	{"flushes", measureFlushes},
-	{"threads", measureThreads},
-	{"crowd", measureManyConnections},
-	{"history", measureHistory},
-	{"groups", measureKeyGroups},
-	{"lateness", measureLateness},
+// part is a section of the benchmark.
+type part struct {
+	name      string // also marks its table in the manual; see pageOf
+	measure   func(*options, *figures) error
+	onStorage bool // it has clusters on options.storage, which is named beside its figures
 }
 
-// partsOnStorage are the parts with clusters on options.storage, which is named beside their figures.
-var partsOnStorage = []string{"libraries", "client", "cluster", "zones", "failover", "disks", "cluster-before", "zones-before"}
+var parts = []part{
+	{name: "libraries", measure: measureLibraries, onStorage: true},
+	{name: "client", measure: measureGoClient, onStorage: true},
+	{name: "pairs", measure: measurePairs},
+	{name: "hand-overs", measure: measureHandOvers},
+	{name: "cluster", measure: measureCluster, onStorage: true},
+	{name: "zones", measure: measureZones, onStorage: true},
+	{name: "failover", measure: measureFailover, onStorage: true},
+	{name: "disks", measure: measureDiskFaults, onStorage: true},
+	{name: "http", measure: measureHTTP},
+	{name: "memory", measure: measureMemory},
+	{name: "before", measure: measureAgainstBefore},
+	{name: "cluster-before", measure: measureClusterAgainstBefore, onStorage: true},
+	{name: "zones-before", measure: measureZonesAgainstBefore, onStorage: true},
+	{name: "flushes", measure: measureFlushes},
+	{name: "threads", measure: measureThreads},
+	{name: "crowd", measure: measureManyConnections},
+	{name: "history", measure: measureHistory},
+	{name: "groups", measure: measureKeyGroups},
+	{name: "lateness", measure: measureLateness},
+}
 
 // options holds the command line and the settings derived from it.
 type options struct {
@@ -72,7 +68,8 @@ func newOptions(binary string, quick bool) *options {
 		logf: func(format string, args ...any) { fmt.Printf(format+"\n", args...) },
 	}
 	if quick {
-		o.warmup, o.duration, o.rounds, o.starts = 15*time.Millisecond, 50*time.Millisecond, 4, 1
+		o.warmup, o.duration = 15*time.Millisecond, 50*time.Millisecond
+		o.rounds, o.starts = 4, 1
 	}
 	return o
 }
@@ -142,7 +139,8 @@ func main() {
 	serveAsFloor()
 	beforeExit := cleanUpOnSignal()
 	err := run()
-	if beforeExit(); err != nil {
+	beforeExit()
+	if err != nil {
 		fmt.Fprintln(os.Stderr, "compare:", err)
 		os.Exit(1)
 	}
@@ -163,59 +161,16 @@ func serveAsFloor() {
 
 func run() error {
 	runtime.LockOSThread() // Pdeathsig kills a server when the thread that started it exits, so keep this thread
-	var names []string
-	for _, part := range parts {
-		names = append(names, part.name)
+	f := parseFlags()
+	if err := f.validate(); err != nil {
+		return err
 	}
-	binary := flag.String("ticketing", "bin/ticketing", "the server's binary")
-	quick := flag.Bool("quick", false, "short trials; prints only")
-	docs := flag.String("docs", "docs/reference", "the directory of performance.md")
-	profiles := flag.String("profiles", "", "capture profiles of the server into this directory instead; with -shape, those of a cluster's leader")
-	loops := flag.Int("loops", defaultLoops(), "LOOPS of the server whose profiles are captured")
-	only := flag.String("only", "", "some parts, separated by commas: "+strings.Join(names, ", ")+"; prints only")
-	servers := flag.String("servers", "", "pairs of only these servers, such as ticketing-1,floor,redis-set-del; prints only")
-	before := flag.String("before", "", "an earlier binary to compare with; among the servers, before-1 and before-2")
-	shape := flag.String("shape", "", "only these loads, such as 1x1,16x64 in pairs and before, or 1on1,1x64,start-up in flushes; prints only")
-	fs := flag.String("fs", "", "the clusters' file system: ext4, xfs or ext4-no-journal on loop devices, or host; empty: one with a journal")
-	rounds := flag.Int("rounds", 0, "trials of each server; 0: as many as usual")
-	syncDelay := flag.Duration("sync", usualZones.sync, "the delay of each sync in zones and zones-before; another value prints only")
-	roundTrip := flag.Duration("round-trip", usualZones.roundTrip, "likewise, the delay of each round trip")
-	update := flag.Bool("update", false, "with -only: put those parts into the docs")
-	flag.Parse()
-	if flag.NArg() > 0 {
-		return fmt.Errorf("unexpected argument %q: there are only flags, and lists are separated by commas", flag.Arg(0))
+	o := f.options()
+	if f.profiles != "" && f.shape == "" { // a single node needs no storage
+		return o.withRig(func(r *rig) error { return profile(r, f.loops, f.profiles) })
 	}
-	if *rounds < 0 {
-		return fmt.Errorf("-rounds %d: must be 0 or more", *rounds)
-	}
-	if *syncDelay < 0 || *roundTrip < 0 {
-		return fmt.Errorf("-sync %v, -round-trip %v: each must be 0 or more", *syncDelay, *roundTrip)
-	}
-	if *before != "" {
-		if _, err := exec.LookPath(*before); err != nil {
-			return fmt.Errorf("-before: must be a program's path, such as ./ticketing-0.9.0: %w", err)
-		}
-	}
-	o := newOptions(*binary, *quick)
-	o.before, o.shape, o.rounds = *before, *shape, cmp.Or(*rounds, o.rounds)
-	o.fs, o.zones = *fs, delays{roundTrip: *roundTrip, sync: *syncDelay}
-	if *servers != "" {
-		*only, o.servers = "pairs", strings.Split(*servers, ",")
-	}
-	if *profiles != "" && *shape == "" {
-		return o.withRig(func(r *rig) error { return profile(r, *loops, *profiles) })
-	}
-	// A partial run only prints, except -only with -update.
-	otherLoads := *servers != "" || *shape != "" || o.zones != usualZones
-	partial := *only != "" && !*update
-	if *quick || otherLoads || partial {
-		*docs = ""
-	}
-	chosen := names
-	if *only != "" {
-		chosen = strings.Split(*only, ",")
-	}
-	if err := checkNames("-only", "part", chosen, names); err != nil {
+	chosen := f.chosenParts()
+	if err := checkNames("-only", "part", chosen, partNames()); err != nil {
 		return err
 	}
 	var err error
@@ -223,13 +178,16 @@ func run() error {
 	if err != nil {
 		return err
 	}
-	if *profiles != "" {
-		return o.withRig(func(r *rig) error { return profileLeader(r, *profiles) })
+	if f.profiles != "" {
+		return o.withRig(func(r *rig) error { return profileLeader(r, f.profiles) })
 	}
 	if err := o.checkShapes(chosen); err != nil {
 		return err
 	}
-	return measure(o, chosen, *docs)
+	if !f.publishes() {
+		return measure(o, chosen, "")
+	}
+	return measure(o, chosen, f.docs)
 }
 
 // measure runs the chosen parts. Unless docs is empty, it writes their tables into the manual.
@@ -258,21 +216,14 @@ func measure(o *options, chosen []string, docs string) error {
 		}
 		measured = true
 		caption := ""
-		if slices.Contains(partsOnStorage, part.name) {
+		if part.onStorage {
 			o.logf("  %s", strings.TrimSpace(o.storage.caption()))
 			if o.storage.title != usualStorage {
 				caption = o.storage.caption()
 			}
 		}
-		if table := all.table(); docs != "" && table != "" {
-			err := publish(docs, part.name, table+all.footnotes()+caption)
-			if err == nil && part.name == "libraries" { // only this part publishes the machine and versions: a run of another may find a different etcd
-				err = errors.Join(publish(docs, "machine", machine()), publishIn(filepath.Join(docs, "../../README.md"), "headlines", headlines(all)+caption))
-			}
-			if err == nil && part.name == "failover" {
-				err = publishIn(filepath.Join(docs, "../../README.md"), part.name, table+caption)
-			}
-			if err != nil {
+		if docs != "" {
+			if err := publishPart(docs, part.name, all, caption); err != nil {
 				return err
 			}
 		}

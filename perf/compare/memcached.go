@@ -17,7 +17,7 @@ func (memcachedProtocol) appendAcquire(dst []byte, c *conn, s *slot) []byte {
 	dst = append(dst, "add "...)
 	dst = append(dst, s.key[:]...)
 	dst = append(dst, " 0 "...)
-	dst = strconv.AppendInt(dst, int64(max(c.g.lease, 100)), 10)
+	dst = strconv.AppendInt(dst, int64(c.g.lease), 10)
 	dst = append(dst, " 8\r\n"...)
 	dst = binary.BigEndian.AppendUint64(dst, s.owner)
 	return append(dst, "\r\n"...)

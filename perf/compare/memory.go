@@ -12,8 +12,10 @@ import (
 func measureMemory(o *options, out *figures) error {
 	const keys = 16                                                    // the waiters' keys
 	connections, waiters := o.size(8000, 1000), o.size(40_960, 10_240) // full run, quick run
-	for _, s := range o.installed(ticketing(1, highLimits...), redisSetDel, memcached) {
-		name := map[string]string{"": "Ticketing", redisSetDel.program: "Redis", memcached.program: "memcached"}[s.program]
+	ours := ticketing(1, highLimits...)
+	names := map[string]string{ours.id: "Ticketing", redisSetDel.id: "Redis", memcached.id: "memcached"}
+	for _, s := range o.installed(ours, redisSetDel, memcached) {
+		name := names[s.id]
 		lock, err := bytesPerLock(o, s)
 		if err != nil {
 			return err
@@ -24,8 +26,8 @@ func measureMemory(o *options, out *figures) error {
 		}
 		perLock := out.cell("held lock, of "+thousands(o.lockCount()), name, spreadOf(lock))
 		perConnection := out.cell("idle connection, of "+thousands(connections), name, spreadOf(connection))
-		// Only Ticketing, whose program is "", has targets and a measurement of waiters.
-		if s.program != "" {
+		// Only Ticketing has targets and a measurement of waiters.
+		if s.id != ours.id {
 			continue
 		}
 		perLock.atMost(105)

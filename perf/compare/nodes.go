@@ -55,13 +55,15 @@ func (r *rig) startNodes(count int, binary string, settings ...string) (*cluster
 
 func (c *cluster) findLeader() error {
 	for end := time.Now().Add(servertest.Timeout); time.Now().Before(end); time.Sleep(20 * time.Millisecond) {
-		for _, c.leader = range c.nodes {
-			if c.leader.gauge("cluster_leads") == 1 {
+		for _, node := range c.nodes {
+			if node.gauge("cluster_leads") == 1 {
+				c.leader = node
 				return nil
 			}
 		}
 	}
-	return fmt.Errorf("no node leads; the log of %s:\n%s", c.leader.name, c.leader.Log)
+	last := c.nodes[len(c.nodes)-1]
+	return fmt.Errorf("no node leads; the log of %s:\n%s", last.name, last.Log)
 }
 
 func cpuOf(nodes []*process) (sum time.Duration) {

@@ -63,7 +63,8 @@ func (p *process) stableResident(stableFor time.Duration) int64 {
 		time.Sleep(step)
 		now := p.resident()
 		if d := max(now-last, last-now); d*333 <= now {
-			if since += step; since >= stableFor {
+			since += step
+			if since >= stableFor {
 				return now
 			}
 		} else {

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"errors"
 	"fmt"
 	"os"
 	"os/exec"
@@ -26,6 +27,25 @@ func pageOf(name string) string {
 		return developersPage
 	}
 	return usersPage
+}
+
+// publishPart writes a part's table into the manual, if it has one, and the headline figures into the README.
+func publishPart(docs, name string, all figures, caption string) error {
+	table := all.table()
+	if table == "" {
+		return nil
+	}
+	if err := publish(docs, name, table+all.footnotes()+caption); err != nil {
+		return err
+	}
+	readme := filepath.Join(docs, "../../README.md")
+	switch name {
+	case "libraries": // only this part publishes the machine and versions: a run of another may find a different etcd
+		return errors.Join(publish(docs, "machine", machine()), publishIn(readme, "headlines", headlines(all)+caption))
+	case "failover":
+		return publishIn(readme, name, table+caption)
+	}
+	return nil
 }
 
 // publish replaces the generated section with the given name.

@@ -11,17 +11,20 @@ import (
 
 // setDelProtocol is the usual Redis lock, acquired by SET with NX and PX. It is released by DEL, which is
 // cheapest but does not check the owner, or by a Lua script that does.
-type setDelProtocol struct{ script string } // the script's SHA-1, or "load" before prepare; empty: use DEL
+type setDelProtocol struct {
+	checksOwner bool   // it releases with the script
+	scriptSHA   string // the script's SHA-1, once prepare has loaded it
+}
 
 // compareAndDelete is the unlock script that Redis' documentation recommends.
 const compareAndDelete = `if redis.call("get",KEYS[1])==ARGV[1] then return redis.call("del",KEYS[1]) else return 0 end`
 
 func newSetDel() protocol { return &setDelProtocol{} }
-func newLua() protocol    { return &setDelProtocol{script: "load"} }
+func newLua() protocol    { return &setDelProtocol{checksOwner: true} }
 
 // prepare loads the script.
 func (p *setDelProtocol) prepare(conn net.Conn, _ *generator) error {
-	if p.script == "" {
+	if !p.checksOwner {
 		return nil
 	}
 	fmt.Fprintf(conn, "*3\r\n$6\r\nSCRIPT\r\n$4\r\nLOAD\r\n$%d\r\n%s\r\n", len(compareAndDelete), compareAndDelete)
@@ -30,7 +33,8 @@ func (p *setDelProtocol) prepare(conn net.Conn, _ *generator) error {
 		return err
 	}
 	sha, err := reader.ReadString('\n')
-	if p.script = strings.TrimSpace(sha); err == nil && len(p.script) != 40 {
+	p.scriptSHA = strings.TrimSpace(sha)
+	if err == nil && len(p.scriptSHA) != 40 {
 		err = fmt.Errorf("SCRIPT LOAD: %q", sha)
 	}
 	return err
@@ -49,13 +53,13 @@ func (p *setDelProtocol) appendAcquire(dst []byte, c *conn, s *slot) []byte {
 
 func (p *setDelProtocol) appendRelease(dst []byte, c *conn, s *slot) []byte {
 	c.expect(s)
-	if p.script == "" {
+	if !p.checksOwner {
 		dst = append(dst, "*2\r\n$3\r\nDEL\r\n$24\r\n"...)
 		dst = append(dst, s.key[:]...)
 		return append(dst, "\r\n"...)
 	}
 	dst = append(dst, "*5\r\n$7\r\nEVALSHA\r\n$40\r\n"...)
-	dst = append(dst, p.script...)
+	dst = append(dst, p.scriptSHA...)
 	dst = append(dst, "\r\n$1\r\n1\r\n$24\r\n"...)
 	dst = append(dst, s.key[:]...)
 	dst = append(dst, "\r\n$8\r\n"...)

@@ -38,18 +38,25 @@ var highLimits = []string{"MAX_CONNECTIONS=8192", "MAX_KEYS=4000000", "MAX_WAITE
 func defaultLoops() int { return max(1, runtime.NumCPU()/2) }
 
 func ticketing(loops int, settings ...string) subject {
-	s := ticketingBinary("", loops, settings...)
-	s.id, s.title = fmt.Sprint("ticketing-", loops), fmt.Sprintf("Ticketing, `LOOPS=%d`", loops)
-	return s
+	return subject{
+		id:    fmt.Sprint("ticketing-", loops),
+		title: fmt.Sprintf("Ticketing, `LOOPS=%d`", loops),
+		start: ticketingStarter("", loops, settings),
+		proto: newTicketingProtocol,
+	}
 }
 
 // ticketingBinary returns a subject that runs the given Ticketing binary, such as an earlier version. An empty
 // binary means the one under test.
 func ticketingBinary(binary string, loops int, settings ...string) subject {
 	id := fmt.Sprint("before-", loops)
-	return subject{id, id, "", func(r *rig) (*process, error) {
+	return subject{id: id, title: id, start: ticketingStarter(binary, loops, settings), proto: newTicketingProtocol}
+}
+
+func ticketingStarter(binary string, loops int, settings []string) func(*rig) (*process, error) {
+	return func(r *rig) (*process, error) {
 		return r.launch("ticketing", servertest.Command(cmp.Or(binary, r.binary), append([]string{fmt.Sprint("LOOPS=", loops)}, settings...)...))
-	}, newTicketingProtocol}
+	}
 }
 
 // under returns a contestant that starts s and loads it with w.

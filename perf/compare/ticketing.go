@@ -48,7 +48,9 @@ func (ticketingProtocol) parse(c *conn, b []byte) (used int, err error) {
 			if i := int(owner & 4095); i < len(c.slots) { // the low 12 bits are the slot's index
 				s = &c.slots[i]
 			}
-			if s == nil || s.state != awaitingGrant || s.owner != owner || token == 0 || key(f[17:17+keySize]) != s.key || f[grantedSize-1] != '\n' {
+			isAwaited := s != nil && s.state == awaitingGrant && s.owner == owner
+			isRightGrant := isAwaited && token != 0 && key(f[17:17+keySize]) == s.key
+			if !isRightGrant || f[grantedSize-1] != '\n' {
 				return used, unexpected(f, s)
 			}
 			s.token = token

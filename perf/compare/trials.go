@@ -16,15 +16,28 @@ type load func(warmup, d time.Duration) (*trial, error)
 // trial is the result of one short measurement of one server.
 type trial struct {
 	wall         time.Duration
+	outage       time.Duration // only for a restart or a failover, which has no other field
 	cpu          time.Duration // CPU time of the server, or of a cluster's leader
 	followersCPU time.Duration // CPU of the other nodes together
-	pairs        int64         // acquire-release pairs; with contended keys, grants that change the holder
+	pairs        int64         // acquire-release pairs; but hand-overs with contended keys, and requests under saturation
 	latency      *histogram    // acquire latency
 
 	unfairness float64    // most grants of any connection divided by the fewest; only with contended keys
 	latePairs  int64      // pairs that callers finish after the trial, whose work is in disks too
 	disks      []diskWork // by node; only in the part flushes
 	log        logWork    // the leader's; only in the parts zones and zones-before
+}
+
+// reading is the totals of a load at one instant. A trial is the difference of two readings.
+type reading struct {
+	nanos int64 // of nanotime
+	cpu   time.Duration
+	pairs int64
+}
+
+// since returns the trial that lies between an earlier reading and r.
+func (r reading) since(before reading) *trial {
+	return &trial{wall: time.Duration(r.nanos - before.nanos), cpu: r.cpu - before.cpu, pairs: r.pairs - before.pairs}
 }
 
 // A metric extracts one value from a trial. Times are in µs.
@@ -65,8 +78,10 @@ type contestant func(*rig) (load, error)
 type series []*trial
 
 // errDisturbed marks a trial in which a call has failed, usually because a busy machine has caused an election.
-// Such a trial is discarded and repeated.
+// Such a trial is discarded and repeated, at most maxRepeats times.
 var errDisturbed = errors.New("the trial was disturbed")
+
+const maxRepeats = 5
 
 // compete runs o.rounds rounds of one trial per contestant, and does so o.starts times with fresh servers. The
 // order is reversed every round, so that drift in the machine's speed affects all alike.
@@ -84,7 +99,7 @@ func compete(o *options, all ...contestant) ([]series, error) {
 			for range o.rounds {
 				for _, i := range order {
 					t, err := loads[i](o.warmup, o.duration)
-					for again := 5; again > 0 && errors.Is(err, errDisturbed); again-- {
+					for again := maxRepeats; again > 0 && errors.Is(err, errDisturbed); again-- {
 						o.logf("  repeating: %v", err)
 						t, err = loads[i](o.warmup, o.duration)
 					}
