@@ -30,7 +30,8 @@ TEST_PREVIOUS=$old/bin/ticketing go test -vet=off -count=1 -v -run TestUpgrade .
 
 go test -vet=off -c -o "$old/conform.test" ./internal/conform
 
-# The test of waiting jobs needs protocol level 2 on both sides, which 0.1.0 and 0.2.0 do not have.
+# Unanchored, this also matches TestLeaderIsKilledOrFrozenWhileJobsWait. That test needs protocol level 2 on both
+# sides, so the pattern is anchored for 0.1.0 and 0.2.0, which have neither the test nor that level.
 tests='TestLeaderIsKilled|TestRealServer'
 grep -rq TestLeaderIsKilledOrFrozen "$old/internal/conform" || tests="^($tests)\$"
 

@@ -11,6 +11,7 @@ import (
 )
 
 func main() {
+	// x/tools has these two, but our Go's vet does not, so they would report only for other systems.
 	isNewerThanGo := func(a *analysis.Analyzer) bool { return a.Name == "scannererr" || a.Name == "sqlrowserr" }
 	multichecker.Main(slices.DeleteFunc(vet.Suite, isNewerThanGo)...)
 }
