@@ -62,10 +62,12 @@ func (m *mutualTLS) checkFallback(current string) {
 		cert, key := m.issue("damaged chain", -time.Hour)
 		m.install(cert+"-----BEGIN CERTIFICATE-----\nMIIB\n-----END CERTIFICATE-----\n", key)
 	})
-	m.reconnectsAs(current, func() { m.renew("early") })
-	m.reconnectsAs("early", func() {})
-	m.reconnectsAs(current, func() {}) // like a failover to a node that does not trust the new CA yet
-	m.reconnectsAs("early", func() {})
+
+	// The certificate "early" is installed before all nodes trust it.
+	m.reconnectsAs(current, func() { m.renew("early") }) // the server does not trust it yet
+	m.reconnectsAs("early", func() {})                   // now it does
+	m.reconnectsAs(current, func() {})                   // a failover to a node that does not
+	m.reconnectsAs("early", func() {})                   // and back
 
 	// A second address that fails every handshake must not take all the turns of the accepted certificate.
 	m.open(r.server(testCA{serverCert: m.ca.otherHostCert}.wrap).addr)
@@ -132,7 +134,8 @@ func (m *mutualTLS) install(cert, key string) {
 
 func (m *mutualTLS) renew(name string) { m.install(m.issue(name, -time.Hour)) }
 
-// reconnectsAs makes the change under a lock, which the client must then release with the named certificate.
+// reconnectsAs takes a lock, makes the change, and has the server accept only the named certificate. It then cuts
+// all connections, so the client must present that certificate to release the lock.
 func (m *mutualTLS) reconnectsAs(name string, change func()) {
 	m.r.releaseAfterReconnect(m.server, func() {
 		change()

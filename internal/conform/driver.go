@@ -12,8 +12,8 @@ import (
 	"time"
 )
 
-// request is one JSON line to the driver, the program that wraps the client under test. Fields are grouped by the
-// value of Do; docs/guide/write-a-client.md defines them.
+// request is one JSON line to the driver. Fields are grouped by the value of Do;
+// docs/guide/write-a-client.md defines them.
 type request struct {
 	ID int    `json:"id"`
 	Do string `json:"do"`
@@ -48,7 +48,7 @@ type request struct {
 	Keys []string `json:"keys,omitempty"`
 	Keep seconds  `json:"keep,omitempty"` // how long the keys stay locked after the work
 
-	Form string `json:"form,omitempty"` // job (work under a lock): the client API that runs it, hold, lock, lead or candidate
+	Form string `json:"form,omitempty"` // job: hold, lock, lead or candidate
 	Step string `json:"step,omitempty"` // step: the work's next action; Call is the job's ID
 
 	Interval *seconds `json:"interval,omitempty"` // job: the time between two calls of a candidate's work

@@ -15,9 +15,7 @@ import (
 // faultCases stall, drop or refuse single connections (see relay). No holder may lose its lock, and no waiter its
 // queue position.
 //
-// A connection that "takes over the channel" replaces an older one, which the server closes, or "fences"
-// (client-rules.md §7.7). A "full" server is at its connection limit. The client call "hold" repeats a lost acquire,
-// unlike a "plain" wait; "keep" leaves the key locked after the work.
+// A "full" server is at its connection limit. The client call "hold" repeats a lost acquire, unlike a "plain" wait.
 var faultCases = []Case{
 	{
 		Name: "the only connection that a server allows is used again after a late reply",
@@ -213,6 +211,9 @@ var faultCases = []Case{
 		Rule: "client-rules.md §7.7",
 		Why:  "The server refuses to hand over its channel. A client that insists stalls its waits, and takes the next free place from another client.",
 		run: func(r *run) {
+			// Connection 1 is dropped with a waiter on it, and the client opens connection 2. The server evicts 1, and
+			// is full, so nothing can take over that channel. The waiter's cancel must arrive anyway, and the client
+			// must then stop dialing.
 			s, network := r.serveRelayed()
 			holder, other := r.lock("k", defaultParams), r.lock("other", defaultParams)
 			s.Hold("taken", time.Hour)
@@ -240,6 +241,8 @@ var faultCases = []Case{
 		Rule: "client-rules.md §3.4",
 		Why:  "A waiter keeps the successor open, so the server refuses another. No renewal could be sent, and the lock would be lost.",
 		run: func(r *run) {
+			// Connection 1 has a waiter, and stalls. The client opens connection 2, which gets a waiter too. After the
+			// late reply, the server is full, and evicts 1. The holder's release must then use 2.
 			const stall = 2500 * time.Millisecond
 			s, network := r.serveRelayed()
 			holder, other := r.lock("k", defaultParams), r.lock("other", defaultParams)
@@ -263,6 +266,9 @@ var faultCases = []Case{
 		Rule: "client-rules.md §5.5",
 		Why:  "A proxy may still deliver that copy. It would shorten the lease, and the job would run again.",
 		run: func(r *run) {
+			// Connection 1 is dropped, so a short keep is lost on it, and resent on connection 2, which then gets a
+			// waiter. The client sees 1 break, but the server does not. A longer keep must wait until a new connection
+			// has taken over the channel of 1.
 			s, network := r.serveRelayed()
 			s.Hold("taken", time.Hour)
 			s.Hold("also-taken", time.Hour)

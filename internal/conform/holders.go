@@ -9,8 +9,7 @@ import (
 	"ticketing.example/codec"
 )
 
-// holderCases test a job, work that a client runs under a lock (jobrig.go): renewals, loss messages and holder
-// names. A form is the client call that runs the job. To keep is to leave the key locked after the work.
+// holderCases test a job's renewals, loss messages and holder names.
 var holderCases = []Case{
 	{
 		Name: "the shortest lease is renewed in time",

@@ -34,8 +34,8 @@ func kindOf(f scripted.Frame) string {
 	return ""
 }
 
-// openJobs opens a client, and skips the case unless the driver (the program that wraps the client) supports
-// jobs. It returns the driver's declared deviations from the model.
+// openJobs opens a client, and skips the case unless the driver supports jobs. It returns the driver's
+// declared deviations from the model.
 func (r *run) openJobs(q request) differences { return r.openFor(formHold, q) }
 
 // openFor is openJobs, and also skips the case if f is a form that the driver lacks.

@@ -8,8 +8,7 @@ import (
 	"ticketing.example/codec"
 )
 
-// withShortLease returns a case body that runs f on a started job, which is work that the client runs under a
-// lock (jobrig.go). It does so once for each form, the client API that runs the work: hold, lock or lead.
+// withShortLease returns a case body that runs f on a started job, once for each form.
 func withShortLease(f func(*job), forms ...form) func(*run) {
 	return func(r *run) {
 		for _, one := range forms {
@@ -32,8 +31,8 @@ func (j *job) outlastLease() {
 	j.checkTicket()
 }
 
-// jobCases test the rules for jobs that the state table in jobtable.go does not cover. A keep leaves the key
-// locked after the work. A candidate is a call of lead (leader election) that waits for its key.
+// jobCases test the rules for jobs that the state table in jobtable.go does not cover. Here, a candidate is a
+// call of lead that waits for its key.
 var jobCases = []Case{
 	{
 		Name: "work begins only with a quarter of its lease",

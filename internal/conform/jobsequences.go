@@ -11,9 +11,8 @@ import (
 	"ticketing.example/codec"
 )
 
-// This file generates cases from the state table in jobtable.go, the model of a job: work that a client runs
-// under a lock. Each case runs the sequences of up to two events that start with one given event, and checks the
-// client against the model. A form is the client API that runs the work; a keep leaves the key locked afterwards.
+// This file generates cases from the state table in jobtable.go. Each case runs the sequences of up to two events
+// that start with one given event, and checks the client against the model.
 
 var (
 	denied = scripted.Refuse(codec.RefusalDenied)
@@ -234,6 +233,7 @@ func (r *run) runSequences(m model, first event) {
 	for i, s := range sequences(m, first) {
 		var kind request
 		if m.call == formHold.call {
+			// Most sequences come in pairs, which end with return and with fail. Both get the same kind.
 			kind = kindsOfHold[i/2%len(kindsOfHold)]
 		} else {
 			kind.Keys = []string{m.call} // a driver can tell its warnings from those of earlier cases

@@ -2,9 +2,8 @@ package conform
 
 import "slices"
 
-// This file models a job, which is work that a client runs under a lock, as the state machine of client-rules.md
-// §9; a test compares the two. A keep leaves the key locked after the work; "doubtful" means that a request
-// may have been executed; N is the reply "not held". A driver wraps the client under test.
+// This file models a job as the state machine of client-rules.md §9; a test compares the two. "Doubtful" means
+// that a request may have been executed, and N is the reply "not held".
 
 // state is the state of a job's ticket, its handle on the lock, between two steps of its work.
 type state string
@@ -222,6 +221,7 @@ func (m model) finalRequest(end string) string {
 }
 
 // outcome returns the result of a job whose last step is end. failed says whether its final request failed.
+// The rules are those of §9.3, except for a cancel (§9.1) and the declared differences (§9.8).
 func (m model) outcome(end string, failed bool) string {
 	lost := m.state == stateLost
 	switch {

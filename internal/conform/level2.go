@@ -9,8 +9,7 @@ import (
 )
 
 // level2Cases test level 2 of the protocol extensions: repeated attempts, ordered cancels, refusals and inspect.
-// serveAt takes the server's level, and r.hold runs work under the key k, given a wait and a lease. A channel is a
-// connection number that survives reconnects.
+// serveAt takes the server's level, and r.hold runs work under the key k, given a wait and a lease.
 var level2Cases = []Case{
 	{
 		Name: "a repeated attempt says how long it has waited, and its cancel uses the lost channel",

@@ -22,9 +22,8 @@ func (j *job) awaitFree(key string) {
 	j.r.until(j.what+": the key is released in the background", func() bool { return j.server.Held(key) == 0 })
 }
 
-// resendCases test the final release of a job: work under a lock, run by the client API (form) hold, lock or lead.
-// If the release gets no answer, the client must retry it in the background until the lease expires (§9.3). A kept
-// key stays locked after the work.
+// resendCases test the final release of a job. If it gets no answer, the client must retry it in the background
+// until the lease expires (§9.3).
 var resendCases = []Case{
 	{
 		Name: "a job that ends during an outage frees its key when the service is back",

@@ -19,8 +19,8 @@ const defaultTimeout = 10 * time.Second
 // shortestDeadline is below every deadline that a case gives a client, so a quicker failure is never a timeout.
 const shortestDeadline = 500 * time.Millisecond
 
-// run is the context of one case: its scripted servers, and the driver, a child process that wraps the tested
-// client. A failed check aborts the case by a panic: fail, or failSlow if a slow machine may be the cause.
+// run is the context of one case: its scripted servers, and the driver. A failed check aborts the case by a panic:
+// fail, or failSlow if a slow machine may be the cause.
 type run struct {
 	*driver
 	servers []*server

@@ -102,7 +102,6 @@ func slowSuccessorCase(name string, followerFirst, idle bool) Case {
 			if n := f.connections.Load(); n > maxConns { // on a busy machine, a handshake can time out
 				r.failSlow("the client opened %d connections to the other nodes, want %d at most", n, maxConns)
 			}
-			// A channel is a connection number that survives reconnects.
 			lost, cancel := r.awaitFirst(leader, codec.OpAcquire, "free"), r.awaitFirst(successor, codec.OpCancel, "k")
 			if cancel.Channel != lost.Channel {
 				r.fail("the silent connection had channel %d, and the cancel came on %d", lost.Channel, cancel.Channel)

@@ -13,7 +13,7 @@ func (r *run) runEmptyWork(q request, lease seconds) *call {
 	return r.dispatch(q, "run")
 }
 
-// usageCases test conveniences of a client's API. Keep is the option that leaves a key locked after the work.
+// usageCases test conveniences of a client's API.
 var usageCases = []Case{
 	{
 		Name: "with keep, the default wait is shorter than keep",
