@@ -147,7 +147,9 @@ func archive(binary, licences string, modified time.Time) ([]byte, error) {
 	var archive bytes.Buffer
 	w := tar.NewWriter(&archive)
 	add := func(h tar.Header, content []byte) error {
-		h.ModTime, h.Size, h.Format = modified, int64(len(content)), tar.FormatPAX
+		h.ModTime = modified
+		h.Size = int64(len(content))
+		h.Format = tar.FormatPAX
 		if err := w.WriteHeader(&h); err != nil {
 			return err
 		}
