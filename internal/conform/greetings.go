@@ -139,9 +139,3 @@ var greetingCases = []Case{
 		},
 	},
 }
-
-func (r *run) setServerSecret(s *server, secret string) {
-	if err := s.Secret([]byte(secret)); err != nil {
-		r.fail("%w", err)
-	}
-}

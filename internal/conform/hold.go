@@ -2,83 +2,12 @@ package conform
 
 import (
 	"fmt"
-	"net"
-	"slices"
-	"strings"
 	"sync/atomic"
 	"time"
 
 	"ticketing.example/client/scripted"
 	"ticketing.example/codec"
 )
-
-// serverAt starts a server that allows lease extensions. level is that of its protocol extensions; 0 means none.
-func (r *run) serverAt(level int, wraps ...func(net.Conn) net.Conn) *server {
-	s := r.server(wraps...)
-	s.MaxHold(time.Hour)
-	switch level {
-	case 1:
-		s.Extensions()
-	case 2:
-		s.Level2()
-	}
-	return s
-}
-
-// minLevel returns the lowest server level at which the client extends leases. It replaces the open client.
-func (r *run) minLevel() int {
-	return min(1, r.dispatch(request{Do: "open", Addresses: []string{unreachable}}, "open").wantWithin(6*defaultTimeout, done).MinLevel)
-}
-
-// openLevel2 opens a client, and skips the case unless it has level 2, hold and inspect.
-func (r *run) openLevel2(name string, addresses ...string) {
-	r.openLevel2With(request{Addresses: addresses, Name: name})
-}
-
-func (r *run) openLevel2With(q request) {
-	q.Do = "open"
-	if r.dispatch(q, "open").wantWithin(6*defaultTimeout, done).Level < 2 {
-		panic(failure{unsupportedError("level 2")})
-	}
-}
-
-func (r *run) serveAt(level int) *server {
-	s := r.serverAt(level)
-	r.openLevel2("", s.addr)
-	return s
-}
-
-// hold starts a job: the client's hold runs work under the key k, or q.Keys. The call is granted when the work
-// starts, and r.release lets the work return.
-func (r *run) hold(q request, wait, lease seconds) *call {
-	q.Do, q.Wait, q.Lease = "hold", &wait, &lease
-	if q.Keys == nil {
-		q.Keys = []string{"k"}
-	}
-	return r.dispatch(q, "hold")
-}
-
-// framesForK returns the requests with this op for the key k.
-func (s *server) framesForK(op codec.Op) []scripted.Frame {
-	return slices.DeleteFunc(s.Frames(), func(f scripted.Frame) bool { return f.Op != op || f.Key != "k" })
-}
-
-// inSequence answers the first requests with op as orders prescribe, and all others like a real server.
-func inSequence(op codec.Op, orders ...scripted.Order) scripted.Order {
-	var asked atomic.Int64
-	return on(op, scripted.Choose(func(scripted.Frame) scripted.Order {
-		if n := int(asked.Add(1)); n <= len(orders) {
-			return orders[n-1]
-		}
-		return scripted.Honest()
-	}))
-}
-
-func (c *call) wantMessage(text string) {
-	if !strings.Contains(c.rep.Message, text) {
-		c.r.fail("%s: the message %q does not name %q", c.what, c.rep.Message, text)
-	}
-}
 
 // holdCases test hold, which waits through failures and then renews the lease while work runs.
 var holdCases = []Case{

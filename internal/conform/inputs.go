@@ -94,11 +94,3 @@ func describeParams(t acquireParams) string {
 	text := func(s seconds) string { return strconv.FormatFloat(float64(s), 'g', -1, 64) }
 	return "wait " + text(t.wait) + ", lease " + text(t.lease) + ", budget " + text(t.budget)
 }
-
-// wantNothingSent closes the client, and requires that s received no request.
-func (r *run) wantNothingSent(s *server) {
-	r.closeClient()
-	if frames := s.Frames(); len(frames) != 0 {
-		r.fail("%d requests were sent, want none", len(frames))
-	}
-}

@@ -284,9 +284,3 @@ func (r *run) setSecret(s *server, secret string) {
 		r.fail("%w", err)
 	}
 }
-
-func (s *server) cutAll() {
-	for _, c := range s.Conns() {
-		c.Cut()
-	}
-}

@@ -69,11 +69,42 @@ func (r *run) server(wraps ...func(net.Conn) net.Conn) *server {
 	return s
 }
 
+// serverAt starts a server that allows lease extensions. level is that of its protocol extensions; 0 means none.
+func (r *run) serverAt(level int, wraps ...func(net.Conn) net.Conn) *server {
+	s := r.server(wraps...)
+	s.MaxHold(time.Hour)
+	switch level {
+	case 1:
+		s.Extensions()
+	case 2:
+		s.Level2()
+	}
+	return s
+}
+
 // serve starts a server, and has the driver open a client for it.
 func (r *run) serve(wraps ...func(net.Conn) net.Conn) *server {
 	s := r.server(wraps...)
 	r.open(s.addr)
 	return s
+}
+
+func (r *run) serveAt(level int) *server {
+	s := r.serverAt(level)
+	r.openLevel2("", s.addr)
+	return s
+}
+
+func (r *run) setServerSecret(s *server, secret string) {
+	if err := s.Secret([]byte(secret)); err != nil {
+		r.fail("%w", err)
+	}
+}
+
+func (s *server) cutAll() {
+	for _, c := range s.Conns() {
+		c.Cut()
+	}
 }
 
 // unreachable is an address where connections are refused.
@@ -200,15 +231,10 @@ func (c *call) wantNotGranted(reason string) {
 	}
 }
 
-func (r *run) open(addresses ...string) { r.openWith(request{Addresses: addresses}) }
-
-func (r *run) openWith(q request) {
-	q.Do = "open"
-	what := "open"
-	if q.CA != "" {
-		what = "open with TLS"
+func (c *call) wantMessage(text string) {
+	if !strings.Contains(c.rep.Message, text) {
+		c.r.fail("%s: the message %q does not name %q", c.what, c.rep.Message, text)
 	}
-	r.dispatch(q, what).wantWithin(6*defaultTimeout, done) // the driver may still be starting
 }
 
 // acquireParams are an acquire's durations. budget is how much of the lease must be left when it returns.
@@ -228,6 +254,16 @@ func (r *run) lock(key string, t acquireParams) *call {
 	c := r.acquireFor(key, t)
 	c.want(granted)
 	return c
+}
+
+// hold starts a job: the client's hold runs work under the key k, or q.Keys. The call is granted when the work
+// starts, and r.release lets the work return.
+func (r *run) hold(q request, wait, lease seconds) *call {
+	q.Do, q.Wait, q.Lease = "hold", &wait, &lease
+	if q.Keys == nil {
+		q.Keys = []string{"k"}
+	}
+	return r.dispatch(q, "hold")
 }
 
 func (r *run) release(ticket *call) *call {
@@ -250,6 +286,11 @@ func (s *server) count(op codec.Op, key string) (n int) {
 		}
 	}
 	return n
+}
+
+// framesForK returns the requests with this op for the key k.
+func (s *server) framesForK(op codec.Op) []scripted.Frame {
+	return slices.DeleteFunc(s.Frames(), func(f scripted.Frame) bool { return f.Op != op || f.Key != "k" })
 }
 
 func (r *run) awaitFirst(s *server, op codec.Op, key string) (found scripted.Frame) {
@@ -289,6 +330,14 @@ func (r *run) wantSentOnce(key string, servers ...*server) {
 	}
 }
 
+// wantNothingSent closes the client, and requires that s received no request.
+func (r *run) wantNothingSent(s *server) {
+	r.closeClient()
+	if frames := s.Frames(); len(frames) != 0 {
+		r.fail("%d requests were sent, want none", len(frames))
+	}
+}
+
 // tempFile writes a file that is removed after the case.
 func (r *run) tempFile(content []byte) (path string) {
 	f, err := os.CreateTemp("", "ticketing-conform-*.pem")
@@ -303,4 +352,12 @@ func (r *run) tempFile(content []byte) (path string) {
 		r.fail("%w", err)
 	}
 	return f.Name()
+}
+
+func (r *run) write(path, content string) { r.check(os.WriteFile(path, []byte(content), 0o600)) }
+
+func (r *run) check(err error) {
+	if err != nil {
+		r.fail("%w", err)
+	}
 }

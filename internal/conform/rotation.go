@@ -129,11 +129,3 @@ func (r *run) releaseAfterReconnect(s *server, change func()) {
 	time.Sleep(50 * time.Millisecond) // lets the EOF reach the client
 	r.release(ticket).want(released)
 }
-
-func (r *run) write(path, content string) { r.check(os.WriteFile(path, []byte(content), 0o600)) }
-
-func (r *run) check(err error) {
-	if err != nil {
-		r.fail("%w", err)
-	}
-}

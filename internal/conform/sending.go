@@ -9,27 +9,6 @@ import (
 	"ticketing.example/codec"
 )
 
-// on applies order, a scripted server's reaction, to the requests with this op. Other requests, and the
-// liveness probes and MAX_HOLD queries (both have token 0), are served normally.
-func on(op codec.Op, order scripted.Order) scripted.Order {
-	return scripted.Choose(func(f scripted.Frame) scripted.Order {
-		if f.Op != op || f.ID == 0 && op != codec.OpAcquire {
-			return scripted.Honest()
-		}
-		return order
-	})
-}
-
-// once is like on, for only the first such request.
-func once(op codec.Op, order scripted.Order) scripted.Order {
-	var first sync.Once
-	return on(op, scripted.Choose(func(scripted.Frame) scripted.Order {
-		next := scripted.Honest()
-		first.Do(func() { next = order })
-		return next
-	}))
-}
-
 // sendingCases break the connection during an acquire, which the client must then never resend.
 var sendingCases = []Case{
 	{
