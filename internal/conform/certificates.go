@@ -107,10 +107,8 @@ func (m *mutualTLS) verify(state tls.ConnectionState) error {
 // open skips the case unless the driver supports client certificates.
 func (m *mutualTLS) open(otherAddresses ...string) report {
 	q := request{Do: "open", Addresses: append([]string{m.server.addr}, otherAddresses...), CA: m.caFile, Cert: m.certFile, CertKey: m.keyFile}
-	rep := m.r.dispatch(q, "open with a client certificate").wantWithin(6*defaultTimeout, done)
-	if !rep.Certificates {
-		panic(failure{unsupportedError("client certificates")})
-	}
+	rep := m.r.dispatch(q, "open with a client certificate").wantWithin(openTimeout, done)
+	m.r.skipUnless(rep.Certificates, "client certificates")
 	return rep
 }
 

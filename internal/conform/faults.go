@@ -182,9 +182,7 @@ var faultCases = []Case{
 				r.openWith(q)
 				for _, c := range []*call{r.acquireFor("k", acquireParams{wait: 2, lease: 30}), r.hold(request{}, 2, 30)} {
 					message := c.want(notExecuted, indeterminate).Message
-					if message == "" {
-						panic(failure{unsupportedError("message")})
-					}
+					r.skipUnless(message != "", "message")
 					if !strings.Contains(message, "MAX_CONNECTIONS") {
 						r.failSlow("%s: the error does not name MAX_CONNECTIONS: %s", c.what, message) // a stalled client may not have dialed yet
 					}
@@ -272,7 +270,7 @@ var faultCases = []Case{
 			s, network := r.serveRelayed()
 			s.Hold("taken", time.Hour)
 			s.Hold("also-taken", time.Hour)
-			j := &job{call: &call{r: r}, server: s, model: model{form: formHold, state: stateHeld}}
+			j := r.jobOn(s, formHold)
 			j.differences = r.openJobs(request{Addresses: []string{s.addr}})
 			j.begin(request{}, 30)
 			j.checkTicket()
@@ -298,11 +296,9 @@ var faultCases = []Case{
 	},
 }
 
-// holdFreeKey requires a hold of the key "k" to be granted. A slow machine may never send the acquire; see timedOut.
+// holdFreeKey requires a hold of the key "k" to be granted.
 func (r *run) holdFreeKey(wait seconds) *call {
-	before := r.acquires("k")
-	c := r.hold(request{}, wait, 30)
-	c.key, c.acquiresBefore = new("k"), before
+	c := r.holdTracked(wait)
 	c.want(granted)
 	return c
 }

@@ -33,10 +33,8 @@ const firstDialDeadline = 1300 * time.Millisecond
 // warmUpFirstDial skips the case unless the driver has opted in. It takes one lock, so that the time to load the
 // client's code does not count later.
 func (r *run) warmUpFirstDial() {
-	q := request{Do: "open", Addresses: []string{r.server().addr}}
-	if !r.dispatch(q, "open").wantWithin(6*defaultTimeout, done).FirstDial {
-		panic(failure{unsupportedError("a short first dial")})
-	}
+	rep := r.openReporting(request{Addresses: []string{r.server().addr}})
+	r.skipUnless(rep.FirstDial, "a short first dial")
 	r.lock("warm", defaultParams)
 	r.closeClient()
 }

@@ -75,10 +75,7 @@ var holdCases = []Case{
 				s := r.serveAt(level)
 				s.Hold("k", time.Minute)
 				s.Otherwise(once(codec.OpAcquire, scripted.CutAfter()))
-				before := r.acquires("k")
-				c := r.hold(request{}, 1, 30)
-				c.key, c.acquiresBefore = new("k"), before // a slow machine may never send the attempt; see timedOut
-				c.want(results[level])
+				r.holdTracked(1).want(results[level])
 			}
 		},
 	},
@@ -87,9 +84,8 @@ var holdCases = []Case{
 		Rule: "client-rules.md §8.7",
 		Why:  "The timeout of one attempt is not that of the wait.",
 		run: func(r *run) {
-			if r.minLevel() > 0 {
-				panic(failure{unsupportedError("hold without the protocol extensions")})
-			}
+			minLevel := r.minLevel()
+			r.skipUnless(minLevel <= 0, "hold without the protocol extensions")
 			r.serveAt(0).Otherwise(once(codec.OpAcquire, scripted.Timeout()))
 			r.hold(request{}, 1200, 30).want(granted)
 		},

@@ -81,10 +81,8 @@ var holderCases = []Case{
 
 // openWithHoldNames opens a client, and skips the case unless its jobs can have names.
 func (r *run) openWithHoldNames(q request) {
-	q.Do = "open"
-	if !r.dispatch(q, "open").wantWithin(6*defaultTimeout, done).HoldNames {
-		panic(failure{unsupportedError("a name per hold")})
-	}
+	rep := r.openReporting(q)
+	r.skipUnless(rep.HoldNames, "a name per hold")
 }
 
 func (r *run) checkNames(f form) {

@@ -40,13 +40,10 @@ func (r *run) openJobs(q request) differences { return r.openFor(formHold, q) }
 
 // openFor is openJobs, and also skips the case if f is a form that the driver lacks.
 func (r *run) openFor(f form, q request) differences {
-	q.Do = "open"
-	rep := r.dispatch(q, "open").wantWithin(6*defaultTimeout, done)
-	if !rep.Jobs {
-		panic(failure{unsupportedError("jobs")})
-	}
-	if f == formCandidate && !rep.Candidates {
-		panic(failure{unsupportedError("candidates")})
+	rep := r.openReporting(q)
+	r.skipUnless(rep.Jobs, "jobs")
+	if f == formCandidate {
+		r.skipUnless(rep.Candidates, "candidates")
 	}
 	for _, name := range rep.Differences {
 		if !slices.Contains(knownDifferences, name) {
@@ -72,11 +69,20 @@ type job struct {
 
 // newJob opens the client, and a server with level 2 of the protocol extensions. f selects the client's API.
 func (r *run) newJob(f form) *job {
-	j := &job{server: r.serverAt(2), model: model{form: f, state: stateHeld}, answers: map[string][]scripted.Order{}}
+	j := r.jobOn(r.serverAt(2), f)
 	j.server.Otherwise(scripted.Choose(j.nextAnswer))
 	j.differences = r.openFor(f, request{Addresses: []string{j.server.addr}})
-	j.call = &call{r: r}
 	return j
+}
+
+// jobOn returns a job that has not begun. Unlike newJob, it opens no client, and does not script the server.
+func (r *run) jobOn(s *server, f form) *job {
+	return &job{
+		call:    &call{r: r},
+		model:   model{form: f, state: stateHeld},
+		server:  s,
+		answers: map[string][]scripted.Order{},
+	}
 }
 
 // startJob returns a job under the key k whose work has begun.

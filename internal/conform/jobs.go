@@ -238,12 +238,12 @@ var jobCases = []Case{
 		Why:  "The reader would look for a network fault.",
 		run: func(r *run) {
 			j := r.newJob(formHold)
-			r.setSecret(j.server, "hush")
+			r.setServerSecret(j.server, "hush")
 			r.openJobs(request{Addresses: []string{j.server.addr}, Secret: "hush"})
 			r.tolerateStall(func() {
 				j.begin(request{}, shortLease)
 				j.checkTicket()
-				r.setSecret(j.server, "another")
+				r.setServerSecret(j.server, "another")
 				j.server.cutAll()
 				j.awaitLoss("secret")
 			})
@@ -277,10 +277,4 @@ var secondKeepCases = []Case{
 			j.end(stepReturn, done)
 		},
 	},
-}
-
-func (r *run) setSecret(s *server, secret string) {
-	if err := s.Secret([]byte(secret)); err != nil {
-		r.fail("%w", err)
-	}
 }

@@ -13,9 +13,8 @@ import (
 // openLevel1 opens a client with this holder name, and skips the case unless it has level 1 of the protocol
 // extensions.
 func (r *run) openLevel1(s *server, name string) {
-	if !r.dispatch(request{Do: "open", Addresses: []string{s.addr}, Name: name}, "open").wantWithin(6*defaultTimeout, done).Extensions {
-		panic(failure{unsupportedError("the protocol extensions")})
-	}
+	rep := r.openReporting(request{Addresses: []string{s.addr}, Name: name})
+	r.skipUnless(rep.Extensions, "the protocol extensions")
 }
 
 func (r *run) serveLevel1() *server {

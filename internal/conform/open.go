@@ -2,6 +2,9 @@ package conform
 
 // This file has the driver open a client.
 
+// openTimeout bounds the wait for the report of an open. The driver may still be starting.
+const openTimeout = 6 * defaultTimeout
+
 func (r *run) open(addresses ...string) { r.openWith(request{Addresses: addresses}) }
 
 func (r *run) openWith(q request) {
@@ -10,8 +13,18 @@ func (r *run) openWith(q request) {
 	if q.CA != "" {
 		what = "open with TLS"
 	}
-	r.dispatch(q, what).wantWithin(6*defaultTimeout, done) // the driver may still be starting
+	r.dispatch(q, what).wantWithin(openTimeout, done)
 }
+
+// openReporting opens a client, and returns the report, in which the driver declares its features.
+func (r *run) openReporting(q request) report {
+	q.Do = "open"
+	return r.dispatch(q, "open").wantWithin(openTimeout, done)
+}
+
+// openIfJobsDeclared opens a client for a case that runs no job, but must skip older drivers. Secret files and the
+// rules for refused connections (§4) have no flag of their own: a driver that declares jobs has them too.
+func (r *run) openIfJobsDeclared(q request) { r.openJobs(q) }
 
 // openLevel2 opens a client, and skips the case unless it has level 2, hold and inspect.
 func (r *run) openLevel2(name string, addresses ...string) {
@@ -19,13 +32,12 @@ func (r *run) openLevel2(name string, addresses ...string) {
 }
 
 func (r *run) openLevel2With(q request) {
-	q.Do = "open"
-	if r.dispatch(q, "open").wantWithin(6*defaultTimeout, done).Level < 2 {
-		panic(failure{unsupportedError("level 2")})
-	}
+	rep := r.openReporting(q)
+	r.skipUnless(rep.Level >= 2, "level 2")
 }
 
 // minLevel returns the lowest server level at which the client extends leases. It replaces the open client.
 func (r *run) minLevel() int {
-	return min(1, r.dispatch(request{Do: "open", Addresses: []string{unreachable}}, "open").wantWithin(6*defaultTimeout, done).MinLevel)
+	rep := r.openReporting(request{Addresses: []string{unreachable}})
+	return min(1, rep.MinLevel)
 }

@@ -41,18 +41,14 @@ var oldMaxHoldText = regexp.MustCompile(`\b7 ?s\b`)
 
 // requireMaxHoldAdvice skips the case unless the driver has opted in.
 func (r *run) requireMaxHoldAdvice() {
-	q := request{Do: "open", Addresses: []string{r.server().addr}}
-	if !r.dispatch(q, "open").wantWithin(6*defaultTimeout, done).MaxHoldAdvice {
-		panic(failure{unsupportedError("jobs that explain a raise of MAX_HOLD")})
-	}
+	rep := r.openReporting(request{Addresses: []string{r.server().addr}})
+	r.skipUnless(rep.MaxHoldAdvice, "jobs that explain a raise of MAX_HOLD")
 }
 
 // raiseMaxHold acts like a restart with a higher limit. The server keeps its locks.
 func (j *job) raiseMaxHold() {
 	j.server.MaxHold(time.Hour)
-	for _, conn := range j.server.Conns() {
-		conn.Cut()
-	}
+	j.server.cutAll()
 }
 
 // outlastsOldMaxHold waits until the work is told to stop, or has run for a whole lease beyond the old limit.

@@ -19,7 +19,7 @@ var refusalCases = []Case{
 			for _, version := range []uint16{tls.VersionTLS13, tls.VersionTLS12} {
 				config := &tls.Config{Certificates: []tls.Certificate{a.serverCert}, ClientAuth: tls.RequireAnyClientCert, MaxVersion: version}
 				s := r.server(func(conn net.Conn) net.Conn { return tls.Server(conn, config) })
-				r.openJobs(request{Addresses: []string{s.addr}, CA: ca})
+				r.openIfJobsDeclared(request{Addresses: []string{s.addr}, CA: ca})
 				r.acquireFor("k", acquireParams{wait: 250, lease: 30}).want(notExecuted)
 				r.wantNothingSent(s)
 			}
@@ -33,12 +33,10 @@ var refusalCases = []Case{
 			s := r.server()
 			r.setServerSecret(s, "right")
 			for _, addresses := range [][]string{{s.addr, unreachable}, {unreachable, s.addr}} {
-				r.openJobs(request{Addresses: addresses, Secret: "wrong"})
+				r.openIfJobsDeclared(request{Addresses: addresses, Secret: "wrong"})
 				c := r.acquireFor("k", acquireParams{wait: 2, lease: 30})
 				message := c.want(notExecuted).Message
-				if message == "" {
-					panic(failure{unsupportedError("message")})
-				}
+				r.skipUnless(message != "", "message")
 				if took := time.Since(c.startedAt); took < time.Second {
 					r.fail("the client gave up after %v of a wait of 2 s", took)
 				}
@@ -64,7 +62,7 @@ var refusalCases = []Case{
 					s.Accept(muted{conn.(*net.TCPConn), &down})
 				}
 			}
-			r.openJobs(request{Addresses: []string{r.listen(accept), r.listen(accept)}})
+			r.openIfJobsDeclared(request{Addresses: []string{r.listen(accept), r.listen(accept)}})
 			c := r.lock("k", acquireParams{wait: 0, lease: 4}) // the client may reconnect until the lease expires (§7.6)
 			down.Store(true)
 			r.release(c).wantWithin(2*defaultTimeout, indeterminate, notGranted)

@@ -125,14 +125,14 @@ var resendCases = []Case{
 		Why:  "The rejection ends the queued calls, and the end of one of them queues another.",
 		run: func(r *run) {
 			j := r.newJob(formHold)
-			r.setSecret(j.server, "hush")
+			r.setServerSecret(j.server, "hush")
 			r.openJobs(request{Addresses: []string{j.server.addr}, Secret: "hush"})
 			j.begin(request{}, 30)
 			j.checkTicket()
-			r.setSecret(j.server, "another")
+			r.setServerSecret(j.server, "another")
 			j.server.cutAll()
 			j.end(stepReturn, releaseFailed)
-			r.setSecret(j.server, "hush")
+			r.setServerSecret(j.server, "hush")
 			r.until("an acquire is granted", func() bool {
 				return r.acquire("other").want(granted, notExecuted).Result == granted
 			})

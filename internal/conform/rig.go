@@ -136,7 +136,7 @@ type call struct {
 	rep       report
 	done      bool
 
-	key                *string // the key of an acquire; otherwise nil
+	key                *string // the key of an acquire or of holdTracked; otherwise nil
 	acquiresBefore     int     // acquires of key that had arrived when the call began
 	wantsIndeterminate bool    // the case expects the result "outcome unknown", so the request must not be resent
 }
@@ -264,6 +264,15 @@ func (r *run) hold(q request, wait, lease seconds) *call {
 		q.Keys = []string{"k"}
 	}
 	return r.dispatch(q, "hold")
+}
+
+// holdTracked is hold of the key k for a short wait, in which a slow machine may never send the acquire. The call
+// counts the acquires that arrive, so that timedOut can tell.
+func (r *run) holdTracked(wait seconds) *call {
+	before := r.acquires("k")
+	c := r.hold(request{}, wait, 30)
+	c.key, c.acquiresBefore = new("k"), before
+	return c
 }
 
 func (r *run) release(ticket *call) *call {

@@ -64,7 +64,7 @@ var rotationCases = []Case{
 		Why:  "A second read of a shell's <(command) finds nothing, or blocks.",
 		run: func(r *run) {
 			s, path := r.server(), r.tempFile(nil)
-			r.openJobs(request{Addresses: []string{s.addr}}) // may skip the case, so it comes before the writer starts
+			r.openIfJobsDeclared(request{Addresses: []string{s.addr}}) // may skip the case, so it comes before the writer starts
 			r.setServerSecret(s, "piped")
 			r.check(os.Remove(path))
 			r.check(syscall.Mkfifo(path, 0o600))
@@ -74,7 +74,7 @@ var rotationCases = []Case{
 					f.Close()
 				}
 			})
-			r.openJobs(request{Addresses: []string{s.addr}, SecretFile: path})
+			r.openIfJobsDeclared(request{Addresses: []string{s.addr}, SecretFile: path})
 			r.releaseAfterReconnect(s, func() {})
 		},
 	},
@@ -87,7 +87,7 @@ var rotationCases = []Case{
 			for _, bad := range []string{path + ".missing", r.tempFile(nil), r.tempFile([]byte("\n")), os.TempDir(), "/dev/zero"} {
 				r.dispatch(request{Do: "open", Addresses: []string{s.addr}, SecretFile: bad}, "open with "+bad).want(notExecuted)
 			}
-			r.openJobs(request{Addresses: []string{s.addr}, SecretFile: path})
+			r.openIfJobsDeclared(request{Addresses: []string{s.addr}, SecretFile: path})
 		},
 	},
 }
@@ -114,7 +114,7 @@ var correctionCases = []Case{
 func (r *run) serveWithSecretFile(secret string) (s *server, path string) {
 	s, path = r.server(), r.tempFile([]byte(secret+"\n"))
 	r.setServerSecret(s, secret)
-	r.openJobs(request{Addresses: []string{s.addr}, SecretFile: path})
+	r.openIfJobsDeclared(request{Addresses: []string{s.addr}, SecretFile: path})
 	return s, path
 }
 

@@ -48,9 +48,7 @@ var usageCases = []Case{
 			s.Otherwise(once(codec.OpRelease, scripted.CutReply(0, scripted.Honest())))
 			for _, want := range []bool{false, true} {
 				got := r.release(r.lock("k", defaultParams)).want(released).Confirmed
-				if got == nil {
-					panic(failure{unsupportedError("confirmed")})
-				}
+				r.skipUnless(got != nil, "confirmed")
 				if *got != want {
 					r.fail("confirmed is %v, want %v", *got, want)
 				}
@@ -77,9 +75,7 @@ var usageCases = []Case{
 				"\ufeffhush\r\n": "hush", "\ufeffhush": "\ufeffhush",
 			} {
 				s := r.server()
-				if err := s.Secret([]byte(secret)); err != nil {
-					r.fail("%w", err)
-				}
+				r.setServerSecret(s, secret)
 				r.openWith(request{Addresses: []string{s.addr}, Secret: file})
 				r.lock("k", defaultParams)
 			}
