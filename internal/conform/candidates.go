@@ -175,7 +175,7 @@ var candidateCases = []Case{
 		Why:  "A refusal may be over soon. If it ended every candidate, nobody would lead again.",
 		run: func(r *run) {
 			c := r.newCandidate()
-			c.setAnswers("", on(codec.OpAcquire, denied))
+			c.setAnswers(otherRequests, on(codec.OpAcquire, denied))
 			c.begin(request{}, 30)
 			r.until("three acquires arrive", func() bool { return r.acquires("k") >= 3 })
 			if took := time.Since(c.startedAt); took < time.Second {
@@ -183,7 +183,7 @@ var candidateCases = []Case{
 			}
 			c.awaitLog(logElectionError)
 			c.wantLeader(false)
-			c.setAnswers("")
+			c.setAnswers(otherRequests)
 			c.checkTicket()
 			c.finish()
 		},
@@ -263,7 +263,8 @@ var candidateCases = []Case{
 			c.wantNoLog("campaigning again")
 		},
 	},
-	noticeCase("before MAX_HOLD, a candidate's work has the notice of lead", formCandidate, 9, 10, 1),
+	noticeCase("before MAX_HOLD, a candidate's work has the notice of lead",
+		notice{form: formCandidate, lease: 9, maxHold: 10, want: 1}),
 	{
 		Name: "every end of a term cancels the work's signal, before the candidate releases the key",
 		Rule: "client-rules.md §11.3",

@@ -16,14 +16,17 @@ const (
 	keepTime   seconds = 600 // for the keep option: how long the key stays locked, even after the work
 )
 
-// renewal is the request that extends a lease during the work.
-const renewal = "renewal"
+// Kinds of requests, besides stepKeep and stepRelease.
+const (
+	renewal       = "renewal" // extends the lease during the work
+	otherRequests = ""        // such as acquires and probes
+)
 
-// kindOf returns stepKeep, stepRelease, renewal, or "" for any other request.
+// kindOf returns stepKeep, stepRelease, renewal or otherRequests.
 func kindOf(f scripted.Frame) string {
 	switch {
 	case f.ID == 0: // a probe: a release of token 0
-		return ""
+		return otherRequests
 	case f.Op == codec.OpRelease:
 		return stepRelease
 	case f.Op == codec.OpExtend && f.Renew:
@@ -31,7 +34,7 @@ func kindOf(f scripted.Frame) string {
 	case f.Op == codec.OpExtend:
 		return stepKeep
 	}
-	return ""
+	return otherRequests
 }
 
 // openJobs opens a client, and skips the case unless the driver supports jobs. It returns the driver's
@@ -95,7 +98,9 @@ func (r *run) startJob(f form, lease seconds) *job {
 
 // begin starts the job, by default on the key k with a wait of 30 s.
 func (j *job) begin(q request, lease seconds) {
-	q.Do, q.Form, q.Lease = "job", j.form.call, &lease
+	q.Do = "job"
+	q.Form = j.form.call
+	q.Lease = &lease
 	if q.Keys == nil {
 		q.Keys = []string{"k"}
 	}
@@ -188,7 +193,8 @@ func (j *job) checkTicket() {
 		j.r.until("the work is told to stop", func() bool { return j.step(request{Step: stepLook}).Told > 0 })
 		rep = j.step(request{Step: stepLook})
 	}
-	if j.token = rep.Token; rep.Told > j.stopSignals {
+	j.token = rep.Token
+	if rep.Told > j.stopSignals {
 		j.r.fail("the work was told to stop %d times, want %d", rep.Told, j.stopSignals)
 	}
 	if rep.Held != j.held() {
@@ -218,7 +224,8 @@ func (j *job) end(lastStep, result string) {
 
 // wantRenewals checks whether renewals of a short lease continue.
 func (j *job) wantRenewals(continues bool) {
-	if j.takeSent(); continues {
+	j.takeSent() // earlier renewals do not count
+	if continues {
 		j.awaitSent(renewal)
 		return
 	}

@@ -43,7 +43,7 @@ var jobCases = []Case{
 				// want counts grants: with under 1 s of the lease left, the client must acquire again.
 				for delay, want := range map[time.Duration]int{2 * time.Second: 1, 3100 * time.Millisecond: 2} {
 					j := r.newJob(f)
-					j.setAnswers("", scripted.Choose(func(f scripted.Frame) scripted.Order {
+					j.setAnswers(otherRequests, scripted.Choose(func(f scripted.Frame) scripted.Order {
 						if f.Op == codec.OpAcquire && j.server.Granted("k") == 0 {
 							time.Sleep(delay) // also delays the replies to probes
 						}
@@ -86,7 +86,7 @@ var jobCases = []Case{
 			j := r.startJob(formHold, 30)
 			j.end(stepReturn, done)
 			idle := len(j.server.Conns())
-			j.setAnswers("", scripted.Choose(func(f scripted.Frame) scripted.Order {
+			j.setAnswers(otherRequests, scripted.Choose(func(f scripted.Frame) scripted.Order {
 				if f.Conn <= idle {
 					return scripted.Hang()
 				}
@@ -201,7 +201,7 @@ var jobCases = []Case{
 			for _, answer := range []scripted.Order{scripted.Honest(), scripted.Busy()} { // the candidate is queued, or backs off
 				j := r.newJob(formLead)
 				j.server.Hold("k", time.Hour)
-				j.setAnswers("", on(codec.OpAcquire, answer))
+				j.setAnswers(otherRequests, on(codec.OpAcquire, answer))
 				j.begin(request{}, 30)
 				r.awaitFirst(j.server, codec.OpAcquire, "k")
 				r.closeClient()

@@ -44,7 +44,7 @@ func (j *job) inject(e event) {
 	before := j.model
 	next, result := before.after(e)
 	j.takeSent()
-	switch c := workCalls[e]; e {
+	switch e {
 	case cancellation:
 		j.r.cancel(j.call)
 	case renewalNotHeld:
@@ -52,6 +52,7 @@ func (j *job) inject(e event) {
 	case expiry:
 		j.expire()
 	default:
+		c := workCalls[e]
 		if c.answers != nil {
 			j.setAnswers(c.step, c.answers...)
 		}
@@ -102,7 +103,8 @@ func (j *job) wantSent(m model, kind string, sends bool) {
 	sent := j.takeSent()
 	for _, other := range []string{stepKeep, stepRelease} {
 		got, want := slices.Contains(sent, other), sends && other == kind
-		if got != want && (m.state != stateLost || other != stepRelease) {
+		releasesLostLock := m.state == stateLost && other == stepRelease
+		if got != want && !releasesLostLock {
 			j.r.fail("in the state %s, a %s was sent: %v, want %v", m.state, other, got, want)
 		}
 	}
@@ -131,14 +133,29 @@ func (s sequence) waitsForLoss() bool {
 	return slices.Contains(s.events, expiry) || slices.Contains(s.events, renewalNotHeld)
 }
 
+// isWorthItsTime selects among the sequences of two events. Waiting for a loss takes seconds, so only hold and lead
+// do that, and only with one ending. The sequences of one event cover the other forms and endings.
+func (s sequence) isWorthItsTime(f form) bool {
+	if !s.waitsForLoss() {
+		return true
+	}
+	return s.end == stepReturn && (f == formHold || f == formLead)
+}
+
+// canFailAtEnd reports whether final is a failure of the request that the job sends after the step end.
+func (m model) canFailAtEnd(final event, end string) bool {
+	_, result := m.after(final)
+	cause := workCalls[final]
+	return result != done && cause.answers != nil && cause.step == m.finalRequest(end)
+}
+
 // sequences returns the sequences that start with first. If first is empty, it varies the final request's outcome.
 func sequences(m model, first event) (all []sequence) {
 	if first == "" {
 		for _, end := range m.possibleEndings() {
 			all = append(all, sequence{end: end})
 			for _, final := range m.possibleEvents() {
-				// final must be a failure of the request that the job sends at this ending.
-				if _, result := m.after(final); result != done && workCalls[final].answers != nil && workCalls[final].step == m.finalRequest(end) {
+				if m.canFailAtEnd(final, end) {
 					all = append(all, sequence{end: end, final: final})
 				}
 			}
@@ -155,8 +172,8 @@ func sequences(m model, first event) (all []sequence) {
 	for _, second := range m.possibleEvents() {
 		next, _ := m.after(second)
 		for _, end := range next.possibleEndings() {
-			// Waiting for a loss takes seconds. The one-event sequences above cover the other forms and endings.
-			if s := (sequence{events: []event{first, second}, end: end}); !s.waitsForLoss() || end == stepReturn && (m.form == formHold || m.form == formLead) {
+			s := sequence{events: []event{first, second}, end: end}
+			if s.isWorthItsTime(m.form) {
 				all = append(all, s)
 			}
 		}

@@ -186,7 +186,8 @@ func (m model) after(e event) (model, string) {
 	m.cancelled = m.cancelled || e == cancellation
 	m.mayHaveKept = m.mayHaveKept || e == keepConfirmed || e == keepUnanswered
 	m.expired = m.expired || e == expiry
-	m.lossReported = m.lossReported || t.result == notHeld && (e == releaseNotHeld || e == releaseAgain)
+	releaseFoundLoss := t.result == notHeld && (e == releaseNotHeld || e == releaseAgain)
+	m.lossReported = m.lossReported || releaseFoundLoss
 	return m, t.result
 }
 
@@ -201,7 +202,11 @@ func (m model) held() bool {
 // possibleEndings returns the steps that can end the work. stepStop needs exactly one stop signal, from a cancel
 // or a loss. A loss counts only in hold and lead, and only if no keep may have been executed.
 func (m model) possibleEndings() []string {
-	if m.stopSignals == 1 && m.cancelled != (m.state == stateLost) && (m.cancelled || m.form != formLock && !m.mayHaveKept) {
+	lost := m.state == stateLost
+	lossCounts := m.form != formLock && !m.mayHaveKept
+	stoppedByCancel := m.cancelled && !lost
+	stoppedByLoss := !m.cancelled && lost && lossCounts
+	if m.stopSignals == 1 && (stoppedByCancel || stoppedByLoss) {
 		return []string{stepReturn, stepFail, stepStop}
 	}
 	return []string{stepReturn, stepFail}
@@ -224,16 +229,19 @@ func (m model) finalRequest(end string) string {
 // The rules are those of §9.3, except for a cancel (§9.1) and the declared differences (§9.8).
 func (m model) outcome(end string, failed bool) string {
 	lost := m.state == stateLost
+	interruptsLead := m.form == formLead && m.has(interruptEndsLead)
+	// The form lock succeeds after a loss if the server confirms the release, or if the work has had the error.
+	lockHidesLoss := m.expired || m.lossReported && !m.has(lockRepeatsError)
 	switch {
 	case m.form == formLead && m.leadsAgain(end):
 		return candidateAgain
-	case m.cancelled && (end == stepStop || m.form == formLead && m.has(interruptEndsLead)):
+	case m.cancelled && (end == stepStop || interruptsLead):
 		return cancelled
 	case end == stepFail:
 		return workFailed
 	case m.form == formLead:
 		return done
-	case lost && m.form == formLock && (m.expired || m.lossReported && !m.has(lockRepeatsError)):
+	case lost && m.form == formLock && lockHidesLoss:
 		return done
 	case lost && m.form != formLock && !m.has(releaseReportsLoss):
 		return leaseExpired

@@ -154,7 +154,8 @@ var level2Cases = []Case{
 				r.fail("%d holders named %q and %d waiters, want one of each and %q", got.Holders, got.Names, got.Waiters, name)
 			}
 			c := r.hold(request{}, 0, 30)
-			if c.wantNotGranted("timeout"); time.Since(c.startedAt) < shortestDeadline { // a client does not wait long for the name
+			c.wantNotGranted("timeout")
+			if time.Since(c.startedAt) < shortestDeadline { // a client does not wait long for the name
 				c.wantMessage(name)
 			}
 			r.serveAt(1)

@@ -259,7 +259,9 @@ func (r *run) lock(key string, t acquireParams) *call {
 // hold starts a job: the client's hold runs work under the key k, or q.Keys. The call is granted when the work
 // starts, and r.release lets the work return.
 func (r *run) hold(q request, wait, lease seconds) *call {
-	q.Do, q.Wait, q.Lease = "hold", &wait, &lease
+	q.Do = "hold"
+	q.Wait = &wait
+	q.Lease = &lease
 	if q.Keys == nil {
 		q.Keys = []string{"k"}
 	}

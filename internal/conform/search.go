@@ -21,10 +21,14 @@ const searchStepTimeout = 7 * time.Second
 // searchCases test the leader search: when the leader freezes, a waiting client polls the other addresses to find
 // its successor (§2.13). In each case a job, a call of the client's hold API, waits for the key k.
 var searchCases = []Case{
-	slowSuccessorCase("a waiter does not repeat its handshake with a slow successor", false, false),
-	slowSuccessorCase("a waiter follows a redirect to a slow successor, and keeps that connection", true, false),
-	slowSuccessorCase("a client that gives up an idle connection does not repeat its handshake with a slow successor", false, true),
-	slowSuccessorCase("a client that gives up an idle connection follows a redirect to a slow successor", true, true),
+	slowSuccessorCase("a waiter does not repeat its handshake with a slow successor",
+		slowSuccessor{}),
+	slowSuccessorCase("a waiter follows a redirect to a slow successor, and keeps that connection",
+		slowSuccessor{followerFirst: true}),
+	slowSuccessorCase("a client that gives up an idle connection does not repeat its handshake with a slow successor",
+		slowSuccessor{idle: true}),
+	slowSuccessorCase("a client that gives up an idle connection follows a redirect to a slow successor",
+		slowSuccessor{followerFirst: true, idle: true}),
 	{
 		Name: "a frozen next address does not keep a client from the successor",
 		Rule: "client-rules.md §2.13",
@@ -82,9 +86,13 @@ var searchCases = []Case{
 	},
 }
 
-// slowSuccessorCase lists a redirecting follower before the successor if followerFirst is set. For idle, see
-// freezeLeader.
-func slowSuccessorCase(name string, followerFirst, idle bool) Case {
+// slowSuccessor describes a failover to a leader whose handshakes are slow.
+type slowSuccessor struct {
+	followerFirst bool // the address list has a redirecting follower before the successor
+	idle          bool // see freezeLeader
+}
+
+func slowSuccessorCase(name string, setup slowSuccessor) Case {
 	return Case{
 		Name: name,
 		Rule: "client-rules.md §2.13",
@@ -94,10 +102,11 @@ func slowSuccessorCase(name string, followerFirst, idle bool) Case {
 			successor := f.successor(slowHandshake)
 			first, second := successor.addr, f.follower(successor.addr)
 			maxConns := int64(3) // a client may give up the first address once, in case it is frozen
-			if followerFirst {
-				first, second, maxConns = second, first, 2
+			if setup.followerFirst {
+				first, second = second, first
+				maxConns = 2
 			}
-			leader, job := f.freezeLeader(idle, first, second)
+			leader, job := f.freezeLeader(setup.idle, first, second)
 			job.wantWithin(3*defaultTimeout, granted)
 			if n := f.connections.Load(); n > maxConns { // on a busy machine, a handshake can time out
 				r.failSlow("the client opened %d connections to the other nodes, want %d at most", n, maxConns)

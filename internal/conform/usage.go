@@ -9,7 +9,9 @@ import (
 
 // runEmptyWork runs work that does nothing under q's keys. Budget 0 accepts any remaining lease.
 func (r *run) runEmptyWork(q request, lease seconds) *call {
-	q.Do, q.Lease, q.Budget = "run", &lease, new(seconds)
+	q.Do = "run"
+	q.Lease = &lease
+	q.Budget = new(seconds)
 	return r.dispatch(q, "run")
 }
 

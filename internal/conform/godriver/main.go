@@ -80,6 +80,21 @@ type report struct {
 	MaxHoldAdvice       bool `json:"max_hold_advice,omitempty"`
 }
 
+// capabilities is the report of a successful open. It declares what the client and this driver support.
+var capabilities = report{
+	Result:              "ok",
+	Extensions:          true,
+	Level:               2,
+	Jobs:                true,
+	HoldNames:           true,
+	Candidates:          true,
+	Certificates:        true,
+	CertificateFallback: true,
+	FirstDial:           true,
+	MaxHoldAdvice:       true,
+	Differences:         differences,
+}
+
 // driver has one client at a time. Its maps are keyed by request ID.
 type driver struct {
 	client *client.Client
@@ -154,7 +169,7 @@ func (d *driver) control(q *request) report {
 			return report{Result: "not_executed", Message: err.Error()}
 		}
 		d.client = c
-		return report{Result: "ok", Extensions: true, Level: 2, Jobs: true, HoldNames: true, Candidates: true, Certificates: true, CertificateFallback: true, FirstDial: true, MaxHoldAdvice: true, Differences: differences}
+		return capabilities
 	case "close":
 		d.client.Close()
 	case "cancel":
@@ -227,7 +242,9 @@ func (d *driver) call(ctx context.Context, c *client.Client, q *request) report 
 
 // hold takes a lock for work that blocks until a release request. It reports as soon as the work has started.
 func (d *driver) hold(ctx context.Context, c *client.Client, q *request) report {
-	begun, stop, outcome := make(chan *client.Ticket), make(chan struct{}), make(chan error)
+	begun := make(chan *client.Ticket)
+	stop := make(chan struct{})
+	outcome := make(chan error)
 	go func() {
 		outcome <- c.HoldSet(ctx, q.Keys, func(_ context.Context, t *client.Ticket) error {
 			begun <- t

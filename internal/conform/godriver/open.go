@@ -31,7 +31,9 @@ func configOf(q *request) (cfg client.Config, err error) {
 		}
 		cfg, err = configFrom(env)
 	}
-	cfg.Addrs, cfg.Secret, cfg.SecretFile = q.Addresses, []byte(q.Secret), q.SecretFile
+	cfg.Addrs = q.Addresses
+	cfg.Secret = []byte(q.Secret)
+	cfg.SecretFile = q.SecretFile
 	return cfg, err
 }
 
