@@ -9,6 +9,9 @@ import (
 
 // Order is one step of a script: what the server does with one request frame. The letters in the comments below
 // are the op codes of the reply frames.
+//
+// CutBefore, CutInside and Stall stop inside a frame only as steps of their own. Within another order, such as Choose,
+// After, Then, Hold, Flush or CutReply, their byte count is ignored, because the whole frame has been read.
 type Order struct {
 	read int // bytes of the frame to read before act; -1 means the whole frame
 	act  func(c *Conn, f Frame, send func(reply []byte))
