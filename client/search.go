@@ -109,6 +109,7 @@ func (c *Client) runPoll(ctx context.Context, p *poll) {
 	defer c.mu.Unlock()
 	if c.search.polls[p.addr] == p {
 		delete(c.search.polls, p.addr)
+		// The poll that a redirect starts is of a presumed leader, so it follows no further redirect.
 		isElsewhere := end.addr != p.addr && end.addr != c.search.silentAddr && checkAddr(end.addr) == nil
 		if end.kind == endMoved && !p.presumedLeader && isElsewhere && ctx.Err() == nil {
 			c.pollLocked(end.addr, true)
@@ -312,6 +313,7 @@ func (s *session) pollOthers() {
 		if advance {
 			i = (i + 1) % len(addrs)
 		}
+		// Sleep after each round of the addresses, and whenever there is no room for a poll.
 		if !advance || i == 0 {
 			sleep(c.ctx, pollInterval)
 		}

@@ -103,6 +103,8 @@ func readSecretFile(path string) ([]byte, error) {
 // parseSecret returns the one or two variants in which a server may know the secret that a source has returned.
 // The first is the parsed secret. The second keeps a byte order mark, as older servers do. Without a mark, it is
 // the unparsed bytes, which a server embedded in a Go program may use as they are.
+//
+// It takes both results of a source, and returns the source's error unchanged.
 func parseSecret(given []byte, err error) ([]auth.Secret, error) {
 	if err != nil {
 		return nil, err
@@ -149,7 +151,7 @@ func (s *secrets) refresh(ctx, clientCtx context.Context, log *slog.Logger) {
 func (s *secrets) read(ctx context.Context, log *slog.Logger, done chan struct{}) {
 	begun := time.Now()
 	var variants []auth.Secret
-	err := errors.New("it has not returned")
+	err := errors.New("it has not returned") // stays if the source calls runtime.Goexit
 	defer func() {
 		defer close(done)
 		if p := recover(); p != nil {

@@ -121,7 +121,8 @@ func (all Tickets) releaseInBackground() {
 func (t *Ticket) releaseInBackground() {
 	t.mu.Lock()
 	t.stopRenewerLocked()
-	t.state = ticketDoubtfulRelease // no extension may follow the release
+	// No extension may follow the release. A compensating release reports nothing back, so its outcome stays unknown.
+	t.state = ticketDoubtfulRelease
 	t.mu.Unlock()
 	t.c.compensate(t.key, t.token)
 }

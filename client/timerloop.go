@@ -94,8 +94,8 @@ func (c *Client) expireLocked(now instant) []*call {
 	return expired
 }
 
-// completeUnsent fails a queued call at its deadline, and reports whether a caller still waits for it. reason says
-// why there was no session, or is nil.
+// completeUnsent fails a queued call at its deadline, and reports whether k is to be delivered. reason says why
+// there was no session, or is nil.
 func (c *Client) completeUnsent(k *call, reason error) bool {
 	if k.kind == kindAcquire {
 		return c.completeQueued(k, outcomeUnsent, reason)
