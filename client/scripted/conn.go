@@ -36,14 +36,14 @@ type Conn struct {
 	user    string
 	channel *channel // nil before the second hello; set under table.mu
 
-	mu    sync.Mutex
-	out   []output
-	held  [][]byte      // replies delayed by the order Hold
-	ended bool          // no new replies are accepted; queued ones are still sent
-	cut   bool          // queued replies are discarded too
-	wake  chan struct{} // capacity 1: out, ended or cut has changed
-	gone  chan struct{} // closed when ended is set
-	done  chan struct{} // closed when the reader has exited
+	mu         sync.Mutex
+	out        []output
+	held       [][]byte      // replies delayed by the order Hold
+	closing    bool          // no new replies are accepted; queued ones are still sent
+	cut        bool          // queued replies are discarded too
+	wake       chan struct{} // capacity 1: out, closing or cut has changed
+	closingCh  chan struct{} // closed when closing is set
+	readerDone chan struct{} // closed when the reader has exited
 }
 
 // output is a frame to send or, if sent is set, a marker for Flush: sent is closed when the writer reaches it.
@@ -58,7 +58,7 @@ func (c *Conn) ID() int { return c.id }
 // Send queues bytes for the client. They need not be a valid frame.
 func (c *Conn) Send(frame []byte) {
 	c.mu.Lock()
-	if !c.ended {
+	if !c.closing {
 		c.out = append(c.out, output{frame: slices.Clone(frame)})
 	}
 	c.mu.Unlock()
@@ -75,7 +75,7 @@ func (c *Conn) Flush() {
 	c.signal()
 	select {
 	case <-sent:
-	case <-c.gone:
+	case <-c.closingCh:
 	}
 }
 
@@ -98,15 +98,15 @@ func (c *Conn) Cut() {
 }
 
 func (c *Conn) endLocked() {
-	if !c.ended {
-		c.ended = true
-		close(c.gone)
+	if !c.closing {
+		c.closing = true
+		close(c.closingCh)
 	}
 }
 
-func (c *Conn) hasEnded() bool {
+func (c *Conn) isClosing() bool {
 	select {
-	case <-c.gone:
+	case <-c.closingCh:
 		return true
 	default:
 		return false
@@ -116,7 +116,7 @@ func (c *Conn) hasEnded() bool {
 // Ended reports whether the connection is over, which means that its reader has exited.
 func (c *Conn) Ended() bool {
 	select {
-	case <-c.done:
+	case <-c.readerDone:
 		return true
 	default:
 		return false
@@ -124,7 +124,7 @@ func (c *Conn) Ended() bool {
 }
 
 // Done is closed when Ended becomes true.
-func (c *Conn) Done() <-chan struct{} { return c.done }
+func (c *Conn) Done() <-chan struct{} { return c.readerDone }
 
 func (c *Conn) signal() {
 	select {
@@ -142,7 +142,7 @@ func (c *Conn) write() {
 		if some {
 			next, c.out = c.out[0], c.out[1:]
 		}
-		over := !some && c.ended
+		over := !some && c.closing
 		c.mu.Unlock()
 		switch {
 		case over:
@@ -165,7 +165,7 @@ func (c *Conn) hangUp() {
 	if half, ok := c.conn.(interface{ CloseWrite() error }); ok && half.CloseWrite() == nil {
 		timer := time.AfterFunc(time.Minute, func() { c.conn.Close() })
 		defer timer.Stop()
-		<-c.done // the reader discards input until the client closes
+		<-c.readerDone // the reader discards input until the client closes
 	}
 	c.conn.Close()
 }
@@ -173,7 +173,7 @@ func (c *Conn) hangUp() {
 func (c *Conn) read() {
 	defer func() {
 		c.srv.table.leave(c)
-		close(c.done)
+		close(c.readerDone)
 		c.End()
 	}()
 	if !c.shakeHands() {
@@ -187,7 +187,7 @@ func (c *Conn) read() {
 		c.parser.Dialect = codec.Standard
 	}
 	for {
-		if c.hasEnded() { // after its last reply a server ignores what comes (protocol §6)
+		if c.isClosing() { // after its last reply a server ignores what comes (protocol §6)
 			c.discard()
 			return
 		}

@@ -115,10 +115,10 @@ func After(d time.Duration, o Order) Order {
 			defer timer.Stop()
 			select {
 			case <-timer.C:
-				if !c.hasEnded() {
+				if !c.isClosing() {
 					o.act(c, f, send)
 				}
-			case <-c.gone:
+			case <-c.closingCh:
 			}
 		})
 	})
@@ -182,7 +182,7 @@ func Stall(n int) Order { return Order{read: n, act: stall} }
 // network partition.
 func Hang() Order { return whole(stall) }
 
-func stall(c *Conn, _ Frame, _ func([]byte)) { <-c.gone }
+func stall(c *Conn, _ Frame, _ func([]byte)) { <-c.closingCh }
 
 // Hold carries out o, but withholds its reply until a Flush order.
 func Hold(o Order) Order {

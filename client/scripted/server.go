@@ -193,8 +193,8 @@ func (s *Server) Accept(conn net.Conn) bool {
 	c := &Conn{
 		srv: s, conn: conn, id: len(s.conns) + 1,
 		otherwise: s.otherwise, secrets: s.secrets, greeting: s.greeting, extended: s.extended, level2: s.level2, user: s.user,
-		wake: make(chan struct{}, 1),
-		gone: make(chan struct{}), done: make(chan struct{}),
+		wake:      make(chan struct{}, 1),
+		closingCh: make(chan struct{}), readerDone: make(chan struct{}),
 	}
 	if len(s.scripts) > 0 {
 		c.script, s.scripts = s.scripts[0], s.scripts[1:]
