@@ -12,7 +12,7 @@ func (s *session) cancelLocked(k *call) {
 		return
 	}
 	// The cancel is useful for as long as an unseen grant would block the key.
-	timeout := max(releaseTimeout, time.Duration(k.leaseSeconds)*time.Second)
+	timeout := max(requestTimeout, time.Duration(k.leaseSeconds)*time.Second)
 	cancel := s.c.newCall(kindCancel, k.id, k.key, s.c.now().add(timeout))
 	if k.flags.retriesIndeterminate { // the caller retries until k.deadline, and needs the cancel's confirmation
 		k.cancelAck = make(chan struct{})
@@ -63,20 +63,13 @@ func (s *session) submitCancels() {
 	}
 }
 
-// noteLease raises heldUntil to end, the expiry of a ticket.
-func (c *Client) noteLease(end instant) {
-	for old := c.heldUntil.Load(); old < int64(end) && !c.heldUntil.CompareAndSwap(old, int64(end)); {
-		old = c.heldUntil.Load()
-	}
-}
-
 // maybeReconnectLocked makes the client reconnect after s closes if a lease may still run, so that operators see
 // the holder as connected (§7.6). The client connects only for a request, so this queues a cancel that matches
 // nothing. Owner ID 0, which no attempt has, is not enough: after a crash, a server of version 0.2.0 gives that
 // ID to restored holds. So the cancel also names a key that no caller can lock.
 func (s *session) maybeReconnectLocked() {
 	until := instant(s.c.heldUntil.Load())
-	if s.responsive && !s.closing && s.level.Load() >= level1 && s.c.now() < until {
+	if s.responsive && !s.clientClosing && s.level.Load() >= level1 && s.c.now() < until {
 		s.cancels = append(s.cancels, s.c.newCall(kindCancel, 0, "hello\r", until))
 	}
 }

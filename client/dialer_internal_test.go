@@ -134,7 +134,7 @@ func TestMaxHoldQueryChangesTheAddressOrder(t *testing.T) {
 			defer c.Close()
 			c.dialer.lookupHost = func(context.Context, string) ([]string, error) { return []string{ip}, nil }
 			c.dialer.failed[addr] = step.before
-			if maxHold, err := c.learnMaxHold(t.Context()); maxHold != time.Hour || err != nil {
+			if maxHold, err := c.queryMaxHoldAnywhere(t.Context()); maxHold != time.Hour || err != nil {
 				t.Fatalf("got %v, %v", maxHold, err)
 			}
 			if got := c.dialer.failed[addr]; got != step.after {

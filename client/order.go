@@ -3,7 +3,6 @@ package client
 import (
 	"context"
 	"sync"
-	"time"
 )
 
 // A lease extension sets a new expiry, so it can also shorten a lease. A request that the client has given up
@@ -96,29 +95,4 @@ func (c *Client) addSeqWaitsAndMaybeDial(n int) {
 	dial := n > 0 && c.nextTakeoverLocked() != nil && c.claimDialLocked()
 	c.mu.Unlock()
 	c.wake(nil, dial)
-}
-
-func isClosed(done <-chan struct{}) bool {
-	select {
-	case <-done:
-		return true
-	default:
-		return false
-	}
-}
-
-// awaitClosed waits until done is closed. It returns false at the deadline, or if ctx is done or the client is
-// closed. With a nil channel, it is an interruptible sleep.
-func (c *Client) awaitClosed(ctx context.Context, done <-chan struct{}, deadline instant) bool {
-	if isClosed(done) {
-		return true
-	}
-	select {
-	case <-done:
-		return true
-	case <-time.After(deadline.sub(c.now())):
-	case <-ctx.Done():
-	case <-c.untilClose.Done():
-	}
-	return false
 }

@@ -66,9 +66,9 @@ func (r *route) round() int {
 	return (r.failures+r.fullRefusals)/len(r.addrs) + max(0, r.redirects-freeRedirects)
 }
 
-// dialFailed records a failure of the target, and moves on to the next address, unless a newer epoch has begun. The
+// advance records a failure of the target, and moves on to the next address, unless a newer epoch has begun. The
 // failure may be that of a dial, or of an open session.
-func (r *route) dialFailed(epoch int, err error) {
+func (r *route) advance(epoch int, err error) {
 	if epoch != r.epoch {
 		return
 	}

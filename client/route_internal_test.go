@@ -13,20 +13,20 @@ func TestRouteCountsAnEpochOnce(t *testing.T) {
 	r.init([]string{"a:1", "b:1", "c:1"})
 	err := errors.New("x")
 	epoch := r.epoch
-	r.dialFailed(epoch, err)
-	r.dialFailed(epoch, err)
+	r.advance(epoch, err)
+	r.advance(epoch, err)
 	if r.failures != 1 || r.target != "b:1" {
 		t.Fatalf("%d misses, target %s", r.failures, r.target)
 	}
 	refusal := &ServerError{Reason: "auth_failed"}
-	r.dialFailed(r.epoch, refusal)
-	r.dialFailed(r.epoch, err) // refusals count when they come in a row
+	r.advance(r.epoch, refusal)
+	r.advance(r.epoch, err) // refusals count when they come in a row
 	for range mismatchRounds * len(r.addrs) {
 		if r.isMismatched() {
 			t.Fatal("refused too early")
 		}
-		r.dialFailed(r.epoch, refusal)
-		r.dialFailed(r.epoch-1, refusal)
+		r.advance(r.epoch, refusal)
+		r.advance(r.epoch-1, refusal)
 	}
 	if !r.isMismatched() || r.electionRound != 0 {
 		t.Fatalf("after every round: refused %v, an election since round %d", r.isMismatched(), r.electionRound)
@@ -46,7 +46,7 @@ func TestRouteDelaysByRound(t *testing.T) {
 		if got := r.delay(); got > want || got < want/2 {
 			t.Fatalf("after %d misses the delay is %v, want %v to %v", r.failures, got, want/2, want)
 		}
-		r.dialFailed(r.epoch, errNoAnswer)
+		r.advance(r.epoch, errNoAnswer)
 	}
 	r.markResponsive()
 	for n := range 10 {
@@ -71,7 +71,7 @@ func TestRouteLeavesALeaderThatIsGone(t *testing.T) {
 	var r route
 	r.init([]string{"a:1", "b:1", "c:1"})
 	r.redirect("a:1", "b:1")
-	r.dialFailed(r.epoch, errNoAnswer)
+	r.advance(r.epoch, errNoAnswer)
 	if r.target != "c:1" {
 		t.Fatalf("after b:1 the target is %s", r.target)
 	}
@@ -80,17 +80,17 @@ func TestRouteLeavesALeaderThatIsGone(t *testing.T) {
 // While a leader is elected the delay stays short, and not for ever.
 func TestRouteDelaysInAnElection(t *testing.T) {
 	for name, lose := range map[string]func(r *route){
-		"no leader is known": func(r *route) { r.dialFailed(r.epoch, &ServerError{Reason: "no_leader"}) },
+		"no leader is known": func(r *route) { r.advance(r.epoch, &ServerError{Reason: "no_leader"}) },
 		"a balancer finds no leader after a long outage": func(r *route) {
 			for r.round() < 2*electionRounds {
-				r.dialFailed(r.epoch, &ServerError{Reason: "no_leader"})
+				r.advance(r.epoch, &ServerError{Reason: "no_leader"})
 			}
 			r.handleBalancer()
-			r.dialFailed(r.epoch, errNoAnswer)
+			r.advance(r.epoch, errNoAnswer)
 		},
 		"the leader is gone": func(r *route) {
 			r.redirect(r.target, "gone:1")
-			r.dialFailed(r.epoch, errNoAnswer)
+			r.advance(r.epoch, errNoAnswer)
 		},
 	} {
 		var r route
@@ -109,7 +109,7 @@ func TestRouteDelaysInAnElection(t *testing.T) {
 		}
 		r.markResponsive()
 		for range 20 {
-			r.dialFailed(r.epoch, errNoAnswer)
+			r.advance(r.epoch, errNoAnswer)
 		}
 		if got := r.delay(); got < backoffMax/2 {
 			t.Fatalf("%s, formerly: the delay is %v", name, got)
