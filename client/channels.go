@@ -27,6 +27,13 @@ import "slices"
 //     blocks a key for one lease. A late extension could give a key two holders, so extensions still count as able
 //     to execute (serverfull.go).
 
+// channelState is what a client knows about its channels. It is guarded by Client.mu.
+type channelState struct {
+	generation uint32       // generation of the newest session
+	staleConns []*staleConn // changed only through setStaleConnsLocked
+	seqWaits   int          // number of calls blocked in awaitSeq
+}
+
 // staleConn is a connection that the client has closed, but that may still be open at the server.
 type staleConn struct {
 	channel, generation uint32
@@ -34,17 +41,23 @@ type staleConn struct {
 	serverFull          bool            // a full server has refused the takeover; cancels no longer wait for it
 }
 
+// setStaleConnsLocked replaces the stale connections, and holds back queued cancels while one of them requires it.
+func (c *Client) setStaleConnsLocked(all []*staleConn) {
+	c.channels.staleConns = all
+	c.queue.holdCancels = slices.ContainsFunc(all, (*staleConn).holdsCancels)
+}
+
 func (c *Client) addStaleConn(stale *staleConn) {
 	if stale != nil {
 		c.mu.Lock()
-		c.staleConns, c.queue.holdCancels = append(c.staleConns, stale), true
+		c.setStaleConnsLocked(append(c.channels.staleConns, stale))
 		c.mu.Unlock()
 	}
 }
 
 // nextTakeoverLocked returns a stale connection whose takeover is awaited and has not begun, or nil.
 func (c *Client) nextTakeoverLocked() *staleConn {
-	for _, stale := range c.staleConns {
+	for _, stale := range c.channels.staleConns {
 		if c.isAwaitedLocked(stale) && !slices.ContainsFunc(c.live, stale.isTakenOverBy) {
 			return stale
 		}
@@ -56,7 +69,7 @@ func (c *Client) nextTakeoverLocked() *staleConn {
 // server has refused the takeover, only calls that wait behind an earlier extension count.
 func (c *Client) isAwaitedLocked(stale *staleConn) bool {
 	if stale.serverFull {
-		return c.seqWaits > 0
+		return c.channels.seqWaits > 0
 	}
 	return len(stale.seqs) > 0 || c.queue.cancels.len() > 0
 }
@@ -71,17 +84,17 @@ func (stale *staleConn) isTakenOverBy(s *session) bool {
 // that is merely slow, because the takeover would drop the callers waiting there. It prefers the channel of a
 // stale connection, which the server may still count against max_connections.
 func (c *Client) assignChannelLocked(s *session) {
-	c.generation++
-	s.generation = c.generation
+	c.channels.generation++
+	s.generation = c.channels.generation
 	taken := make(map[uint32]bool, len(c.all))
 	for other := range c.all {
 		taken[other.channel] = true
 	}
 	stale := c.nextTakeoverLocked()
-	free := slices.IndexFunc(c.staleConns, func(stale *staleConn) bool { return !taken[stale.channel] })
+	free := slices.IndexFunc(c.channels.staleConns, func(stale *staleConn) bool { return !taken[stale.channel] })
 	if stale == nil && free >= 0 {
 		// The call that wanted a takeover may have left during the dial. s still takes over a channel.
-		stale = c.staleConns[free]
+		stale = c.channels.staleConns[free]
 	}
 	if stale != nil {
 		// s takes no calls if the live sessions can carry the load.
@@ -96,7 +109,7 @@ func (c *Client) assignChannelLocked(s *session) {
 // retires s (gives it no more calls) if other sessions suffice.
 func (c *Client) takeoverDone(s *session) {
 	c.mu.Lock()
-	c.staleConns = slices.DeleteFunc(c.staleConns, func(stale *staleConn) bool {
+	remaining := slices.DeleteFunc(c.channels.staleConns, func(stale *staleConn) bool {
 		if stale.isTakenOverBy(s) {
 			for _, seq := range stale.seqs {
 				c.seqs.unref(seq)
@@ -104,15 +117,17 @@ func (c *Client) takeoverDone(s *session) {
 		}
 		return stale.isTakenOverBy(s)
 	})
-	c.queue.holdCancels = slices.ContainsFunc(c.staleConns, (*staleConn).holdsCancels)
+	c.setStaleConnsLocked(remaining)
 	if !s.retired.Load() {
 		c.endSearchLocked()
 	}
-	surplus := s.takeoverOnly && len(c.live) > 1 || len(c.live) > c.cfg.Sessions
+	hasServedItsPurpose := s.takeoverOnly && len(c.live) > 1
+	exceedsSessions := len(c.live) > c.cfg.Sessions
+	surplus := hasServedItsPurpose || exceedsSessions
 	s.takeoverOnly = surplus
 	c.mu.Unlock()
 	if surplus {
-		c.retire(s, nil)
+		c.retire(s, retireUnneeded)
 	}
 	s.wakeWriter()
 }

@@ -91,7 +91,7 @@ func (c *Client) awaitSeq(ctx context.Context, seq *extensionSeq, deadline insta
 
 func (c *Client) addSeqWaitsAndMaybeDial(n int) {
 	c.mu.Lock()
-	c.seqWaits += n
+	c.channels.seqWaits += n
 	dial := n > 0 && c.nextTakeoverLocked() != nil && c.claimDialLocked()
 	c.mu.Unlock()
 	c.wake(nil, dial)

@@ -165,12 +165,12 @@ func (s *session) applyTickResult(result *tickResult) {
 		s.c.closeOtherIdleSessions(s)
 	}
 	if result.retire {
-		reason := errSilent
+		cause := retireSilent
 		if result.hung {
-			reason = errHung
+			cause = retireHung
 		}
-		s.c.retire(s, reason)
-		s.killIfIdle(reason)
+		s.c.retire(s, cause)
+		s.killIfIdle(cause.err())
 	}
 	if result.sendProbes {
 		s.wakeWriter()

@@ -1,5 +1,7 @@
 package client
 
+import "slices"
+
 // queue holds the calls that wait for a connection's writer goroutine. It is guarded by Client.mu. Releases go
 // first, because they free keys. Calls whose caller has left (callDropped) are removed lazily.
 type queue struct {
@@ -16,6 +18,18 @@ type queue struct {
 func (q *queue) len() int { return q.releases.len() + q.cancels.len() + q.acquires.len() }
 
 func (q *queue) fifos() [3]*fifo { return [...]*fifo{&q.releases, &q.cancels, &q.acquires} }
+
+func (q *queue) hasNonAcquires() bool { return q.len() > q.acquires.len() }
+
+// contains reports whether any queued call matches.
+func (q *queue) contains(matches func(*call) bool) bool {
+	for _, f := range q.fifos() {
+		if slices.ContainsFunc(f.items[f.head:], matches) {
+			return true
+		}
+	}
+	return false
+}
 
 func (q *queue) fifoOf(k *call) *fifo {
 	switch k.kind {
@@ -39,7 +53,8 @@ func (q *queue) pushFront(calls []*call) {
 		var ofList []*call
 		for _, k := range calls {
 			if q.fifoOf(k) == list {
-				ofList, q.nextDeadline = append(ofList, k), min(q.nextDeadline, k.deadline)
+				ofList = append(ofList, k)
+				q.nextDeadline = min(q.nextDeadline, k.deadline)
 				q.urgent = q.urgent || k.kind == kindExtend
 			}
 		}

@@ -55,9 +55,8 @@ func (r *route) delay() time.Duration {
 	if r.electionRound != 0 && round < r.electionRound+electionRounds {
 		d = backoffElection
 	}
-	if round <= 6 { // later rounds would exceed backoffMax
-		d = min(d, backoffMin<<(round-1))
-	}
+	const maxDoublings = 6 // enough to pass backoffMax; without a cap, the shift would overflow
+	d = min(d, backoffMin<<min(round-1, maxDoublings))
 	return d/2 + rand.N(d/2)
 }
 
@@ -73,7 +72,9 @@ func (r *route) advance(epoch int, err error) {
 		return
 	}
 	r.epoch++
-	r.failures, r.fullRefusals, r.targetIsPresumedLeader = r.failures+1, 0, false
+	r.failures++
+	r.fullRefusals = 0
+	r.targetIsPresumedLeader = false
 	// A failure after a redirect suggests that the named leader is dead, so an election is due.
 	if r.electionRound == 0 && (r.redirects > 0 || isNoLeader(err)) {
 		r.electionRound = 1 + r.round()
@@ -104,7 +105,8 @@ func (r *route) redirect(from, to string) bool {
 	if to == from || checkAddr(to) != nil {
 		return false
 	}
-	r.redirects, r.targetIsPresumedLeader = r.redirects+1, true
+	r.redirects++
+	r.targetIsPresumedLeader = true
 	if i := slices.Index(r.addrs, to); i >= 0 {
 		r.index = i
 	}
@@ -116,7 +118,8 @@ func (r *route) redirect(from, to string) bool {
 // may reach the leader, so the first such redirect restarts the short backoff of an election.
 func (r *route) handleBalancer() {
 	if !r.sawBalancer {
-		r.sawBalancer, r.electionRound = true, 1+r.round()
+		r.sawBalancer = true
+		r.electionRound = 1 + r.round()
 	}
 }
 
@@ -146,12 +149,17 @@ func (r *route) setFailure(err error) { r.reason, r.failed = err, true }
 // markResponsive clears all failures, because the target has answered a request.
 func (r *route) markResponsive() {
 	r.resetBackoff()
-	r.mismatches, r.reason, r.failed, r.lastMismatch = 0, nil, false, nil
+	r.mismatches, r.lastMismatch = 0, nil
+	r.reason, r.failed = nil, false
 	r.targetIsPresumedLeader = true
 }
 
 func (r *route) resetBackoff() {
-	r.failures, r.fullRefusals, r.redirects, r.electionRound, r.sawBalancer = 0, 0, 0, 0, false
+	r.failures = 0
+	r.fullRefusals = 0
+	r.redirects = 0
+	r.electionRound = 0
+	r.sawBalancer = false
 }
 
 // isNoLeader reports whether a server said that no leader is known.

@@ -38,8 +38,11 @@ type poll struct {
 	cancel         context.CancelFunc
 
 	found chan *session // unbuffered; offers the connection to the connector, if the server leads
-	done  chan struct{} // closed when the poll is over, and end is set
-	end   closeReason   // why the poll failed; zero if the server leads or the poll was cancelled. A failed dial sets only err
+	done  chan struct{} // closed when the poll is over, and its result is set
+
+	// The result. Both fields are zero if the server leads or the poll was cancelled.
+	dialErr error       // why no connection could be opened
+	end     closeReason // why the connection led to no leader
 }
 
 // blockingPoll returns the poll to wait for instead of starting another: one whose server is presumed to lead, or
@@ -96,11 +99,12 @@ func (c *Client) runPoll(ctx context.Context, p *poll) {
 	if c.cfg.TLS != nil { // wait as long as a server allows a handshake; the search goes on meanwhile
 		limits = timeouts{connect: auth.Timeout, tls: auth.Timeout, greeting: auth.Timeout, hello: auth.Timeout}
 	}
-	s, err := c.open(ctx, p.addr, limits)
-	end := closeReason{err: err}
-	if err == nil {
+	var end closeReason
+	s, dialErr := c.open(ctx, p.addr, limits)
+	if dialErr == nil {
 		end = s.queryLeadership(ctx, limits.hello)
-		if end.kind != endNone || !c.offerLeader(ctx, p, s) {
+		adopted := end.kind == endNone && c.offerLeader(ctx, p, s)
+		if !adopted {
 			s.raw.Close()
 		}
 	}
@@ -116,7 +120,7 @@ func (c *Client) runPoll(ctx context.Context, p *poll) {
 		}
 	}
 	if ctx.Err() == nil {
-		p.end = end
+		p.dialErr, p.end = dialErr, end
 	}
 	close(p.done)
 }
@@ -274,10 +278,9 @@ func (c *Client) awaitPoll(ctx context.Context, p *poll, epoch int) {
 // pollEnded updates the route after a failed poll, as after a failed session.
 func (c *Client) pollEnded(p *poll, epoch int) {
 	switch {
-	case p.end.err == nil: // the server leads, or the poll was cancelled
-	case p.end.kind == endNone: // connecting failed
-		c.dialFailed(p.addr, epoch, p.end.err)
-	default:
+	case p.dialErr != nil:
+		c.dialFailed(p.addr, epoch, p.dialErr)
+	case p.end.kind != endNone:
 		c.logClosed(p.addr, p.end)
 		c.mu.Lock()
 		c.updateRouteLocked(p.addr, epoch, p.end, false)

@@ -210,7 +210,9 @@ func (s *secrets) indexLocked(secret auth.Secret) int {
 func (s *secrets) handleAccepted(secret auth.Secret) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.accepted, s.first, s.rejects = secret, max(0, s.indexLocked(secret)), 0
+	s.accepted = secret
+	s.first = max(0, s.indexLocked(secret))
+	s.rejects = 0
 }
 
 func (s *secrets) handleRejected(secret auth.Secret) {

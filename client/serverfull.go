@@ -36,10 +36,10 @@ func (c *Client) handleServerFull(refused *session) {
 }
 
 // reuseSessionLocked puts a retired session to addr back into use, and reports whether it found one (§3.4). It
-// skips those that were retired because the server was silent (silentGeneration > 0).
+// skips those that were retired because the server was silent.
 func (c *Client) reuseSessionLocked(addr string) bool {
 	for s := range c.all {
-		isUsable := s.addr == addr && s.isNegotiated() && s.silentGeneration == 0
+		isUsable := s.addr == addr && s.isNegotiated() && !s.isRetiredForSilence()
 		if isUsable && c.mayReinstateLocked(s) {
 			for other := range c.all {
 				other.silentGeneration = 0 // a silent session must not be reinstated beside s, or both would stay open
@@ -61,7 +61,7 @@ func (c *Client) reuseSessionLocked(addr string) bool {
 // A late extension could give a key two holders, so a connection with unanswered extensions (seqs) stays listed.
 func (c *Client) giveUpTakeoverLocked(refused *session) {
 	var others, withSeqs []*staleConn
-	for _, stale := range c.staleConns {
+	for _, stale := range c.channels.staleConns {
 		if !stale.isTakenOverBy(refused) {
 			others = append(others, stale)
 		} else if len(stale.seqs) > 0 {
@@ -69,6 +69,5 @@ func (c *Client) giveUpTakeoverLocked(refused *session) {
 			withSeqs = append(withSeqs, stale)
 		}
 	}
-	c.staleConns = append(others, withSeqs...) // last, so that the next takeover tries another channel
-	c.queue.holdCancels = slices.ContainsFunc(c.staleConns, (*staleConn).holdsCancels)
+	c.setStaleConnsLocked(append(others, withSeqs...)) // last, so that the next takeover tries another channel
 }
