@@ -22,8 +22,11 @@ func sleep(ctx context.Context, d time.Duration) bool {
 	}
 }
 
+// sleepUntil sleeps until t. It returns early if ctx is done or the client is closed.
+func (c *Client) sleepUntil(ctx context.Context, t instant) { c.awaitClosed(ctx, nil, t) }
+
 // awaitClosed waits until done is closed. It returns false at the deadline, or if ctx is done or the client is
-// closed. With a nil channel, it is an interruptible sleep.
+// closed.
 func (c *Client) awaitClosed(ctx context.Context, done <-chan struct{}, deadline instant) bool {
 	if isClosed(done) {
 		return true

@@ -2,6 +2,7 @@ package client
 
 import (
 	"crypto/sha256"
+	"encoding/hex"
 	"fmt"
 	"strings"
 	"unicode/utf8"
@@ -28,6 +29,7 @@ func Key(text string) string {
 	if len(key) <= codec.MaxKey {
 		return string(key)
 	}
-	hash := fmt.Sprintf("%%%%%x", sha256.Sum256(key))
+	sum := sha256.Sum256(key)
+	hash := "%%" + hex.EncodeToString(sum[:])
 	return strings.ToValidUTF8(string(key[:codec.MaxKey-len(hash)]), "") + hash
 }
