@@ -26,7 +26,7 @@ func (s *session) cancelLocked(k *call) {
 // encodeCancels adds the pending cancels to the session's next Write, so that they follow their acquires on the
 // same connection. It does nothing if the protocol level is still unknown or the session is closing.
 func (s *session) encodeCancels() {
-	if s.level.Load() < level1 || s.end.kind != endNone {
+	if s.level.Load() < level1 || s.isClosingLocked() {
 		return
 	}
 	for _, k := range s.cancels {
@@ -46,7 +46,7 @@ func (s *session) encodeCancels() {
 func (s *session) submitCancels() {
 	var cancels []*call
 	s.mu.Lock()
-	if s.end.kind != endNone {
+	if s.isClosingLocked() {
 		cancels, s.cancels = s.cancels, nil
 	}
 	encoded, next := len(s.controlFrames) > 0, s.nextDue
@@ -73,3 +73,6 @@ func (s *session) maybeReconnectLocked() {
 		s.cancels = append(s.cancels, s.c.newCall(kindCancel, 0, "hello\r", until))
 	}
 }
+
+// isReconnectCancel reports whether k is the dummy cancel of maybeReconnectLocked.
+func (k *call) isReconnectCancel() bool { return k.id == 0 }

@@ -53,7 +53,11 @@ func (c *Client) claimDirectLocked(k *call) *session {
 		}
 	}
 	s := c.live[0]
-	if !s.direct.possible || s.direct.unansweredBytes.Load() > directBytes || s.level.Load() == levelUnknown || !s.direct.writing.TryLock() {
+	if !s.direct.possible || s.direct.unansweredBytes.Load() > directBytes || s.level.Load() == levelUnknown {
+		return nil
+	}
+	locked := s.direct.writing.TryLock() // Lock could deadlock: the writer takes Client.mu under this lock
+	if !locked {
 		return nil
 	}
 	s.load.Add(1)

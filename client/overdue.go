@@ -148,7 +148,9 @@ func (s *session) tickResendable(result *tickResult, now instant) {
 				result.requeue = append(result.requeue, k)
 			default:
 				// k has timed out. If it was sent only just now, that does not show that the server is silent.
-				result.retire = result.retire || !s.usesPings() && now.sub(k.sentAt) >= resendAfter
+				if !result.retire && !s.usesPings() {
+					result.retire = now.sub(k.sentAt) >= resendAfter
+				}
 				s.leaveTombstone(k)
 				k.complete(outcomeIndeterminate, errNoAnswer)
 				result.completed = append(result.completed, k)
@@ -218,7 +220,10 @@ func (s *session) isFailFastTryLock(k *call) bool {
 func (s *session) failAndAbandon(k *call, cause error) {
 	s.cancelLocked(k)
 	abandoned := s.c.newCall(kindAcquire, k.id, k.key, k.deadline)
-	abandoned.replyDeadline, abandoned.leaseSeconds, abandoned.firstLease, abandoned.cancelled = k.replyDeadline, k.leaseSeconds, k.firstLease, true
+	abandoned.replyDeadline = k.replyDeadline
+	abandoned.leaseSeconds = k.leaseSeconds
+	abandoned.firstLease = k.firstLease
+	abandoned.cancelled = true
 	abandoned.state.Store(callAbandoned)
 	s.acquires[k.id] = abandoned
 	s.abandoned++
@@ -288,7 +293,10 @@ func (s *session) isPingUnanswered(k *call) bool {
 func (s *session) leaveTombstone(k *call) {
 	tombstone := s.c.newCall(k.kind, k.id, k.key, k.deadline)
 	tombstone.state.Store(callAbandoned)
-	tombstone.extends, tombstone.sentAt, tombstone.seconds = k.extends, k.sentAt, k.seconds
+	// With these, the late reply to an extension still raises its ticket's expiry (matchResendable).
+	tombstone.extends = k.extends
+	tombstone.sentAt = k.sentAt
+	tombstone.seconds = k.seconds
 	if k.seq != nil {
 		tombstone.seq = s.c.seqs.ref(k.seq)
 	}
