@@ -39,7 +39,8 @@ func (l *leaseContext) inner() *cancelable {
 			return old
 		}
 		var c cancelable
-		if c.Context, c.cancel = context.WithCancelCause(l.parent); old == cancelledBeforeUse {
+		c.Context, c.cancel = context.WithCancelCause(l.parent)
+		if old == cancelledBeforeUse {
 			c.cancel(nil)
 		}
 		if l.lazy.CompareAndSwap(old, &c) {
@@ -79,7 +80,9 @@ func (l *leaseContext) cancel() {
 func newLeaseContext(parent context.Context, t *Ticket) (context.Context, context.CancelFunc) {
 	l := &leaseContext{parent: parent, ticket: t, renews: t.wakeDeferredRenewer()}
 	stop := func() {}
-	if c := l.inner(); !l.renews {
+	c := l.inner()
+	if !l.renews {
+		// No other goroutine has l yet. c.cancel still cancels the wrapped context, so end can set a cause.
 		c.Context, stop = context.WithDeadlineCause(c.Context, t.Deadline(), ErrLeaseExpired)
 	}
 	l.register()

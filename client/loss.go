@@ -88,7 +88,8 @@ func (t *Ticket) expiryCause() error {
 // nothing is known to be wrong. The error is for messages: match ErrLeaseExpired and the errors of calls instead.
 func (t *Ticket) RenewalErr() error {
 	t.mu.Lock()
-	loss, renewalErr, renewing := t.loss, t.renewalErr, t.renews && t.state == ticketHeld
+	loss, renewalErr := t.loss, t.renewalErr
+	renewing := t.renews && t.state == ticketHeld
 	t.mu.Unlock()
 	switch {
 	case loss != nil || !renewing:

@@ -44,7 +44,8 @@ func (all *extensionSeqs) begin(hold holdID) (seq, before *extensionSeq) {
 	all.mu.Lock()
 	defer all.mu.Unlock()
 	seq = &extensionSeq{hold: hold, refs: 1, done: make(chan struct{})}
-	if before = all.last[hold]; before != nil {
+	before = all.last[hold]
+	if before != nil {
 		before.next = seq
 		seq.refs++
 	}
@@ -67,7 +68,8 @@ func (all *extensionSeqs) unref(seq *extensionSeq) {
 	all.mu.Lock()
 	defer all.mu.Unlock()
 	for ; seq != nil; seq = seq.next {
-		if seq.refs--; seq.refs > 0 {
+		seq.refs--
+		if seq.refs > 0 {
 			return
 		}
 		close(seq.done)
