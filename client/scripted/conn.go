@@ -29,6 +29,10 @@ type Conn struct {
 	parser codec.Wire // reader goroutine only
 	name   string     // holder name in the last hello; reader goroutine only
 
+	// mayAnswerGreeting means that the next frame may be the client's answer to the greeting. That is so only
+	// without a secret, and only at first. Reader goroutine only.
+	mayAnswerGreeting bool
+
 	extended bool                     // the server accepts a hello, in which a client identifies itself
 	client   [codec.ClientIDSize]byte // client id from the hello; guarded by table.mu
 
@@ -170,6 +174,7 @@ func (c *Conn) hangUp() {
 	c.conn.Close()
 }
 
+// read is the reader goroutine.
 func (c *Conn) read() {
 	defer func() {
 		c.srv.table.leave(c)
@@ -180,62 +185,21 @@ func (c *Conn) read() {
 		c.discard()
 		return
 	}
-	mayAnswerGreeting := c.secrets == nil // only without a secret, and only in the first frame
+	c.mayAnswerGreeting = c.secrets == nil
 	// If the client answers the greeting, its first acquire decides the dialect, the format of acquire frames.
 	c.parser.Dialect = codec.Undecided
-	if mayAnswerGreeting {
+	if c.mayAnswerGreeting {
 		c.parser.Dialect = codec.Standard
 	}
 	for {
-		if c.isClosing() { // after its last reply a server ignores what comes (protocol §6)
-			c.discard()
-			return
-		}
 		o := c.otherwise
 		if len(c.script) > 0 {
 			o = c.script[0]
 		}
-		// An order with read >= 0 acts after that many bytes of a frame, and all later input is discarded. Unless
-		// read is 0, hellos are served first.
-		if o.read == 0 || o.read > 0 && !c.atHello() {
-			if c.readMore(max(0, o.read-len(c.in))) {
-				o.act(c, Frame{Conn: c.id}, c.Send)
-			}
-			c.discard()
+		f, ok := c.nextRequest(o)
+		if !ok {
 			return
 		}
-		var r codec.Command
-		c.parser.Extends = c.srv.table.maxHoldSeconds() > 0
-		n, reason := c.parser.Parse(c.in, &r, nil)
-		switch {
-		case reason != codec.ReasonNone:
-			c.Send(codec.AppendError(nil, reason))
-			c.End()
-			c.discard()
-			return
-		case n == 0:
-			if !c.readMore(1) {
-				return
-			}
-			continue
-		case r.Verb == codec.VerbHello:
-			c.hello(r.Keys)
-			c.in, mayAnswerGreeting = c.in[n:], false
-			continue
-		case r.ID == codec.Hello2Token && codec.Op(c.in[0]) == codec.OpRelease:
-			c.hello2(r.Keys)
-			c.in = c.in[n:]
-			continue
-		case mayAnswerGreeting && auth.HasOpenResponse(c.in):
-			c.parser.Dialect = codec.Undecided
-			fallthrough
-		case r.Verb == codec.VerbNone:
-			c.in, mayAnswerGreeting = c.in[n:], false
-			continue
-		}
-		mayAnswerGreeting = false
-		f := c.frame(codec.Op(c.in[0]), &r)
-		c.in = c.in[n:]
 		if len(c.script) > 0 {
 			c.script = c.script[1:]
 		}
@@ -244,12 +208,71 @@ func (c *Conn) read() {
 	}
 }
 
+// nextRequest returns the frame for the order o, and serves all that comes before it and takes no order. It returns
+// false once the input is over, which includes that o has acted inside its frame.
+func (c *Conn) nextRequest(o Order) (Frame, bool) {
+	for !c.isClosing() {
+		// An order with read >= 0 acts after that many bytes of a frame, and all later input is discarded. Unless
+		// read is 0, hellos are served first.
+		actsInsideFrame := o.read == 0 || o.read > 0 && !c.atHello()
+		if actsInsideFrame {
+			if c.readMore(max(0, o.read-len(c.in))) {
+				o.act(c, Frame{Conn: c.id}, c.Send)
+			}
+			break
+		}
+		var r codec.Command
+		c.parser.Extends = c.srv.table.maxHoldSeconds() > 0
+		n, reason := c.parser.Parse(c.in, &r, nil)
+		if reason != codec.ReasonNone {
+			c.Send(codec.AppendError(nil, reason))
+			c.End()
+			break
+		}
+		if n == 0 {
+			if !c.readMore(1) {
+				return Frame{}, false
+			}
+			continue
+		}
+		f, takesOrder := c.consume(&r, n)
+		if takesOrder {
+			return f, true
+		}
+	}
+	c.discard() // after its last reply a server ignores what comes (protocol §6)
+	return Frame{}, false
+}
+
+// consume removes the frame r, of n bytes, from the input. It serves a hello itself, and skips an empty frame or an
+// answer to the greeting. Any other frame takes an order, and is returned.
+func (c *Conn) consume(r *codec.Command, n int) (f Frame, takesOrder bool) {
+	op := codec.Op(c.in[0])
+	switch {
+	case r.Verb == codec.VerbHello:
+		c.hello(r.Keys)
+	case r.ID == codec.Hello2Token && op == codec.OpRelease:
+		c.hello2(r.Keys)
+		c.in = c.in[n:]
+		return Frame{}, false
+	case c.mayAnswerGreeting && auth.HasOpenResponse(c.in):
+		c.parser.Dialect = codec.Undecided
+	case r.Verb != codec.VerbNone:
+		f, takesOrder = c.frame(op, r), true
+	}
+	c.in = c.in[n:]
+	c.mayAnswerGreeting = false
+	return f, takesOrder
+}
+
 func (c *Conn) frame(op codec.Op, r *codec.Command) Frame {
 	f := Frame{Conn: c.id, At: time.Now(), Op: op, ID: r.ID, Key: string(r.Keys), Keep: r.Keep, Name: c.name}
 	waitSeconds := (r.WaitMillis + 999) / 1000
 	switch r.Verb {
 	case codec.VerbAcquire:
-		f.Op, f.Wait, f.Lease = codec.OpAcquire, uint8(min(waitSeconds, codec.MaxWait)), uint8(r.Seconds)
+		f.Op = codec.OpAcquire
+		f.Wait = uint8(min(waitSeconds, codec.MaxWait))
+		f.Lease = uint8(r.Seconds)
 	case codec.VerbExtend:
 		f.Op, f.Seconds = codec.OpExtend, r.Seconds
 	}
@@ -257,7 +280,10 @@ func (c *Conn) frame(op codec.Op, r *codec.Command) Frame {
 		f.LongWait, f.Limit = waitSeconds, r.Limit
 	}
 	if c.channel != nil {
-		f.Waited, f.MixLimits, f.Renew, f.Channel = time.Duration(r.WaitedMillis)*time.Millisecond, r.MixLimits, r.Renew, c.channel.number
+		f.Waited = time.Duration(r.WaitedMillis) * time.Millisecond
+		f.MixLimits = r.MixLimits
+		f.Renew = r.Renew
+		f.Channel = c.channel.number
 	}
 	return f
 }
@@ -265,7 +291,11 @@ func (c *Conn) frame(op codec.Op, r *codec.Command) Frame {
 // atHello reports whether the next frame is a hello, and reads no more of it than necessary.
 func (c *Conn) atHello() bool {
 	for i, b := range []byte{byte(codec.OpRelease), byte(codec.HelloToken >> 56)} {
-		if len(c.in) <= i && !c.readMore(1) || c.in[i] != b {
+		hasByte := len(c.in) > i || c.readMore(1)
+		if !hasByte {
+			return false
+		}
+		if c.in[i] != b {
 			return false
 		}
 	}

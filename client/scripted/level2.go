@@ -34,7 +34,8 @@ type channel struct{ number, generation uint32 }
 // the same channel, it closes the one with the lower generation (E8).
 func (c *Conn) hello2(text []byte) {
 	number, generation, _ := codec.ParseHello2(text)
-	if c.parser.Level2 = c.parser.Level2 && c.level2; !c.parser.Level2 {
+	c.parser.Level2 = c.parser.Level2 && c.level2
+	if !c.parser.Level2 {
 		c.Send(codec.AppendNotHeld(nil, codec.Hello2Token, text)) // an older server's answer
 		return
 	}
