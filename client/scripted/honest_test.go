@@ -134,15 +134,15 @@ func TestDials(t *testing.T) {
 		srv.RefuseDials(1)
 		srv.HangDials(1)
 		if _, err := net.DialContext(t.Context(), "tcp", "a:1"); !errors.Is(err, scripted.ErrRefused) {
-			t.Fatal(err)
+			t.Fatalf("error is %v, want ErrRefused", err)
 		}
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
 		if _, err := net.DialContext(ctx, "tcp", "a:1"); !errors.Is(err, context.DeadlineExceeded) {
-			t.Fatal(err)
+			t.Fatalf("error is %v, want context.DeadlineExceeded", err)
 		}
 		if _, err := net.DialContext(t.Context(), "tcp", "b:1"); !errors.Is(err, scripted.ErrRefused) {
-			t.Fatal(err)
+			t.Fatalf("error is %v, want ErrRefused", err)
 		}
 		conn, err := net.DialContext(t.Context(), "tcp", "a:1")
 		if err != nil {
@@ -194,6 +194,6 @@ func TestTheLastReplyIsReadOverTCP(t *testing.T) {
 	}
 	cancel()
 	if _, err := srv.Await(ctx, 21); !errors.Is(err, context.Canceled) {
-		t.Fatal(err)
+		t.Fatalf("error is %v, want context.Canceled", err)
 	}
 }
