@@ -144,7 +144,7 @@ func TestErrHeldIsNoOutage(t *testing.T) {
 		r.srv.Close()
 		r.sleepUntil(sec)
 		if err := r.acquire(r.ctx, "to").err; errors.Is(err, client.ErrHeld) || !errors.Is(err, client.ErrTimeout) {
-			r.Error(err)
+			r.Errorf("error is %v, want ErrTimeout without ErrHeld", err)
 		}
 	})
 }

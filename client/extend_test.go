@@ -474,7 +474,7 @@ func TestClient_9_4_WorkThatOutlastsItsLeaseAfterAKeep(t *testing.T) {
 			return ticket.Keep(ctx, 600*sec)
 		})
 		if !errors.Is(err, client.ErrLeaseExpired) || !strings.Contains(err.Error(), "Keep has stopped the renewals") {
-			t.Error(err)
+			t.Errorf("error is %v, want ErrLeaseExpired because Keep has stopped the renewals", err)
 		}
 	})
 }

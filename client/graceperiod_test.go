@@ -278,7 +278,7 @@ func TestClient_2_8_AGrantHandledTooLateIsReleased(t *testing.T) {
 			ticket, err := r.client.IssueTicket("k", 7, sec, tc.left, 30*sec, 0)
 			if tc.ok {
 				if err != nil || ticket.Token() != 7 {
-					t.Fatal(err)
+					t.Fatalf("got ticket %v and error %v, want a ticket with token 7", ticket, err)
 				}
 				return
 			}

@@ -294,7 +294,7 @@ func TestClient_10_AnyTextAsAKey(t *testing.T) {
 	}
 	file, _ := os.ReadFile("../clients/vectors.json")
 	if err := json.Unmarshal(file, &vectors); err != nil || len(vectors.Keys) == 0 {
-		t.Fatal(err)
+		t.Fatalf("read %d text keys with error %v, want at least one and no error", len(vectors.Keys), err)
 	}
 	for _, v := range append(vectors.Keys, struct{ Text, Key string }{"a\xff\xed\xa0\x80", "a%FF%ED%A0%80"}) {
 		if got := client.Key(v.Text); got != v.Key {

@@ -17,6 +17,6 @@ func TestALookupEndsWithItsContext(t *testing.T) {
 		return nil, net.ErrClosed
 	}}
 	if _, err := lookupWith(silent)(ctx, "lock.test"); !errors.Is(err, context.Canceled) {
-		t.Fatal(err)
+		t.Fatalf("error is %v, want context.Canceled", err)
 	}
 }

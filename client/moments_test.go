@@ -29,7 +29,7 @@ func TestClient_5_3_AQueuedRenewalEndsWithAFailedRelease(t *testing.T) {
 		r.srv.Conns()[0].Cut()
 		r.sleepUntil(10100 * ms)
 		if err := ticket.Release(r.ctx); !errors.Is(err, client.ErrIndeterminate) {
-			r.Fatal(err)
+			r.Fatalf("error is %v, want ErrIndeterminate", err)
 		}
 		r.sleepUntil(24 * sec)
 		if r.wantOpenConns(1); len(r.receivedFrames(codec.OpExtend)) > 0 {

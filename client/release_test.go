@@ -377,7 +377,7 @@ func TestClient_9_3_NoReleaseIsResentAfterASuspensionThatOutlastsTheLease(t *tes
 				return scripted.Honest()
 			}))
 			if err := r.client.Hold(r.ctx, "k", noWork); !errors.Is(err, client.ErrIndeterminate) {
-				r.Fatal(err)
+				r.Fatalf("error is %v, want ErrIndeterminate", err)
 			}
 			r.sleepUntil(7 * sec)
 			defer client.Suspend(suspended)()

@@ -333,7 +333,7 @@ func TestClient_6_1_AllOrNone(t *testing.T) {
 		wantError(t, err, client.ErrIndeterminate, client.ClassIndeterminate)
 		var short *client.InsufficientLeaseError
 		if !errors.As(err, &short) {
-			t.Error(err)
+			t.Errorf("error is %v, want an InsufficientLeaseError", err)
 		}
 		synctest.Wait() // until the keys are released
 		sent := len(r.srv.Frames())
@@ -545,7 +545,7 @@ func TestClient_6_1_ReleasesShareOneTimeout(t *testing.T) {
 		})
 		wantDuration(t, r.elapsed(), 5*sec)
 		if !errors.Is(err, client.ErrIndeterminate) {
-			t.Error(err)
+			t.Errorf("error is %v, want ErrIndeterminate", err)
 		}
 	})
 }

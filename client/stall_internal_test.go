@@ -62,7 +62,7 @@ func TestClient_2_7_AfterAStallTheSocketIsReadFirst(t *testing.T) {
 			}
 			s.tick(next.add(time.Hour)) // not a second time
 			if err := <-ended; !errors.Is(err, ErrIndeterminate) {
-				t.Fatal(err)
+				t.Fatalf("error is %v, want ErrIndeterminate", err)
 			}
 		})
 	}

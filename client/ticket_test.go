@@ -154,7 +154,7 @@ func TestClient_5_Do(t *testing.T) {
 			}, client.Lease(2*sec))
 			released, ok := errors.AsType[*client.ReleaseError](err)
 			if !ok || !errors.Is(err, client.ErrLeaseExpired) || !errors.Is(released, client.ErrNotHeld) {
-				t.Fatal(err)
+				t.Fatalf("error is %v, want ErrLeaseExpired and a ReleaseError with ErrNotHeld", err)
 			}
 		})
 	})
@@ -172,7 +172,7 @@ func TestClient_5_Do(t *testing.T) {
 			r.srv.Otherwise(scripted.Silent())
 			err := r.client.Do(r.ctx, "k", 0, func(context.Context, *client.Ticket) error { return nil })
 			if _, ok := errors.AsType[*client.ReleaseError](err); !ok {
-				t.Fatal(err)
+				t.Fatalf("error is %v, want a ReleaseError", err)
 			}
 			wantError(t, err, client.ErrIndeterminate, client.ClassIndeterminate)
 			wantDuration(t, r.elapsed(), 5*sec)
