@@ -331,3 +331,25 @@ func TestClient_5_ADialTimeoutIsNotAContextError(t *testing.T) {
 		}
 	})
 }
+
+// A server without protocol extensions is asked for its MAX_HOLD before an extension is resent. If Close interrupts
+// that query, the first copy may still have been executed.
+func TestClient_4_CloseLeavesASentExtensionIndeterminate(t *testing.T) {
+	inVirtualTime(t, nil, func(r *rig) {
+		r.srv.MaxHold(time.Hour)
+		r.srv.Script(scripted.Honest(), scripted.CutAfter()) // the session: the acquire, and the extension
+		r.srv.Script(scripted.Honest())                      // the first query
+		r.srv.Script(scripted.Honest())                      // the next session
+		r.srv.Script(scripted.Silent())                      // the second query
+		ticket := r.mustAcquire("k")
+		if _, err := r.client.MaxHold(r.ctx); err != nil {
+			r.Fatalf("the first query has failed: %v", err)
+		}
+		extended := make(chan error, 1)
+		go func() { extended <- r.client.Extend(r.ctx, "k", ticket.Token(), time.Minute) }()
+		r.sleepUntil(sec)
+		r.wantTotalConns(4)
+		r.client.Close()
+		wantError(r, <-extended, client.ErrClosed, client.ClassIndeterminate)
+	})
+}
