@@ -26,7 +26,7 @@ func (c Client) String() string { return c.Name() }
 func (c Client) Is(other Client) bool { return c != "" && c.ID() == other.ID() }
 
 // Terms are the attributes of a hold (a granted lock) besides its keys, token and lease. The zero value is an
-// anonymous exclusive lock, the only kind that cluster formats up to 3 have.
+// anonymous exclusive lock, the only kind that cluster formats up to 3 have. They are unrelated to Raft's terms.
 type Terms struct {
 	Client Client
 	Owner  uint64 // ID of the acquire attempt, used to cancel it; 0 without a Client
@@ -34,6 +34,7 @@ type Terms struct {
 	Kept   bool   // the work is done, and the key stays locked until the lease expires
 }
 
+// termsHead is the size of the fixed fields: owner, limit, kept and clientLen.
 const termsHead = 8 + 2 + 1 + 1
 
 // AppendTerms appends owner(8) limit(2) kept(1) clientLen(1) client.

@@ -41,6 +41,8 @@ func (m *Machine) Apply(index, term uint64, data []byte) error {
 			return fmt.Errorf("entry %d: %w", index, err)
 		}
 	}
+	// From here on, a misfit undoes only the clock. ErrVersion undoes termCounter too, and leaves the index. An empty
+	// or malformed entry must get here, because the first entry of a term sets termCounter.
 	termCounter := m.termCounter
 	if term > m.term {
 		m.termCounter = m.counter // this term's tokens must exceed it; earlier ones that were never proposed are lost
@@ -145,6 +147,7 @@ func (m *Machine) applyGrant(r *replica.Record) error {
 	if r.Kind == replica.RecordGrant && strings.IndexByte(h.Key, ' ') >= 0 { // a space would make it a key set
 		return misfit("grant of key %q, which has a space", h.Key)
 	}
+	// Once the log has a mixed grant, any grant may mix limits. The shards enforce the stricter rule.
 	if err := m.holds.check(h, m.mixed); err != nil {
 		return err
 	}

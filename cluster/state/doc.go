@@ -1,10 +1,10 @@
 // Package state is the cluster's replicated state machine: which token holds which key until when, the last
 // token issued, and the members. It also defines their encoding. A log entry carries a batch of records
-// (replica.Record) or one membership change, and a snapshot carries the whole state.
+// (replica.Record), one membership change or the end of a pause, and a snapshot carries the whole state.
 //
 // A Machine applies the log's entries in order, deterministically: the result depends only on their bytes, indexes
 // and terms, so machines that applied the same entries have the same Hash. Time comes from the entries, each of
-// which carries a reading of the cluster clock (package core). Waiters and queues are not replicated; they exist
+// which carries a reading of the lease clock (package core). Waiters and queues are not replicated; they exist
 // only in the leader's shards. The package starts no goroutine, takes no lock, logs nothing and does no I/O.
 //
 // An entry is applied atomically. If any of its records conflicts with the state (ErrMisfit), only the index and the

@@ -37,7 +37,7 @@ type Header struct {
 	Proposer uint64        // a Raft ID
 	Boot     uint64        // random for each start of the proposer's process
 	Seq      uint64        // numbers the batch entries of that process
-	Clock    time.Duration // cluster time at which the entry was proposed
+	Clock    time.Duration // the lease clock's reading when the entry was proposed
 }
 
 // ErrVersion is wrapped by errors about an entry or a snapshot in a format that this program does not know.

@@ -28,7 +28,7 @@ type Held struct {
 	Key   string // a key set has spaces between its keys
 	Token uint64
 	Lease time.Duration // total duration from the grant to the expiry
-	Ends  time.Duration // the expiry, on the cluster's replicated clock
+	Ends  time.Duration // the expiry, on the lease clock
 	replica.Terms
 }
 
@@ -58,7 +58,7 @@ func (s *holds) find(key []byte, token uint64) (slot, bool) {
 // check returns an error if h conflicts with existing holds or exceeds MaxKeys. If mix is set, h may join
 // semaphore holders that have a different limit.
 func (s *holds) check(h *Held, mix bool) error {
-	count := s.count
+	count := s.count // each round of the loop adds one of h's keys
 	for key, rest, more := "", h.Key, true; more; count++ {
 		key, rest, more = cutKey(rest)
 		if other, ok := s.exclusive[key]; ok {
@@ -90,6 +90,7 @@ func (s *holds) check(h *Held, mix bool) error {
 // with mix, any two semaphore limits are compatible. So the result is the same for every holder of a key.
 func mayShare(a, b uint16, mix bool) bool { return a == b || mix && max(a, b) < codec.LimitShared }
 
+// add stores a hold. It does not look for conflicts, which check does.
 func (s *holds) add(h *Held) {
 	hash := hashHold(h)
 	i := s.pages.add(&hold{*h, hash})
@@ -114,7 +115,7 @@ func (s *holds) remove(i slot) {
 	s.pages.remove(i)
 	s.hash ^= h.hash
 	s.count--
-	if h.Limit != 0 {
+	if h.Limit != 0 { // shared
 		if delete(s.shared[h.Key], h.Token); len(s.shared[h.Key]) == 0 {
 			delete(s.shared, h.Key)
 		}

@@ -11,8 +11,8 @@ import (
 const MaxKeys = 65536
 
 // AgreeWithin is the time allowed for committing a grant. A grant's log entry is stamped before it commits, but
-// the leader starts the lease only at the commit. So the replicated expiry adds AgreeWithin, and cluster time,
-// the clock of those stamps, pauses while a commit takes longer (package core).
+// the leader starts the lease only at the commit. So the replicated expiry adds AgreeWithin, and the lease clock,
+// which gives those stamps, pauses while a commit takes longer (package core).
 const AgreeWithin = 500 * time.Millisecond
 
 // A Machine is the replicated state (locks, token counter and members) after the entry at Index. It is not
@@ -21,7 +21,7 @@ type Machine struct {
 	index, term uint64
 	counter     uint64        // the greatest token granted; 0 before the first
 	termCounter uint64        // the counter when the term began; the term's grants must exceed it
-	clock       time.Duration // the latest cluster time in an applied entry
+	clock       time.Duration // the highest reading of the lease clock in an applied entry
 	members     []Member      // sorted by name
 	holds       holds
 	extended    bool // the log needs the format for key sets, shared holds and holder names
@@ -45,7 +45,8 @@ func (m *Machine) Term() uint64 { return m.term }
 // Counter returns the greatest fencing token granted (§5). A new leader continues from it.
 func (m *Machine) Counter() uint64 { return m.counter }
 
-// Clock returns the cluster time at which the last entry was proposed.
+// Clock returns the log's lease clock: the highest reading in the applied entries, except those that misfit. It
+// never falls.
 func (m *Machine) Clock() time.Duration { return m.clock }
 
 // Format returns the format version that a node must support to follow this log.

@@ -25,7 +25,7 @@ func EncodeResume(dst []byte, clock time.Duration) []byte {
 	return appendHeader(dst, &Header{Kind: KindResume, Clock: clock})
 }
 
-// Pause returns the cluster time until which no key may be granted. ok is false if there is no pause.
+// Pause returns the time on the lease clock until which no key may be granted. ok is false if there is no pause.
 func (m *Machine) Pause() (until time.Duration, ok bool) {
 	i, ok := m.holds.exclusive[PauseKey]
 	if !ok {
@@ -72,6 +72,7 @@ func NewFrom(s Seed) (*Machine, error) {
 	for _, h := range s.Holds {
 		// Choose the format: mixed if a semaphore's holders have different limits, extended for anything but
 		// anonymous exclusive locks on one key.
+		// A hold that fails the first check may fit if limits can differ. Any other conflict fails the second too.
 		m.mixed = m.mixed || m.holds.check(&h, false) != nil
 		if err := m.holds.check(&h, m.mixed); err != nil {
 			return nil, fmt.Errorf("a cluster cannot take over these %d locks: %w", len(s.Holds), err)
