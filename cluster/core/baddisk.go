@@ -14,10 +14,10 @@ import (
 // A leader *lags* if its disk is behind another voter's. Package leadership decides when it has lagged too much, and
 // gives up.
 //
-// A node is *suspended* if it then has no successor, if its backlog is full, or if its disk has completed no write
-// for hungTicks. It sends nothing, pauses its timeouts, and hears only heartbeats, from which it learns where to send
-// clients. So its backlog stops growing, and the others elect a leader if they can do so without it. If they cannot,
-// nothing has changed when the disk is back: the leader is the same, and its waiters have their places.
+// A node is *suspended* if it is such a leader without a successor, if its backlog is full, or if its disk has completed
+// no write for hungTicks. It sends nothing, pauses its timeouts, and hears only heartbeats, from which it learns where
+// to send clients. So its backlog stops growing, and the others elect a leader if they can do so without it. If they
+// cannot, nothing has changed when the disk is back: the leader is the same, and its waiters have their places.
 // But if the followers are suspended first, the leader may step down for lack of a quorum.
 //
 // A suspended leader may be cut off from its successor, and would then keep its clients waiting for good. So it does
@@ -27,9 +27,9 @@ import (
 type diskWatch struct {
 	stalledTicks int    // ticks for which the oldest write has been the oldest
 	lacks        uint64 // the last index that any other voter had synced lagTicks ago; 0 unless this node leads
-	lagTicks     int
-	yields       bool // this leader has lagged too much, and has no successor
-	asksTerm     bool // the next Ready must ask the voters for their term
+	lagTicks     int    // ticks for which this disk has lagged without catching up
+	yields       bool   // this leader has lagged too much, and has no successor
+	asksTerm     bool   // the next Ready must ask the voters for their term
 }
 
 func (c *Core) tickDisk() {
@@ -37,6 +37,7 @@ func (c *Core) tickDisk() {
 	if !c.backlog.Empty() {
 		d.stalledTicks++
 	}
+	// The index to reach stays fixed while the disk lags, so lagTicks is the age of one lag.
 	if c.isOutrun() {
 		d.lagTicks++
 	} else {
@@ -45,7 +46,8 @@ func (c *Core) tickDisk() {
 	d.asksTerm = c.isLeader && c.isSuspended() && c.ticks%electionTicks == 0
 }
 
-// appendTermQueries appends those requests, if they are due. They describe an empty log.
+// appendTermQueries asks each other voter for its term, if that is due. The pre-vote request describes an empty log,
+// so none can grant it.
 func (c *Core) appendTermQueries(out []*raftpb.Message) []*raftpb.Message {
 	if !c.disk.asksTerm {
 		return out
@@ -59,6 +61,7 @@ func (c *Core) appendTermQueries(out []*raftpb.Message) []*raftpb.Message {
 	return out
 }
 
+// hearsWhileSuspended reports whether m is a heartbeat, or an answer to a term query that deposes this leader.
 func (c *Core) hearsWhileSuspended(m *raftpb.Message) bool {
 	if m.GetType() == raftpb.MsgPreVoteResp {
 		return c.isLeader && m.GetReject() && m.GetTerm() > c.term
@@ -84,7 +87,7 @@ func (c *Core) isOutrun() bool {
 	return c.isLeader && (c.disk.lacks > c.backlog.Durable().Index || c.applyWaits())
 }
 
-// diskLag returns nil unless this leader is outrun.
+// diskLag returns nil unless this leader lags.
 func (c *Core) diskLag() *leadership.Lag {
 	if !c.isOutrun() {
 		return nil

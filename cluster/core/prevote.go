@@ -18,8 +18,9 @@ func carriesCommit(m *raftpb.Message) bool {
 	return m.GetType() == raftpb.MsgPreVote || m.GetType() == raftpb.MsgPreVoteResp && m.GetReject()
 }
 
-// tellCommit adjusts an outgoing message. It reveals no more than a heartbeat may: nothing during the margin
-// (enforceMargin), nothing to a removed node (announcesToRemoved), and only what is synced and applied (mayLeave).
+// tellCommit adds the commit index to an outgoing pre-vote request or refusal. It reveals no more than a heartbeat
+// may: nothing during the margin (enforceMargin), nothing to a removed node (announcesToRemoved), and only what is
+// synced and applied (mayLeave).
 func (c *Core) tellCommit(m *raftpb.Message) {
 	if !carriesCommit(m) || c.inMargin() {
 		return
@@ -63,7 +64,7 @@ func (c *Core) hasLivingLeader() bool {
 	if leader == raft.None {
 		return false
 	}
-	_, isTimed := c.lastHeard[leader]
+	_, isTimed := c.lastHeard[leader] // false if this node itself leads
 	return !isTimed || c.active(leader)
 }
 

@@ -10,12 +10,13 @@ import (
 // A leader that has stalled, or whose commit was slow, may have been replaced. So it confirms nothing until it has a
 // *proof* of its leadership: a quorum's answer within leadershipValidFor.
 //
-// Behind slow links, every answer is too late, while the heartbeats still prevent an election. Package leadership then
-// has the leader *resign*: it ignores its followers, until Raft's quorum check makes it step down. That helps only if
-// another voter has faster links. Hellos time out on such a link, so a follower that is no better off says so in its
-// heartbeat responses.
+// A node is *distant* if its round trip to a quorum is too long for a proof. A distant leader gets every answer too
+// late, while its heartbeats still prevent an election. Package leadership then has the leader *resign*: it ignores
+// its followers, until Raft's quorum check makes it step down. That helps only if another voter is not distant.
+// Hellos time out on such slow links, so a distant follower says so in its heartbeat responses.
 
-// distantMark is the RejectHint of such a response. Raft and older releases do not read that field there.
+// distantMark is the RejectHint of a distant follower's heartbeat response. Raft and older releases do not read that
+// field there.
 const distantMark = 1
 
 // verifyLeadership requests a read index, and withholds confirmations until a quorum acknowledges it. A lease
@@ -34,10 +35,10 @@ func (c *Core) handleReadState(ctx []byte) {
 	if c.role == Leading && len(ctx) == 8 {
 		seq := binary.BigEndian.Uint64(ctx)
 		switch {
-		case c.verifySeq == 0 || seq < c.verifySeq:
+		case c.verifySeq == 0 || seq < c.verifySeq: // no proof is awaited, or this read index predates the request
 		case c.clock.now-c.verifyStart > leadershipValidFor: // the answer is itself too old
 			c.verifyLeadership()
-		default:
+		default: // this is the proof
 			c.verifySeq = 0
 		}
 		c.turns.completeReads(seq)
@@ -72,14 +73,14 @@ func (c *Core) StalledFor(now time.Duration) time.Duration {
 
 func (c *Core) hasResigned() bool { return c.isLeader && c.resignedTerm == c.term }
 
-// markIfDistant adjusts an outgoing message.
+// markIfDistant sets distantMark on an outgoing heartbeat response if this node is distant.
 func (c *Core) markIfDistant(m *raftpb.Message) {
 	if m.GetType() == raftpb.MsgHeartbeatResp && !c.tracker.HasNearQuorum(c.conf.GetVoters()) {
 		m.RejectHint = new(uint64(distantMark))
 	}
 }
 
-// noteDistance handles a heartbeat response.
+// noteDistance tells the tracker if a follower's heartbeat response has distantMark.
 func (c *Core) noteDistance(m *raftpb.Message) {
 	if m.GetRejectHint() == distantMark {
 		c.tracker.ReportedDistant(m.GetFrom())

@@ -44,7 +44,7 @@ type Queue struct {
 	inFlight bool     // Next has returned writes[0], so it must not change
 	bytes    int
 
-	deferred  *raftpb.HardState // a new commit index that waits for the next write, or nil
+	deferred  *raftpb.HardState // a hard state that is in no write yet, or nil; between calls, only its commit index is new
 	lastIndex uint64            // the end of the log after all writes
 
 	syncedState *raftpb.HardState
