@@ -20,7 +20,7 @@ import (
 // Nothing on disk is rewritten, so a crash has no migration to interrupt. New entries follow the
 // old ones in the same WAL, and snapshots replace both in time.
 //
-// Format 1 has no cluster clock, the replicated time by which leases expire. Its grants get time 0, so each lease
+// Format 1 has no lease clock, the replicated time by which leases expire. Its grants get time 0, so each lease
 // starts again in full, as it did after any leader election in that format.
 
 // upgradeFormat1 translates whatever part of k is in format 1.

@@ -43,7 +43,15 @@ func (d *Disk) dropReplacedTail(k *Contents) error {
 	return nil
 }
 
-// tailScan follows the WAL's records in the order in which they were written.
+// tailScan follows the WAL's records in the order in which they were written. The tail is the entries above the
+// snapshot's index, and the rules for it are:
+//
+//   - An entry at or below the snapshot's index replaces the tail.
+//   - An entry just above that index begins a new tail.
+//   - A snapshot replaces a tail that has followed a conflicting entry. So a tail after such an entry is valid only if it
+//     also follows the last record of the snapshot.
+//
+// A snapshot can have several records, because a restart ignores one whose commit index was not written.
 type tailScan struct {
 	snapshot *raftpb.SnapshotMetadata
 	conflict bool // the last entry at the snapshot's index has another term
@@ -56,7 +64,6 @@ func (s *tailScan) add(r *walpb.Record) {
 	index, term := s.snapshot.GetIndex(), s.snapshot.GetTerm()
 	var snapshot walpb.Snapshot
 	if r.GetType() == wal.SnapshotType && proto.Unmarshal(r.GetData(), &snapshot) == nil && snapshot.GetIndex() == index {
-		// A crash may have voided an earlier record, so each one replaces what has followed the conflicting entry.
 		s.recorded, s.replaced = true, s.replaced || s.conflict
 	}
 	var e raftpb.Entry
