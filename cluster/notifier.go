@@ -72,7 +72,7 @@ func (l *leadershipNotifier) add(n core.Notice, c *core.Core) {
 	}
 }
 
-// inheritedState returns the state to lead with at the cluster time now. Any goroutine may read its keys.
+// inheritedState returns the state to lead with when the lease clock reads now. Any goroutine may read its keys.
 func inheritedState(m *state.Machine, now time.Duration) replica.State {
 	s, frozen := replica.State{Counter: m.Counter(), KeyCount: m.Len()}, m.Freeze()
 	if until, paused := m.Pause(); paused {
