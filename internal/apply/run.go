@@ -154,7 +154,7 @@ func (r *run) call(node string, request Request) Response {
 		got.Error, state.Unreachable = got.err.Error(), got.err.Error()
 	case got.Report != nil:
 		state.Observe(*got.Report, r.Wanted.Bootstrapped && slices.Contains(got.Report.Changed, prepare.EnvFile))
-	case request.Lock == nil: // only Lock normally gets no report
+	case request.Lock == nil: // the agent could not observe its node; only Lock needs no report
 		state.Unreachable = got.Error
 	}
 	return got.Response

@@ -233,7 +233,8 @@ func inspectDataDir(dir string) (id string, hasData bool, err error) {
 }
 
 // readMemberID reads the ID from a WAL segment's metadata record, which follows the initial checksum record.
-// It is empty if the segment is gone or damaged, which Host.check reports.
+// It is empty if the segment is gone or damaged, which Host.check reports. It repeats the format of Identity in
+// cluster/internal/storage, which this package cannot import.
 func readMemberID(path string) (string, error) {
 	f, err := os.Open(path)
 	if errors.Is(err, os.ErrNotExist) {

@@ -44,7 +44,8 @@ func (h *Host) queryPeers(settings prepare.Settings, disk string) {
 	})
 }
 
-// queryMembers returns the members that the node at addr knows: none if it has no data.
+// queryMembers returns the members that the node at addr knows: none if it has no data. It repeats the path and
+// the format of a hello, which package cluster does not export (cluster/hello.go).
 func queryMembers(client *http.Client, addr string) ([]state.Member, error) {
 	response, err := client.Post("https://"+addr+"/ticketing/hello", "application/json", strings.NewReader(`{"id":"1"}`))
 	if err != nil {

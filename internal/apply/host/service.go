@@ -62,8 +62,12 @@ func (h *Host) enable(u unit) error {
 	return h.systemctl("enable")
 }
 
-// restart starts or restarts the node with the wanted settings. If that fails, a member that was running is
-// rolled back to its previous settings, and any other node is left stopped.
+// restart starts or restarts the node with the wanted settings. If that fails, there are two ways back:
+//
+//   - A member that was running starts again with record.Fallback, the settings of its last process. They may be from an
+//     earlier run whose restart did not finish.
+//   - Any other node stays stopped. It gets its earlier environment file back if that was this node's, unless it was to
+//     start without data.
 func (h *Host) restart(obs *observation, step plan.Step) error {
 	if step.Action == plan.Start && obs.Running && obs.Outdated == nil { // systemd has already started it
 		reloadError, err := h.reload(obs)
@@ -173,7 +177,8 @@ func (h *Host) restore(previous prepare.Settings) error {
 }
 
 // withoutOldAccess returns previous with its access settings replaced by the wanted ones, so that a rollback
-// does not bring back revoked secrets or rules. Of those that previous lacks, it adds only AUTH_SECRET_FILE.
+// does not bring back revoked secrets or rules. Of those that previous lacks, it adds only AUTH_SECRET_FILE:
+// Fallback never has AUTH_SECRET, so a node that ran with that setting would otherwise require no secret.
 func withoutOldAccess(previous, wanted prepare.Settings) prepare.Settings {
 	s := maps.Clone(previous)
 	for _, name := range accessSettings {
