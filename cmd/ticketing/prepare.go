@@ -44,7 +44,7 @@ func (c *clusterPrepareCmd) Run(p *process) error {
 }
 
 // withPrepared computes the folders of a cluster's directory, and passes them to use while it holds the
-// directory's lock. Nothing changes on disk unless use saves the result.
+// directory's lock. No folder changes unless use saves the result, but the sources may (see prepare.Run).
 func withPrepared(p *process, request prepare.Request, use func(*prepare.Result) error) error {
 	if request.Dir == "" {
 		return setting.Refuse("--dir", "", "must be a directory")

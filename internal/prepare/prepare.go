@@ -53,7 +53,7 @@ type Request struct {
 	Renew               bool          // reissue all certificates
 	Valid               time.Duration // validity period of new certificates
 	ResetInitialMembers bool          // the cluster has never run, and all present nodes are to bootstrap it
-	DryRun              bool          // do not even repair file modes
+	DryRun              bool          // skips the repair of file modes; the caller must skip Save
 
 	// Check validates a node's settings as the server would. File paths in them point into Dir. If complete
 	// is false, some of the files exist only on the node.
@@ -103,7 +103,7 @@ func (p *preparation) path(names ...string) string {
 }
 
 // Run computes the folders, which Result.Save then writes. Even if Run fails, it may have created missing
-// sources; the result's notes list them.
+// sources and reissued certificates; the result's notes list them.
 func Run(r Request) (*Result, error) {
 	p := &preparation{Request: r, Result: Result{dir: r.Dir}}
 	for _, step := range []func() error{
