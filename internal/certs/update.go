@@ -136,6 +136,7 @@ func (d *directory) replace(all []Certificate, validity time.Duration) (made []s
 			if err != nil {
 				return nil, err
 			}
+			// This runs after makeAllOrNone or a failed rename, and err is then the result of replace.
 			defer func() {
 				if err != nil {
 					os.Rename(path+aside, path)

@@ -28,9 +28,15 @@ func (l link) reverse() link {
 	return back
 }
 
-func (l link) isSilent() bool  { return l.NeverAnswered || l.SilentSeconds >= silentSeconds }
-func (l link) isBroken() bool  { return l.isSilent() || l.Disconnected || l.Fault == vitals.OnlySmall }
+func (l link) isSilent() bool { return l.NeverAnswered || l.SilentSeconds >= silentSeconds }
+
+// isBroken reports whether hellos go unanswered, Raft has no connection, or large packets are lost.
+func (l link) isBroken() bool { return l.isSilent() || l.Disconnected || l.Fault == vitals.OnlySmall }
+
+// showsLife reports whether anything still arrives from the other end, even if it answers no hello.
 func (l link) showsLife() bool { return l.SendsRaft || l.SendsHellos }
+
+// hasExited reports whether the other end's process seems gone: its host refuses connections, and nothing arrives.
 func (l link) hasExited() bool { return l.Disconnected && l.Fault == vitals.Refused && !l.showsLife() }
 
 // isSettled reports whether a link has been broken for long enough to name a cause.
@@ -44,8 +50,8 @@ func (l link) isSettled() bool {
 	return l.SilentSeconds >= settledSeconds || l.Fault == vitals.OnlySmall
 }
 
-// mayBeOutdated reports whether a link's fault may be from before a restart of one end. A stopped node accepts no
-// connection, so it does not explain a timeout on one.
+// mayBeOutdated reports whether a link's fault may be from before a restart of one end. A fault on an established
+// connection cannot be left over from a stop, because a stopped node accepts none.
 func (l link) mayBeOutdated() bool {
 	hasConnected := l.Fault == vitals.TimedOut || l.Fault == vitals.OnlySmall
 	return (l.from.JustBack || l.to.JustBack) && !hasConnected
@@ -158,7 +164,7 @@ func (j *judge) checkInbound(m *member) {
 		j.add(memberDown, api.Warning, m, "%s %s%s", m, silence(in), adviceIfDown(in))
 	case showBlackHole(in):
 		j.addBlackHole(m)
-	case !slices.ContainsFunc(in, link.isSettled):
+	case !slices.ContainsFunc(in, link.isSettled): // too early to name a cause
 	case every(in, failsWith(vitals.Refused, vitals.Unreachable, "")): // an older release names no fault
 		severity := api.Warning
 		isConfirmed := len(filter(in, failsWith(vitals.Refused, vitals.Unreachable))) >= min(2, len(j.voters())-1)

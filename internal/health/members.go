@@ -48,7 +48,7 @@ func Role(m *replica.Member, leader string) string {
 }
 
 // Witnesses returns the members whose own status would add to that of a member: those of an older release, and those
-// that reach a member which it does not. Usually there are none.
+// that reach a member which it does not. Usually there are none. status must be that of a member, not of a single node.
 func Witnesses(status *api.Status) (names []string) {
 	members := membersOf(status, nil)
 	for _, m := range members {

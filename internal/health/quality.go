@@ -74,6 +74,7 @@ func (j *judge) checkRoundTrips() {
 }
 
 // QuorumRoundTrip returns the seconds in which the member that made a status reaches a quorum, or 0 if it reaches none.
+// status must be that of a member, not of a single node.
 func QuorumRoundTrip(status *api.Status) float64 {
 	j := &judge{status: status, members: membersOf(status, nil)}
 	self := j.named(status.Cluster.Node)
