@@ -13,6 +13,7 @@ import (
 const (
 	KindBatch  byte = 'b' // a batch of replica.Records
 	KindMember byte = 'm' // one membership change
+	KindResume byte = 'r' // ends the pause, if there is one (pause.go)
 )
 
 // The entry versions. Only an entry with a record of a newer kind (replica.ExtendedRecord) has version 4, so that

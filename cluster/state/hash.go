@@ -6,15 +6,12 @@ import (
 	"ticketing.example/cluster/replica"
 )
 
-const (
-	// A Machine saves its hash every checkpointEvery entries, and retains the last keptCheckpoints. That is enough
-	// for a client that queries the nodes one after another to find a common index at which to compare them.
-	checkpointEvery = 1024
-	keptCheckpoints = 64
-)
-
 // CheckpointEvery is the distance between the indexes that HashAt knows.
-const CheckpointEvery = checkpointEvery
+const CheckpointEvery = 1024
+
+// keptCheckpoints is how many of those hashes a Machine retains. That is enough for a client that queries the nodes
+// one after another to find a common index at which to compare them.
+const keptCheckpoints = 64
 
 // checkpoint is the hash after the entry at index. Index 0 marks an unused one.
 type checkpoint struct{ index, hash uint64 }
@@ -36,13 +33,13 @@ func (m *Machine) Hash() uint64 {
 // HashAt returns the hash after the entry at index, if index is one of the last 64 multiples of 1024 that
 // this machine has passed.
 func (m *Machine) HashAt(index uint64) (uint64, bool) {
-	c := m.checkpoints[index/checkpointEvery%keptCheckpoints]
+	c := m.checkpoints[index/CheckpointEvery%keptCheckpoints]
 	return c.hash, index != 0 && c.index == index
 }
 
 // Checkpoint returns the greatest index that HashAt knows, or 0.
 func (m *Machine) Checkpoint() uint64 {
-	index := m.index - m.index%checkpointEvery
+	index := m.index - m.index%CheckpointEvery
 	if _, ok := m.HashAt(index); !ok {
 		return 0
 	}
@@ -50,8 +47,8 @@ func (m *Machine) Checkpoint() uint64 {
 }
 
 func (m *Machine) maybeCheckpoint() {
-	if m.index%checkpointEvery == 0 {
-		m.checkpoints[m.index/checkpointEvery%keptCheckpoints] = checkpoint{m.index, m.Hash()}
+	if m.index%CheckpointEvery == 0 {
+		m.checkpoints[m.index/CheckpointEvery%keptCheckpoints] = checkpoint{m.index, m.Hash()}
 	}
 }
 

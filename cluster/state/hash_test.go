@@ -51,8 +51,8 @@ func TestHashOfEqualStates(t *testing.T) {
 func TestCheckpoints(t *testing.T) {
 	l := newLog(t)
 	want := map[uint64]uint64{}
-	for token := range uint64(70 * checkpointEvery) {
-		if l.Checkpoint() != l.Index()/checkpointEvery*checkpointEvery {
+	for token := range uint64(70 * CheckpointEvery) {
+		if l.Checkpoint() != l.Index()/CheckpointEvery*CheckpointEvery {
 			t.Fatalf("at index %d the checkpoint is %d", l.Index(), l.Checkpoint())
 		}
 		if token%128 == 0 {
@@ -63,13 +63,13 @@ func TestCheckpoints(t *testing.T) {
 		want[l.Index()] = l.Hash()
 	}
 	known := 0
-	for index := range 80 * uint64(checkpointEvery) {
+	for index := range 80 * uint64(CheckpointEvery) {
 		hash, ok := l.HashAt(index)
 		if !ok {
 			continue
 		}
 		known++
-		if hash != want[index] || index%checkpointEvery != 0 || index <= 6*checkpointEvery {
+		if hash != want[index] || index%CheckpointEvery != 0 || index <= 6*CheckpointEvery {
 			t.Errorf("index %d: %#x, want %#x", index, hash, want[index])
 		}
 	}
@@ -80,10 +80,10 @@ func TestCheckpoints(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if hash, ok := fresh.HashAt(70 * checkpointEvery); !ok || hash != l.Hash() || fresh.Checkpoint() != l.Index() {
+	if hash, ok := fresh.HashAt(70 * CheckpointEvery); !ok || hash != l.Hash() || fresh.Checkpoint() != l.Index() {
 		t.Errorf("of a snapshot at a checkpoint: %#x, %v", hash, ok)
 	}
-	if _, ok := fresh.HashAt(69 * checkpointEvery); ok {
+	if _, ok := fresh.HashAt(69 * CheckpointEvery); ok {
 		t.Error("a hash from before the snapshot")
 	}
 	(&log{t, fresh, 1}).fits(grant(l.Counter()+1, "b"))
