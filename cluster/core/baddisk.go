@@ -25,11 +25,11 @@ import (
 
 // diskWatch measures how far this node's disk is behind.
 type diskWatch struct {
-	stalledTicks int    // ticks for which the oldest write has been the oldest
-	lacks        uint64 // the last index that any other voter had synced lagTicks ago; 0 unless this node leads
-	lagTicks     int    // ticks for which this disk has lagged without catching up
-	yields       bool   // this leader has lagged too much, and has no successor
-	asksTerm     bool   // the next Ready must ask the voters for their term
+	stalledTicks   int    // ticks for which the oldest write has been the oldest
+	lackedIndex    uint64 // the last index that any other voter had synced lagTicks ago; 0 unless this node leads
+	lagTicks       int    // ticks for which this disk has lagged without catching up
+	suspendsForLag bool   // this leader has lagged too much, and has no successor
+	asksTerm       bool   // the next Ready must ask the voters for their term
 }
 
 func (c *Core) tickDisk() {
@@ -38,10 +38,10 @@ func (c *Core) tickDisk() {
 		d.stalledTicks++
 	}
 	// The index to reach stays fixed while the disk lags, so lagTicks is the age of one lag.
-	if c.isOutrun() {
+	if c.isDiskLagging() {
 		d.lagTicks++
 	} else {
-		d.lacks, d.lagTicks = c.longestSyncedLog(), 0
+		d.lackedIndex, d.lagTicks = c.longestSyncedLog(), 0
 	}
 	d.asksTerm = c.isLeader && c.isSuspended() && c.ticks%electionTicks == 0
 }
@@ -82,21 +82,21 @@ func (c *Core) longestSyncedLog() (index uint64) {
 	return index
 }
 
-// isOutrun reports whether this leader's disk lacks an entry that another voter has, or the commit of a change.
-func (c *Core) isOutrun() bool {
-	return c.isLeader && (c.disk.lacks > c.backlog.Durable().Index || c.applyWaits())
+// isDiskLagging reports whether this leader's disk lacks an entry that another voter has, or the commit of a change.
+func (c *Core) isDiskLagging() bool {
+	return c.isLeader && (c.disk.lackedIndex > c.backlog.Durable().Index || c.applyWaits())
 }
 
 // diskLag returns nil unless this leader lags.
 func (c *Core) diskLag() *leadership.Lag {
-	if !c.isOutrun() {
+	if !c.isDiskLagging() {
 		return nil
 	}
-	return &leadership.Lag{Lacks: c.disk.lacks, For: time.Duration(c.disk.lagTicks) * TickMillis * time.Millisecond, Backlog: c.backlog.Bytes()}
+	return &leadership.Lag{Lacks: c.disk.lackedIndex, For: time.Duration(c.disk.lagTicks) * TickMillis * time.Millisecond, Backlog: c.backlog.Bytes()}
 }
 
 func (c *Core) isSuspended() bool {
-	if c.disk.yields && c.isOutrun() {
+	if c.disk.suspendsForLag && c.isDiskLagging() {
 		return true
 	}
 	return c.disk.stalledTicks > hungTicks || c.backlog.Bytes() >= maxBacklog

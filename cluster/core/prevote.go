@@ -20,7 +20,7 @@ func carriesCommit(m *raftpb.Message) bool {
 
 // tellCommit adds the commit index to an outgoing pre-vote request or refusal. It reveals no more than a heartbeat
 // may: nothing during the margin (enforceMargin), nothing to a removed node (announcesToRemoved), and only what is
-// synced and applied (mayLeave).
+// synced and applied (applyDiskRules).
 func (c *Core) tellCommit(m *raftpb.Message) {
 	if !carriesCommit(m) || c.inMargin() {
 		return
@@ -64,8 +64,8 @@ func (c *Core) hasLivingLeader() bool {
 	if leader == raft.None {
 		return false
 	}
-	_, isTimed := c.lastHeard[leader] // false if this node itself leads
-	return !isTimed || c.active(leader)
+	_, wasHeard := c.lastHeard[leader] // false if this node itself leads
+	return !wasHeard || c.active(leader)
 }
 
 // commitsChange reports whether an index of the log would commit a further change of the members.
@@ -75,5 +75,5 @@ func (c *Core) commitsChange(index uint64) bool {
 		return false
 	}
 	entries, _ := c.storage.Entries(known+1, index+1, math.MaxUint64) // uncommitted entries are never compacted
-	return slices.ContainsFunc(entries, changesMembers)
+	return slices.ContainsFunc(entries, isConfChange)
 }

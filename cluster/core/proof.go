@@ -19,15 +19,23 @@ import (
 // field there.
 const distantMark = 1
 
-// verifyLeadership requests a read index, and withholds confirmations until a quorum acknowledges it. A lease
+// proof is the state of a leader's wait for a proof.
+type proof struct {
+	seq          uint64        // sequence number of the read index that is awaited, or 0
+	requestedAt  time.Duration // process time at which that read index was requested
+	unprovenFor  time.Duration // how long this leader has awaited a timely answer, counted in ticks
+	resignedTerm uint64        // the last term in which it has resigned; it outlives the wait
+}
+
+// requestProof requests a read index, and withholds confirmations until a quorum acknowledges it. A lease
 // that this node confirmed now could already have expired on a new leader.
-func (c *Core) verifyLeadership() {
-	if c.verifySeq == 0 {
-		c.unprovenFor = 0
+func (c *Core) requestProof() {
+	if c.proof.seq == 0 {
+		c.proof.unprovenFor = 0
 	}
 	c.turns.readSeq++
-	c.verifySeq, c.verifyStart = c.turns.readSeq, c.clock.now
-	c.raft.ReadIndex(binary.BigEndian.AppendUint64(nil, c.verifySeq))
+	c.proof.seq, c.proof.requestedAt = c.turns.readSeq, c.clock.now
+	c.raft.ReadIndex(binary.BigEndian.AppendUint64(nil, c.proof.seq))
 }
 
 // handleReadState handles a read index that a quorum has acknowledged. ctx is its sequence number.
@@ -35,11 +43,11 @@ func (c *Core) handleReadState(ctx []byte) {
 	if c.role == Leading && len(ctx) == 8 {
 		seq := binary.BigEndian.Uint64(ctx)
 		switch {
-		case c.verifySeq == 0 || seq < c.verifySeq: // no proof is awaited, or this read index predates the request
-		case c.clock.now-c.verifyStart > leadershipValidFor: // the answer is itself too old
-			c.verifyLeadership()
+		case c.proof.seq == 0 || seq < c.proof.seq: // no proof is awaited, or this read index predates the request
+		case c.clock.now-c.proof.requestedAt > leadershipValidFor: // the answer is itself too old
+			c.requestProof()
 		default: // this is the proof
-			c.verifySeq = 0
+			c.proof.seq = 0
 		}
 		c.turns.completeReads(seq)
 	}
@@ -47,10 +55,10 @@ func (c *Core) handleReadState(ctx []byte) {
 
 // tickProof counts the wait for a proof. A suspended node asks for none.
 func (c *Core) tickProof() {
-	if c.role == Leading && c.verifySeq != 0 && !c.isSuspended() {
-		c.unprovenFor += TickMillis * time.Millisecond
+	if c.role == Leading && c.proof.seq != 0 && !c.isSuspended() {
+		c.proof.unprovenFor += TickMillis * time.Millisecond
 	} else {
-		c.unprovenFor = 0
+		c.proof.unprovenFor = 0
 	}
 }
 
@@ -60,7 +68,7 @@ func (c *Core) StalledFor(now time.Duration) time.Duration {
 	if c.role != Leading {
 		return 0
 	}
-	stalled := c.unprovenFor
+	stalled := c.proof.unprovenFor
 	if oldest := c.turns.firstEntry(); oldest != nil {
 		stalled = max(stalled, now-oldest.began)
 	}
@@ -71,7 +79,7 @@ func (c *Core) StalledFor(now time.Duration) time.Duration {
 	return stalled
 }
 
-func (c *Core) hasResigned() bool { return c.isLeader && c.resignedTerm == c.term }
+func (c *Core) hasResigned() bool { return c.isLeader && c.proof.resignedTerm == c.term }
 
 // markIfDistant sets distantMark on an outgoing heartbeat response if this node is distant.
 func (c *Core) markIfDistant(m *raftpb.Message) {

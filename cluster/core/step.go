@@ -102,7 +102,7 @@ func (c *Core) withholdFromRaft(m *raftpb.Message) bool {
 		c.noteSlowVoter(m)
 		c.noteDistance(m)
 	}
-	if c.holdsVote(m) {
+	if c.maybeHoldVote(m) {
 		c.notePosition(m)
 		return true
 	}

@@ -64,7 +64,7 @@ func TestTransferTimesOutDuringAWriteWithoutTurns(t *testing.T) {
 	if err := leader.SetMember(member); err != nil {
 		t.Fatal(err)
 	}
-	leader.verifySeq = 1 // a leadership check that never ends
+	leader.proof.seq = 1 // a leadership check that never ends
 	if err := leader.Transfer(2); err != nil {
 		t.Fatal(err)
 	}
@@ -94,7 +94,7 @@ func TestUnfitEarlyWinnerKeepsTheMargin(t *testing.T) {
 func TestUnfitLeaderWaitsForNoCheckOfAnEarlierEpoch(t *testing.T) {
 	w := newNet(t, 3)
 	unfit := w.nodes[1]
-	unfit.verifySeq = 1 // as after it was deposed during a leadership check
+	unfit.proof.seq = 1 // as after it was deposed during a leadership check
 	unfit.SetUnfit([]uint64{1})
 	unfit.Campaign()
 	w.runUntilIdle()

@@ -53,9 +53,9 @@ var diskGuards = []guard{
 	{"the leader's own one waits too", "which is on",
 		omission{durableGo, "if !c.backlog.Hold(m) {", "if m.GetTo() == c.id && !isGrantedVote(m) || !c.backlog.Hold(m) {"}},
 	{"a candidate waits for its own vote", "MsgApp of term",
-		omission{"core/step.go", "if c.holdsVote(m) {", "if false {"}},
+		omission{"core/step.go", "if c.maybeHoldVote(m) {", "if false {"}},
 	{"a request for votes waits for its log", "campaigns with entry",
-		omission{durableGo, "return caughtUp || !c.backlog.Hold(m)", "return true"}},
+		omission{durableGo, "return logIsDurable || !c.backlog.Hold(m)", "return true"}},
 	{"a change waits, or a node falls two behind", "campaigns two changes", applyAtOnce},
 	{"a change waits, or a promotion is hidden", "successor that cannot lead", applyAtOnce},
 	{"no commit beyond the disk is announced", "old copy",
@@ -69,7 +69,7 @@ var diskGuards = []guard{
 	{"a lagging leader hands over", "no grant",
 		omission{policyGo, "!s.Settled || !s.isQuorum(len(ahead))", "true"}},
 	{"or else it yields", "no grant",
-		omission{badDiskGo, "c.disk.yields && c.isOutrun()", "false"}},
+		omission{badDiskGo, "c.disk.suspendsForLag && c.isDiskLagging()", "false"}},
 	{"it also lags if a change waits", "no grant",
 		omission{badDiskGo, " || c.applyWaits())", ")"}},
 	{"a suspended node pauses its timeouts", "leader has changed",
@@ -79,7 +79,7 @@ var diskGuards = []guard{
 	{"a snapshot is a write of its own", "behind a snapshot",
 		omission{backlogGo, " && waiting[len(waiting)-1].Snapshot == nil", ""}},
 	{"an own snapshot follows its commit index", "beyond the commit index",
-		omission{backlogGo, "AfterSync(f func()) {\n\tq.SyncCommit()", "AfterSync(f func()) {"}},
+		omission{backlogGo, "AfterSync(f func()) {\n\tq.QueueHardState()", "AfterSync(f func()) {"}},
 }
 
 // Without any one guard, a random schedule fails, and for the reason that the guard exists.

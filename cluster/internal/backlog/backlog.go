@@ -79,7 +79,7 @@ func (q *Queue) Add(snapshot *raftpb.Snapshot, entries []*raftpb.Entry, hard *ra
 		q.addEntries(entries)
 	}
 	if mustSync {
-		q.SyncCommit()
+		q.QueueHardState()
 	}
 }
 
@@ -121,8 +121,8 @@ func (q *Queue) openWrite() *Write {
 	return w
 }
 
-// SyncCommit queues the latest hard state, even if only its commit index has changed.
-func (q *Queue) SyncCommit() {
+// QueueHardState queues the latest hard state, even if only its commit index has changed.
+func (q *Queue) QueueHardState() {
 	if q.deferred != nil {
 		q.openWrite().HardState, q.deferred = q.deferred, nil
 	}
@@ -140,7 +140,7 @@ func (q *Queue) Hold(m *raftpb.Message) bool {
 
 // AfterSync calls f once the log and the commit index, as they are now, are durable. That may be at once.
 func (q *Queue) AfterSync(f func()) {
-	q.SyncCommit()
+	q.QueueHardState()
 	if q.Empty() {
 		f()
 		return

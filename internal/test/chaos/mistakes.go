@@ -89,7 +89,7 @@ var mistakes = []mistake{
 	},
 	{
 		Name:  "unsynced: a candidate wins",
-		Edits: []edit{{"cluster/core/step.go", "if c.holdsVote(m) {", "if false {"}},
+		Edits: []edit{{"cluster/core/step.go", "if c.maybeHoldVote(m) {", "if false {"}},
 		Only:  []string{"power cut of a slow voter"}, Quiet: true,
 	},
 	{
