@@ -107,8 +107,8 @@ func TestPolicyLearnsWhichMembersHideTheirLinks(t *testing.T) {
 	leader := newNet(t, 2).elect(1)
 	for _, answering := range [][]uint64{nil, {1}, nil} { // the member is upgraded, and downgraded again
 		leader.tracker.Answered(2, leadership.Answer{Answering: answering})
-		if hides := leader.describe().Voters[0].HidesLinks; hides != (answering == nil) {
-			t.Errorf("it lists %v, and HidesLinks is %v", answering, hides)
+		if hides := leader.describe().Voters[0].ReportsNoLinks; hides != (answering == nil) {
+			t.Errorf("it lists %v, and ReportsNoLinks is %v", answering, hides)
 		}
 	}
 }
