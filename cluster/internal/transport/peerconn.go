@@ -27,7 +27,7 @@ type PeerConn struct {
 	frames         []byte // encoded messages that have not been flushed
 	urgent         bool   // a message in frames must not be delayed, or out is not empty
 	out            []byte // bytes for the socket
-	backlog        bool   // the last write left bytes in out
+	blocked        bool   // the last write left bytes in out
 	watchingOutput bool   // epoll is watching for writability
 	in             []byte // received bytes that are not parsed yet
 	readBudget     int    // bytes that the current call of receive may still read
@@ -89,13 +89,13 @@ func (pc *PeerConn) flush() error {
 	switch {
 	case n < len(pc.out):
 		pc.out = pc.out[n:]
-	case pc.backlog: // out is the tail of a larger buffer, so release it
+	case pc.blocked: // out is the tail of a larger buffer, so release it
 		pc.out = nil
 	default:
 		pc.out = resetBuffer(pc.out)
 	}
-	pc.backlog = len(pc.out) > 0
-	pc.urgent = pc.backlog
+	pc.blocked = len(pc.out) > 0
+	pc.urgent = pc.blocked
 	return nil
 }
 

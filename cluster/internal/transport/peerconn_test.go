@@ -160,7 +160,7 @@ func TestPeerConnIsReadInPieces(t *testing.T) {
 			const size, most = 10_000, 20 * maxReceive
 			sent, got := 0, 0
 			send := func() { // send writes as much as the socket accepts
-				for got < most && !a.backlog && a.add(appendOf(0, size)) {
+				for got < most && !a.blocked && a.add(appendOf(0, size)) {
 					sent += size
 					if err := a.flush(); err != nil {
 						t.Fatal(err)
