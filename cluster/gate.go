@@ -18,10 +18,10 @@ const (
 var _ replica.Gate = (*Node)(nil)
 
 // ExtendedRecords reports whether records of extendedFormat may be written.
-func (n *Node) ExtendedRecords() bool { return n.traits.extended.Load() }
+func (n *Node) ExtendedRecords() bool { return n.agreement.extended.Load() }
 
 // MixedLimits reports whether records of mixedFormat may be written.
-func (n *Node) MixedLimits() bool { return n.traits.mixed.Load() }
+func (n *Node) MixedLimits() bool { return n.agreement.mixed.Load() }
 
 // allowsFormat reports whether records of a format may be written: the log already has some, or every member
 // can read them. It ignores members that have not joined yet (ID 0), because admit checks those.

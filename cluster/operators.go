@@ -27,18 +27,6 @@ const (
 // AnswerOperators sets the handler for admin requests that other nodes forward.
 func (n *Node) AnswerOperators(h http.Handler) { n.adminHandler.Store(&h) }
 
-// rejectBrowsers rejects requests from web pages, recognized by the headers that browsers add. Without TLS,
-// any page that an operator has open could otherwise post to the peer port.
-func rejectBrowsers(next http.Handler) http.Handler {
-	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if r.Header.Get("Origin") != "" || r.Header.Get("Sec-Fetch-Site") != "" {
-			http.Error(w, "this port is for the nodes of the cluster", http.StatusForbidden)
-			return
-		}
-		next.ServeHTTP(w, r)
-	})
-}
-
 // isPeerHost reports whether a Host header is an IP address with a port, or a member's peer address. This
 // defeats DNS rebinding, in which a web page sends its own host name.
 func (n *Node) isPeerHost(host string) bool {

@@ -42,3 +42,15 @@ func (b *notifyingBody) Read(p []byte) (int, error) {
 	}
 	return n, err
 }
+
+// rejectBrowsers rejects requests from web pages, recognized by the headers that browsers add. Without TLS,
+// any page that an operator has open could otherwise post to the peer port.
+func rejectBrowsers(next http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.Header.Get("Origin") != "" || r.Header.Get("Sec-Fetch-Site") != "" {
+			http.Error(w, "this port is for the nodes of the cluster", http.StatusForbidden)
+			return
+		}
+		next.ServeHTTP(w, r)
+	})
+}
