@@ -114,7 +114,7 @@ func (c *clusterPrepareCmd) describe(out io.Writer, r *prepare.Result) {
 func adviseOnRemoval(r *prepare.Result, removal plan.Removal) string {
 	host, _, _ := net.SplitHostPort(removal.Peer)
 	switch {
-	case slices.ContainsFunc(r.Wanted().Nodes, func(n plan.Node) bool { return n.Name == removal.Name && n.Readded }):
+	case slices.ContainsFunc(r.Wanted().Nodes, func(n plan.Node) bool { return n.Name == removal.Name && n.MayStay }):
 		return ", unless the host of " + removal.Name + " still has its data"
 	case slices.ContainsFunc(r.Nodes, func(f *prepare.Folder) bool { return slices.Contains(f.Hosts, host) }):
 		return ". Its replacement is on the same host: before you apply, run systemctl stop ticketing there, and empty its data directory, " +

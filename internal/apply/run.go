@@ -178,7 +178,7 @@ func (r *run) checkNode(node string) (warnings []string) {
 		bundle = bundle.Bootstrapping()
 	}
 	response := r.call(node, Request{Check: bundle})
-	r.actual.Nodes[node].Reject(response.Error, r.Wanted.LocalOnly)
+	r.actual.Nodes[node].RecordCheck(response.Error, r.Wanted.LocalOnly)
 	return response.Warnings
 }
 

@@ -22,10 +22,10 @@ type record struct {
 	Nodes  []*member         `json:"nodes"`
 	Files  map[string]string `json:"files"` // hashes of the generated files as written, by path
 
-	Revisions    []string       `json:"revisions"`              // an ID for each change of the folders
-	Removals     []plan.Removal `json:"removals,omitempty"`     // pending removals of members
-	Bootstrapped bool           `json:"bootstrapped,omitempty"` // the cluster is known to exist
-	Teams        bool           `json:"teams,omitempty"`        // the nodes' settings include ACCESS_FILE
+	Revisions      []string       `json:"revisions"`              // an ID for each change of the folders
+	Removals       []plan.Removal `json:"removals,omitempty"`     // pending removals of members
+	Bootstrapped   bool           `json:"bootstrapped,omitempty"` // the cluster is known to exist
+	HasAccessRules bool           `json:"teams,omitempty"`        // the nodes' settings include ACCESS_FILE
 }
 
 const recordFormat = 1
@@ -35,10 +35,10 @@ type member struct {
 	Round int `json:"round"` // 0 for an initial member; a node added later gets a higher round than all existing ones
 	// Peers is the node's CLUSTER_PEERS: the nodes that existed when it was added. Later membership changes
 	// are in the Raft log, so they need no restart.
-	Peers  []string `json:"peers"`
-	Former []string `json:"former,omitempty"` // earlier hosts, at which the cluster may still know the node
-	Disk   string   `json:"disk,omitempty"`   // the member ID when the node was last seen in the cluster
-	Unseen bool     `json:"unseen,omitempty"` // the node replaces one of the same name (--remove), and has not been seen in the cluster yet
+	Peers    []string `json:"peers"`
+	Former   []string `json:"former,omitempty"` // earlier hosts, at which the cluster may still know the node
+	MemberID string   `json:"disk,omitempty"`   // the member ID when the node was last seen in the cluster
+	Unseen   bool     `json:"unseen,omitempty"` // the node replaces one of the same name (--remove), and has not been seen in the cluster yet
 }
 
 func (m *member) peerAddr() string {
@@ -167,7 +167,7 @@ func (r *Result) Wanted() plan.Wanted {
 	w := plan.Wanted{Removals: r.record.Removals, Revisions: r.record.Revisions, Bootstrapped: r.record.Bootstrapped}
 	for _, f := range r.Nodes {
 		n := r.Bundle(f).Node()
-		n.Readded = !r.record.find(f.Name).Unseen
+		n.MayStay = !r.record.find(f.Name).Unseen
 		w.Nodes = append(w.Nodes, n)
 	}
 	slices.SortFunc(w.Nodes, func(a, b plan.Node) int { return strings.Compare(a.Name, b.Name) })
@@ -179,7 +179,7 @@ func (r *Result) Remember(facts plan.Facts) error {
 	r.record.Bootstrapped, r.record.Removals = facts.Bootstrapped, facts.Removals
 	for _, seen := range facts.Members {
 		m := r.record.find(seen.Name)
-		m.Disk, m.Unseen, m.Former = seen.ID, false, nil
+		m.MemberID, m.Unseen, m.Former = seen.ID, false, nil
 		if host := hostOf(seen.Peer); host != m.Hosts[0] {
 			m.Former = []string{host}
 		}

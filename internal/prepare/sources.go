@@ -112,9 +112,9 @@ func (p *preparation) adviseOnCommon() (string, error) {
 }
 
 // checkAccessRules refuses to drop the access rules unless the operator has turned them off explicitly. It
-// sets record.Teams: whether the nodes have rules.
+// sets record.HasAccessRules: whether the nodes have rules.
 func (p *preparation) checkAccessRules() error {
-	had := p.record.Teams
+	had := p.record.HasAccessRules
 	for _, m := range p.record.Nodes {
 		last, err := p.lastSettings(m)
 		if err != nil {
@@ -122,9 +122,9 @@ func (p *preparation) checkAccessRules() error {
 		}
 		had = had || p.record.Files[m.Name+"/"+accessFile] != "" || last["ACCESS_FILE"] != ""
 	}
-	p.record.Teams = p.Result.Nodes[0].Settings["ACCESS_FILE"] != ""
+	p.record.HasAccessRules = p.Result.Nodes[0].Settings["ACCESS_FILE"] != ""
 	switch {
-	case had && !p.record.Teams && !p.accessRulesOff:
+	case had && !p.record.HasAccessRules && !p.accessRulesOff:
 		return inputErrorf("the nodes have access rules, but %s is missing and %s names no other file. That would lock out the teams, and open the admin port: "+
 			"restore it from a backup or from a node's folder. To turn teams off on purpose, put the line ACCESS_FILE= into %[2]s",
 			p.path(accessFile), p.path(CommonFile))

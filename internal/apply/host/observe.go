@@ -67,7 +67,7 @@ func (h *Host) observe() (*observation, error) {
 	if obs.OtherCA, err = h.hasOtherCA(obs.installed); err != nil {
 		return nil, err
 	}
-	if obs.Disk, obs.HasData, err = inspectDataDir(h.wanted["CLUSTER_DATA_DIR"]); err != nil {
+	if obs.MemberID, obs.HasData, err = inspectDataDir(h.wanted["CLUSTER_DATA_DIR"]); err != nil {
 		return nil, err
 	}
 	obs.Revision, obs.Changed = h.record.Revision, h.changedFiles()
@@ -251,7 +251,7 @@ func readMemberID(path string) (string, error) {
 	decoder := wal.NewDecoderAdvanced(true, fileutil.NewFileReader(f)) // tolerate checksum errors: the CRC continues from the previous segment
 	for range 2 {
 		err := decoder.Decode(&record)
-		if _, unread := errors.AsType[*os.PathError](err); unread { // a damaged record fails the test below
+		if _, failedCall := errors.AsType[*os.PathError](err); failedCall { // a damaged record fails the test below
 			return "", err
 		}
 	}

@@ -76,9 +76,9 @@ func (h *Host) restart(obs *observation, step plan.Step) error {
 		}
 		return err
 	}
-	previous := obs.installed
+	installedBefore := obs.installed
 	if step.Action == plan.Start && !obs.HasData { // old settings without CLUSTER_JOIN would bootstrap a second cluster
-		previous, h.record.Fallback = nil, nil
+		installedBefore, h.record.Fallback = nil, nil
 	}
 	if step.Action == plan.Restart && obs.Running && h.record.Fallback == nil {
 		fallback, err := h.processSettings(obs)
@@ -97,8 +97,8 @@ func (h *Host) restart(obs *observation, step plan.Step) error {
 		return errors.Join(h.prune(), h.enable(obs.unit))
 	case h.record.Fallback != nil:
 		return h.fallBack(cause, step.AwaitReady)
-	case previous["CLUSTER_NODE_ID"] == h.wanted["CLUSTER_NODE_ID"]: // the old settings are this node's
-		return errors.Join(h.stopAfterFailure(cause), h.restore(previous))
+	case installedBefore["CLUSTER_NODE_ID"] == h.wanted["CLUSTER_NODE_ID"]: // the old settings are this node's
+		return errors.Join(h.stopAfterFailure(cause), h.restore(installedBefore))
 	}
 	return h.stopAfterFailure(cause)
 }

@@ -29,7 +29,7 @@ func healthy(size int) *world {
 	for _, name := range names {
 		w.Wanted.Nodes = append(w.Wanted.Nodes, Node{Name: name, Peer: name + ":1", InitialMembers: names})
 		w.status.Members = append(w.status.Members, replica.Member{Name: name, Peer: name + ":1", ID: "disk-" + name, Voter: true, Health: &replica.Health{}})
-		w.Actual.Nodes[name] = &State{Report: Report{Revision: Revision{1, "a"}, Disk: "disk-" + name, HasData: true, Running: true, Ready: true, Status: w.status}}
+		w.Actual.Nodes[name] = &State{Report: Report{Revision: Revision{1, "a"}, MemberID: "disk-" + name, HasData: true, Running: true, Ready: true, Status: w.status}}
 	}
 	return w
 }
@@ -66,7 +66,7 @@ func (w *world) replace(peer, id string) {
 // joined has the replacement be the member already.
 func (w *world) joined() {
 	w.status.Members[2].ID, w.status.Members[2].Peer = "second", w.Wanted.Nodes[2].Peer
-	w.node("n3").Report = Report{Disk: "second", HasData: true, Running: true, Ready: true, Status: w.status}
+	w.node("n3").Report = Report{MemberID: "second", HasData: true, Running: true, Ready: true, Status: w.status}
 }
 
 // recovered has the last node be the only one with data, after the first nodes have bootstrapped the cluster.
@@ -105,7 +105,7 @@ func (w *world) takeSlots() {
 
 // nameAgain has a later command name n3, after its removal. Its host is as it was.
 func (w *world) nameAgain(id string) {
-	w.Wanted.Nodes[2], w.Removals = Node{Name: "n3", Peer: "n3:1", Readded: true}, []Removal{{"n3", "n3:1", id}}
+	w.Wanted.Nodes[2], w.Removals = Node{Name: "n3", Peer: "n3:1", MayStay: true}, []Removal{{"n3", "n3:1", id}}
 }
 
 // stuck has a node run that was added, and reaches no peer.
@@ -167,7 +167,7 @@ func TestPlans(t *testing.T) {
 		{"a started node has exited", 3, func(w *world) { w.stop("n2"); w.node("n2").Started = true }, "stop n2", "n2: stopped"},
 
 		{"one disk is empty", 3, func(w *world) { w.wipe("n3") }, "", "members.md"},
-		{"the data directory has moved", 3, func(w *world) { w.outdate("n3"); w.node("n3").HasData, w.node("n3").Disk = false, "" }, "", "is empty"},
+		{"the data directory has moved", 3, func(w *world) { w.outdate("n3"); w.node("n3").HasData, w.node("n3").MemberID = false, "" }, "", "is empty"},
 		{"all are empty, and the directory knows", 3, func(w *world) { w.wipe(all); w.Bootstrapped = true }, "", "recover.md"},
 		{"all are empty, and a node knows", 3, func(w *world) { w.wipe(all); w.node("n2").Bootstrapped = true }, "", "recover.md"},
 		{"all are empty, and have joined later", 3, func(w *world) { w.recovered(0); w.wipe(all); w.Bootstrapped = true }, "", "recover.md"},
@@ -267,7 +267,10 @@ func TestPlans(t *testing.T) {
 			w.node("n2").Status.Members[2].ID, w.status.Members[2].Health = "earlier", nil
 		}, "remove n3", "n3: unreachable"},
 		{"a member that is down blocks no removal", 5, func(w *world) { w.remove("n5"); w.cutOff("n2") }, "remove n5", "n2: unreachable"},
-		{"a replacement with other data cannot join", 3, func(w *world) { w.replace("new:1", "disk-n3"); w.node("n3").HasData, w.node("n3").Disk = true, "other" },
+		{"a replacement with other data cannot join", 3, func(w *world) {
+			w.replace("new:1", "disk-n3")
+			w.node("n3").HasData, w.node("n3").MemberID = true, "other"
+		},
 			"", "it still works"},
 		{"nor one with an expired certificate", 3, func(w *world) { w.replace("new:1", "disk-n3"); w.Wanted.Nodes[2].Expired = "n3.crt" }, "", "it still works"},
 		{"all are removed at once", 3, func(w *world) { w.remove("n1 n2 n3"); w.add("n4", "n4:1") }, "", "name one again with cluster prepare"},
@@ -280,7 +283,7 @@ func TestPlans(t *testing.T) {
 			"", "move the contents of its data directory away; see " + seeMembers + "\nn3: not removed yet: it still works"},
 		{"even if the member is lost", 3, func(w *world) {
 			w.replace("new:1", "")
-			w.node("n3").HasData, w.node("n3").Disk, w.status.Members[2].Health = true, "disk-n3", nil
+			w.node("n3").HasData, w.node("n3").MemberID, w.status.Members[2].Health = true, "disk-n3", nil
 		}, "remove n3", "its data is not that of a member"},
 		{"a removal is not taken back without its data", 3, func(w *world) { w.nameAgain("disk-n3"); w.wipe("n3") }, "remove n3, add n3, start n3", ""},
 		{"a later member of that name stays, even without its data", 3, func(w *world) { w.nameAgain("earlier"); w.wipe("n3") }, "", "is empty"},
@@ -404,7 +407,7 @@ func TestAReadyNodeOfAnotherClusterIsNoVote(t *testing.T) {
 	w := healthy(3)
 	w.outdate("n1")
 	w.each("n1 n2 n3", func(s *State) { s.Installed = true })
-	w.node("n2").Disk = "other"
+	w.node("n2").MemberID = "other"
 	if steps := Next(w.Wanted, w.Actual); steps != nil {
 		t.Errorf("the next steps are %+v, want none: restarting n1 would lose the quorum", steps)
 	}
@@ -415,7 +418,7 @@ func TestANewMemberThatReachesNoPeerIsTold(t *testing.T) {
 	for _, c := range []struct{ isolated, hasData, want bool }{{true, false, true}, {true, true, false}, {}} {
 		w := healthy(3)
 		w.stuck("n4", "n4:1")
-		w.status.Members[3].ID, w.node("n4").Disk = "new", "new"
+		w.status.Members[3].ID, w.node("n4").MemberID = "new", "new"
 		w.node("n4").Isolated, w.node("n4").HasData = c.isolated, c.hasData
 		o := Outcomes(w.Wanted, w.Actual)[3]
 		if o.OK {
@@ -584,7 +587,7 @@ func TestAnyState(t *testing.T) {
 				t.Fatalf("an empty initial member starts: %s", summary(steps))
 			case step.Action == Restart && usable-1 <= len(w.Wanted.Nodes)/2:
 				t.Fatalf("a restart costs the quorum: %s", summary(steps))
-			case step.Action == Remove && w.node("n3").Disk == "second":
+			case step.Action == Remove && w.node("n3").MemberID == "second":
 				t.Fatalf("the replacement is removed: %s", summary(steps))
 			}
 		}
@@ -633,7 +636,7 @@ func TestAnotherNodesHost(t *testing.T) {
 		}
 		w.stop("n1")
 		w.node("n1").OtherNode = "n2"
-		w.node("n1").Reject("stop it", alone)
+		w.node("n1").RecordCheck("stop it", alone)
 		_, outcomes := Preview(w.Wanted, w.Actual)
 		advice, _, _ := strings.Cut(outcomes[0].Text, "stop it")
 		o := outcomes[0]

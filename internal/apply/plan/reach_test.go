@@ -12,7 +12,7 @@ import (
 func (w *world) votes(name string) {
 	w.add(name, name+":1")
 	w.status.Members = append(w.status.Members, replica.Member{Name: name, Peer: name + ":1", ID: "disk-" + name, Voter: true, Health: &replica.Health{}})
-	w.node(name).Report = Report{Disk: "disk-" + name, HasData: true, Running: true, Ready: true, Status: w.status}
+	w.node(name).Report = Report{MemberID: "disk-" + name, HasData: true, Running: true, Ready: true, Status: w.status}
 }
 
 // hear gives some nodes a status of their own, with this health of a member.

@@ -32,7 +32,7 @@ type Node struct {
 	Name, Peer, Client string
 	InitialMembers     []string // the initial members that the node bootstraps the cluster with; nil if it joins
 	TakesSlot          bool     // the node serves wire protocol 3, and on joining takes a vacant slot: an index in the clients' address list
-	Readded            bool     // the node was last named without --remove, or has joined since; a pending removal of its name may be cancelled
+	MayStay            bool     // a pending removal of its name may be cancelled: the node was last named without --remove, or has joined since
 	Expired            string   // the name of an expired certificate in the node's folder, if any
 }
 
@@ -58,9 +58,9 @@ type Report struct {
 	Joins        bool     `json:"joins"`        // the installed settings cannot bootstrap a cluster
 	Answers
 
-	Disk    string `json:"disk"`     // the member ID in the data directory, if any
-	HasData bool   `json:"has_data"` // false while the node waits for its cluster, although it has an ID
-	Fresh   bool   `json:"fresh"`    // always set; otherwise "cluster apply" of version 0.5.0 may remove a replacement
+	MemberID string `json:"disk"`     // the member ID in the data directory, if any
+	HasData  bool   `json:"has_data"` // false while the node waits for its cluster, although it has an ID
+	Fresh    bool   `json:"fresh"`    // always set; otherwise "cluster apply" of version 0.5.0 may remove a replacement
 
 	// OtherNode names a different node that runs on this host, or whose settings and data the host has.
 	OtherNode string `json:"other_node,omitempty"`
