@@ -109,7 +109,7 @@ func (j *judge) isExplained(l link) bool {
 	return slices.ContainsFunc(j.findings, func(f finding) bool {
 		atOneEnd := f.concerns(l.from) || f.concerns(l.to)
 		switch f.code {
-		case certificateDue:
+		case certificateWarning:
 			return isExpiryOf(f.text, l)
 		case memberDown:
 			return atOneEnd

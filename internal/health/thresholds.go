@@ -1,7 +1,5 @@
 package health
 
-import "ticketing.example/internal/health/vitals"
-
 // These are all thresholds of the verdict. A test holds deploy/prometheus/alerts.yml to those that it shares.
 //
 // A node classifies some states itself, because it also acts on them or logs them: a disk, file or event loop that
@@ -44,7 +42,4 @@ const (
 	// These two apply to older releases, which report less.
 	hungLoopSeconds  = 10
 	maxEntriesBehind = 20000
-
-	// sustained is how long a figure must be high to become a typical one, and so a warning.
-	sustained = vitals.Window / 2
 )
