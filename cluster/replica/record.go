@@ -93,7 +93,8 @@ func (p *Parser) Record(b []byte) (r Record, n int, ok bool) {
 	}
 	length := int(b[head-1])
 	n = head + length
-	if !ok || r.Token == 0 || length < 1 || length > codec.MaxKey || len(b) < n {
+	hasKey := 1 <= length && length <= codec.MaxKey && n <= len(b)
+	if !ok || r.Token == 0 || !hasKey {
 		return Record{}, 0, false
 	}
 	r.Key = b[head:n:n]
@@ -107,7 +108,8 @@ func (p *Parser) grantWith(b []byte) (r Record, n int, ok bool) {
 		return Record{}, 0, false
 	}
 	start := len(b) - len(rest) + 2
-	if n = start + int(binary.BigEndian.Uint16(rest)); len(b) < n {
+	n = start + int(binary.BigEndian.Uint16(rest))
+	if len(b) < n {
 		return Record{}, 0, false
 	}
 	r = Record{Kind: b[0], Token: binary.BigEndian.Uint64(b[1:]), Lease: uint32(b[9]), Key: b[start:n:n], Terms: terms}

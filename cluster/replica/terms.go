@@ -56,11 +56,15 @@ type Parser struct {
 
 // Terms parses the encoding of AppendTerms at the front of b.
 func (p *Parser) Terms(b []byte) (t Terms, rest []byte, ok bool) {
-	if len(b) < termsHead || len(b) < termsHead+int(b[termsHead-1]) {
+	if len(b) < termsHead {
 		return Terms{}, nil, false
 	}
-	t = Terms{Owner: binary.BigEndian.Uint64(b), Limit: binary.BigEndian.Uint16(b[8:]), Kept: b[10] == 1}
-	client := b[termsHead:][:b[termsHead-1]]
+	kept, clientLen := b[10], int(b[11])
+	if len(b) < termsHead+clientLen {
+		return Terms{}, nil, false
+	}
+	t = Terms{Owner: binary.BigEndian.Uint64(b), Limit: binary.BigEndian.Uint16(b[8:]), Kept: kept == 1}
+	client := b[termsHead:][:clientLen]
 	switch {
 	case len(client) == 0:
 	case len(client) < codec.ClientIDSize || len(client) > codec.ClientIDSize+codec.MaxName:
@@ -74,7 +78,8 @@ func (p *Parser) Terms(b []byte) (t Terms, rest []byte, ok bool) {
 		}
 		t.Client = *known
 	}
-	return t, b[termsHead+len(client):], t.Limit != 1 && b[10] <= 1
+	valid := t.Limit != 1 && kept <= 1
+	return t, b[termsHead+clientLen:], valid
 }
 
 // Allow reports whether keys is valid for these terms: a single key, or a key set if the hold is exclusive.
