@@ -37,7 +37,8 @@ func (m *Machine) Apply(index, term uint64, data []byte) error {
 	var h Header
 	var err error
 	if len(data) != 0 {
-		if h, err = DecodeHeader(data); errors.Is(err, ErrVersion) {
+		h, err = DecodeHeader(data)
+		if errors.Is(err, ErrVersion) {
 			return fmt.Errorf("entry %d: %w", index, err)
 		}
 	}
@@ -50,7 +51,8 @@ func (m *Machine) Apply(index, term uint64, data []byte) error {
 	if err == nil && len(data) != 0 {
 		before := m.clock
 		m.clock = max(before, h.Clock)
-		if err = m.applyContent(h.Kind, data[headerSize:]); err != nil {
+		err = m.applyContent(h.Kind, data[headerSize:])
+		if err != nil {
 			m.clock = before
 		}
 	}
@@ -136,7 +138,9 @@ func (m *Machine) applyRecord(r *replica.Record) error {
 	// Both put the hold back with a new expiry. Keep means that the holder has finished, and lets the lease expire.
 	if r.Kind == replica.RecordExtend || r.Kind == replica.RecordKeep {
 		ends := m.leaseEnd(r.Lease)
-		h.Lease, h.Ends, h.Kept = h.Lease+ends-h.Ends, ends, r.Kind == replica.RecordKeep
+		h.Lease += ends - h.Ends // Lease spans from the grant to the new expiry
+		h.Ends = ends
+		h.Kept = r.Kind == replica.RecordKeep
 		m.addHold(&h)
 	}
 	return nil

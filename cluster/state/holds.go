@@ -70,18 +70,28 @@ func (s *holds) check(h *Held, mix bool) error {
 		if _, ok := s.setKeys[key]; ok {
 			return misfit("grant of key %q to token %d, held by a set", key, h.Token)
 		}
-		holders := s.shared[key]
-		for _, i := range holders { // any one holder is enough (see mayShare), which keeps the cost constant
-			other := s.pages.at(i)
-			// h needs a new token, a compatible limit, and fewer holders than its limit.
-			if _, twice := holders[h.Token]; twice || !mayShare(other.Limit, h.Limit, mix) || len(holders) >= int(h.Limit) {
-				return misfit("grant of key %q to token %d with limit %d, held by %d with limit %d", key, h.Token, h.Limit, len(holders), other.Limit)
-			}
-			break
+		if err := s.checkShared(key, h, mix); err != nil {
+			return err
 		}
 	}
 	if count > MaxKeys {
 		return misfit("grant of one key more than %d", MaxKeys)
+	}
+	return nil
+}
+
+// checkShared returns an error if key has shared holders that h cannot join. An exclusive h has the limit 0, so it
+// joins none.
+func (s *holds) checkShared(key string, h *Held, mix bool) error {
+	holders := s.shared[key]
+	for _, i := range holders {
+		other := s.pages.at(i)
+		_, isDuplicate := holders[h.Token]
+		isFull := len(holders) >= int(h.Limit)
+		if isDuplicate || !mayShare(other.Limit, h.Limit, mix) || isFull {
+			return misfit("grant of key %q to token %d with limit %d, held by %d with limit %d", key, h.Token, h.Limit, len(holders), other.Limit)
+		}
+		break // any one holder is enough (see mayShare), which keeps the cost constant
 	}
 	return nil
 }
@@ -104,9 +114,11 @@ func (s *holds) add(h *Held) {
 		return
 	}
 	key, rest, more := cutKey(h.Key)
-	for s.exclusive[key] = i; more; s.count++ {
+	s.exclusive[key] = i
+	for more { // the other keys of a set
 		key, rest, more = cutKey(rest)
 		s.setKeys[key] = struct{}{}
+		s.count++
 	}
 }
 
@@ -116,14 +128,17 @@ func (s *holds) remove(i slot) {
 	s.hash ^= h.hash
 	s.count--
 	if h.Limit != 0 { // shared
-		if delete(s.shared[h.Key], h.Token); len(s.shared[h.Key]) == 0 {
+		delete(s.shared[h.Key], h.Token)
+		if len(s.shared[h.Key]) == 0 {
 			delete(s.shared, h.Key)
 		}
 		return
 	}
 	key, rest, more := cutKey(h.Key)
-	for delete(s.exclusive, key); more; s.count-- {
+	delete(s.exclusive, key)
+	for more { // the other keys of a set
 		key, rest, more = cutKey(rest)
 		delete(s.setKeys, key)
+		s.count--
 	}
 }

@@ -39,7 +39,10 @@ func Load(data []byte) (*Machine, error) {
 	m := New()
 	m.extended, m.mixed = v >= ExtendedSnapshotVersion, v >= MixedSnapshotVersion
 	r := reader{data: data[head:end]}
-	m.index, m.term, m.counter, m.termCounter = r.number(), r.number(), r.number(), r.number()
+	m.index = r.number()
+	m.term = r.number()
+	m.counter = r.number()
+	m.termCounter = r.number()
 	m.clock = time.Duration(r.number())
 	if m.termCounter > m.counter {
 		return nil, corrupt("the term began with token %d, the last is %d", m.termCounter, m.counter)
@@ -101,14 +104,17 @@ func (m *Machine) loadKeys(r *reader) error {
 
 func (m *Machine) readHold(r *reader) (h Held, ok bool) {
 	h = Held{Token: r.number(), Ends: time.Duration(r.number()), Lease: time.Duration(r.number())}
-	length := 0
+	var length int
 	if m.extended {
-		if h.Terms, r.data, ok = m.parser.Terms(r.data); !ok {
+		h.Terms, r.data, ok = m.parser.Terms(r.data)
+		if !ok {
 			return h, false
 		}
-		length = int(r.byte()) << 8
+		length = int(r.uint16())
+	} else {
+		length = int(r.byte())
 	}
-	keys := r.take(length | int(r.byte()))
+	keys := r.take(length)
 	h.Key = string(keys)
 	if strings.Contains(h.Key, " ") { // a multi-key hold
 		return h, m.extended && h.Allow(keys)
@@ -135,6 +141,13 @@ func (r *reader) take(n int) []byte {
 func (r *reader) number() uint64 {
 	if b := r.take(8); b != nil {
 		return binary.BigEndian.Uint64(b)
+	}
+	return 0
+}
+
+func (r *reader) uint16() uint16 {
+	if b := r.take(2); b != nil {
+		return binary.BigEndian.Uint16(b)
 	}
 	return 0
 }

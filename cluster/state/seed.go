@@ -19,7 +19,8 @@ type Seed struct {
 func (m *Machine) Seed() Seed {
 	s := Seed{Counter: m.counter}
 	for h := range m.Held {
-		if h.Ends = max(0, h.Ends-m.clock); h.Key == PauseKey {
+		h.Ends = max(0, h.Ends-m.clock)
+		if h.Key == PauseKey {
 			s.Pause = h.Ends
 		} else {
 			s.Holds = append(s.Holds, h)
