@@ -22,13 +22,16 @@ func (c *Core) admitHeartbeatAck(from uint64) bool {
 	return !c.hasProgressState(from, tracker.StateProbe)
 }
 
+// appendStart identifies where an append begins: the leader's term, and the index before its first entry.
+type appendStart struct{ term, prevIndex uint64 }
+
 // trimProbe removes the entries from a probe that repeats the previous one. If the previous probe was lost,
 // Raft resends the entries after the response to this one.
 func (c *Core) trimProbe(m *raftpb.Message) {
 	if m.GetType() != raftpb.MsgApp || len(m.GetEntries()) == 0 {
 		return
 	}
-	at := Position{m.GetTerm(), m.GetIndex()}
+	at := appendStart{term: m.GetTerm(), prevIndex: m.GetIndex()}
 	if c.lastAppend[m.GetTo()] == at && c.hasProgressState(m.GetTo(), tracker.StateProbe) {
 		m.Entries = nil
 	}

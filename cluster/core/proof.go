@@ -27,14 +27,17 @@ type proof struct {
 	resignedTerm uint64        // the last term in which it has resigned; it outlives the wait
 }
 
+func (c *Core) awaitsProof() bool { return c.proof.seq != 0 }
+
 // requestProof requests a read index, and withholds confirmations until a quorum acknowledges it. A lease
 // that this node confirmed now could already have expired on a new leader.
 func (c *Core) requestProof() {
-	if c.proof.seq == 0 {
+	if !c.awaitsProof() {
 		c.proof.unprovenFor = 0
 	}
 	c.turns.readSeq++
-	c.proof.seq, c.proof.requestedAt = c.turns.readSeq, c.clock.now
+	c.proof.seq = c.turns.readSeq
+	c.proof.requestedAt = c.clock.now
 	c.raft.ReadIndex(binary.BigEndian.AppendUint64(nil, c.proof.seq))
 }
 
@@ -43,7 +46,7 @@ func (c *Core) handleReadState(ctx []byte) {
 	if c.role == Leading && len(ctx) == 8 {
 		seq := binary.BigEndian.Uint64(ctx)
 		switch {
-		case c.proof.seq == 0 || seq < c.proof.seq: // no proof is awaited, or this read index predates the request
+		case !c.awaitsProof() || seq < c.proof.seq: // no proof is awaited, or this read index predates the request
 		case c.clock.now-c.proof.requestedAt > leadershipValidFor: // the answer is itself too old
 			c.requestProof()
 		default: // this is the proof
@@ -55,7 +58,7 @@ func (c *Core) handleReadState(ctx []byte) {
 
 // tickProof counts the wait for a proof. A suspended node asks for none.
 func (c *Core) tickProof() {
-	if c.role == Leading && c.proof.seq != 0 && !c.isSuspended() {
+	if c.role == Leading && c.awaitsProof() && !c.isSuspended() {
 		c.proof.unprovenFor += TickMillis * time.Millisecond
 	} else {
 		c.proof.unprovenFor = 0

@@ -24,6 +24,9 @@ func (c *Core) electionWaitsForDisk() bool {
 	return status.RaftState == raft.StateCandidate && c.ticks <= c.awaitVoteUntil
 }
 
+// tickSlowVote makes the signal due if this node is still writing its vote.
+func (c *Core) tickSlowVote() { c.slowVoteDue = c.unsyncedVote != nil }
+
 // appendSlowVote appends the signal, if it is due.
 func (c *Core) appendSlowVote(out []*raftpb.Message) []*raftpb.Message {
 	if vote := c.unsyncedVote; c.slowVoteDue && vote != nil && vote.GetTerm() == c.term {
