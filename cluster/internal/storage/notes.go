@@ -37,7 +37,7 @@ func ReadNotes(dir string, id uint64) (*Notes, error) {
 		err = json.Unmarshal(data, &notes)
 	}
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return nil, (&Disk{dir: dir}).Fault("read "+notesFile, err)
+		return nil, newFault(dir, "read "+notesFile, err)
 	}
 	if notes.ID != id { // the log was replaced
 		notes = Notes{ID: id}

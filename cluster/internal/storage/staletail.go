@@ -64,7 +64,8 @@ func (s *tailScan) add(r *walpb.Record) {
 	index, term := s.snapshot.GetIndex(), s.snapshot.GetTerm()
 	var snapshot walpb.Snapshot
 	if r.GetType() == wal.SnapshotType && proto.Unmarshal(r.GetData(), &snapshot) == nil && snapshot.GetIndex() == index {
-		s.recorded, s.replaced = true, s.replaced || s.conflict
+		s.recorded = true
+		s.replaced = s.replaced || s.conflict
 	}
 	var e raftpb.Entry
 	if r.GetType() != wal.EntryType || proto.Unmarshal(r.GetData(), &e) != nil {
@@ -72,7 +73,8 @@ func (s *tailScan) add(r *walpb.Record) {
 	}
 	switch {
 	case e.GetIndex() <= index:
-		s.replaced, s.conflict = true, e.GetIndex() == index && e.GetTerm() != term
+		s.replaced = true
+		s.conflict = e.GetIndex() == index && e.GetTerm() != term
 	case e.GetIndex() == index+1:
 		s.replaced = s.conflict && !s.recorded
 	}
