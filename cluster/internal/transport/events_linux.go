@@ -69,7 +69,8 @@ func (e *events) watchOutput(fd int, on bool) error {
 // wait returns the ready descriptors. It blocks for at most millis milliseconds, or indefinitely if millis is
 // negative.
 func (e *events) wait(millis int) ([]unix.EpollEvent, error) {
-	if e.waits++; e.waits > maxIdleWaits {
+	e.waits++
+	if e.waits > maxIdleWaits {
 		e.leaveIdle()
 	}
 	if e.parking != nil && millis <= 0 {
@@ -98,8 +99,10 @@ func (e *events) enterIdle() {
 	if err != nil {
 		return
 	}
-	_ = unix.SetNonblock(fd, true)                                                               // makes NewFile register the descriptor
-	if e.parking = os.NewFile(uintptr(fd), "epoll"); e.parking.SetDeadline(time.Time{}) != nil { // registration failed
+	_ = unix.SetNonblock(fd, true) // makes NewFile register the descriptor
+	e.parking = os.NewFile(uintptr(fd), "epoll")
+	err = e.parking.SetDeadline(time.Time{}) // fails unless Go's poller has registered the file
+	if err != nil {
 		e.leaveIdle()
 	}
 }

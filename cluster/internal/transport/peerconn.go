@@ -127,10 +127,12 @@ func (pc *PeerConn) receive(take func(*raftpb.Message)) error {
 			}
 		}
 		switch {
-		case err == errWouldBlock || err == nil && n < len(room) && pc.tls == nil: // without TLS, a short read has drained the socket
+		case err == errWouldBlock:
 			return nil
 		case err != nil:
 			return err
+		case n < len(room) && pc.tls == nil: // without TLS, a short read has drained the socket
+			return nil
 		}
 	}
 }

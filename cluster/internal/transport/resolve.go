@@ -136,7 +136,9 @@ func (b *AddressBook) maybeLookUp(addr string, a *addresses) {
 			}
 		}
 		close(a.pending)
-		a.err, a.lookedUp, a.pending = err, time.Now(), nil
+		a.err = err
+		a.lookedUp = time.Now()
+		a.pending = nil
 	}()
 }
 
@@ -150,7 +152,8 @@ func (b *AddressBook) race(ctx context.Context, ips []netip.Addr, port string) (
 		done := make(chan struct{})
 		attempts.Go(func() {
 			defer close(done)
-			if conns[i], errs[i] = b.dialer.DialContext(ctx, "tcp", net.JoinHostPort(ips[i].String(), port)); errs[i] == nil {
+			conns[i], errs[i] = b.dialer.DialContext(ctx, "tcp", net.JoinHostPort(ips[i].String(), port))
+			if errs[i] == nil {
 				cancel()
 			}
 		})
@@ -161,9 +164,12 @@ func (b *AddressBook) race(ctx context.Context, ips []netip.Addr, port string) (
 	}
 	attempts.Wait()
 	for i, c := range conns {
+		if c == nil {
+			continue
+		}
 		if conn == nil {
 			conn, ip = c, ips[i]
-		} else if c != nil {
+		} else {
 			c.Close()
 		}
 	}
