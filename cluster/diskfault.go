@@ -19,6 +19,8 @@ const (
 	slowWrite = leadership.SlowWrite
 	stallGap  = 5 * time.Second
 
+	slowAfter = 2 * time.Second // the length of a stall from which a disk counts as slow
+
 	// Versions 0.4.0 to 0.8.0 call a disk stalling for legacyStallWindow after a write of legacyStall.
 	legacyStall       = 400 * time.Millisecond
 	legacyStallWindow = time.Minute
@@ -54,7 +56,7 @@ func (h *hello) diskFault() diskFault {
 	switch {
 	case h.diskHangs():
 		return diskHung
-	case h.Stall != nil && *h.Stall >= unreachableAfter:
+	case h.Stall != nil && *h.Stall >= slowAfter:
 		return diskSlow
 	case h.Snapshotting >= snapshotHangsAfter:
 		return snapshotHung

@@ -26,11 +26,15 @@ func newPeerTable(notes *storage.Notes) *peerTable {
 // traitsAt). Of two formats the lower one wins, since the node may have been downgraded.
 func (t *peerTable) mergeTraits(all map[uint64]storage.Traits) {
 	for id, traits := range all {
-		if known := t.byID[id]; known == nil || known.traitsAt.IsZero() && traits.Format <= known.Format {
-			h := t.edit(id)
-			if h.Format = traits.Format; h.slot() == NoSlot {
-				h.Slot = traits.Slot
-			}
+		known := t.byID[id]
+		mayReplace := known == nil || known.traitsAt.IsZero() && traits.Format <= known.Format
+		if !mayReplace {
+			continue
+		}
+		h := t.edit(id)
+		h.Format = traits.Format
+		if h.slot() == NoSlot {
+			h.Slot = traits.Slot
 		}
 	}
 }
@@ -73,7 +77,8 @@ func (n *Node) persistNotes() {
 		case <-n.notesChanged:
 		case <-retry:
 		case <-n.stopped:
-			if stopped = true; len(n.notesChanged) == 0 && retry == nil {
+			stopped = true
+			if len(n.notesChanged) == 0 && retry == nil {
 				return
 			}
 		}

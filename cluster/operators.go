@@ -41,10 +41,12 @@ func (n *Node) handleOperators(w http.ResponseWriter, r *http.Request) {
 		http.Error(w, "this port is for the nodes of the cluster", http.StatusForbidden)
 		return
 	}
+	h := n.adminHandler.Load()
+	inFlight := n.adminRequests.Add(1)
 	defer n.adminRequests.Add(-1)
-	h, refused := n.adminHandler.Load(), ""
+	var refused string
 	switch {
-	case n.adminRequests.Add(1) > maxAdminRequests:
+	case inFlight > maxAdminRequests:
 		refused = fmt.Sprintf("has %d forwarded requests in flight: try again", maxAdminRequests)
 	case h == nil:
 		refused = "leads, and its ADMIN_ADDR is empty"

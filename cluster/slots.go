@@ -55,26 +55,32 @@ func (n *Node) maybeChooseSlot(t *peerTable, v *view) {
 		return
 	}
 	own := n.slotIn(t)
-	// needed: this node has no slot, or must yield it to a member that is configured with it or sorts first.
-	// sameInitialPeers: a member with a configured slot has this node's CLUSTER_PEERS.
-	needed, sameInitialPeers := own == NoSlot, false
+	needed := own == NoSlot   // this node has no slot, or must yield it
+	sameInitialPeers := false // a member with a configured slot has this node's CLUSTER_PEERS
 	var taken [NoSlot + 1]bool
 	for _, m := range v.Members {
 		if m.ID == 0 || m.ID == n.id { // ID 0: has not joined yet
 			continue
 		}
 		h := t.of(m.ID)
-		if h.Slot == nil {
+		if h.Slot == nil { // this member may have any slot
 			return
 		}
 		taken[h.slot()] = true
-		needed = needed || h.slot() == own && !h.answeredAt.IsZero() && (!h.SlotChosen || m.Name < n.cfg.Node)
+		claimsOwnSlot := h.slot() == own && !h.answeredAt.IsZero()
+		hasPriority := !h.SlotChosen || m.Name < n.cfg.Node // its slot is configured, or its name sorts first
+		if claimsOwnSlot && hasPriority {
+			needed = true
+		}
 		sameInitialPeers = sameInitialPeers || !h.SlotChosen && h.Peers == n.cfg.peersText()
 	}
 	// Prefer this node's index in CLUSTER_PEERS, because a replacement usually has the same list as the node that
-	// it replaces. An index beyond the number of members is used only with sameInitialPeers.
+	// it replaces. The index must be below the number of members, unless a member's configured slot comes with the same
+	// list. Otherwise take the lowest vacant slot.
 	slot := n.cfg.peerIndex()
-	if slot < 0 || slot > MaxSlot || taken[slot] || slot >= len(v.Members) && !sameInitialPeers {
+	isVacant := 0 <= slot && slot <= MaxSlot && !taken[slot]
+	fitsCluster := slot < len(v.Members) || sameInitialPeers
+	if !isVacant || !fitsCluster {
 		slot = slices.Index(taken[:MaxSlot+1], false)
 	}
 	if needed && slot >= 0 {
