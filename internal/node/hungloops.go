@@ -32,7 +32,10 @@ func (n *node) watchLoops(ctx context.Context) {
 		for i := range snap.Loops {
 			if at := snap.Loops[i].At; !at.Equal(published[i]) {
 				published[i], missed[i] = at, 0
-			} else if missed[i]++; missed[i] >= hungAfterProbes {
+				continue
+			}
+			missed[i]++
+			if missed[i] >= hungAfterProbes {
 				hung = append(hung, i)
 			}
 		}

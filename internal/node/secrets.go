@@ -58,9 +58,12 @@ func (c *Config) WarnIfUserIsAdmin(policy *access.Policy) {
 // reloadSecrets replaces secrets and rules together, because a secret may move between their files.
 func (n *node) reloadSecrets() error {
 	secrets, policy, err := n.LoadSecrets()
+	if err != nil {
+		return err
+	}
 	if policy != nil {
 		err = n.server.SetAccess(policy)
-	} else if err == nil {
+	} else {
 		err = n.server.SetSecrets(secrets)
 	}
 	if err != nil {
@@ -73,7 +76,8 @@ func (n *node) reloadSecrets() error {
 	n.compareWithMembers(secrets, policy)
 	n.setHistoryQuotas()
 	n.WarnIfUserIsAdmin(policy)
-	if n.log.Info("reload: secrets reloaded", "secrets", secrets.Len()); policy != nil {
+	n.log.Info("reload: secrets reloaded", "secrets", secrets.Len())
+	if policy != nil {
 		n.log.Info("reload: ACCESS_FILE reloaded", "users", len(policy.Users), "quotas", len(policy.Quotas))
 	}
 	return nil
