@@ -40,6 +40,10 @@ type Options struct {
 	Timeout time.Duration `json:"timeout"`  // limits each wait
 }
 
+// TimeoutsPerStep is how many times Options.Timeout the longest step may wait. That is a restart that is rolled back:
+// it waits for systemctl and for readiness, first with the new settings and then with the old ones.
+const TimeoutsPerStep = 4
+
 type Response struct {
 	Error       string       `json:"error,omitempty"`
 	Busy        bool         `json:"busy,omitempty"`     // Error is set because another run holds the lock

@@ -143,7 +143,7 @@ func (r *run) call(node string, request Request) Response {
 		done <- result{response, err}
 	}()
 	var got result
-	limit := 5*r.Timeout + 2*MaxSilence // a rolled-back restart waits up to four Timeouts; the rest is margin
+	limit := (TimeoutsPerStep+1)*r.Timeout + 2*MaxSilence // all beyond TimeoutsPerStep is margin
 	select {
 	case got = <-done:
 	case <-time.After(limit):
@@ -153,7 +153,8 @@ func (r *run) call(node string, request Request) Response {
 	case got.err != nil:
 		got.Error, state.Unreachable = got.err.Error(), got.err.Error()
 	case got.Report != nil:
-		state.Observe(*got.Report, r.Wanted.Bootstrapped && slices.Contains(got.Report.Changed, prepare.EnvFile))
+		lacksSettings := r.Wanted.Bootstrapped && slices.Contains(got.Report.Changed, prepare.EnvFile)
+		state.Observe(*got.Report, lacksSettings)
 	case request.Lock == nil: // the agent could not observe its node; only Lock needs no report
 		state.Unreachable = got.Error
 	}
@@ -191,7 +192,8 @@ func (r *run) check() {
 		r.mu.Lock()
 		defer r.mu.Unlock()
 		for _, warning := range own {
-			if nodes[warning] = append(nodes[warning], node); len(nodes[warning]) == 1 {
+			nodes[warning] = append(nodes[warning], node)
+			if len(nodes[warning]) == 1 {
 				warnings = append(warnings, warning)
 			}
 		}
@@ -236,7 +238,8 @@ func (r *run) converge() error {
 		}
 		switch steps := plan.Next(r.Wanted, r.actual); {
 		case steps == nil:
-			if idle++; idle == 2 {
+			idle++
+			if idle == 2 {
 				return nil
 			}
 			time.Sleep(pollInterval)
@@ -264,7 +267,7 @@ func (r *run) await(steps []plan.Step) {
 		}
 		switch waited := now.Sub(w.began); {
 		case waited >= limit:
-			r.actual.Record(step, "")
+			r.actual.RecordTimeout(step.On)
 		case now.Sub(w.shown) >= progressInterval:
 			w.shown = now
 			r.printf("%s: waiting: %s (%v of %v)", step.On, step.Why, waited.Round(time.Second), limit)
@@ -315,7 +318,8 @@ func (r *run) describe(step plan.Step) string {
 		if state.Running && step.Action == plan.Reload {
 			parts = append(parts, "reload")
 		}
-		if text = strings.Join(parts, "; "); text == "" {
+		text = strings.Join(parts, "; ")
+		if text == "" {
 			text = "no file to install"
 		}
 	case plan.Restart:

@@ -95,7 +95,9 @@ func (a adminClient) post(path string, request any) error {
 // changeMember adds or removes a member, and retries until this node sees the change. It rereads the
 // membership before each attempt, so that it never removes a replacement with the same name.
 func (h *Host) changeMember(obs *observation, step plan.Step) error {
-	a, m, began := newAdminClient(obs), step.Member, time.Now()
+	a := newAdminClient(obs)
+	m := step.Member
+	began := time.Now()
 	h.activity.Store(fmt.Sprintf("waiting for the cluster to %s %s", step.Action, m.Name))
 	return pollUntil(h.Timeout, func() (done bool, err error) {
 		ready, status := a.status()
@@ -103,8 +105,9 @@ func (h *Host) changeMember(obs *observation, step plan.Step) error {
 			return false, errors.New("the node that was to ask the leader is not ready")
 		}
 		i := slices.IndexFunc(status.Members, func(other replica.Member) bool { return other.Name == m.Name })
-		// An add is done when the name is there; a removal, when it is gone or has another ID.
-		if step.Action == plan.Add && i >= 0 || step.Action == plan.Remove && (i < 0 || status.Members[i].ID != m.ID) {
+		isAdded := step.Action == plan.Add && i >= 0
+		isRemoved := step.Action == plan.Remove && (i < 0 || status.Members[i].ID != m.ID) // another ID is a replacement
+		if isAdded || isRemoved {
 			return true, nil
 		}
 		err = a.post("/cluster/"+string(step.Action), api.ClusterChange{Name: m.Name, Peer: m.Peer, Client: m.Client})

@@ -132,9 +132,35 @@ func (h *Host) changedFiles() (names []string) {
 	return names
 }
 
-// install writes the bundle's files to /etc/ticketing. If settings is false, the environment file keeps its
-// settings, so that a crash does not activate new ones that no restart has tried.
-func (h *Host) install(obs *observation, settings bool) error {
+// installAll writes the bundle's files to /etc/ticketing.
+func (h *Host) installAll(obs *observation) error {
+	if err := h.recordInstall(obs); err != nil {
+		return err
+	}
+	return h.writeFiles(prepare.Etc, h.bundle.Files)
+}
+
+// installKeepingSettings is like installAll, but the environment file keeps its settings, so that a crash does not
+// activate new ones that no restart has tried.
+func (h *Host) installKeepingSettings(obs *observation) error {
+	if err := h.recordInstall(obs); err != nil {
+		return err
+	}
+	contents := maps.Clone(h.bundle.Files)
+	text, err := os.ReadFile(inEtc(prepare.EnvFile))
+	switch {
+	case err == nil:
+		contents[prepare.EnvFile] = h.withWantedJoin(text)
+	case errors.Is(err, os.ErrNotExist):
+		delete(contents, prepare.EnvFile)
+	default:
+		return err
+	}
+	return h.writeFiles(prepare.Etc, contents)
+}
+
+// recordInstall saves the record of the files that are about to be written.
+func (h *Host) recordInstall(obs *observation) error {
 	m, r := &h.bundle.Manifest, &h.record
 	r.Revision = plan.Revision{Number: len(m.Revisions), ID: m.Revisions[len(m.Revisions)-1]}
 	r.Bootstrapped = r.Bootstrapped || m.Bootstrapped || obs.HasData
@@ -142,21 +168,7 @@ func (h *Host) install(obs *observation, settings bool) error {
 	if obs.Running {
 		r.Loaded = obs.loaded
 	}
-	if err := h.saveRecord(); err != nil {
-		return err
-	}
-	contents := maps.Clone(h.bundle.Files)
-	if !settings {
-		text, err := os.ReadFile(inEtc(prepare.EnvFile))
-		if err != nil && !errors.Is(err, os.ErrNotExist) {
-			return err
-		}
-		contents[prepare.EnvFile] = h.withWantedJoin(text)
-		if err != nil {
-			delete(contents, prepare.EnvFile)
-		}
-	}
-	return h.writeFiles(prepare.Etc, contents)
+	return h.saveRecord()
 }
 
 // withWantedJoin adds CLUSTER_JOIN, which forbids bootstrapping a cluster, to the installed environment file's

@@ -109,7 +109,8 @@ func (h *Host) execute(step plan.Step) (reloadError string, err error) {
 	}
 	switch step.Action {
 	case plan.Install:
-		if err = h.install(obs, true); err == nil && !obs.unit.isActive() {
+		err = h.installAll(obs)
+		if err == nil && !obs.unit.isActive() {
 			err = h.prune()
 		}
 	case plan.Reload:
@@ -159,7 +160,7 @@ func (h *Host) takeLock() error {
 	h.activity.Store("waiting for an earlier run to finish")
 	var touched time.Time
 	mtimeChanges := 0
-	err = pollUntil(4*h.Timeout+apply.MaxSilence, func() (bool, error) { // a rolled-back restart takes up to four Timeouts
+	err = pollUntil(apply.TimeoutsPerStep*h.Timeout+apply.MaxSilence, func() (bool, error) {
 		if err := syscall.Flock(int(f.Fd()), syscall.LOCK_EX|syscall.LOCK_NB); !errors.Is(err, syscall.EWOULDBLOCK) {
 			return true, err
 		}

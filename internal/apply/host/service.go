@@ -21,8 +21,12 @@ import (
 // reload installs the files, and has a running node load them even if none has changed. If the files are
 // installed but the reload fails or is not confirmed, reloadError says why.
 func (h *Host) reload(obs *observation) (reloadError string, err error) {
-	// Changed settings are not installed: they wait for a restart.
-	if err := h.install(obs, obs.Running && !obs.settingsDiffer); err != nil {
+	if obs.Running && !obs.settingsDiffer {
+		err = h.installAll(obs)
+	} else {
+		err = h.installKeepingSettings(obs) // changed settings wait for a restart
+	}
+	if err != nil {
 		return "", err
 	}
 	if !obs.Running { // a process that is just starting may have read the old files, so wait for it
@@ -87,7 +91,7 @@ func (h *Host) restart(obs *observation, step plan.Step) error {
 		}
 		h.record.Fallback = fallback
 	}
-	if err := h.install(obs, true); err != nil {
+	if err := h.installAll(obs); err != nil {
 		return err
 	}
 	cause := h.launch(step.AwaitReady)

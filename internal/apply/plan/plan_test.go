@@ -440,7 +440,11 @@ func TestMembersMustAgreeInTheEnd(t *testing.T) {
 			t.Fatalf("%v, want %s", steps, want)
 		}
 		for _, step := range steps {
-			w.Record(step, "")
+			if step.Action == Wait {
+				w.RecordTimeout(step.On)
+			} else {
+				w.Record(step, "")
+			}
 		}
 	}
 	o := Outcomes(w.Wanted, w.Actual)[0]

@@ -140,7 +140,7 @@ func TestASilentPeerPortIsAwaited(t *testing.T) {
 	if !steps[0].Brief {
 		t.Fatalf("the first step is %+v, want a brief wait", steps[0])
 	}
-	w.Record(steps[0], "")
+	w.RecordTimeout(steps[0].On)
 	if steps := Next(w.Wanted, w.Actual); steps != nil {
 		t.Errorf("after the wait: %+v", steps)
 	}

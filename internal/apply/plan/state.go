@@ -128,12 +128,23 @@ func newPlanner(w Wanted, a Actual) *planner {
 		// A node whose disk hangs reports no index, and members without their ids.
 		knowsMembers := state.Status != nil && state.Status.Applied > 0
 		s.Bootstrapped = s.Bootstrapped || state.Bootstrapped || state.HasData || knowsMembers
-		// A ready node's status wins; between equally ready nodes, the higher applied index does.
-		if knowsMembers && (s.view == nil || state.Ready && !s.viewIsCurrent || state.Ready == s.viewIsCurrent && state.Status.Applied > s.view.Applied) {
+		if knowsMembers && s.isBetterView(state) {
 			s.view, s.viewIsCurrent = state.Status, state.Ready
 		}
 	}
 	return s
+}
+
+// isBetterView reports whether a node's status should replace s.view. A ready node's status wins; between equally
+// ready nodes, the higher applied index does.
+func (s *planner) isBetterView(state *State) bool {
+	if s.view == nil {
+		return true
+	}
+	if state.Ready != s.viewIsCurrent {
+		return state.Ready
+	}
+	return state.Status.Applied > s.view.Applied
 }
 
 // member returns nil for a name that the cluster is not known to have.
