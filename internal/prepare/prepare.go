@@ -200,12 +200,20 @@ func (p *preparation) collectFiles() error {
 	return nil
 }
 
+// isGenerated reports whether a relative path names a file that each folder gets anyway, or lies in a generated folder.
+func (p *preparation) isGenerated(name string) bool {
+	if name == EnvFile || name == ManifestFile || name == InstalledFile {
+		return true
+	}
+	top, _, _ := strings.Cut(name, "/")
+	return top == ClientFolder || p.record.find(top) != nil
+}
+
 // collect adds the source file name to a folder. namedBy is the setting or file that refers to it.
 func (p *preparation) collect(f *Folder, namedBy, name string) error {
 	name = filepath.ToSlash(filepath.Clean(name))
-	top, _, _ := strings.Cut(name, "/")
 	switch {
-	case !filepath.IsLocal(name) || name == EnvFile || name == ManifestFile || name == InstalledFile || top == ClientFolder || p.record.find(top) != nil:
+	case !filepath.IsLocal(name) || p.isGenerated(name):
 		return inputErrorf("%s names %q: must be a file in %s, outside the generated folders, with a path relative to it", namedBy, name, p.Dir)
 	case strings.HasSuffix(name, "-ca.key"):
 		return inputErrorf("%s names %q: the key of a CA must stay in %s", namedBy, name, p.Dir)

@@ -179,7 +179,9 @@ func (r *Result) Remember(facts plan.Facts) error {
 	r.record.Bootstrapped, r.record.Removals = facts.Bootstrapped, facts.Removals
 	for _, seen := range facts.Members {
 		m := r.record.find(seen.Name)
-		m.MemberID, m.Unseen, m.Former = seen.ID, false, nil
+		m.MemberID = seen.ID
+		m.Unseen = false
+		m.Former = nil
 		if host := hostOf(seen.Peer); host != m.Hosts[0] {
 			m.Former = []string{host}
 		}

@@ -100,8 +100,10 @@ func (p *preparation) adviseOnCommon() (string, error) {
 		maps.DeleteFunc(last, func(variable, value string) bool {
 			_, isOwn := own[variable]
 			usual, hasDefault := defaults[variable]
-			return isOwn || hasDefault && value == usual || slices.Contains(derivedSettings, variable) || slices.Contains(perNodeSettings, variable) ||
-				variable == "CLUSTER_ADVERTISE_CLIENT" && hostOf(value) == m.Hosts[0]
+			isDefault := hasDefault && value == usual
+			advertisesOwnHost := variable == "CLUSTER_ADVERTISE_CLIENT" && hostOf(value) == m.Hosts[0]
+			isGenerated := slices.Contains(derivedSettings, variable) || slices.Contains(perNodeSettings, variable) || advertisesOwnHost
+			return isOwn || isDefault || isGenerated
 		})
 		maps.Copy(common, last)
 	}
