@@ -6,6 +6,7 @@ import (
 
 	"ticketing.example/cluster/internal/leadership"
 	"ticketing.example/cluster/replica"
+	"ticketing.example/internal/health/vitals"
 )
 
 // A bad disk delays no grant while a quorum of others is sound (core/baddisk.go), so nobody would notice it before the
@@ -39,7 +40,7 @@ const (
 )
 
 // diskFaultNames are the values of replica.Health.DiskFault.
-var diskFaultNames = [...]string{snapshotHung: "snapshot_hung", diskSlow: "slow", diskHung: "hung"}
+var diskFaultNames = [...]string{snapshotHung: vitals.SnapshotHung, diskSlow: vitals.DiskSlow, diskHung: vitals.DiskHung}
 
 // diskReport is the part of a hello that describes the disk at present.
 type diskReport struct {

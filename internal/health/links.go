@@ -11,6 +11,9 @@ import (
 // Each member reports its link to each other member. One fault usually shows on several links, so the rules first look
 // for a member that they have in common. Only the links that no such finding explains get one of their own.
 
+// unnamed is the Fault of a link for which none is known. An older release names no fault on any link.
+const unnamed vitals.Fault = ""
+
 // link is one member's view of another.
 type link struct {
 	vitals.Link
@@ -45,7 +48,7 @@ func (l link) isSettled() bool {
 		return false
 	}
 	if l.NeverAnswered {
-		return l.Fault != ""
+		return l.Fault != unnamed
 	}
 	return l.SilentSeconds >= settledSeconds || l.Fault == vitals.OnlySmall
 }
@@ -58,7 +61,9 @@ func (l link) mayBeOutdated() bool {
 }
 
 // isUntried reports whether the first hello is still in flight. An older release does not tell.
-func (l link) isUntried() bool { return l.NeverAnswered && l.Fault == "" && !l.from.report.Partial }
+func (l link) isUntried() bool {
+	return l.NeverAnswered && l.Fault == unnamed && !l.from.report.Partial
+}
 
 func failsWith(faults ...vitals.Fault) func(link) bool {
 	return func(l link) bool { return slices.Contains(faults, l.Fault) }
@@ -165,7 +170,7 @@ func (j *judge) checkInbound(m *member) {
 	case showBlackHole(in):
 		j.addBlackHole(m)
 	case !slices.ContainsFunc(in, link.isSettled): // too early to name a cause
-	case every(in, failsWith(vitals.Refused, vitals.Unreachable, "")): // an older release names no fault
+	case every(in, failsWith(vitals.Refused, vitals.Unreachable, unnamed)):
 		severity := api.Warning
 		isConfirmed := len(filter(in, failsWith(vitals.Refused, vitals.Unreachable))) >= min(2, len(j.voters())-1)
 		if isConfirmed { // else the fault may be that of the only witness
@@ -178,7 +183,7 @@ func (j *judge) checkInbound(m *member) {
 
 // showBlackHole reports whether the common end of some links loses large packets. One link does not tell which end does.
 func showBlackHole(links []link) bool {
-	suspicious := filter(links, failsWith(vitals.OnlySmall, vitals.TimedOut, ""))
+	suspicious := filter(links, failsWith(vitals.OnlySmall, vitals.TimedOut, unnamed))
 	return len(suspicious) >= 2 && slices.ContainsFunc(suspicious, failsWith(vitals.OnlySmall))
 }
 

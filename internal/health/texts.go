@@ -16,6 +16,9 @@ func isExpiryOf(warning string, l link) bool {
 	return strings.Contains(warning, "peer certificate expired") && strings.Contains(l.Error, "expired")
 }
 
+// namesFile reports whether the text of a warning mentions a file.
+func namesFile(text, path string) bool { return strings.Contains(text, " "+path+" ") }
+
 // hasCure reports whether an entry of replica.Status.Mismatches ends with advice of its own.
 func hasCure(mismatch string) bool { return strings.Contains(mismatch, "; ") }
 
