@@ -200,7 +200,7 @@ func (r *testCluster) mustChangeMembership(name string, member bool, ask func(le
 		err = ask(leader)
 		return err == nil
 	}) {
-		r.t.Fatal(err)
+		r.t.Fatalf("changing the membership of %s: %v, want it to succeed in time", name, err)
 	}
 }
 

@@ -37,7 +37,7 @@ func TestClusterLeavesNothingBehind(t *testing.T) {
 			mustAcquire(t, c, "a")
 			var err error
 			if !servertest.Until(func() bool { err = awaitLeader(t, nodes).node.Transfer(t.Context(), ""); return err == nil }) {
-				t.Fatal(err)
+				t.Fatalf("Transfer: %v, want it to succeed in time", err)
 			}
 			mustAcquire(t, c, "b")
 		})

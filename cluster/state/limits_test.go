@@ -156,7 +156,7 @@ func TestEndOfTokens(t *testing.T) {
 		t.Fatal(l.Counter())
 	}
 	if m, err := Load(l.Snapshot()); err != nil || m.Hash() != l.Hash() {
-		t.Fatal(err)
+		t.Fatalf("Load with the highest token: %v, want no error and the same hash", err)
 	}
 }
 
@@ -183,18 +183,18 @@ func TestMembers(t *testing.T) {
 	}
 	before := l.Hash()
 	if err := set(Member{ID: 99, Name: "n99"}); !errors.Is(err, ErrMisfit) || l.Hash() != before {
-		t.Error(err)
+		t.Errorf("adding a member beyond the limit: %v and hash %x, want ErrMisfit and hash %x", err, l.Hash(), before)
 	}
 	for _, m := range []Member{{ID: 1, Name: "n5"}, {ID: 99, Name: "n5"}, {Name: "n5"}} { // disks are not exchanged
 		if err := set(m); !errors.Is(err, ErrMisfit) || l.Hash() != before {
-			t.Error(err)
+			t.Errorf("setting %+v: %v and hash %x, want ErrMisfit and hash %x", m, err, l.Hash(), before)
 		}
 	}
 	if err := l.Apply(l.Index()+1, 1, EncodeRemoval(nil, Header{}, Member{ID: 99, Name: "n5"})); !errors.Is(err, ErrMisfit) || l.Hash() != before {
-		t.Error(err)
+		t.Errorf("removing a member by another ID: %v and hash %x, want ErrMisfit and hash %x", err, l.Hash(), before)
 	}
 	if err := set(Member{ID: 1, Name: "n0", Client: "elsewhere:5225"}); err != nil || l.Hash() == before {
-		t.Error(err)
+		t.Errorf("changing a member's address: %v and hash %x, want no error and another hash than %x", err, l.Hash(), before)
 	}
 	if _, err := Load(l.Snapshot()); err != nil {
 		t.Error(err)
@@ -287,6 +287,6 @@ func TestHeader(t *testing.T) {
 		}
 	}
 	if _, err := DecodeHeader(nil); !errors.Is(err, ErrMisfit) {
-		t.Error(err)
+		t.Errorf("DecodeHeader of an empty entry: %v, want ErrMisfit", err)
 	}
 }

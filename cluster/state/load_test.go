@@ -32,7 +32,7 @@ func sealed(body []byte) []byte {
 func TestDamagedSnapshots(t *testing.T) {
 	good := sample(t).Snapshot()
 	if m, err := Load(good); err != nil || !bytes.Equal(m.Snapshot(), good) {
-		t.Fatal(err)
+		t.Fatalf("Load of an intact snapshot: %v, want no error and a state with the same snapshot", err)
 	}
 	for i := range good {
 		if _, err := Load(good[:i]); !errors.Is(err, ErrSnapshot) {
@@ -48,10 +48,10 @@ func TestDamagedSnapshots(t *testing.T) {
 		}
 	}
 	if _, err := Load(append(good, 0)); !errors.Is(err, ErrSnapshot) {
-		t.Error(err)
+		t.Errorf("Load with a byte after the checksum: %v, want ErrSnapshot", err)
 	}
 	if _, err := Load(sealed(append(good[:len(good)-4:len(good)-4], 0))); !errors.Is(err, ErrSnapshot) {
-		t.Error(err)
+		t.Errorf("Load with a surplus byte before a valid checksum: %v, want ErrSnapshot", err)
 	}
 }
 
@@ -61,7 +61,7 @@ func TestSnapshotOfAnotherVersion(t *testing.T) {
 	for _, data := range [][]byte{data, data[:8], sealed(data[:len(data)-4])} {
 		_, err := Load(data)
 		if !errors.Is(err, ErrVersion) || !strings.Contains(err.Error(), "snapshot of version 1, this program knows versions 3 and 4") {
-			t.Error(err)
+			t.Errorf("Load of %d bytes of version 1: %v, want ErrVersion with that version and the known ones", len(data), err)
 		}
 	}
 }
@@ -121,7 +121,7 @@ func TestSnapshotCountsCostNothing(t *testing.T) {
 		data = sealed(data)
 		allocated := testing.AllocsPerRun(10, func() {
 			if _, err := Load(data); !errors.Is(err, ErrSnapshot) {
-				t.Error(err)
+				t.Errorf("Load with a huge count at byte %d: %v, want ErrSnapshot", at, err)
 			}
 		})
 		if allocated > 40 {

@@ -70,6 +70,6 @@ func TestResolveUnknownHost(t *testing.T) {
 	_, err := Resolve(ctx, "LISTEN_ADDR", "no-such-host.invalid:5225")
 	var refused *setting.Error
 	if !errors.As(err, &refused) || !refused.Machine {
-		t.Error(err)
+		t.Errorf("Resolve of an unknown host: %v, want a setting.Error with Machine set", err)
 	}
 }

@@ -73,7 +73,7 @@ func TestFullStateDir(t *testing.T) {
 	t.Cleanup(func() { unix.Unmount(root, unix.MNT_DETACH) })
 	fill := func() {
 		if err := os.WriteFile(filepath.Join(root, "filler"), make([]byte, 1<<20), 0o600); !errors.Is(err, unix.ENOSPC) {
-			t.Fatal(err)
+			t.Fatalf("filling the disk: %v, want ENOSPC", err)
 		}
 	}
 	dir := filepath.Join(root, "state")

@@ -84,7 +84,7 @@ func TestFailedSyncLeavesNoHole(t *testing.T) {
 			_, _, err := Open(l.dir, l.log)
 			must(l.t, v.SetFailing(false))
 			if !strings.Contains(fmt.Sprint(err), "start the node again with its data") {
-				l.t.Fatal(err)
+				l.t.Fatalf("Open on a failing disk: %v, want the advice to start the node again with its data", err)
 			}
 		},
 		"a check": func(l *testLog, _ *servertest.Volume) {

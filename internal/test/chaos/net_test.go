@@ -43,7 +43,7 @@ func arrived(t *testing.T, from, to *net.UDPConn, count int) (n int) {
 		if _, _, err := to.ReadFrom(make([]byte, 8)); err == nil {
 			n++
 		} else if !errors.Is(err, os.ErrDeadlineExceeded) {
-			t.Fatal(err)
+			t.Fatalf("ReadFrom: %v, want a packet or a timeout", err)
 		}
 	}
 	return n

@@ -102,7 +102,7 @@ func awaitKnownOutcome(t *testing.T, acquire func() (*client.Ticket, error)) (ti
 		ticket, err = acquire()
 		return err == nil || errors.Is(err, client.ErrNotGranted)
 	}) {
-		t.Fatal(err)
+		t.Fatalf("acquire: %v, want a grant or ErrNotGranted in time", err)
 	}
 	return ticket, err
 }

@@ -166,7 +166,7 @@ func together(t testing.TB, n int, f func(i int) error) {
 	for range n {
 		if err := <-errs; err != nil {
 			if failed++; failed <= 5 {
-				t.Error(err)
+				t.Errorf("one of %d concurrent calls: %v, want no error", n, err)
 			}
 		}
 	}
