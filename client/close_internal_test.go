@@ -49,3 +49,19 @@ func TestClient_4_CloseStopsAnAcquireThatIsAboutToBeSent(t *testing.T) {
 		}
 	})
 }
+
+// Close comes before an extension is submitted. That proves it unexecuted only if no earlier copy was sent.
+func TestClient_4_CloseRefusesAResentExtensionAsIndeterminate(t *testing.T) {
+	c, err := New(Config{Addrs: []string{"a:1"}, DialContext: func(context.Context, string, string) (net.Conn, error) { return nil, net.ErrClosed }})
+	if err != nil {
+		t.Fatal(err)
+	}
+	c.Close()
+	for resent, want := range map[bool]outcome{false: outcomeClosed, true: outcomeIndeterminate} {
+		k := c.newCall(kindExtend, 7, "k", never)
+		k.resent = resent
+		if got := c.roundTrip(t.Context(), k).outcome; got != want {
+			t.Errorf("with resent %t, the outcome is %d, want %d", resent, got, want)
+		}
+	}
+}
