@@ -21,7 +21,7 @@ import (
 // But if the followers are suspended first, the leader may step down for lack of a quorum.
 //
 // A suspended leader may be cut off from its successor, and would then keep its clients waiting for good. So it does
-// ask the voters for their term, with a pre-vote request that none can grant. A later term in a refusal deposes it.
+// ask the voters for their term, with a pre-vote request meant to be refused. A later term in a refusal deposes it.
 
 // diskWatch measures how far this node's disk is behind.
 type diskWatch struct {
@@ -47,7 +47,7 @@ func (c *Core) tickDisk() {
 }
 
 // appendTermQueries asks each other voter for its term, if that is due. The pre-vote request describes an empty log,
-// so none can grant it.
+// so a voter with data refuses it.
 func (c *Core) appendTermQueries(out []*raftpb.Message) []*raftpb.Message {
 	if !c.disk.asksTerm {
 		return out

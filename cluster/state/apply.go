@@ -42,8 +42,9 @@ func (m *Machine) Apply(index, term uint64, data []byte) error {
 			return fmt.Errorf("entry %d: %w", index, err)
 		}
 	}
-	// From here on, a misfit undoes only the clock. ErrVersion undoes termCounter too, and leaves the index. An empty
-	// or malformed entry must get here, because the first entry of a term sets termCounter.
+	// If applyContent fails, it changes nothing, and the clock is put back. After a misfit, the index, the term and
+	// termCounter still advance; after ErrVersion, none does. An empty or malformed entry must get here, because the
+	// first entry of a term sets termCounter.
 	termCounter := m.termCounter
 	if term > m.term {
 		m.termCounter = m.counter // this term's tokens must exceed it; earlier ones that were never proposed are lost

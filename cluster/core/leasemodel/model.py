@@ -165,7 +165,7 @@ class Model:
         return Step("a quorum has E", Not(s.committed), replace(s, committed=True, committed_at=s.now))
 
     def await_proof(self, s: State) -> Step:
-        """cluster/core/apply.go:ownEntryApplied, if the leadership has to be verified."""
+        """cluster/core/apply.go:ownEntryApplied, if the leadership needs a proof."""
         node = s.nodes[PROPOSER]
         after = s.with_node(PROPOSER, replace(node, has_applied=True, log_clock=0))
         return Step("0 applies E, and awaits a proof", And(_may_confirm(s), Not(node.has_applied)), after)
