@@ -71,19 +71,27 @@ func TestStallAcrossTheEnd(t *testing.T) {
 // The drain releases every grant at once, so the waits that it ends must stay out of a closed loop's latencies.
 func TestDrainLeavesAQueueOutOfTheLatencies(t *testing.T) {
 	t.Parallel()
-	for name, c := range map[string]struct{ hold, delay time.Duration }{
-		"a steady queue":                {hold: 25 * time.Millisecond},
-		"a queue that outlasts the run": {hold: 400 * time.Millisecond},
-		"a distant server":              {delay: 75 * time.Millisecond}, // a handover takes longer than an interval
+	const slots = 24
+	const distant = 75 * time.Millisecond // a handover takes longer than an interval
+	for name, c := range map[string]struct {
+		hold, delay time.Duration
+		threads     int
+	}{
+		"a steady queue":                {hold: 25 * time.Millisecond, threads: 1},
+		"a queue that outlasts the run": {hold: 400 * time.Millisecond, threads: 1},
+		"a distant server":              {delay: distant, threads: 1},
+		"no release is measured":        {hold: 4 * time.Second, delay: distant, threads: 1},
+		"most threads measure none":     {hold: time.Second, delay: distant, threads: 8},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			route, relay := servertest.Route{Addr: serve(t, nil), Delay: c.delay}, servertest.Listen(t)
 			servertest.Relay(t, relay, func(int) servertest.Route { return route })
 			cfg := oneSlot(relay.Addr().String(), time.Second)
-			cfg.Dist, cfg.Pipeline, cfg.Hold, cfg.Warmup = Single, 21, c.hold, time.Second
+			cfg.Dist, cfg.Hold, cfg.Warmup = Single, c.hold, time.Second
+			cfg.Threads, cfg.Connections, cfg.Pipeline = c.threads, c.threads, slots/c.threads
 			result := mustRun(t.Context(), t, cfg)
-			if most := int64(cfg.Pipeline / 4); result.Late > most { // a busy machine may really stall a few
+			if most := int64(slots / 4); result.Late > most { // a busy machine may really stall a few
 				t.Errorf("the latencies include %d replies of the drain, want at most %d", result.Late, most)
 			}
 		})
