@@ -82,8 +82,9 @@ func (r *Result) generatorLimit() string {
 		return ""
 	}
 	slots := float64(s.Connections * s.Pipeline)
+	slotsNeeded := s.Rate * r.grantedShare() * s.Hold // only a grant occupies its slot for the hold
 	switch {
-	case s.Rate*r.grantedShare()*s.Hold > slots: // only a grant occupies its slot for the hold
+	case slotsNeeded > slots && !s.queuesForAKey(slots):
 		return fmt.Sprintf("bench is the limit: with this --hold, --connections × --pipeline allows at most %s grants/s", rateText(slots/s.Hold))
 	case r.CPU.Process > saturatedShare*r.Seconds*float64(r.Host.CPUs):
 		return "bench may be the limit: it has used most of its host's CPU time"
@@ -91,6 +92,13 @@ func (r *Result) generatorLimit() string {
 		return "bench may be the limit: its threads were busy most of the time; raise --threads"
 	}
 	return ""
+}
+
+// queuesForAKey reports whether so many attempts at once keep the hottest key held. More of them would then only
+// lengthen its queue.
+func (s *Setup) queuesForAKey(attempts float64) bool {
+	keysInUse := attempts * float64(max(s.SetSize, 1))
+	return s.Wait > 0 && keysInUse*hottestShare(s.Dist, s.Keys) >= 1
 }
 
 // grantedShare returns the share of the attempts that were granted, or 1 if there were none.

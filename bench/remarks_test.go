@@ -20,18 +20,30 @@ func TestRemarks(t *testing.T) {
 		"no reply":              {func(r *Result) { r.Counts = Counts{} }, "nothing was measured"},
 		"too few slots":         {func(r *Result) { r.Setup.Rate, r.Setup.Hold = 500, 2 }, "at most 128 grants/s"},
 		"just enough slots":     {func(r *Result) { r.Setup.Rate, r.Setup.Hold = 128, 2 }, "rate NOT sustained"},
+		"one key":               {func(r *Result) { r.Setup.Rate, r.Setup.Hold, r.Setup.Dist = 500, 2, Single }, "rate NOT sustained"},
+		"a hot key":             {func(r *Result) { r.Setup.Rate, r.Setup.Hold, r.Setup.Dist = 500, 2, Zipf }, "rate NOT sustained"},
+		"a key per slot":        {func(r *Result) { r.Setup.Rate, r.Setup.Hold, r.Setup.Keys = 500, 2, 256 }, "rate NOT sustained"},
+		"a key to spare":        {func(r *Result) { r.Setup.Rate, r.Setup.Hold, r.Setup.Keys = 500, 2, 257 }, "at most 128 grants/s"},
 		"busy threads":          {func(r *Result) { r.CPU = busyThreads }, "raise --threads"},
 		"busy host":             {func(r *Result) { r.CPU = CPU{Generator: 8, Process: 38} }, "its host's CPU time"},
 		"own server":            {func(r *Result) { r.Setup.InProcess, r.CPU = true, busyThreads }, ""},
 		"own server, open loop": {func(r *Result) { r.Setup.InProcess, r.Setup.Rate, r.CPU = true, 500, busyThreads }, "raise --threads"},
 		"sustained":             {func(r *Result) { r.Setup.Rate, r.Sustained, r.CPU = 100, new(true), busyThreads }, "rate sustained"},
+		"too few keys for the sets": {func(r *Result) {
+			r.Setup.Rate, r.Setup.Hold = 500, 2
+			r.Setup.Keys, r.Setup.SetSize = 1000, 4
+		}, "rate NOT sustained"},
+		"try-locks of a hot key": {func(r *Result) {
+			r.Setup.Rate, r.Setup.Hold = 500, 2
+			r.Setup.Dist, r.Setup.Wait = Zipf, 0
+		}, "at most 128 grants/s"},
 		"few slots, a timeout": {func(r *Result) {
 			r.Setup.Rate, r.Setup.Hold = 500, 2
 			r.Setup.Wait, r.Counts.Timeout = 0, 1
 		}, "at most 128 grants/s"},
 	} {
 		r := &Result{
-			Host: Host{CPUs: 4}, Setup: Setup{Connections: 16, Pipeline: 16, Threads: 2, Wait: 30},
+			Host: Host{CPUs: 4}, Setup: Setup{Connections: 16, Pipeline: 16, Threads: 2, Keys: 100_000, Wait: 30},
 			Seconds: 10, Counts: Counts{Granted: 1000}, CPU: CPU{Generator: 10, Process: 12},
 		}
 		c.change(r)

@@ -29,6 +29,17 @@ func newKeySampler(dist Dist, keys int) *keySampler {
 	return &keySampler{keys: uint64(keys)}
 }
 
+// hottestShare returns the probability of the most likely key.
+func hottestShare(dist Dist, keys int) float64 {
+	switch {
+	case dist == Single || keys <= 1:
+		return 1
+	case dist == Zipf:
+		return zipfWeights(keys)[0]
+	}
+	return 1 / float64(keys)
+}
+
 // zipfWeights returns the probabilities of n keys, which sum to 1.
 func zipfWeights(n int) []float64 {
 	weights, sum := make([]float64, n), 0.0
