@@ -73,6 +73,10 @@ func (r *Result) endCauses() (lines []string) {
 // saturatedShare is the share of its time that a thread or a CPU must be busy to count as a possible limit.
 const saturatedShare = 0.8
 
+// minCPUSeconds is the shortest measurement whose CPU time says anything. In a shorter one, a thread is busy with its
+// first requests.
+const minCPUSeconds = 0.1
+
 // generatorLimit returns a line of text if the run may have measured a limit of its own, and else "".
 func (r *Result) generatorLimit() string {
 	s := &r.Setup
@@ -86,10 +90,16 @@ func (r *Result) generatorLimit() string {
 	switch {
 	case slotsNeeded > slots && !s.queuesForAKey(slots):
 		return fmt.Sprintf("bench is the limit: with this --hold, --connections × --pipeline allows at most %s grants/s", rateText(slots/s.Hold))
+	case r.Seconds < minCPUSeconds:
+		return ""
 	case r.CPU.Process > saturatedShare*r.Seconds*float64(r.Host.CPUs):
 		return "bench may be the limit: it has used most of its host's CPU time"
 	case r.CPU.Generator > saturatedShare*r.Seconds*float64(s.Threads):
-		return "bench may be the limit: its threads were busy most of the time; raise --threads"
+		remark := "bench may be the limit: its threads were busy most of the time"
+		if s.Threads < min(s.Connections, MaxThreads) { // a thread needs a connection of its own
+			remark += "; raise --threads"
+		}
+		return remark
 	}
 	return ""
 }

@@ -25,6 +25,8 @@ func TestRemarks(t *testing.T) {
 		"a key per slot":        {func(r *Result) { r.Setup.Rate, r.Setup.Hold, r.Setup.Keys = 500, 2, 256 }, "rate NOT sustained"},
 		"a key to spare":        {func(r *Result) { r.Setup.Rate, r.Setup.Hold, r.Setup.Keys = 500, 2, 257 }, "at most 128 grants/s"},
 		"busy threads":          {func(r *Result) { r.CPU = busyThreads }, "raise --threads"},
+		"busy for a moment":     {func(r *Result) { r.Seconds, r.CPU = 0.099, busyThreads }, ""},
+		"busy for long enough":  {func(r *Result) { r.Seconds, r.CPU = 0.1, busyThreads }, "bench may be the limit"},
 		"busy host":             {func(r *Result) { r.CPU = CPU{Generator: 8, Process: 38} }, "its host's CPU time"},
 		"own server":            {func(r *Result) { r.Setup.InProcess, r.CPU = true, busyThreads }, ""},
 		"own server, open loop": {func(r *Result) { r.Setup.InProcess, r.Setup.Rate, r.CPU = true, 500, busyThreads }, "raise --threads"},
@@ -56,6 +58,22 @@ func TestRemarks(t *testing.T) {
 		}
 		if !strings.Contains(last, c.want) {
 			t.Errorf("%s: the last remark is %q, want it to contain %q", name, last, c.want)
+		}
+	}
+}
+
+func TestMoreThreadsAreAdvisedOnlyIfPossible(t *testing.T) {
+	for _, c := range []struct {
+		threads, connections int
+		want                 bool
+	}{{1, 1, false}, {1, 2, true}, {MaxThreads - 1, 100, true}, {MaxThreads, 100, false}} {
+		r := &Result{
+			Host: Host{CPUs: 128}, Setup: Setup{Connections: c.connections, Pipeline: 1, Threads: c.threads},
+			Seconds: 1, CPU: CPU{Generator: float64(c.threads)},
+		}
+		remark := r.generatorLimit()
+		if got := strings.Contains(remark, "raise --threads"); got != c.want {
+			t.Errorf("%d threads, %d connections: %q advises more threads: %v, want %v", c.threads, c.connections, remark, got, c.want)
 		}
 	}
 }
