@@ -5,6 +5,7 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"time"
 
 	"ticketing.example/internal/test/need"
 	"ticketing.example/internal/test/servertest"
@@ -37,10 +38,10 @@ func TestBenchRefusesAFullDisk(t *testing.T) {
 	need.Slow(t)
 	t.Parallel()
 	dir := t.TempDir()
-	need.Require(t, syscall.Mount("tmpfs", dir, "tmpfs", 0, "size=512k"))
+	need.Require(t, syscall.Mount("tmpfs", dir, "tmpfs", 0, "size=200k"))
 	defer syscall.Unmount(dir, syscall.MNT_DETACH)
 	exitsSaying(t, benchOnce(t, nil, "--json="+dir+"/fits.json", "--report="+dir+"/fits.html"), exitOK, "verified")
-	_ = os.WriteFile(dir+"/filler", make([]byte, 512<<10), 0o644)
+	_ = os.WriteFile(dir+"/filler", make([]byte, 200<<10), 0o644)
 	exitsSaying(t, benchOnce(t, nil, "--report="+dir+"/new.html"), exitSetting, benchDiskFull)
 	exitsSaying(t, rehearse(t, nil, "--addr="+servertest.FreeAddr(), "--json="+dir+"/new.json"), exitSetting, benchDiskFull)
 	stdout, err := os.Create(dir + "/stdout")
@@ -49,6 +50,27 @@ func TestBenchRefusesAFullDisk(t *testing.T) {
 	}
 	defer stdout.Close()
 	exitsSaying(t, benchOnce(t, stdout, "--json=-"), exitSetting, benchDiskFull)
+}
+
+// A new file keeps its room while the disk fills.
+func TestBenchReservesRoom(t *testing.T) {
+	need.Slow(t)
+	t.Parallel()
+	dir := t.TempDir()
+	need.Require(t, syscall.Mount("tmpfs", dir, "tmpfs", 0, "size=4m"))
+	defer syscall.Unmount(dir, syscall.MNT_DETACH)
+	file, err := os.Create(dir + "/report.html")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer file.Close()
+	if err := reserveRoom(file); err != nil {
+		t.Fatal(err)
+	}
+	_ = os.WriteFile(dir+"/filler", make([]byte, 4<<20), 0o644)
+	if _, err := file.Write(make([]byte, 600_000)); err != nil {
+		t.Errorf("writing a long report failed with %v, want it to fit", err)
+	}
 }
 
 // A result replaces a longer file whole, and a run without a result leaves it alone.
@@ -63,9 +85,20 @@ func TestBenchOverAnOldFile(t *testing.T) {
 		return string(text)
 	}
 	writeFile(t, path, old)
+	modified := time.Unix(1e9, 0)
+	if err := os.Chtimes(path, modified, modified); err != nil {
+		t.Fatal(err)
+	}
 	benchOnce(t, nil, "--json="+path, "--addr="+servertest.FreeAddr()).Exits(exitNoSession)
 	if got := content(); got != old {
 		t.Errorf("after a run without a result the file has %d bytes, want the %d old ones", len(got), len(old))
+	}
+	info, err := os.Stat(path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if got := info.ModTime(); !got.Equal(modified) {
+		t.Errorf("after a run without a result the file's time is %v, want the old %v", got, modified)
 	}
 	benchOnce(t, nil, "--json="+path).Exits(exitOK)
 	if got := content(); !strings.HasSuffix(got, "}\n") {
