@@ -119,6 +119,29 @@ func TestNoResetWithARequestInFlight(t *testing.T) {
 	}
 }
 
+// A caller that verifies the certificate itself needs the name to compare it with.
+func TestVerifyConnectionGetsTheDialedName(t *testing.T) {
+	t.Parallel()
+	listener, encryption := listen(t, true)
+	go greet(listener, func(net.Conn) {})
+	raw, err := net.Dial("tcp", listener.Addr().String())
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer raw.Close()
+	var got string
+	encryption.VerifyConnection = func(state tls.ConnectionState) error {
+		got = state.ServerName
+		return nil
+	}
+	if _, err := handshakeTLS(t.Context(), raw, encryption, "node.example:5225"); err != nil {
+		t.Fatal(err)
+	}
+	if want := "node.example"; got != want {
+		t.Errorf("VerifyConnection got the name %q, want %q", got, want)
+	}
+}
+
 // A server that does not read cannot hold back the result of a run with TLS.
 func TestBridgeEndsWhileItsWriteBlocks(t *testing.T) {
 	t.Parallel()
