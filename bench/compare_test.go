@@ -16,7 +16,7 @@ func TestCompareShowsTheTailWithoutAVerdict(t *testing.T) {
 	for _, row := range Compare(a, b).Rows {
 		verdicts[row.Name] = row.Verdict
 	}
-	for name, want := range map[string]Verdict{"p99 of grants": Same, "p99.9 of grants": "not judged", "max of grants": "not judged"} {
+	for name, want := range map[string]Verdict{"p99 of grants": Same, "p99.9 of grants": NotJudged, "max of grants": "not judged"} {
 		if got := verdicts[name]; got != want {
 			t.Errorf("the verdict on %s is %q, want %q", name, got, want)
 		}
