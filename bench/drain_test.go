@@ -97,3 +97,23 @@ func TestDrainLeavesAQueueOutOfTheLatencies(t *testing.T) {
 		})
 	}
 }
+
+// A worker that is paused across the end, as by Ctrl-Z, adds no interval beyond it.
+func TestPauseAcrossTheEnd(t *testing.T) {
+	for _, duration := range []time.Duration{2 * time.Second, 2050 * time.Millisecond} {
+		cfg := Config{Threads: 1, Duration: duration}
+		r := &run{cfg: cfg, interval: int64(cfg.interval()), tallies: make(chan *tally, 100)}
+		w := &worker{run: r, cfg: &r.cfg, tally: &tally{}, openConns: 1}
+		w.begin(1)
+		w.now = int64(2 * duration)
+		w.advance()
+		close(r.tallies)
+		var end int64
+		for submitted := range r.tallies {
+			end = max(end, submitted.to)
+		}
+		if got := time.Duration(end - w.start); got != duration {
+			t.Errorf("the intervals end after %v, want %v", got, duration)
+		}
+	}
+}
