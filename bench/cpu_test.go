@@ -16,6 +16,19 @@ func TestCPUWithARemoteServer(t *testing.T) {
 	}
 }
 
+// The CPU time before the measurement does not count, nor does a worker that never measured.
+func TestCPUOfTheMeasurement(t *testing.T) {
+	const s = time.Second
+	got := cpuOf([]*worker{
+		{cpuFrom: cpuTimes{thread: 1 * s, process: 11 * s}, cpuTo: cpuTimes{thread: 3 * s, process: 18 * s}},
+		{cpuFrom: cpuTimes{thread: 2 * s, process: 10 * s}, cpuTo: cpuTimes{thread: 5 * s, process: 17 * s}},
+		{},
+	})
+	if want := (CPU{Generator: 5, Process: 8}); got != want {
+		t.Errorf("the CPU time is %+v, want %+v", got, want)
+	}
+}
+
 // The process's CPU time runs until the last thread has finished.
 func TestCPUAfterTheFirstThread(t *testing.T) {
 	const burn = 200 * time.Millisecond

@@ -117,3 +117,37 @@ func TestPauseAcrossTheEnd(t *testing.T) {
 		}
 	}
 }
+
+// In a closed loop, a reply of the drain counts only if it was stalled, and slower than all of its kind.
+func TestCountsInDrain(t *testing.T) {
+	const sentAt, wait = 1000 * ms, 2000 * ms
+	const tolerance = 110 * ms // the slowest release and an interval
+	for name, c := range map[string]struct {
+		kind             int
+		latency, longest int64
+		want             bool
+	}{
+		"a grant in time":               {kind: granted, latency: tolerance},
+		"a stalled grant":               {kind: granted, latency: tolerance + 1, want: true},
+		"no slower than an earlier one": {kind: granted, latency: 500 * ms, longest: 500 * ms},
+		"slower than all earlier ones":  {kind: granted, latency: 500*ms + 1, longest: 500 * ms, want: true},
+		"a timeout in time":             {kind: timeout, latency: wait + tolerance},
+		"a stalled timeout":             {kind: timeout, latency: wait + tolerance + 1, want: true},
+	} {
+		w := &worker{run: &run{interval: 100 * ms}, cfg: &Config{Wait: time.Duration(wait)}, start: 1, stop: sentAt + 1}
+		w.longest[released], w.longest[c.kind] = 10*ms, c.longest
+		s := &slot{sentAt: sentAt, leaseStart: sentAt}
+		if got := w.countsInDrain(c.kind, s, sentAt+c.latency); got != c.want {
+			t.Errorf("%s: countsInDrain is %v, want %v", name, got, c.want)
+		}
+	}
+}
+
+func TestConnIsIdleOnlyIfAllSlotsAre(t *testing.T) {
+	for state, want := range map[slotState]bool{idle: true, acquiring: false, holding: false, releasing: false} {
+		c := &conn{slots: []slot{{state: idle}, {state: state}}}
+		if got := c.isIdle(); got != want {
+			t.Errorf("with a slot in state %d, isIdle is %v, want %v", state, got, want)
+		}
+	}
+}

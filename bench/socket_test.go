@@ -9,10 +9,12 @@ import (
 	"net"
 	"os"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
 	"ticketing.example/auth"
+	"ticketing.example/codec"
 	"ticketing.example/internal/test/servertest"
 )
 
@@ -103,19 +105,58 @@ func TestPortsAreFreeAfterARun(t *testing.T) {
 // A reset would discard the requests that have not reached the server.
 func TestNoResetWithARequestInFlight(t *testing.T) {
 	t.Parallel()
+	for name, inFlight := range map[string]codec.Op{"an acquire": codec.OpAcquire, "a release": codec.OpRelease} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			listener, _ := listen(t, false)
+			ctx, cancel := context.WithCancel(t.Context())
+			defer cancel()
+			closed := make(chan error, 1)
+			go greet(listener, func(conn net.Conn) {
+				request, err := readRequest(conn)
+				if inFlight == codec.OpRelease {
+					_, _ = conn.Write(codec.AppendGranted(nil, 1, request.ID, request.Key))
+					_, err = readRequest(conn)
+				}
+				cancel()
+				_, rest := io.Copy(io.Discard, conn)
+				closed <- errors.Join(err, rest)
+			})
+			mustRun(ctx, t, oneSlot(listener.Addr().String(), time.Hour))
+			if err := <-closed; err != nil {
+				t.Errorf("the server's read ended with %v, want an orderly close", err)
+			}
+		})
+	}
+}
+
+func readRequest(conn net.Conn) (request codec.Request, err error) {
+	var frame []byte
+	for size := 0; size == 0 && err == nil; {
+		var next [1]byte
+		_, err = conn.Read(next[:])
+		frame = append(frame, next[0])
+		size, _ = codec.ParseRequest(frame, &request)
+	}
+	return request, err
+}
+
+// A run that fails to open all its connections leaves no port in TIME_WAIT either.
+func TestDiscardResets(t *testing.T) {
+	t.Parallel()
 	listener, _ := listen(t, false)
-	ctx, cancel := context.WithCancel(t.Context())
-	defer cancel()
 	closed := make(chan error, 1)
 	go greet(listener, func(conn net.Conn) {
-		_, err := conn.Read(make([]byte, 1))
-		cancel()
-		_, rest := io.Copy(io.Discard, conn)
-		closed <- errors.Join(err, rest)
+		_, err := io.Copy(io.Discard, conn)
+		closed <- err
 	})
-	mustRun(ctx, t, oneSlot(listener.Addr().String(), time.Hour))
-	if err := <-closed; err != nil {
-		t.Errorf("the server's read ended with %v, want an orderly close", err)
+	s, err := new(run).dial(t.Context(), listener.Addr().String(), false)
+	if err != nil {
+		t.Fatal(err)
+	}
+	s.discard()
+	if err := <-closed; !errors.Is(err, syscall.ECONNRESET) {
+		t.Errorf("the server's read ended with %v, want a reset", err)
 	}
 }
 
