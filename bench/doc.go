@@ -15,5 +15,8 @@
 // writes the resulting requests. So a release counts as sent just before it is written, and a conflicting
 // grant that was read before then is detected.
 //
-// The package starts no server and has no global state. cmd/ticketing and perf call it.
+// The package starts no server and has no global state. cmd/ticketing calls it.
+//
+// Reading order: run.go, worker.go, conn.go, replies.go, verify.go, drain.go; then the figures: tally.go, collect.go,
+// result.go.
 package bench
