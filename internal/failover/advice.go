@@ -8,8 +8,9 @@ import (
 // The rule for leases of docs/guide/guarantees.md: leaseFactor × (outage + searchSeconds).
 const (
 	leaseFactor   = 1.5
-	searchSeconds = 4
+	searchSeconds = 4 // for a client to find a server
 
+	// The advice is never below these, however short the outage.
 	leastLeaseSeconds    = 10
 	leastTLSLeaseSeconds = 30
 
@@ -50,8 +51,9 @@ func (r *Result) longestOutage() (longest float64) {
 	return longest
 }
 
-// secondsWithoutRenewals is the outage's length, unless every holder has renewed during it. A single node does that
-// after a crash: it grants nothing for a whole lease, so a longer lease would only ask for a still longer one.
+// secondsWithoutRenewals returns for how long renewals failed. Usually that is the whole outage. But after a crash, a
+// single node renews while it grants nothing for a whole lease, so a longer lease would only ask for a still longer
+// one. Then the result is the part of the lease that was used up, less the third that passes before any renewal.
 func (o *Outage) secondsWithoutRenewals(lease float64) float64 {
 	leaseUsed := lease - o.LeastLeaseLeft
 	if o.LeastLeaseLeft > 0 && leaseUsed < o.Seconds {

@@ -86,7 +86,8 @@ func (r *Rehearsal) inspectHolds(now time.Time) (least time.Duration) {
 			current.recordDeadline(now)
 		}
 		runsOut := renewalDue && current.confirmed != now && current.ticket.AtMaxHold()
-		if !runsOut || r.unserved() > 0 { // in an outage, a hold at MAX_HOLD stands for one that cannot renew
+		// A hold at MAX_HOLD runs down without any fault, so it counts only during an outage.
+		if !runsOut || r.unserved() > 0 {
 			least = min(least, left)
 		}
 		retakeDue := !current.retakeAt.IsZero() && now.After(current.retakeAt)

@@ -55,7 +55,8 @@ func (r *Rehearsal) markServed(h *holder, now time.Time) {
 	delete(r.open.unserved, h)
 	if r.unserved() == 0 {
 		r.endOutage(now)
-		r.running.Go(func() { r.tryAnotherKey(h) }) // a server that has forgotten its locks shows it now, at any rate
+		// Check at once whether the server has forgotten its locks, however low Config.Rate is.
+		r.running.Go(func() { r.tryAnotherKey(h) })
 	}
 }
 
