@@ -1,6 +1,7 @@
 package bench
 
 import (
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"strconv"
@@ -17,6 +18,46 @@ const (
 	notHeld
 	numKinds
 )
+
+// reply is a reply with the number of its key.
+type reply struct {
+	codec.Reply
+	key uint32
+}
+
+// Header sizes of replies. A grant has op, token(8) and owner(8); the others have only one of the two numbers.
+const (
+	grantedHead = codec.MaxGranted - codec.MaxKey - 1
+	answerHead  = grantedHead - 8
+)
+
+// parse is codec.ParseReply with a fast path. Nearly all replies are grants or releases of this run's keys, so
+// their length is known and the key needs no other validation.
+func (k *keyNames) parse(b []byte, r *reply) (n int, err error) {
+	end := answerHead + len(k.prefix) + k.digits
+	if len(b) > end+8 { // long enough for a grant
+		switch op := codec.Op(b[0]); op {
+		case codec.OpGranted:
+			end += 8
+			r.key = k.number(b[grantedHead:end])
+			r.Op, r.Token, r.Owner, r.Text = op, binary.BigEndian.Uint64(b[1:]), binary.BigEndian.Uint64(b[9:]), b[grantedHead:end]
+			if r.key != unknownKey && b[end] == '\n' && r.Token != 0 {
+				return end + 1, nil
+			}
+		case codec.OpReleased:
+			r.key = k.number(b[answerHead:end])
+			r.Op, r.Token, r.Owner, r.Text = op, binary.BigEndian.Uint64(b[1:]), 0, b[answerHead:end]
+			if r.key != unknownKey && b[end] == '\n' {
+				return end + 1, nil
+			}
+		}
+	}
+	n, err = codec.ParseReply(b, &r.Reply)
+	if n > 0 {
+		r.key = k.number(r.Text)
+	}
+	return n, err
+}
 
 const deniedAdvice = "a user of ACCESS_FILE needs one of its prefixes as --key-prefix"
 
@@ -161,7 +202,7 @@ func (c *conn) finish(i uint16) {
 	}
 	if w.rate > 0 {
 		w.idleSlots.Push(idleSlot{c, i})
-	} else if w.mayBegin(0) {
+	} else if w.takeAttempt(0) {
 		c.acquire(i, 0)
 	}
 }

@@ -2,14 +2,10 @@ package bench
 
 import (
 	"cmp"
-	"errors"
 	"fmt"
-	"io"
-	"net"
 	"slices"
 	"time"
 
-	"ticketing.example/auth"
 	"ticketing.example/codec"
 )
 
@@ -58,16 +54,6 @@ func (c *conn) sampleKeys(i uint16) uint32 {
 	return set[0]
 }
 
-// keyText returns the keys of a slot with spaces between them. It is valid until the next call.
-func (c *conn) keyText(i uint16) []byte {
-	w := c.w
-	w.keyText = w.names.appendKey(w.keyText[:0], c.slots[i].key)
-	for _, key := range c.otherKeys(i) {
-		w.keyText = w.names.appendKey(append(w.keyText, ' '), key)
-	}
-	return w.keyText
-}
-
 // parse parses the reply at the front of b. It translates a reply of protocol 3 to protocol 1, and fills in
 // key and token from the slot that the request ID names.
 func (c *conn) parse(b []byte, r *reply) (n int, err error) {
@@ -79,12 +65,12 @@ func (c *conn) parse(b []byte, r *reply) (n int, err error) {
 		return 0, err
 	}
 	*r = reply{codec.Reply{Op: frame.Op, Owner: frame.ID, Token: frame.Token}, unknownKey}
-	fits, ofRelease := true, frame.Op == codec.OpNotHeld // fits: the reply is for a set exactly if the run uses sets
+	matchesMode, ofRelease := true, frame.Op == codec.OpNotHeld // matchesMode: the reply is for a set exactly if the run uses sets
 	switch frame.Op {
 	case codec.OpGranted, codec.OpAcquireSet:
-		r.Op, fits = codec.OpGranted, (frame.Op == codec.OpAcquireSet) == (c.sets != nil)
+		r.Op, matchesMode = codec.OpGranted, (frame.Op == codec.OpAcquireSet) == (c.sets != nil)
 	case codec.OpReleased, codec.OpReleaseSet:
-		r.Op, fits, ofRelease = codec.OpReleased, (frame.Op == codec.OpReleaseSet) == (c.sets != nil), true
+		r.Op, matchesMode, ofRelease = codec.OpReleased, (frame.Op == codec.OpReleaseSet) == (c.sets != nil), true
 	case codec.OpMoved, codec.OpLeader:
 		r.Text = fmt.Append(nil, "slot ", frame.Slot) // here, the leader's index in the address list
 	case codec.OpError:
@@ -96,37 +82,10 @@ func (c *conn) parse(b []byte, r *reply) (n int, err error) {
 	if ofRelease {
 		r.Owner = ^r.Owner
 	}
-	if i := int(r.Owner & (1<<slotBits - 1)); fits && i < len(c.slots) && c.slots[i].owner == r.Owner {
+	if i := int(r.Owner & (1<<slotBits - 1)); matchesMode && i < len(c.slots) && c.slots[i].owner == r.Owner {
 		if r.key = c.slots[i].key; ofRelease {
 			r.Token = c.slots[i].token
 		}
 	}
 	return n, nil
-}
-
-// login performs the handshake. With mustBeLeader, it also checks that the node executes requests, by
-// releasing a token that holds nothing.
-func (r *run) login(conn net.Conn, mustBeLeader bool) error {
-	if !r.cfg.V3 {
-		if err := auth.Login(conn, r.cfg.Secret); err != nil || !mustBeLeader {
-			return err
-		}
-		return probe(conn)
-	}
-	if _, err := auth.LoginV3(conn, r.cfg.Secret, r.cfg.ClusterName); err != nil || !mustBeLeader {
-		return err
-	}
-	if _, err := conn.Write(codec.AppendV3Release(nil, 1, 1<<64-1, []byte(r.cfg.KeyPrefix+"b"))); err != nil {
-		return err
-	}
-	const codeAt = 1 + 2 + 8 // after op, length and ID, where "not held" ends
-	var answer [codeAt + 1]byte
-	_, err := io.ReadAtLeast(conn, answer[:], codeAt)
-	switch op := codec.Op(answer[0]); {
-	case err != nil || op == codec.OpNotHeld:
-		return err
-	case op == codec.OpError && answer[codeAt] == v3BadKey:
-		return errors.New("access denied; " + deniedAdvice)
-	}
-	return fmt.Errorf("it is not the leader (%q)", answer[0])
 }
