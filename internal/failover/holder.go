@@ -41,6 +41,22 @@ const (
 	lapsed             // the lease was lost, or ran out at MAX_HOLD
 )
 
+// recordDeadline notes a grant or a renewal.
+func (h *hold) recordDeadline(now time.Time) {
+	deadline := h.ticket.Deadline()
+	if deadline.Equal(h.deadline) || !h.ticket.Held() { // Held comes last: if it is true, no loss has changed deadline
+		return
+	}
+	h.deadline = now.Add(deadline.Sub(now)) // the same instant, by the wall clock as it is set now
+	h.confirmed = now
+}
+
+// isValidAt reports whether now is before the last confirmed deadline. Both clocks must agree: the monotonic one
+// stops while the machine is suspended, and the wall clock can be set back.
+func (h *hold) isValidAt(now time.Time) bool {
+	return now.Before(h.deadline) && now.Round(0).Before(h.deadline.Round(0))
+}
+
 func (r *Rehearsal) newHolder(i int) (h *holder, err error) {
 	h = &holder{key: fmt.Sprint(r.keyPrefix, "held", i)}
 	cfg := r.cfg.Client

@@ -85,14 +85,14 @@ func (r *Rehearsal) inspectHolds(now time.Time) (least time.Duration) {
 		if renewalDue { // asking each ticket at each tick would cost much CPU
 			current.recordDeadline(now)
 		}
-		runsOut := renewalDue && current.confirmed != now && current.ticket.AtMaxHold()
+		expiresAtMaxHold := renewalDue && current.confirmed != now && current.ticket.AtMaxHold()
 		// A hold at MAX_HOLD runs down without any fault, so it counts only during an outage.
-		if !runsOut || r.unserved() > 0 {
+		if !expiresAtMaxHold || r.unserved() > 0 {
 			least = min(least, left)
 		}
 		retakeDue := !current.retakeAt.IsZero() && now.After(current.retakeAt)
 		switch {
-		case healthy && (runsOut || retakeDue):
+		case healthy && (expiresAtMaxHold || retakeDue):
 			current.end()
 		case retakeDue:
 			current.retakeAt = current.retakeAt.Add(r.renewalInterval())

@@ -5,8 +5,8 @@ import (
 	"time"
 )
 
-// alignsRenewals is the length of an outage after which so many clients renew together that they must be spread again.
-const alignsRenewals = time.Second
+// minOutageToSpread is the shortest outage after which so many clients renew together that they must be spread again.
+const minOutageToSpread = time.Second
 
 // outage is the state behind an Outage.
 //
@@ -44,7 +44,7 @@ func (r *Rehearsal) markUnserved(h *holder) {
 	r.timeline.current.Unserved = len(r.holders) // the outage may be over before the next tick
 	for _, each := range r.holders {
 		o.unserved[each] = struct{}{}
-		r.maybeProbe(each, false)
+		r.maybeProbe(each, onlyProbe)
 	}
 }
 
@@ -65,8 +65,8 @@ func (r *Rehearsal) endOutage(now time.Time) {
 	o.ended = now
 	o.Seconds = now.Sub(o.Began).Seconds()
 	o.Lag = (r.lag.at(now) - o.first.lag).Seconds()
-	if !o.first.passedAt.IsZero() {
-		o.FirstGrant = new(o.first.passedAt.Sub(o.Began).Seconds())
+	if !o.first.firstGrantAt.IsZero() {
+		o.FirstGrant = new(o.first.firstGrantAt.Sub(o.Began).Seconds())
 	}
 }
 
@@ -78,7 +78,7 @@ func (r *Rehearsal) closeOutage(now time.Time) {
 		r.endOutage(now)
 		o.Reason = o.reason()
 	}
-	if o.Seconds >= alignsRenewals.Seconds() {
+	if o.Seconds >= minOutageToSpread.Seconds() {
 		r.spreadRenewals(now)
 	}
 	o.unserved, r.open = nil, nil

@@ -24,17 +24,17 @@ const (
 
 // probe is one client's wait for a short lock on a new key, through any number of retries.
 type probe struct {
-	began    time.Time
-	lag      time.Duration // this process's total lag at began
-	passedAt time.Time     // when this probe or a later one was first granted; zero until then
-	err      error         // why the last try has failed, or nil
+	began        time.Time
+	lag          time.Duration // this process's total lag at began
+	firstGrantAt time.Time     // the first grant of this probe or of any that began later; zero until then
+	err          error         // why the last try has failed, or nil
 }
 
 // probes is the state that all probes share.
 type probes struct {
-	slowAfter time.Duration
-	unpassed  queue.Queue[*probe] // the probes without passedAt, oldest first
-	lastKey   atomic.Uint64
+	slowAfter          time.Duration
+	awaitingFirstGrant queue.Queue[*probe] // the probes without firstGrantAt, oldest first
+	lastKey            atomic.Uint64
 }
 
 // calibrate sets the time after which a probe is slow.
@@ -64,7 +64,7 @@ func (r *Rehearsal) pace() {
 		}
 		r.mu.Lock()
 		if r.phase == measuring {
-			r.maybeProbe(r.holders[i%len(r.holders)], true)
+			r.maybeProbe(r.holders[i%len(r.holders)], thenTryKey)
 		}
 		r.mu.Unlock()
 	}
@@ -91,10 +91,16 @@ func (r *Rehearsal) handleClientEvent(h *holder) {
 	go func() { // the client may log under its own locks
 		r.mu.Lock()
 		defer r.mu.Unlock()
-		r.maybeProbe(h, false)
+		r.maybeProbe(h, onlyProbe)
 		h.probing.Store(h.probe != nil)
 	}()
 }
+
+// The values of tryKey in maybeProbe.
+const (
+	onlyProbe  = false
+	thenTryKey = true
+)
 
 // maybeProbe begins a probe, unless the holder has one. With tryKey, the holder then tries another's key.
 func (r *Rehearsal) maybeProbe(h *holder, tryKey bool) {
@@ -105,7 +111,7 @@ func (r *Rehearsal) maybeProbe(h *holder, tryKey bool) {
 	now := time.Now()
 	h.probe = &probe{began: now, lag: r.lag.at(now)}
 	h.probing.Store(true)
-	r.probes.unpassed.Push(h.probe)
+	r.probes.awaitingFirstGrant.Push(h.probe)
 	r.running.Go(func() {
 		r.runProbe(h)
 		if tryKey {
@@ -149,11 +155,11 @@ func (r *Rehearsal) lockBriefly(ctx context.Context, h *holder, wait time.Durati
 
 // tryAnotherKey asks for the key of a random holder. A correct server grants it only between two holds.
 func (r *Rehearsal) tryAnotherKey(h *holder) {
-	owner := r.holders[rand.N(len(r.holders))]
-	known := r.beforeRequest(owner)
-	// The lease is short, because a grant whose reply is lost keeps the owner waiting.
+	keyHolder := r.holders[rand.N(len(r.holders))]
+	known := r.beforeRequest(keyHolder)
+	// The lease is short, because a grant whose reply is lost keeps the key's holder waiting.
 	lease := max(time.Second, min(r.probes.slowAfter, r.cfg.Lease))
-	ticket, err := h.client.Acquire(context.Background(), owner.key, 0, client.Wait(0), client.Lease(lease))
+	ticket, err := h.client.Acquire(context.Background(), keyHolder.key, 0, client.Wait(0), client.Lease(lease))
 	if err != nil {
 		return
 	}
@@ -168,8 +174,8 @@ func (r *Rehearsal) handleProbeGranted(h *holder) {
 		return
 	}
 	now, p := time.Now(), h.probe
-	for p.passedAt.IsZero() {
-		r.probes.unpassed.Pop().passedAt = now
+	for p.firstGrantAt.IsZero() {
+		r.probes.awaitingFirstGrant.Pop().firstGrantAt = now
 	}
 	r.result.Grants++
 	r.timeline.addGrant(now.Sub(p.began))

@@ -38,13 +38,13 @@ type knowledge struct {
 	hold          *hold // the latest hold of the requested key, or nil
 }
 
-// beforeRequest must precede each acquire. owner is the holder whose key is requested, or nil for a new key.
-func (r *Rehearsal) beforeRequest(owner *holder) knowledge {
+// beforeRequest must precede each acquire. keyHolder is nil if a new key is requested.
+func (r *Rehearsal) beforeRequest(keyHolder *holder) knowledge {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	known := knowledge{greatestToken: r.greatestToken}
-	if owner != nil {
-		known.hold = owner.hold
+	if keyHolder != nil {
+		known.hold = keyHolder.hold
 	}
 	return known
 }
@@ -68,20 +68,4 @@ func (r *Rehearsal) verify(ticket *client.Ticket, known knowledge) {
 		violated(tokenNotRising, fmt.Sprintf("token %d was received before its request", known.greatestToken))
 	}
 	r.greatestToken = max(r.greatestToken, ticket.Token())
-}
-
-// recordDeadline notes a grant or a renewal.
-func (h *hold) recordDeadline(now time.Time) {
-	deadline := h.ticket.Deadline()
-	if deadline.Equal(h.deadline) || !h.ticket.Held() { // Held comes last: if it is true, no loss has changed deadline
-		return
-	}
-	h.deadline = now.Add(deadline.Sub(now)) // the same instant, by the wall clock as it is set now
-	h.confirmed = now
-}
-
-// isValidAt reports whether now is before the last confirmed deadline. Both clocks must agree: the monotonic one
-// stops while the machine is suspended, and the wall clock can be set back.
-func (h *hold) isValidAt(now time.Time) bool {
-	return now.Before(h.deadline) && now.Round(0).Before(h.deadline.Round(0))
 }
