@@ -184,14 +184,14 @@ func LogAxis(low, high float64, text func(float64) string) Axis {
 
 // Extent returns the least and the greatest y that is drawn, and false when
 // there is none.
-func Extent(curves []Curve) (low, high float64, any bool) {
+func Extent(curves []Curve) (low, high float64, found bool) {
 	low = math.Inf(1)
 	for _, c := range curves {
 		for _, pt := range c.Points {
 			if pt.Y > 0 {
-				low, high, any = min(low, pt.Y), max(high, pt.Y), true
+				low, high, found = min(low, pt.Y), max(high, pt.Y), true
 			}
 		}
 	}
-	return low, high, any
+	return low, high, found
 }
