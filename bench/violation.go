@@ -73,6 +73,13 @@ func (v *violations) add(found Violation) {
 	}
 }
 
+// all returns the stored violations and the counts. It makes no copy, so the workers must have finished.
+func (v *violations) all() (kept []Violation, count map[Kind]int64) {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	return v.kept, v.count
+}
+
 func (v *violations) total() (n int64) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
