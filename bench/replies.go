@@ -200,11 +200,7 @@ func (c *conn) finish(i uint16) {
 	if s.measured {
 		w.measuredInFlight--
 	}
-	if w.rate > 0 {
-		w.idleSlots.Push(idleSlot{c, i})
-	} else if w.takeAttempt(0) {
-		c.acquire(i, 0)
-	}
+	w.useSlot(c, i)
 }
 
 // unmatched records a violation for a reply that matches no request in flight.
