@@ -25,6 +25,8 @@ type reply struct {
 	key uint32
 }
 
+func (r *reply) answersRelease() bool { return r.Op == codec.OpReleased || r.Op == codec.OpNotHeld }
+
 // Header sizes of replies. A grant has op, token(8) and owner(8); the others have only one of the two numbers.
 const (
 	grantedHead = codec.MaxGranted - codec.MaxKey - 1
@@ -224,7 +226,7 @@ func (c *conn) unmatched(r *reply, now int64) {
 
 // diagnose explains why an unmatched reply does not fit the closest request.
 func (c *conn) diagnose(r *reply) string {
-	if r.Op == codec.OpReleased || r.Op == codec.OpNotHeld {
+	if r.answersRelease() {
 		for i := range c.slots {
 			if s := &c.slots[i]; s.state == releasing && s.token == r.Token {
 				return fmt.Sprintf("the release of this token is for key %q", c.w.names.name(s.key))

@@ -41,7 +41,8 @@ func (c *conn) sampleKeys(i uint16) uint32 {
 		return w.sampler.next(&w.random)
 	}
 	for n := range set {
-		for set[n] = w.sampler.next(&w.random); slices.Contains(set[:n], set[n]); {
+		set[n] = w.sampler.next(&w.random)
+		for slices.Contains(set[:n], set[n]) { // take the next unused key
 			set[n] = (set[n] + 1) % w.names.count
 		}
 	}
@@ -61,16 +62,25 @@ func (c *conn) parse(b []byte, r *reply) (n int, err error) {
 		return c.w.names.parse(b, r)
 	}
 	var frame codec.V3Reply
-	if n, err = codec.ParseV3Reply(b, &frame); n == 0 {
+	n, err = codec.ParseV3Reply(b, &frame)
+	if n == 0 {
 		return 0, err
 	}
-	*r = reply{codec.Reply{Op: frame.Op, Owner: frame.ID, Token: frame.Token}, unknownKey}
-	matchesMode, ofRelease := true, frame.Op == codec.OpNotHeld // matchesMode: the reply is for a set exactly if the run uses sets
+	*r = translateV3(&frame)
+	if c.matchesMode(frame.Op) {
+		c.fillFromSlot(r)
+	}
+	return n, nil
+}
+
+// translateV3 returns the reply of protocol 1 that corresponds to frame, with the attempt's owner but without its key.
+func translateV3(frame *codec.V3Reply) reply {
+	r := reply{codec.Reply{Op: frame.Op, Owner: frame.ID, Token: frame.Token}, unknownKey}
 	switch frame.Op {
-	case codec.OpGranted, codec.OpAcquireSet:
-		r.Op, matchesMode = codec.OpGranted, (frame.Op == codec.OpAcquireSet) == (c.sets != nil)
-	case codec.OpReleased, codec.OpReleaseSet:
-		r.Op, matchesMode, ofRelease = codec.OpReleased, (frame.Op == codec.OpReleaseSet) == (c.sets != nil), true
+	case codec.OpAcquireSet:
+		r.Op = codec.OpGranted
+	case codec.OpReleaseSet:
+		r.Op = codec.OpReleased
 	case codec.OpMoved, codec.OpLeader:
 		r.Text = fmt.Append(nil, "slot ", frame.Slot) // here, the leader's index in the address list
 	case codec.OpError:
@@ -79,13 +89,32 @@ func (c *conn) parse(b []byte, r *reply) (n int, err error) {
 			r.Text = fmt.Append(r.Text, "; ", deniedAdvice)
 		}
 	}
-	if ofRelease {
+	if r.answersRelease() {
 		r.Owner = ^r.Owner
 	}
-	if i := int(r.Owner & (1<<slotBits - 1)); matchesMode && i < len(c.slots) && c.slots[i].owner == r.Owner {
-		if r.key = c.slots[i].key; ofRelease {
-			r.Token = c.slots[i].token
-		}
+	return r
+}
+
+// matchesMode is false for the reply for a set in a run of single keys, and the reverse.
+func (c *conn) matchesMode(op codec.Op) bool {
+	switch op {
+	case codec.OpGranted, codec.OpReleased:
+		return c.sets == nil
+	case codec.OpAcquireSet, codec.OpReleaseSet:
+		return c.sets != nil
 	}
-	return n, nil
+	return true
+}
+
+// fillFromSlot copies the key, and for a release the token, from the slot of r's owner. Without such a slot, the key
+// stays unknownKey, so that the reply is reported as unmatched.
+func (c *conn) fillFromSlot(r *reply) {
+	i := int(r.Owner & (1<<slotBits - 1))
+	if i >= len(c.slots) || c.slots[i].owner != r.Owner {
+		return
+	}
+	r.key = c.slots[i].key
+	if r.answersRelease() {
+		r.Token = c.slots[i].token
+	}
 }
