@@ -42,13 +42,19 @@ func (k *keyNames) parse(b []byte, r *reply) (n int, err error) {
 		case codec.OpGranted:
 			end += 8
 			r.key = k.number(b[grantedHead:end])
-			r.Op, r.Token, r.Owner, r.Text = op, binary.BigEndian.Uint64(b[1:]), binary.BigEndian.Uint64(b[9:]), b[grantedHead:end]
+			r.Op = op
+			r.Token = binary.BigEndian.Uint64(b[1:])
+			r.Owner = binary.BigEndian.Uint64(b[9:])
+			r.Text = b[grantedHead:end]
 			if r.key != unknownKey && b[end] == '\n' && r.Token != 0 {
 				return end + 1, nil
 			}
 		case codec.OpReleased:
 			r.key = k.number(b[answerHead:end])
-			r.Op, r.Token, r.Owner, r.Text = op, binary.BigEndian.Uint64(b[1:]), 0, b[answerHead:end]
+			r.Op = op
+			r.Token = binary.BigEndian.Uint64(b[1:])
+			r.Owner = 0
+			r.Text = b[answerHead:end]
 			if r.key != unknownKey && b[end] == '\n' {
 				return end + 1, nil
 			}
@@ -153,7 +159,7 @@ func (c *conn) checkOrder(g *grant) {
 		}
 		return
 	}
-	t.key, t.owner, t.token = g.key, g.owner, g.token
+	*t = lastGrant{key: g.key, owner: g.owner, token: g.token}
 }
 
 // handleRefused handles the timeout or busy reply to an acquire.

@@ -36,20 +36,28 @@ const clockDrift = 1000
 // expiryTolerance is how late the server may expire a lease (§3.6).
 const expiryTolerance = int64(10 * time.Millisecond)
 
-// newVerifier returns a verifier. attempts is the most acquires that can be in flight.
-func newVerifier(names *keyNames, numKeys int, wait, lease time.Duration, threads, attempts int, found *violations) *verifier {
+func newVerifier(cfg *Config, names *keyNames, found *violations) *verifier {
+	numKeys := cfg.Keys
+	if cfg.Dist == Single {
+		numKeys = 1
+	}
 	v := &verifier{
 		names:      names,
-		minLease:   int64(lease - lease/clockDrift),
-		minWait:    int64(wait - wait/clockDrift),
-		maxLease:   int64(lease+lease/clockDrift) + expiryTolerance,
+		minLease:   int64(cfg.Lease - cfg.Lease/clockDrift),
+		minWait:    int64(cfg.Wait - cfg.Wait/clockDrift),
+		maxLease:   int64(cfg.Lease+cfg.Lease/clockDrift) + expiryTolerance,
 		keys:       make([]keyState, numKeys),
 		violations: found,
+		sets:       cfg.SetSize > 1,
 	}
-	if threads > 1 {
+	if cfg.V3 {
+		v.minWait -= int64(v3WaitMargin)
+	}
+	if cfg.Threads > 1 {
 		v.locks = &keyLocks{}
 	}
-	v.recent.cells = make([]recentToken, powerOfTwo(max(tokensPerAttempt*attempts, 1024)))
+	maxInFlight := cfg.Connections * cfg.Pipeline
+	v.recent.cells = make([]recentToken, powerOfTwo(max(tokensPerAttempt*maxInFlight, 1024)))
 	return v
 }
 

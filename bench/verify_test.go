@@ -13,7 +13,8 @@ const ms = int64(time.Millisecond)
 func judged(threads int) (v *verifier, took func() []Kind) {
 	found := &violations{}
 	names := newKeyNames(10, 8, rand.New(rand.NewPCG(1, 2)))
-	v = newVerifier(names, 10, 2*time.Second, time.Second, threads, 10, found)
+	cfg := &Config{Keys: 10, Wait: 2 * time.Second, Lease: time.Second, Threads: threads, Connections: 1, Pipeline: 10}
+	v = newVerifier(cfg, names, found)
 	return v, func() (kinds []Kind) {
 		for _, f := range found.kept {
 			kinds = append(kinds, f.Kind)
