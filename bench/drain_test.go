@@ -123,7 +123,7 @@ func TestCountsInDrain(t *testing.T) {
 	const sentAt, wait = 1000 * ms, 2000 * ms
 	const tolerance = 110 * ms // the slowest release and an interval
 	for name, c := range map[string]struct {
-		kind             int
+		kind             replyKind
 		latency, longest int64
 		want             bool
 	}{

@@ -9,15 +9,19 @@ import (
 	"ticketing.example/codec"
 )
 
-// Kinds of replies. They index the arrays of counts and latencies.
+// replyKind is the outcome of a request. It indexes the arrays of counts and latencies.
+type replyKind int
+
 const (
-	granted = iota
+	granted replyKind = iota
 	timeout
 	busy
 	released
 	notHeld
 	numKinds
 )
+
+func (k replyKind) answersRelease() bool { return k == released || k == notHeld }
 
 // reply is a reply with the number of its key.
 type reply struct {
