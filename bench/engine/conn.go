@@ -41,7 +41,11 @@ type Conn struct {
 // Add makes c a connection of the engine, which owns fd from then on, even after an error. bufferSize is the
 // size of the read buffer. It bounds a batch of replies, and must hold at least one frame.
 func (e *Engine) Add(c *Conn, fd, bufferSize int, owner Owner) error {
-	c.engine, c.owner, c.fd, c.index, c.in = e, owner, fd, int32(len(e.conns)), make([]byte, bufferSize)
+	c.engine = e
+	c.owner = owner
+	c.fd = fd
+	c.index = int32(len(e.conns))
+	c.in = make([]byte, bufferSize)
 	e.conns = append(e.conns, c)
 	if err := e.control(unix.EPOLL_CTL_ADD, fd, unix.EPOLLIN, c.index); err != nil {
 		return fmt.Errorf("epoll: %w", err)

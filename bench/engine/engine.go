@@ -65,7 +65,8 @@ const blockingWaitsAfterMiss = 16
 // tries a non-blocking poll, which bypasses Go's scheduler and usually succeeds under load.
 func (e *Engine) Wait(milliseconds int) error {
 	if e.blockingWaits == 0 {
-		if e.ready = pollNow(e.epoll, e.events); e.ready > 0 {
+		e.ready = pollNow(e.epoll, e.events)
+		if e.ready > 0 {
 			return nil
 		}
 		e.blockingWaits = blockingWaitsAfterMiss
