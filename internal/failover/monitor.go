@@ -82,23 +82,31 @@ func (r *Rehearsal) inspectHolds(now time.Time) (least time.Duration) {
 		}
 		left := max(current.deadline.Sub(now), 0)
 		renewalDue := left <= r.cfg.Lease-r.renewalInterval()
+		expiresAtMaxHold := false
 		if renewalDue { // asking each ticket at each tick would cost much CPU
 			current.recordDeadline(now)
+			justRenewed := current.confirmed == now
+			expiresAtMaxHold = !justRenewed && current.ticket.AtMaxHold()
 		}
-		expiresAtMaxHold := renewalDue && current.confirmed != now && current.ticket.AtMaxHold()
 		// A hold at MAX_HOLD runs down without any fault, so it counts only during an outage.
 		if !expiresAtMaxHold || r.unserved() > 0 {
 			least = min(least, left)
 		}
-		retakeDue := !current.retakeAt.IsZero() && now.After(current.retakeAt)
-		switch {
-		case healthy && (expiresAtMaxHold || retakeDue):
-			current.end()
-		case retakeDue:
-			current.retakeAt = current.retakeAt.Add(r.renewalInterval())
-		}
+		r.maybeRetake(current, now, healthy, expiresAtMaxHold)
 	}
 	return least
+}
+
+// maybeRetake ends a hold that expires at MAX_HOLD or has reached its retakeAt, so that its holder takes the key again.
+// Unless the servers seem healthy, it ends none, and puts retakeAt off by one renewal interval.
+func (r *Rehearsal) maybeRetake(current *hold, now time.Time, healthy, expiresAtMaxHold bool) {
+	retakeDue := !current.retakeAt.IsZero() && now.After(current.retakeAt)
+	switch {
+	case healthy && (expiresAtMaxHold || retakeDue):
+		current.end()
+	case retakeDue:
+		current.retakeAt = current.retakeAt.Add(r.renewalInterval())
+	}
 }
 
 // seemsHealthy reports whether holders may give up their keys. One that did so in an outage would escape the loss of

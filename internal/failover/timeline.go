@@ -40,7 +40,9 @@ func (t *timeline) addGrant(latency time.Duration) {
 
 func (t *timeline) addTick(elapsed time.Duration, unserved int, leaseLeft time.Duration) {
 	p := t.current
-	p.Seconds, p.Unserved, p.LeastLeaseLeft = elapsed.Seconds()-p.From, max(p.Unserved, unserved), leaseLeft.Seconds()
+	p.Seconds = elapsed.Seconds() - p.From
+	p.Unserved = max(p.Unserved, unserved)
+	p.LeastLeaseLeft = leaseLeft.Seconds()
 	t.current = Point{From: elapsed.Seconds()}
 	if t.ticks>>t.halvings == maxPoints {
 		t.halve()
