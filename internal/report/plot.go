@@ -95,7 +95,7 @@ func (p *Plot) SVG() template.HTML {
 	for i := range p.Curves {
 		p.draw(&b, &p.Curves[i])
 	}
-	b.WriteString(`<line class="cross" y1="10" y2="222" hidden="hidden"/></svg>`)
+	fmt.Fprintf(&b, `<line class="cross" y1="%g" y2="%g" hidden="hidden"/></svg>`, plotTop, bottom)
 	return template.HTML(b.String())
 }
 
@@ -189,7 +189,8 @@ func Extent(curves []Curve) (low, high float64, found bool) {
 	for _, c := range curves {
 		for _, pt := range c.Points {
 			if pt.Y > 0 {
-				low, high, found = min(low, pt.Y), max(high, pt.Y), true
+				low, high = min(low, pt.Y), max(high, pt.Y)
+				found = true
 			}
 		}
 	}
