@@ -243,8 +243,11 @@ func TestViolationOutlastsAFailedStart(t *testing.T) {
 			return scripted.Busy()
 		}))
 		_, err := Start(r.Context(), r.cfg)
-		if !errors.As(err, new(Violation)) || !strings.Contains(err.Error(), "up to 20 keys") {
-			r.Error(err)
+		if !errors.As(err, new(Violation)) {
+			r.Fatalf("Start returned %v, want a Violation", err)
+		}
+		if want := "up to 20 keys"; !strings.Contains(err.Error(), want) {
+			r.Errorf("Start's error is %q, want it to contain %q", err, want)
 		}
 	})
 }
@@ -260,8 +263,9 @@ func TestTooFewConnections(t *testing.T) {
 			return dial(ctx, network, addr)
 		}
 		_, err := Start(r.Context(), r.cfg)
-		if err == nil || !strings.Contains(err.Error(), "only 9 of 10 clients were served, so check MAX_CONNECTIONS") {
-			r.Error(err)
+		const want = "only 9 of 10 clients were served, so check MAX_CONNECTIONS"
+		if err == nil || !strings.Contains(err.Error(), want) {
+			r.Errorf("Start returned %v, want an error that contains %q", err, want)
 		}
 	})
 }
