@@ -1,9 +1,11 @@
 // Package lease provides the server's monotonic time, [Instant], and a hierarchical timing wheel, [Wheel].
 // Citations such as §2 refer to docs/reference/protocol.md.
 //
-// The package never reads a clock: the event loop reads it once per turn and passes it in. It starts no
-// goroutine and takes no lock; a wheel belongs to one goroutine. A timer carries only a number chosen by the
-// caller. Packages shard and loop keep their deadlines in wheels, and the loop sleeps until [Wheel.Next].
+// Despite its name, the package holds no leases: they are in package shard, which expires them with a heap. Wheels
+// have the timeouts of waits (package shard) and of sessions (package loop).
+//
+// The package never reads a clock: the caller passes the time in, and sleeps until [Wheel.Next]. It starts no
+// goroutine and takes no lock; a wheel belongs to one goroutine. A timer carries only a number chosen by the caller.
 //
 // # The timing wheel
 //

@@ -95,6 +95,8 @@ func (w *Wheel) Expire(now Instant) (value uint32, ok bool) {
 	for now >= w.next {
 		slot := uint16(overdueSlot)
 		if !w.slots.has(overdueSlot) {
+			// next is the start of a non-empty slot. If the tick's level 0 slot is empty, that is a slot of a
+			// higher level, whose timers must move down first.
 			tick := int64(w.next >> tickShift)
 			w.doneTick = tick - 1
 			slot = slot0(tick)
