@@ -44,7 +44,8 @@ func (d *Dialect) ParseRequest(b []byte, r *Request) (n int, reason Reason) {
 }
 
 // looksWide reports whether b begins like a Wide acquire whose wait (bytes 1-2, big-endian) and lease (bytes 3-4)
-// are below 256. Read as Standard, the same bytes are a wait of 0 and an owner in 2^48..2^56.
+// are below 256. Read as Standard, the same bytes are a wait of 0 and an owner in 2^48..2^56. That is rare, so
+// the pattern suggests a 0.3 client (§1.11).
 func looksWide(b []byte) bool {
 	return len(b) > 4 && Op(b[0]) == OpAcquire && b[1] == 0 && b[3] == 0 && b[4] != 0
 }

@@ -8,8 +8,8 @@ import (
 // Reply is one frame from the server (docs/reference/protocol.md §1).
 type Reply struct {
 	Op    Op
-	Token uint64 // OpGranted, OpReleased, OpExtended, OpNotHeld; otherwise 0
-	Owner uint64 // the acquire's ID in OpGranted, OpTimeout, OpBusy; otherwise 0
+	Token uint64 // set in a grant, and in the reply to a release, an extend or a hello; see also Reply2
+	Owner uint64 // the acquire's ID, in the reply to an acquire or a cancel; see also Reply2
 	Text  []byte // the key; the address of OpMoved and OpLeader; the reason of OpError. Aliases the input.
 }
 

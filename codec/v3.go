@@ -158,6 +158,7 @@ func appendV3Result(dst []byte, r *Result) []byte {
 	case StatusMoved:
 		return append(appendV3Head(dst, OpMoved, 1, r.ID), r.Slot)
 	}
+	// The remaining statuses are errors. One that is not in v3Errors is a bug of the caller, and panics here.
 	code := 1
 	for v3Errors[code] != r.Status {
 		code++
