@@ -6,6 +6,9 @@
 //	NewNonce, AppendGreeting ──────────────▶ Login: ParseGreeting
 //	Handshake.Step           ◀──────────────        AppendResponse
 //
+// v3.go has the handshake of protocol 3. [Secrets] holds the accepted secrets: file.go parses them, bearer.go checks
+// HTTP tokens against them, and fingerprint.go lets cluster members compare them.
+//
 // The package never opens a connection or a file and never reads a clock: the caller supplies the received
 // bytes, the contents of the secret file and a source of randomness, and enforces [Timeout]. It never prints a
 // secret, not even in an error.

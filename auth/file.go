@@ -11,8 +11,8 @@ import (
 const byteOrderMark = "\ufeff"
 
 // DecodeText returns the contents of a credential file as UTF-8 without a byte order mark. It converts UTF-16,
-// which it recognizes by a byte order mark or by code units that are all Latin-1. Other bytes are left
-// unchanged.
+// which it recognizes by a zero byte, together with a byte order mark or only Latin-1 code units. Other bytes are
+// left unchanged.
 func DecodeText(file []byte) []byte {
 	for _, order := range []binary.ByteOrder{binary.LittleEndian, binary.BigEndian} {
 		if len(file) < 4 || len(file)%2 != 0 || !slices.Contains(file, 0) { // not UTF-16

@@ -17,8 +17,8 @@ const (
 // OpenGreeting is the greeting of every connection to a server without a secret, where a nonce protects
 // nothing. A client may still answer it with OpenResponse, the digest of the empty secret.
 //
-// The nonce is chosen so that this digest looks like an acquire (it starts with 'A') of a key that no client
-// uses. So the server needs no handshake state: a partly received digest is just an incomplete frame.
+// The nonce is chosen so that this digest begins like an acquire ('A') of a key that no client uses. So the server
+// can wait for the rest of a partial digest without delaying any real request.
 const (
 	OpenGreeting = openPrefix + "no_nonce\n"
 	OpenResponse = "AwDTxkb9Nyb_cbFrNv5DYUTXcPpV1q1cnonyWs-iGrI\n"

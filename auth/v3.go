@@ -68,7 +68,8 @@ func (n *V3Node) Proof(secret []byte, nonce [V3NonceSize]byte) []byte {
 	return mac.Sum(nil)
 }
 
-// Step checks a client's proof, like Handshake.Step. If secrets is nil, it expects that of the empty secret.
+// Step checks a client's proof, like Handshake.Step, but does not accept a secret with its file's byte order mark.
+// If secrets is nil, it expects the proof of the empty secret.
 func (n *V3Node) Step(data []byte, nonce [V3NonceSize]byte, secrets *Secrets) (used int, v Verdict) {
 	if len(data) < V3ProofSize {
 		return 0, NeedMore
