@@ -9,8 +9,8 @@ import (
 // The sweep is a periodic scan of all entries, in batches. It removes expired keys that have no waiter and
 // that no request has touched since.
 const (
-	sweepInterval   = 5 * time.Second  // the time from the end of a pass to the next (§7)
-	sweepBatchDelay = time.Millisecond // between the batches of a pass
+	sweepInterval   = 5 * time.Second  // the time from the end of a scan to the next (§7)
+	sweepBatchDelay = time.Millisecond // between the batches of a scan
 	sweepBatch      = 4096             // entries scanned in a batch: about 60 µs
 	sweepFrees      = 512              // entries freed in a batch, roughly: about 100 µs
 	sweepStep       = sweepBatch / 16  // entries scanned between two checks of sweepFrees
