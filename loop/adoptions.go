@@ -29,7 +29,8 @@ func (a adoptions) has(m *message) bool {
 	return ok
 }
 
-// postpone queues a copy of m until the adoption of its set is over.
+// postpone queues a copy of m until the adoption of its set is over. It sets m.outcome to Pending, so that no answer
+// is sent now.
 func (a adoptions) postpone(m *message) {
 	saved := *m
 	saved.Keys = bytes.Clone(m.Keys)

@@ -18,9 +18,13 @@
 //	flush.go     the end of the turn for each session that it changed
 //	output.go    the reply is appended to the session's output, and written
 //
-// Calls go down this list. Any function may mark a session as dirty (markDirty, enter, endPause, endSession),
-// and flushSession does the rest. Only flushSession calls back up: for input that had to wait, and for the
-// waiters and unsent grants of a closing session.
+// Only flushSession writes a session's replies, resumes its input or removes it. Other functions mark the session
+// as dirty (markDirty), and it is flushed at the end of the turn; resumeForPermit flushes at once. Calls can nest,
+// though. Loops of one thread call each other directly, so serve may call answer. And answer may call serve: an
+// answer for a closed session releases its grant.
+//
+// server.go has New and Serve, where a server's life begins, and config.go their settings. balance.go moves loops
+// between threads. locks.go, connections.go, free.go and snapshot.go serve the admin API.
 //
 // session.go has the states of a session and the reasons why its input waits, and ends.go the table of all
 // ways in which it closes. accept.go, tlshandshake.go, tlspermits.go, greeting.go and hello.go turn connections into

@@ -80,7 +80,8 @@ var endings = [EndReasons]struct {
 // String returns the label of the reason in metrics.
 func (r EndReason) String() string { return endings[r].label }
 
-// endFor returns the EndReason for a frame that the parser rejected with r.
+// endFor returns the EndReason for a frame that the parser rejected with r. The first match wins, so bad_op
+// gives EndBadOp, not EndNoExtensions.
 func endFor(r codec.Reason) EndReason {
 	for end := range EndReasons {
 		if endings[end].last == codec.OpError && endings[end].reason == r {
@@ -91,7 +92,7 @@ func endFor(r codec.Reason) EndReason {
 }
 
 // endSession starts to close s. If the reason has a last frame, the client first gets the answers that are
-// due; otherwise the connection closes at once. Only the first reason is recorded.
+// due; otherwise the connection closes at once. A later call does not change the recorded reason.
 func (l *loop) endSession(s *session, why EndReason) {
 	if s.state < ending { // s is not closing yet
 		s.endReason = why

@@ -18,7 +18,8 @@ func (l *loop) handleHello(s *session, m *message) disposition {
 	return l.welcome(s, m)
 }
 
-// identify applies the client id and name of a hello to s. A later hello may change the name.
+// identify applies the client id and name of a hello to s. A later hello replaces both, but the session stays
+// registered under its first id.
 func (l *loop) identify(s *session, hello []byte) {
 	client := s.clientOf(hello)
 	// The HTTP API (trusted) also sends hellos that only name a request's user.

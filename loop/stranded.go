@@ -7,15 +7,20 @@ import (
 	"ticketing.example/codec"
 )
 
-// maybeAnnounceLeader follows the handshake of protocol 1. Package stranded says why it may wait for a request instead.
+// A client is stranded if it reaches a follower, but not the leader. This file tells package stranded about the
+// clients that a follower redirects, so that the cluster can notice them.
+
+// maybeAnnounceLeader tells a follower's new client the leader's address, after the handshake of protocol 1. While
+// one of the leader's links is cut it does not, so that the client sends a hello, which noteRedirect can count.
 func (l *loop) maybeAnnounceLeader(s *session) {
 	if !l.member.leads() && !l.srv.cfg.Stranded.NeedsRequests(time.Now()) {
 		l.member.announceLeader(s)
 	}
 }
 
-// noteRedirect records that a client is sent to the leader, so that the cluster learns of clients that cannot reach it.
-// Only a hello counts. By its IP address, a client that comes back looks like the next run of a cron job.
+// noteRedirect records that a client is sent to the leader. Clients are told apart by the id in their hello, so other
+// requests do not count. An IP address would not do: two runs of a cron job would look like one client that has
+// come back.
 func (l *loop) noteRedirect(m *message) {
 	if m.Verb == codec.VerbHello && l.member.followsKnownLeader() {
 		id := m.Keys[:2*codec.ClientIDSize] // in hex

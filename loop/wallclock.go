@@ -32,6 +32,7 @@ func (srv *Server) followWallClock(ctx context.Context) {
 		case <-tick:
 		}
 		now := time.Now()
+		// Sub uses the monotonic clock, so this is the start as the wall clock would show it now.
 		start := now.Add(-now.Sub(srv.start))
 		if step := start.Round(0).Sub(*srv.wallStart.Load()); step.Abs() >= minWallStep { // Round drops the monotonic reading
 			srv.wallStart.Store(new(start))
