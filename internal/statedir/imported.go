@@ -76,8 +76,10 @@ func errImported(path, mark string) error {
 		"only if it has never served a client, discard its data and remove %s", path, filepath.Join(path, mark))
 }
 
-// Import calls write, which copies the state to a cluster, and marks the directory as imported. It can be
-// repeated after a crash. ErrTargetUsed then counts as written, but is still returned.
+// Import calls write, which copies the state to a cluster, and marks the directory as imported.
+//
+// It can be repeated after a crash. If an earlier call was interrupted and write now returns ErrTargetUsed, that call
+// had finished the copy. Import then completes the mark, and returns the error all the same.
 func (d *Dir) Import(write func() error) error {
 	mark, err := firstExisting(d.path, importedFile, importingFile)
 	if err != nil {
