@@ -27,7 +27,7 @@ type slotCaller struct {
 // admit reports whether to record a cancelled wait for key.
 func (c *slotCancels) admit(key string, wait *slot) bool {
 	semaphore := key[:strings.LastIndexByte(key, '/')+1]
-	number, _ := strconv.Atoi(key[len(semaphore):]) // out of range if it is no number
+	number, _ := strconv.Atoi(key[len(semaphore):]) // 0 if it is not a number
 	if semaphore == "" || number < 1 || number > maxSlots {
 		return true
 	}
