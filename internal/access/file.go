@@ -70,6 +70,8 @@ func (f *File) load(admin *auth.Secrets) (*Policy, error) {
 		return nil, err
 	}
 	p := &Policy{Quotas: map[string]quota.Limits{}, byHash: map[[sha256.Size]byte]*Login{}}
+	// All steps run, and the first error is reported. AUTH_SECRET comes before the users, so that a duplicate secret
+	// is reported on a user's line.
 	if err := cmp.Or(
 		root.checkFields("users", "quotas"),
 		p.addLogins(nil, admin),

@@ -21,5 +21,5 @@ func (p *Policy) IsOld(secret []byte, plain *auth.Secrets) bool {
 	return p.logins[slices.IndexFunc(p.logins, func(l *Login) bool { return l.User == used.User })].hash != hash
 }
 
-// Secret returns the one secret that this login of a user stands for.
+// Secret returns the login's one secret.
 func (l *Login) Secret() *auth.Secrets { return l.secret }
