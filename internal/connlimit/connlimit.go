@@ -1,5 +1,5 @@
-// Package connlimit bounds the open connections of an HTTP server, and keeps its port open through a shortage.
-// The admin endpoint, the HTTP API and the peer port use it.
+// Package connlimit bounds the open connections of an HTTP server, and keeps accepting after a transient error
+// ([Retrying]). The admin endpoint, the HTTP API and the peer port use it.
 //
 // A connection counts as idle until a handler calls Serving, and again after the response. At the limit, a new
 // connection evicts the oldest idle connection of the remote host with the most idle connections. So

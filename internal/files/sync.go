@@ -87,7 +87,7 @@ func isRefusal(err error, f *os.File, access int) bool {
 	return errors.Is(err, syscall.ENOTTY) // exFAT on macOS
 }
 
-// IsUnsupported reports whether a file system has refused a kind of sync, open or read as such.
+// IsUnsupported reports whether err says that the file system does not support the operation.
 func IsUnsupported(err error) bool {
 	return errors.Is(err, syscall.EINVAL) || errors.Is(err, errors.ErrUnsupported)
 }

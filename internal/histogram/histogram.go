@@ -11,7 +11,7 @@ const Buckets = 33
 // bucket counts (65.5 µs up to 39 hours); the last bucket counts the rest.
 type Durations struct {
 	Buckets  [Buckets]uint64
-	SumNanos uint64
+	SumNanos uint64 // may wrap around, so use only differences; Prometheus takes a wrap for a counter reset
 }
 
 // Bound returns the exclusive upper bound of bucket i in ns; the last bucket has none

@@ -56,8 +56,8 @@ func (c *Call[T]) runNextLocked() {
 	}()
 }
 
-// Get returns the result of a new run. Once the run that it finds in flight, or else its own, has taken Patience, it
-// returns the last result instead.
+// Get starts a run, and returns its result. If that takes longer than Patience, it returns the last result instead.
+// The time counts from the start of the run in flight, so Get does not wait at all while a run hangs.
 func (c *Call[T]) Get() T {
 	done := c.Start()
 	_, age := c.Last()

@@ -1,7 +1,7 @@
 package keygroup
 
-// Counters count the finished holds and the acquires without a grant of one group. Each is in exactly one of the
-// integer fields. A key set counts once, under its first key.
+// Counters count one group's finished holds, and its acquires that timed out or were cancelled. Each is in one integer
+// field. Refusals and disconnects are not counted. A key set counts once, under its first key.
 type Counters struct {
 	Released uint64 // holds ended by a release, a cancel or an operator
 	Kept     uint64 // holds at their first keep, however they end later

@@ -10,8 +10,8 @@ import (
 const (
 	relaxedGCPercent = 200
 
-	// maxRelaxedGarbage bounds the memory that RelaxGCWhile allows for garbage. At the usual percentage, a heap of
-	// twice this size may have as much, so the worst case of a large server does not grow.
+	// maxRelaxedGarbage bounds the memory that RelaxGCWhile allows for garbage. With 256 MiB in use, GOGC=100 allows
+	// this much garbage already. So a large server's peak does not grow.
 	maxRelaxedGarbage = 256 << 20
 
 	relaxInterval = 250 * time.Millisecond

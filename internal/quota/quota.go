@@ -15,7 +15,8 @@ import (
 // Unlimited is the limit of a Counter that only counts.
 const Unlimited = math.MaxInt32
 
-// Counter counts permits, one for each hold or waiter, against an exact limit. It is safe for concurrent use.
+// Counter counts permits, such as holds, waiters or a user's connections, against an exact limit. It is
+// safe for concurrent use.
 type Counter struct {
 	used, limit atomic.Int64
 	refused     atomic.Uint64

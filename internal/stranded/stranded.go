@@ -3,9 +3,9 @@
 // nothing.
 //
 // One redirect shows nothing, because most clients then reach the leader. A client is *stranded* if it comes back some
-// seconds later. That takes a request, so a TCP health check never counts. But a client that is told the leader's
-// address with the greeting can leave before its first request. So while one of the leader's links is cut, a follower
-// waits for that request.
+// seconds later. Only a hello identifies a client, so a TCP health check never counts. A client that gets the leader's
+// address with the greeting may leave before its hello. So while one of the leader's links is cut, a follower withholds
+// that address until the hello.
 package stranded
 
 import (
