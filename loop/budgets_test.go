@@ -12,19 +12,19 @@ import (
 )
 
 // The users' limits for acquires are below the levels at which the server's admission reopens (75 %) and closes (90 %).
-// Their reserve for releases is the whole lane.
+// Their threshold for a first release is the whole lane.
 func TestUserBudgetsFitTheServerBudgets(t *testing.T) {
 	b := startServer(t, nil).budgets
-	acquires, releases := budgetLevels[acquirePermit], budgetLevels[releasePermit]
+	acquires, releases := budgetThresholds[acquirePermit], budgetThresholds[releasePermit]
 	limit := b.Acquires.Limit()
-	if acquires.ceiling*4 >= limit*3 {
-		t.Errorf("the users' ceiling for acquires is %d, want below 75%% of the server's %d", acquires.ceiling, limit)
+	if acquires.furtherPermits*4 >= limit*3 {
+		t.Errorf("the threshold for further acquires is %d, want below 75%% of the server's %d", acquires.furtherPermits, limit)
 	}
-	if acquires.reserve*10 >= limit*9 {
-		t.Errorf("the users' reserve for acquires is %d, want below 90%% of the server's %d", acquires.reserve, limit)
+	if acquires.firstPermit*10 >= limit*9 {
+		t.Errorf("the threshold for a first acquire is %d, want below 90%% of the server's %d", acquires.firstPermit, limit)
 	}
-	if releases.reserve != b.Releases.Limit() {
-		t.Errorf("the users' reserve for releases is %d, want the server's whole %d", releases.reserve, b.Releases.Limit())
+	if releases.firstPermit != b.Releases.Limit() {
+		t.Errorf("the threshold for a first release is %d, want the server's whole %d", releases.firstPermit, b.Releases.Limit())
 	}
 }
 

@@ -89,7 +89,7 @@ func (l *loop) handleHello2(s *session, m *message) disposition {
 			return handled
 		}
 		if len(predecessors) > 0 {
-			s.pause = untilReplaced
+			s.inputWait = untilReplaced
 			l.closePredecessors(predecessors, s)
 			return mustWait
 		}
@@ -114,7 +114,7 @@ func (l *loop) closePredecessors(predecessors []*channelEntry, s *session) {
 	if len(predecessors) == 0 {
 		l.do(func() {
 			if s.state == open {
-				l.endPause(s)
+				l.endInputWait(s)
 			}
 		})
 		return

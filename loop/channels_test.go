@@ -15,7 +15,7 @@ func TestNewConnectionClosesEveryPredecessor(t *testing.T) {
 		p.exchange(codec.AppendHello2(nil, 0, uint32(2+i)))
 		l := srv.loops[1+i]
 		awaitTrue(t, "the hello waits", func() bool {
-			return runOnLoop(l, func() bool { return l.slots[0].session.pause == untilReplaced })
+			return runOnLoop(l, func() bool { return l.slots[0].session.inputWait == untilReplaced })
 		})
 	}
 	resume()

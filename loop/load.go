@@ -80,7 +80,7 @@ func (m *member) load(b loadBatch) {
 		l.prefetchSink ^= l.shard.Fetch(hash)
 	}
 	for i := range b.holds {
-		l.shard.Restore(m.decidesSince, &b.holds[i])
+		l.shard.Restore(m.shardEpochStart, &b.holds[i])
 		l.shard.Deliver(l.now)
 	}
 	m.submit()
@@ -88,10 +88,10 @@ func (m *member) load(b loadBatch) {
 
 // takeRequests starts to serve once all shards are loaded.
 func (m *member) takeRequests(epoch uint64) {
-	m.epoch = epoch
+	m.servingEpoch = epoch
 	for _, slot := range m.loop.slots {
-		if s := slot.session; s != nil && s.pause == untilLoaded && s.state == open {
-			m.loop.endPause(s)
+		if s := slot.session; s != nil && s.inputWait == untilLoaded && s.state == open {
+			m.loop.endInputWait(s)
 		}
 	}
 }

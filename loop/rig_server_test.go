@@ -240,7 +240,7 @@ func awaitAllSessionsPaused(t *testing.T, srv *Server) {
 		awaitTrue(t, "all sessions wait", func() bool {
 			return runOnLoop(l, func() bool {
 				for _, slot := range l.slots {
-					if slot.session != nil && slot.session.pause == running {
+					if slot.session != nil && slot.session.inputWait == noWait {
 						return false
 					}
 				}

@@ -164,8 +164,8 @@ func (sc *script) feed(l *loop, s *session, w *bufferingConn) {
 			size, room = readSize(sc.plan[i%len(sc.plan)]), int(sc.plan[(i+1)%len(sc.plan)])%(2*parseAhead)
 		}
 		withRoomForReplies(s, room, func() { l.consumeRead(s, copy(l.in.buf[l.in.read:], w.take(size))) })
-		for s.state <= open && s.pause != running {
-			if s.pause == untilRead {
+		for s.state <= open && s.inputWait != noWait {
+			if s.inputWait == untilNotFull {
 				l.writeOutput(s)
 				withRoomForReplies(s, room+1, func() { l.resume(s) })
 			}

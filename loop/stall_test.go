@@ -109,7 +109,7 @@ func TestAcquiresInFlight(t *testing.T) {
 	clients[0].sendAcquire(closing, 0, 30, remoteKey) // 256 of its requests are not answered yet
 	awaitTrue(t, "it has to wait", func() bool {
 		return runOnLoop(here, func() bool {
-			return slices.ContainsFunc(here.slots, func(sl slot) bool { return sl.session != nil && sl.session.pause == untilRead })
+			return slices.ContainsFunc(here.slots, func(sl slot) bool { return sl.session != nil && sl.session.inputWait == untilNotFull })
 		})
 	})
 	q.sendAcquire(1, 0, 30, localKey)

@@ -202,7 +202,7 @@ func TestTLSRekeysUnread(t *testing.T) {
 	}()
 	paused := func() bool {
 		s := l.slots[0].session
-		return s != nil && s.pause == untilRead
+		return s != nil && s.inputWait == untilNotFull
 	}
 	awaitTrue(t, "the server reads no more", func() bool { return runOnLoop(l, paused) })
 	if n := runOnLoop(l, func() int { return l.slots[0].session.tls.Buffered() }); n > 2*maxRetainedOutput {

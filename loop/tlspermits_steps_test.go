@@ -23,7 +23,7 @@ const shortRecord = "\x16\x03\x03\x00\x02ab"
 // newSteppedHandshake returns a handshake without a socket, on a server of its own with one permit.
 func newSteppedHandshake() *handshake {
 	srv := &Server{handshakes: &handshakes{permits: turnstile.New(1)}}
-	return &handshake{srv: srv, deadline: time.Now().Add(replyTimeout), resumed: make(chan error, 1)}
+	return &handshake{srv: srv, deadline: time.Now().Add(replyTimeout), permitResult: make(chan error, 1)}
 }
 
 // newContendedHandshake returns a handshake that has got its first permit, while another waits for that permit. The

@@ -55,7 +55,7 @@ func (srv *Server) newRules(p *access.Policy) *rules {
 			r.tenants[name] = cmp.Or(r.tenants[name], former.tenants[name])
 			if r.tenants[name] == nil {
 				r.tenants[name] = newTenant(srv.cfg.Loops)
-				r.tenants[name].getsBusy = name == ""
+				r.tenants[name].refusedAtLimit = name == ""
 			}
 		}
 	}

@@ -8,7 +8,7 @@ var mistakes = []mistake{
 			"l.srv.cfg.Replica.Submit(",
 			"defer l.srv.Confirm(l.idx, t.seq); l.srv.cfg.Replica.Submit("},
 			// Reusing the records that early would corrupt the log, and stop every node for good.
-			{"loop/member.go", "keptRecordBuffers = 64", "keptRecordBuffers = 0"}},
+			{"loop/member.go", "maxSpareRecordBuffers = 64", "maxSpareRecordBuffers = 0"}},
 		Only: []string{"cut both ways", "one-way partition", "kill", "power cut"},
 	},
 	{
