@@ -25,7 +25,7 @@ func TestAlarmIsSetToTheDeadline(t *testing.T) {
 			defer close(checked)
 			l.armed = lease.Never
 			l.arm()
-			want := int64(srv.alarmEpoch) + int64(min(l.shard.Next(), l.deadlines.Next())-firstInstant)
+			want := int64(srv.alarmStart) + int64(min(l.shard.Next(), l.deadlines.Next())-firstInstant)
 			var before, after unix.Timespec
 			var timer unix.ItimerSpec
 			if err := unix.ClockGettime(unix.CLOCK_MONOTONIC, &before); err != nil {

@@ -97,16 +97,16 @@ var eventfdIncrement = [8]byte{1}
 // Send wakes the Poller. It must not be called after Close.
 func (s Signal) Send() { transfer(unix.SYS_WRITE, int(s), eventfdIncrement[:]) }
 
-// Epoch is a reading of the monotonic clock in nanoseconds. Alarms are set relative to one.
-type Epoch int64
+// ClockReading is a reading of the monotonic clock in nanoseconds. Alarms are set relative to one.
+type ClockReading int64
 
 // Now reads the clock.
-func Now() (Epoch, error) {
+func Now() (ClockReading, error) {
 	var ts unix.Timespec
 	if err := unix.ClockGettime(unix.CLOCK_MONOTONIC, &ts); err != nil {
 		return 0, fmt.Errorf("reading the monotonic clock: %w", err)
 	}
-	return Epoch(ts.Nano()), nil
+	return ClockReading(ts.Nano()), nil
 }
 
 // Alarm is a timerfd. Add it to a Poller with EdgeTriggered.
@@ -122,7 +122,7 @@ func NewAlarm() (Alarm, error) {
 }
 
 // Set schedules the alarm for from+after, replacing any earlier setting. A time in the past fires at once.
-func (a *Alarm) Set(from Epoch, after time.Duration) error {
+func (a *Alarm) Set(from ClockReading, after time.Duration) error {
 	a.spec.Value = unix.NsecToTimespec(max(1, int64(from)+int64(after))) // 0 would switch the timer off
 	return os.NewSyscallError("timerfd_settime", unix.TimerfdSettime(a.FD, unix.TFD_TIMER_ABSTIME, &a.spec, nil))
 }

@@ -150,11 +150,11 @@ func (s Signal) Send() {
 	lockFile(int(s)).markReady()
 }
 
-// Epoch is a reading of the monotonic clock. Alarms are set relative to one.
-type Epoch time.Time
+// ClockReading is a reading of the monotonic clock. Alarms are set relative to one.
+type ClockReading time.Time
 
 // Now reads the clock.
-func Now() (Epoch, error) { return Epoch(time.Now()), nil }
+func Now() (ClockReading, error) { return ClockReading(time.Now()), nil }
 
 // Alarm is a timer. Add it to a Poller with EdgeTriggered.
 type Alarm struct{ FD int }
@@ -162,7 +162,7 @@ type Alarm struct{ FD int }
 func NewAlarm() (Alarm, error) { return Alarm{open(nil)}, nil }
 
 // Set schedules the alarm for from+after, replacing any earlier setting. A time in the past fires at once.
-func (a *Alarm) Set(from Epoch, after time.Duration) error {
+func (a *Alarm) Set(from ClockReading, after time.Duration) error {
 	f := lockFile(a.FD)
 	defer table.Unlock()
 	wait := time.Until(time.Time(from).Add(after))
