@@ -12,7 +12,7 @@ import (
 
 // freedKey is the event of a key that an operator has freed.
 type freedKey struct {
-	slot                // the event
+	ringItem            // the event
 	ringPosition uint64 // ring.written when the key was freed, to keep events in order
 	older        *freedKey
 }

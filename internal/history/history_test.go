@@ -56,7 +56,7 @@ func TestOnePrefixCannotPushAnotherOut(t *testing.T) {
 	r := newRecorder(1)
 	r.SetQuotas((*quota.Table)(nil).With(map[string]quota.Limits{"loud/": {}, "quiet/": {}}))
 	for burst := range 5 {
-		for i := range 2 * ringSlots {
+		for i := range 2 * ringItems {
 			r.Observe(0, at(60*burst), shard.Note{Keys: fmt.Append(nil, "loud/", i), Waited: time.Minute})
 		}
 		r.note(60*burst, "quiet/k", shard.Note{Waited: time.Second, Name: "cron"})
@@ -117,7 +117,7 @@ func TestTop(t *testing.T) {
 
 func TestFullRingDropsWithoutAllocating(t *testing.T) {
 	r, n := newRecorder(1), shard.Note{Keys: []byte("a b"), Name: "name"}
-	if allocs := testing.AllocsPerRun(ringSlots/2-1, func() { r.Observe(0, start, n) }); allocs != 0 || r.Dropped() != 0 {
+	if allocs := testing.AllocsPerRun(ringItems/2-1, func() { r.Observe(0, start, n) }); allocs != 0 || r.Dropped() != 0 {
 		t.Errorf("%v allocations, %d dropped", allocs, r.Dropped())
 	}
 	if r.Observe(0, start, n); r.Dropped() != 2 {
@@ -184,8 +184,8 @@ func TestFreedKeysPassAFullRingInOrder(t *testing.T) {
 	r := newRecorder(64)
 	r.cfg.Log = &log
 	var want []string
-	for i := range 3 * len(r.rings[0].slots) {
-		if r.Observe(0, start, shard.Note{Keys: []byte("k"), Ending: shard.ByExpiry}); i < len(r.rings[0].slots) {
+	for i := range 3 * len(r.rings[0].items) {
+		if r.Observe(0, start, shard.Note{Keys: []byte("k"), Ending: shard.ByExpiry}); i < len(r.rings[0].items) {
 			want = append(want, "expired")
 		}
 		r.Observe(0, start, shard.Note{Keys: []byte("a b"), Ending: shard.ByOperator})
@@ -244,7 +244,7 @@ func TestCancelledWaitsDisplaceNoOtherEventOfTheirKey(t *testing.T) {
 	r.note(1, "k", shard.Note{Name: "other", Ending: shard.ByTimeout})
 	burst := cancelledWait
 	burst.Keys = []byte("k")
-	for range 2 * ringSlots {
+	for range 2 * ringItems {
 		r.Observe(0, at(2), burst)
 	}
 	r.note(2, "k", shard.Note{Name: "other"})

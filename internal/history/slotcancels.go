@@ -25,7 +25,7 @@ type slotCaller struct {
 }
 
 // admit reports whether to record a cancelled wait for key.
-func (c *slotCancels) admit(key string, wait *slot) bool {
+func (c *slotCancels) admit(key string, wait *ringItem) bool {
 	semaphore := key[:strings.LastIndexByte(key, '/')+1]
 	number, _ := strconv.Atoi(key[len(semaphore):]) // 0 if it is not a number
 	if semaphore == "" || number < 1 || number > maxSlots {
