@@ -48,6 +48,9 @@ type Login struct {
 	hash   [sha256.Size]byte
 }
 
+// Secret returns the login's one secret.
+func (l *Login) Secret() *auth.Secrets { return l.secret }
+
 // hashOf hashes a secret without a byte order mark or surrounding blanks, which an HTTP header cannot carry.
 func hashOf(secret []byte) [sha256.Size]byte {
 	return sha256.Sum256(bytes.Trim(bytes.TrimPrefix(secret, []byte("\ufeff")), " \t"))

@@ -143,14 +143,14 @@ func (p *Policy) limitGaps(field string, sum, room int, unlimited func(*User) st
 	if sum > room {
 		gaps = append(gaps, fmt.Sprintf("%s add up to %d, and the server has room for %d", field, sum, room))
 	}
-	var users []string
+	var messages []string
 	for _, u := range p.Users {
 		if gap := unlimited(u); gap != "" && len(p.Users) > 1 {
-			users = append(users, gap)
+			messages = append(messages, gap)
 		}
 	}
-	if len(users) > 1 {
-		users[0] += fmt.Sprintf(" (%d users have this gap)", len(users))
+	if len(messages) > 1 {
+		messages[0] += fmt.Sprintf(" (%d users have this gap)", len(messages))
 	}
-	return append(gaps, users[:min(1, len(users))]...)
+	return append(gaps, messages[:min(1, len(messages))]...)
 }

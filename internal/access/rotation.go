@@ -20,6 +20,3 @@ func (p *Policy) IsOld(secret []byte, plain *auth.Secrets) bool {
 	}
 	return p.logins[slices.IndexFunc(p.logins, func(l *Login) bool { return l.User == used.User })].hash != hash
 }
-
-// Secret returns the login's one secret.
-func (l *Login) Secret() *auth.Secrets { return l.secret }
