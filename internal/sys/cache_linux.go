@@ -24,3 +24,8 @@ func DirectBuffer(size int) []byte {
 func Evict(f *os.File) {
 	_ = unix.Fadvise(int(f.Fd()), 0, 0, unix.FADV_DONTNEED) // a sandbox may forbid it
 }
+
+// DisableReadahead makes reads through f cache only what they ask for, in single pages. Other descriptors are unaffected.
+func DisableReadahead(f *os.File) error {
+	return os.NewSyscallError("fadvise", unix.Fadvise(int(f.Fd()), 0, 0, unix.FADV_RANDOM))
+}
