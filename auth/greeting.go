@@ -63,12 +63,16 @@ func ParseGreeting(line []byte) (g Greeting, ok bool) {
 			return Greeting{}, false
 		}
 	}
-	if len(nonce) != NonceSize || bytes.ContainsFunc(nonce, notBase64URL) {
+	if len(nonce) != NonceSize || bytes.ContainsFunc(nonce, func(c rune) bool { return !isBase64URL(c) }) {
 		return Greeting{}, false
 	}
 	return Greeting{[NonceSize]byte(nonce), required}, true
 }
 
-func notBase64URL(c rune) bool {
-	return ('A' > c || c > 'Z') && ('a' > c || c > 'z') && ('0' > c || c > '9') && c != '-' && c != '_'
+func isBase64URL(c rune) bool {
+	switch {
+	case 'A' <= c && c <= 'Z', 'a' <= c && c <= 'z', '0' <= c && c <= '9':
+		return true
+	}
+	return c == '-' || c == '_'
 }
