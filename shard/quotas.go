@@ -22,7 +22,8 @@ func (s *Shard) SetQuotas(t *quota.Table) {
 		s.quotas, s.lastQuota = t, nil
 		s.countInQuotas(1)
 		for i := range s.quotaQueues {
-			s.quotaQueues[i].quota, s.retryAt = nil, immediately
+			s.quotaQueues[i].quota = nil
+			s.retryAt = immediately
 		}
 	}
 }

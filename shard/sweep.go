@@ -30,7 +30,7 @@ func (s *Shard) Next() lease.Instant {
 	if s.index.count == 0 {
 		return lease.Never
 	}
-	return min(s.sweepAt, s.retryAt, s.wheel.Next(), s.expiries.next|(expiryTick-1))
+	return min(s.sweepAt, s.retryAt, s.wheel.Next(), s.expiries.nextWakeup())
 }
 
 // catchUp runs at the start of each command, such as Acquire.
