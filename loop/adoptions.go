@@ -20,6 +20,9 @@ type holdID struct {
 	keys  string
 }
 
+// begin records that the extension m has started the adoption of its set.
+func (a adoptions) begin(m *message) { a[holdID{m.Token, string(m.Keys)}] = nil }
+
 // has reports whether the request m is about a set that is being adopted.
 func (a adoptions) has(m *message) bool {
 	if len(a) == 0 { // nearly always

@@ -24,26 +24,26 @@ type callers struct {
 	next    uint32            // the alias for the next ordinary hello; 0 if no user was named
 }
 
-// attributeToUser handles a hello of the HTTP API. An ordinary hello switches s to the alias of the user just
-// named, or else back to its own number. The result tells the caller to keep s.client: the hello only names a
-// user, and s has a client already.
-func (l *loop) attributeToUser(s *session, hello replica.Client) bool {
-	if hello.ID() != string(access.UserHello[:]) {
-		if s.callers != nil {
-			s.holderNumber = cmp.Or(s.callers.next, s.number)
-			s.callers.next = 0
-		}
-		return false
-	}
+// namesUser reports whether a hello of the HTTP API is the first kind, which names a user.
+func namesUser(hello replica.Client) bool { return hello.ID() == string(access.UserHello[:]) }
+
+// nameUser saves a user's alias for the next ordinary hello. It creates the alias if the user has none yet.
+func (l *loop) nameUser(s *session, user string) {
 	if s.callers == nil {
 		s.callers = &callers{aliases: map[string]uint32{}}
 	}
-	user := hello.Name()
 	if s.callers.aliases[user] == 0 {
 		s.callers.aliases[user] = l.srv.connections.addAlias(alias{s.number, user})
 	}
 	s.callers.next = s.callers.aliases[user]
-	return s.client != ""
+}
+
+// applyNamedUser switches s to the alias of the user just named, or else back to its own number.
+func (s *session) applyNamedUser() {
+	if s.callers != nil {
+		s.holderNumber = cmp.Or(s.callers.next, s.number)
+		s.callers.next = 0
+	}
 }
 
 func (c *connections) addAlias(a alias) uint32 {

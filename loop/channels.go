@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"ticketing.example/codec"
-	"ticketing.example/lease"
 	"ticketing.example/shard"
 )
 
@@ -39,9 +38,8 @@ type channelEntry struct {
 	generation uint32
 
 	// Only the session's loop accesses these fields.
-	served     bool          // the predecessors are closed, and the second hello is answered
-	refArrival lease.Instant // when the least delayed recent attempt (acquire) arrived; 0 if none has (delayMillis)
-	refClock   uint32        // the client's clock in that attempt, in milliseconds
+	served bool // the predecessors are closed, and the second hello is answered
+	transitEstimator
 }
 
 // channels lists the sessions of each channel, oldest first; nearly always there is one. It is safe for
@@ -127,24 +125,4 @@ func (l *loop) closePredecessors(predecessors []*channelEntry, s *session) {
 		}
 		other.do(func() { l.closePredecessors(predecessors[1:], s) })
 	})
-}
-
-// clockSampleTTL is how long a reading of a client's clock is used. Clocks drift by less than a millisecond in
-// that time.
-const clockSampleTTL = 10 * time.Second
-
-// delayMillis estimates how long an attempt has spent in socket buffers, from the client's clock reading sent.
-// The reference is the least delayed recent attempt. A stale reference or an out-of-range delay makes this attempt
-// the new reference. A repeated attempt is credited with the delay, so that it keeps its queue position (E10.3).
-func (entry *channelEntry) delayMillis(now lease.Instant, sent uint32) uint32 {
-	passed := now.Sub(entry.refArrival)
-	delay := passed.Milliseconds() - int64(int32(sent-entry.refClock))
-	stale := entry.refArrival == 0 || passed > clockSampleTTL
-	outOfRange := delay < 0 || delay > clockSampleTTL.Milliseconds()
-	if stale || outOfRange {
-		entry.refArrival = now
-		entry.refClock = sent
-		delay = 0
-	}
-	return uint32(delay)
 }

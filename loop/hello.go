@@ -22,11 +22,14 @@ func (l *loop) handleHello(s *session, m *message) disposition {
 // registered under its first id.
 func (l *loop) identify(s *session, hello []byte) {
 	client := s.clientOf(hello)
-	// The HTTP API (trusted) also sends hellos that only name a request's user.
-	if s.trusted {
-		keepClient := l.attributeToUser(s, client)
-		if keepClient {
-			return
+	if s.trusted { // the HTTP API also sends hellos that only name a request's user (callers.go)
+		if namesUser(client) {
+			l.nameUser(s, client.Name())
+			if s.client != "" {
+				return // such a hello does not replace the client
+			}
+		} else {
+			s.applyNamedUser()
 		}
 	}
 	first := s.client == ""

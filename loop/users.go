@@ -50,17 +50,24 @@ func (srv *Server) newRules(p *access.Policy) *rules {
 	for _, u := range p.Users {
 		r.connections[u.Name] = cmp.Or(former.connections[u.Name], new(quota.Counter))
 		r.connections[u.Name].SetLimit(u.MaxConnections)
-		// "" stands for the clients of AUTH_SECRET. At the limit their acquires are refused as busy; users wait.
-		for _, name := range []string{u.Name, ""} {
-			r.tenants[name] = cmp.Or(r.tenants[name], former.tenants[name])
-			if r.tenants[name] == nil {
-				r.tenants[name] = newTenant(srv.cfg.Loops)
-				r.tenants[name].refusedAtLimit = name == ""
-			}
-		}
+		r.tenants[u.Name] = former.tenantOf(u.Name, srv.cfg.Loops)
+	}
+	if len(p.Users) > 0 { // without users, nothing is divided, and the clients of AUTH_SECRET have no tenant
+		r.tenants[""] = former.tenantOf("", srv.cfg.Loops)
 	}
 	p.Warn(srv.log, access.Limits{Keys: srv.cfg.MaxKeys, Waiters: srv.cfg.MaxTotalWaiters, Connections: srv.cfg.MaxConnections})
 	return r
+}
+
+// tenantOf returns the tenant that a user has in r, or else a new one. The name "" stands for the clients of
+// AUTH_SECRET. At the limit their acquires are refused as busy; those of users wait.
+func (r *rules) tenantOf(name string, loops int) *tenant {
+	if t := r.tenants[name]; t != nil {
+		return t // the loops are reading it, so it must not be changed
+	}
+	t := newTenant(loops)
+	t.refusedAtLimit = name == ""
+	return t
 }
 
 // SetAccess replaces the rules and the accepted secrets of a server that was started with ACCESS_FILE. It
@@ -123,19 +130,9 @@ func (l *loop) authenticate(s *session, step func(*auth.Secrets) (int, auth.Verd
 		return n, outcome
 	}
 	l.setTenant(s, r.tenants[s.user.Name])
-	s.identity.connections = r.connections[s.user.Name]
-	s.identity.counted = s.identity.connections.Take()
-	if !s.identity.counted {
-		// Beyond max_connections, s gets a short time as a surplus session, to replace a dead connection of the
-		// same client (surplus.go). Protocol 3 (FailsPerRequest) cannot do that.
-		if !s.parser.FailsPerRequest() {
-			s.surplus = s.tenant.clients.takeSurplus()
-		}
-		if !s.surplus {
-			l.refuseSurplus(s)
-			return 0, auth.NeedMore
-		}
-		l.setDeadline(s, l.now.Add(surplusTimeout))
+	ok := l.takeUserConnection(s, r)
+	if !ok {
+		return 0, auth.NeedMore // s is closed already, and NeedMore makes the caller do nothing more
 	}
 	l.srv.connections.setUser(s, s.user.Name)
 	return n, outcome
