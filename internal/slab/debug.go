@@ -10,8 +10,7 @@ import (
 
 // mustBeLive panics if an index is not handed out.
 func (s *Slab[T]) mustBeLive(i uint32) {
-	c := int(i >> chunkShift)
-	if i == 0 || c >= len(s.headers) || s.headers[c].used[i&chunkMask>>6]&(1<<(i&63)) == 0 {
+	if !s.Has(i) {
 		panic(fmt.Sprintf("slab: index %d is not in use", i))
 	}
 }

@@ -87,7 +87,9 @@ func (s *Slab[T]) At(i uint32) *T {
 // Free releases an index. It panics if the index is not allocated, because a double free would give one item
 // to two owners.
 func (s *Slab[T]) Free(i uint32) {
-	c, w, bit := int(i>>chunkShift), i&chunkMask>>6, uint64(1)<<(i&63)
+	c := int(i >> chunkShift)
+	w := i & chunkMask >> 6
+	bit := uint64(1) << (i & 63)
 	if c >= len(s.headers) || i == 0 || s.headers[c].used[w]&bit == 0 {
 		panic("slab: Free of an index that is not in use")
 	}
@@ -146,15 +148,16 @@ func (h *chunkHeader) nextLive(j uint32) (uint32, bool) {
 	if h.live == 0 {
 		return 0, false
 	}
-	word := h.used[j>>6] >> (j & 63) << (j & 63)
-	for w := j >> 6; ; word = h.used[w] {
-		if word != 0 {
-			return w<<6 | uint32(bits.TrailingZeros64(word)), true
-		}
-		if w++; w == uint32(len(h.used)) {
+	w := j >> 6
+	word := h.used[w] >> (j & 63) << (j & 63) // without the items before j
+	for word == 0 {
+		w++
+		if w == uint32(len(h.used)) {
 			return 0, false
 		}
+		word = h.used[w]
 	}
+	return w<<6 | uint32(bits.TrailingZeros64(word)), true
 }
 
 // grow allocates a chunk at the lowest vacant position. It is called when every chunk is full.
