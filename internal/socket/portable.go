@@ -65,7 +65,8 @@ func open(conn stream) int {
 	defer table.Unlock()
 	fd := slices.Index(table.files, nil)
 	if fd < 0 {
-		fd, table.files = len(table.files), append(table.files, nil)
+		fd = len(table.files)
+		table.files = append(table.files, nil)
 	}
 	table.files[fd] = &file{fd: fd, conn: conn, changed: sync.Cond{L: &table}}
 	return fd
@@ -106,7 +107,10 @@ func (f *file) send() {
 			f.changed.Wait()
 		}
 		out, shut := f.out, f.finPending
-		f.out, f.sending, f.finPending, last = nil, len(out), false, f.closed
+		f.out = nil
+		f.sending = len(out)
+		f.finPending = false
+		last = f.closed
 		table.Unlock()
 		var err error
 		if len(out) > 0 {
@@ -116,7 +120,8 @@ func (f *file) send() {
 			_ = f.conn.CloseWrite()
 		}
 		table.Lock()
-		f.sending, f.broken = 0, f.broken || err != nil
+		f.sending = 0
+		f.broken = f.broken || err != nil
 		if f.broken || f.interest != ForInput {
 			f.markReady()
 		}
@@ -172,7 +177,9 @@ func Close(fd int) {
 	}
 	f := lockFile(fd)
 	defer table.Unlock()
-	table.files[fd], f.closed, f.poller = nil, true, nil
+	table.files[fd] = nil
+	f.closed = true
+	f.poller = nil
 	f.changed.Broadcast()
 	switch {
 	case f.timer != nil:
@@ -186,14 +193,16 @@ func Close(fd int) {
 
 // IsBroken reports whether the connection was reset or has timed out.
 func IsBroken(fd int) bool {
+	f := lockFile(fd)
 	defer table.Unlock()
-	return lockFile(fd).broken
+	return f.broken
 }
 
 // Unacknowledged returns the number of bytes not yet written to the underlying connection.
 func Unacknowledged(fd int) int {
+	f := lockFile(fd)
 	defer table.Unlock()
-	return lockFile(fd).unacknowledged()
+	return f.unacknowledged()
 }
 
 // Blocking gives a socket blocking I/O with deadlines. A goroutine uses it for the TLS handshake, before the
@@ -205,8 +214,9 @@ type Blocking struct {
 
 // Block takes ownership of a socket. The result must be closed.
 func Block(fd int) Blocking {
+	f := lockFile(fd)
 	defer table.Unlock()
-	return Blocking{lockFile(fd).conn, fd}
+	return Blocking{f.conn, fd}
 }
 
 // Unblock moves the connection to a new descriptor for a Poller, which stays valid after b.Close.

@@ -40,7 +40,8 @@ func OpenPoller() (*Poller, error) { return &Poller{work: sync.Cond{L: &table}},
 // markReady queues f for its poller's next pass. The caller holds table's mutex.
 func (f *file) markReady() {
 	if p := f.poller; p != nil && !f.queued {
-		f.queued, p.ready = true, append(p.ready, f)
+		f.queued = true
+		p.ready = append(p.ready, f)
 		p.work.Signal()
 	}
 }
@@ -146,8 +147,9 @@ func (p *Poller) NewSignal() (Signal, error) {
 
 // Send wakes the Poller. It must not be called after Close.
 func (s Signal) Send() {
+	f := lockFile(int(s))
 	defer table.Unlock()
-	lockFile(int(s)).markReady()
+	f.markReady()
 }
 
 // ClockReading is a reading of the monotonic clock. Alarms are set relative to one.
