@@ -217,17 +217,34 @@ func decode(in io.Reader, restore func(Lock)) (p Plan, err error) {
 // parseLock parses "lock TOKEN LEASE KEY" or "hold HEXTERMS TOKEN LEASE KEYS". CutKey splits at a space.
 func parseLock(parser *replica.Parser, line []byte) (l Lock, ok bool) {
 	kind, rest := codec.CutKey(line)
-	if ok = string(kind) == "lock"; string(kind) == "hold" {
+	switch string(kind) {
+	case "lock":
+	case "hold":
 		var digits []byte
 		digits, rest = codec.CutKey(rest)
 		terms, err := hex.AppendDecode(make([]byte, 0, 128), digits)
+		if err != nil {
+			return l, false
+		}
 		l.Terms, terms, ok = parser.Terms(terms)
-		ok = ok && err == nil && len(terms) == 0
+		if !ok || len(terms) != 0 {
+			return l, false
+		}
+	default:
+		return l, false
 	}
-	token, rest := codec.CutKey(rest)
-	lease, keys := codec.CutKey(rest)
-	t, err1 := strconv.ParseUint(string(token), 10, 64)
-	s, err2 := strconv.ParseUint(string(lease), 10, 32)
-	l.Key, l.Token, l.Lease = keys, t, uint32(s)
-	return l, ok && err1 == nil && err2 == nil && t > 0 && s > 0 && l.Allow(keys)
+	tokenText, rest := codec.CutKey(rest)
+	token, err := strconv.ParseUint(string(tokenText), 10, 64)
+	if err != nil || token == 0 {
+		return l, false
+	}
+	leaseText, keys := codec.CutKey(rest)
+	seconds, err := strconv.ParseUint(string(leaseText), 10, 32)
+	if err != nil || seconds == 0 {
+		return l, false
+	}
+	l.Key = keys
+	l.Token = token
+	l.Lease = uint32(seconds)
+	return l, l.Allow(keys)
 }

@@ -93,7 +93,8 @@ func (d *Dir) Import(write func() error) error {
 		return explain(d.path, err)
 	}
 	err = write()
-	if written := err == nil || repeated && errors.Is(err, ErrTargetUsed); !written {
+	finishedEarlier := repeated && errors.Is(err, ErrTargetUsed)
+	if err != nil && !finishedEarlier {
 		if !repeated && !errors.Is(err, ErrMaybeImported) { // the marker stays if any attempt may have completed
 			_ = os.Remove(d.file(importingFile))
 		}

@@ -65,7 +65,8 @@ func (s *leaseTable) apply(changes []Lease) []leaseID {
 		old, known := s.all[id]
 		if known {
 			hash, size := hashAndSize(id, old)
-			s.sum, s.size = s.sum-hash, s.size-size
+			s.sum -= hash
+			s.size -= size
 		}
 		if c.Expires == 0 {
 			delete(s.all, id)
@@ -74,13 +75,17 @@ func (s *leaseTable) apply(changes []Lease) []leaseID {
 		}
 		next := leaseState{c.Expires, c.Terms}
 		hash, size := hashAndSize(id, next)
-		s.all[id], s.sum, s.size = next, s.sum+hash, s.size+size
+		s.all[id] = next
+		s.sum += hash
+		s.size += size
 		if !known && s.unconfirmed != nil {
 			s.unconfirmed[id] = true
 		}
 	}
-	if s.peak = max(s.peak, len(s.all)); len(s.all) < s.peak/4 {
-		s.all, s.peak = maps.Collect(maps.All(s.all)), len(s.all)
+	s.peak = max(s.peak, len(s.all))
+	if len(s.all) < s.peak/4 {
+		s.all = maps.Collect(maps.All(s.all))
+		s.peak = len(s.all)
 	}
 	return ids
 }
