@@ -22,7 +22,8 @@ type freedKeys struct{ newest atomic.Pointer[freedKey] }
 
 func (f *freedKeys) push(k *freedKey) {
 	for {
-		if k.older = f.newest.Load(); f.newest.CompareAndSwap(k.older, k) {
+		k.older = f.newest.Load()
+		if f.newest.CompareAndSwap(k.older, k) {
 			return
 		}
 	}

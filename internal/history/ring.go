@@ -26,8 +26,11 @@ type ring struct {
 func (q *ring) reserve(keys []byte, items uint8, quotas *quota.Table) bool {
 	read, size := q.read.Load(), uint64(len(q.items))
 	used := q.written.Load() + uint64(items) - read
-	if used > size || used <= size/2 || quotas == nil {
-		return used <= size
+	if used > size {
+		return false
+	}
+	if used <= size/2 || quotas == nil { // no share applies
+		return true
 	}
 	if read-q.resetAt >= size/2 {
 		clear(q.usedByQuota[:])
@@ -49,5 +52,7 @@ type ringItem struct {
 }
 
 func (s *ringItem) fill(r *record, connection uint32, key []byte) {
-	s.record, s.connection, s.keyLen = *r, connection, uint8(copy(s.key[:], key))
+	s.record = *r
+	s.connection = connection
+	s.keyLen = uint8(copy(s.key[:], key))
 }

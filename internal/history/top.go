@@ -21,7 +21,10 @@ type minute struct {
 	rows  []api.TopKey
 }
 
-// topRow returns what a record (one event of the history) adds to the sums. Waits below a second do not count
+// notableWait must equal notableDuration of package shard, or waits would be counted twice or not at all.
+const notableWait = time.Second
+
+// topRow returns what a record (one event of the history) adds to the sums. Waits below notableWait do not count
 // unless they timed out, because the shard reports their total separately, in ShortWaits notes.
 func (r *record) topRow(key string) (row api.TopKey, counts bool) {
 	row = api.TopKey{Key: key, WaitedSeconds: r.waited.Seconds()}
@@ -31,7 +34,7 @@ func (r *record) topRow(key string) (row api.TopKey, counts bool) {
 	case shard.WaitCancelled:
 		row.Canceled = 1
 	}
-	return row, row.Timeouts > 0 || r.waited >= time.Second
+	return row, row.Timeouts > 0 || r.waited >= notableWait
 }
 
 func (t *topKeys) add(key string, r *record, quotas *quota.Table) {
@@ -45,7 +48,8 @@ func (t *topKeys) add(key string, r *record, quotas *quota.Table) {
 		t.past = slices.Delete(t.past, 0, max(0, len(t.past)-topMinutes))
 		*now = minute{start, now.rows[:0]}
 	}
-	if now.rows = append(now.rows, row); len(now.rows) == topRows {
+	now.rows = append(now.rows, row)
+	if len(now.rows) == topRows {
 		now.rows = mostContended(now.rows, topRows/2, quotas)
 	}
 }
