@@ -63,7 +63,9 @@ func (p *Policy) Authenticate(step func(*auth.Secrets) (int, auth.Verdict)) (log
 	for _, l := range p.logins {
 		switch n, v := step(l.secret); v {
 		case auth.Accepted:
-			login, used, outcome = l, n, v
+			login = l
+			used = n
+			outcome = v
 		case auth.NeedMore, auth.TooLong:
 			return nil, 0, v
 		}
@@ -81,9 +83,10 @@ func (p *Policy) Current(former *Login) *Login { return p.byHash[former.hash] }
 func (u *User) Denied(keys []byte) []byte {
 	for u != nil && len(keys) > 0 {
 		key, rest := codec.CutKey(keys)
-		if keys = rest; !u.Allows(key) {
+		if !u.Allows(key) {
 			return key
 		}
+		keys = rest
 	}
 	return nil
 }

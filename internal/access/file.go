@@ -149,7 +149,8 @@ func (p *Policy) addLogins(u *User, secrets *auth.Secrets) error {
 		default:
 			return fmt.Errorf("duplicate secret: user %s has it too, and each secret must identify one user", other.User.Name)
 		}
-		p.logins, p.byHash[l.hash] = append(p.logins, l), l
+		p.logins = append(p.logins, l)
+		p.byHash[l.hash] = l
 	}
 	return nil
 }

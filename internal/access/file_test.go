@@ -120,7 +120,7 @@ func TestMistakesNameLineAndCause(t *testing.T) {
 
 func TestGaps(t *testing.T) {
 	p, _ := load(t, example, "hush")
-	if fit, tight := p.Gaps(11112, 2223, 200), p.Gaps(11111, 2222, 199); len(fit) != 0 || len(tight) != 3 {
+	if fit, tight := p.gaps(Limits{11112, 2223, 200}), p.gaps(Limits{11111, 2222, 199}); len(fit) != 0 || len(tight) != 3 {
 		t.Errorf("%q and %q", fit, tight)
 	}
 }

@@ -57,19 +57,19 @@ var Resources = []Resource{
 	{Part: Gateway, Name: "tunnels to the leader", Shared: true, Divided: "one per member, of 32; no user can open one"},
 }
 
-// Gaps describes each way in which the policy still lets one user exhaust a server-wide limit.
-func (p *Policy) Gaps(maxKeys, maxWaiters, maxConnections int) (gaps []string) {
+// gaps describes each way in which the policy still lets one user exhaust a server-wide limit.
+func (p *Policy) gaps(server Limits) (all []string) {
 	for _, r := range Resources {
 		if r.gaps != nil {
-			gaps = append(gaps, r.gaps(p, Limits{maxKeys, maxWaiters, maxConnections})...)
+			all = append(all, r.gaps(p, server)...)
 		}
 	}
-	return gaps
+	return all
 }
 
 // Warn logs the gaps, and the quotas that no user can reach.
 func (p *Policy) Warn(log *slog.Logger, server Limits) {
-	for _, gap := range p.Gaps(server.Keys, server.Waiters, server.Connections) {
+	for _, gap := range p.gaps(server) {
 		log.Warn("ACCESS_FILE does not isolate its users: lower its limits, or raise the server's, and set those that are missing", "reason", gap)
 	}
 	for _, prefix := range slices.Sorted(maps.Keys(p.Quotas)) {
@@ -112,9 +112,12 @@ func waiterGaps(p *Policy, server Limits) []string {
 func (p *Policy) quotaGaps(field string, serverLimit int, limit func(quota.Limits) int) []string {
 	sum := 0
 	for _, l := range p.Quotas {
-		sum += limit(l) % quota.Unlimited // an unlimited quota adds 0
+		if n := limit(l); n != quota.Unlimited {
+			sum += n
+		}
 	}
-	return p.limitGaps(field, sum, (serverLimit*9-1)/10, func(u *User) string {
+	usable := (serverLimit*9 - 1) / 10 // the threshold of shard.Admission, less one
+	return p.limitGaps(field, sum, usable, func(u *User) string {
 		for _, prefix := range u.Prefixes.All() {
 			if limit(p.limitsOf(prefix)) == quota.Unlimited {
 				return fmt.Sprintf("no quota limits the %s of user %s in %q", field, u.Name, prefix)
@@ -127,7 +130,9 @@ func (p *Policy) quotaGaps(field string, serverLimit int, limit func(quota.Limit
 func connectionGaps(p *Policy, server Limits) []string {
 	sum := 0
 	for _, u := range p.Users {
-		sum += u.MaxConnections % quota.Unlimited
+		if u.MaxConnections != quota.Unlimited {
+			sum += u.MaxConnections
+		}
 	}
 	return p.limitGaps("max_connections", sum, server.Connections, func(u *User) string {
 		if u.MaxConnections == quota.Unlimited {

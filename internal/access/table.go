@@ -61,7 +61,8 @@ func checkKeyCount(text []byte) error {
 	var count func(*unstable.Node) error
 	count = func(n *unstable.Node) error {
 		if n.Kind == unstable.Key {
-			if keys++; keys > maxTOMLKeys {
+			keys++
+			if keys > maxTOMLKeys {
 				return fmt.Errorf("line %d: more than %d keys: a file may have at most %d secrets and %d quotas",
 					parser.Shape(n.Raw).Start.Line, maxTOMLKeys, maxSecrets, quota.MaxPrefixes)
 			}
