@@ -79,13 +79,16 @@ func (c *Conn) Open(data, record []byte) (int, error) {
 		c.emptyBytes = 0
 		return n, nil
 	}
-	if c.emptyBytes += len(record); err == errNoRecord {
+	c.emptyBytes += len(record)
+	if err == errNoRecord {
 		if c.emptyBytes <= maxEmptyBytes {
 			return 0, nil
 		}
 		err = errEmptyRecords
 	}
-	c.writeClosed = c.writeClosed || err != nil && err != io.EOF
+	if err != nil && err != io.EOF {
+		c.writeClosed = true
+	}
 	return 0, err
 }
 
@@ -96,7 +99,10 @@ func (c *Conn) Seal(data []byte) error {
 	}
 	c.sealedData = min(len(data), MaxData)
 	_, err := c.conn.Write(data[:c.sealedData])
-	c.writeClosed, c.sealedEnd = err != nil, c.Buffered()
+	if err != nil {
+		c.writeClosed = true
+	}
+	c.sealedEnd = c.Buffered()
 	return err
 }
 
@@ -119,7 +125,8 @@ func (c *Conn) Unsent() []byte {
 // Sent records that n bytes of Unsent were written. It returns the plaintext length of Seal's record once the
 // whole record is written, and otherwise 0, because the client cannot decrypt a partial record.
 func (c *Conn) Sent(n int) (data int) {
-	if c.sent += n; c.sent >= c.sealedEnd {
+	c.sent += n
+	if c.sent >= c.sealedEnd {
 		data, c.sealedData = c.sealedData, 0
 	}
 	if c.sent == len(c.pipe.out.B) {
