@@ -90,13 +90,6 @@ func (l *Limiter) Serving(r *http.Request) {
 	}
 }
 
-// Idle returns the number of idle connections.
-func (l *Limiter) Idle() int {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.numIdle
-}
-
 // update records a state change, and returns the connection that the caller must close, if any. That is conn
 // itself if the limit is reached and nothing can be evicted.
 func (l *Limiter) update(conn net.Conn, state http.ConnState) (evicted net.Conn) {
@@ -112,7 +105,7 @@ func (l *Limiter) update(conn net.Conn, state http.ConnState) (evicted net.Conn)
 	} else if state != http.StateIdle || e == nil { // closed, hijacked or evicted
 		return nil
 	}
-	if l.numIdle >= l.limit || l.policy != IgnoreServing && len(l.open) >= l.limit {
+	if l.isFull() {
 		victim := l.victim()
 		if victim == nil {
 			return conn
@@ -125,19 +118,32 @@ func (l *Limiter) update(conn net.Conn, state http.ConnState) (evicted net.Conn)
 	}
 	l.seq++
 	l.numIdle++
-	l.open[conn], e.idleSeq, e.idle = e, l.seq, l.idleByHost[e.host].PushBack(e)
+	l.open[conn] = e
+	e.idleSeq = l.seq
+	e.idle = l.idleByHost[e.host].PushBack(e)
 	return evicted
+}
+
+// isFull reports whether another idle connection would exceed the limit.
+func (l *Limiter) isFull() bool {
+	if l.numIdle >= l.limit {
+		return true
+	}
+	return l.policy != IgnoreServing && len(l.open) >= l.limit
 }
 
 // victim returns the oldest idle connection of the host with the most idle ones. If none is idle, Policy decides.
 func (l *Limiter) victim() (oldest *entry) {
-	most := 0
+	var best *list.List
 	for _, idle := range l.idleByHost {
-		if e := idle.Front().Value.(*entry); idle.Len() > most || idle.Len() == most && e.idleSeq < oldest.idleSeq {
-			oldest, most = e, idle.Len()
+		if best == nil || hasBetterVictim(idle, best) {
+			best = idle
 		}
 	}
-	if oldest == nil && l.policy == EvictServing {
+	if best != nil {
+		return oldestOf(best)
+	}
+	if l.policy == EvictServing {
 		for _, e := range l.open {
 			if oldest == nil || e.idleSeq < oldest.idleSeq {
 				oldest = e
@@ -146,6 +152,16 @@ func (l *Limiter) victim() (oldest *entry) {
 	}
 	return oldest
 }
+
+// hasBetterVictim compares the idle connections of two hosts: a has more than b, or as many and an older one.
+func hasBetterVictim(a, b *list.List) bool {
+	if a.Len() != b.Len() {
+		return a.Len() > b.Len()
+	}
+	return oldestOf(a).idleSeq < oldestOf(b).idleSeq
+}
+
+func oldestOf(idle *list.List) *entry { return idle.Front().Value.(*entry) }
 
 func (l *Limiter) remove(e *entry) {
 	l.endIdle(e)
@@ -156,7 +172,9 @@ func (l *Limiter) endIdle(e *entry) {
 	if e.idle == nil {
 		return
 	}
-	if l.idleByHost[e.host].Remove(e.idle); l.idleByHost[e.host].Len() == 0 {
+	idle := l.idleByHost[e.host]
+	idle.Remove(e.idle)
+	if idle.Len() == 0 {
 		delete(l.idleByHost, e.host)
 	}
 	e.idle = nil

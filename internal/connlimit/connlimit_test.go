@@ -53,7 +53,7 @@ func TestWhichConnectionMakesRoom(t *testing.T) {
 		for _, conn := range conns {
 			l.ConnState(conn, http.StateClosed)
 		}
-		if len(l.open)+len(l.idleByHost)+l.Idle() != 0 {
+		if len(l.open)+len(l.idleByHost)+l.numIdle != 0 {
 			t.Errorf("%s: closed connections are remembered", c.script)
 		}
 	}
