@@ -133,6 +133,8 @@ func (w *Writer) swap(spent []byte) (batch []byte) {
 	for len(w.pending) == 0 && !w.closed {
 		w.changed.Wait()
 	}
-	batch, w.pending, w.reserved = w.pending, spent[:0], 0
+	batch = w.pending
+	w.pending = spent[:0]
+	w.reserved = 0
 	return batch
 }
