@@ -83,7 +83,7 @@ func copyAsIfCrashed(t *testing.T, path string) string {
 			if data, err := os.ReadFile(filepath.Join(path, name)); err == nil {
 				files[name] = string(data)
 			} else if name == "state" || !os.IsNotExist(err) {
-				t.Fatal(err)
+				t.Fatalf("reading the file %q gave %v, want its contents; only \"leases\" may be missing", name, err)
 			}
 		}
 	}

@@ -234,7 +234,7 @@ func fill(t *testing.T, filler string) {
 	}
 	defer f.Close()
 	if _, err = io.Copy(f, zeros{}); !errors.Is(err, unix.ENOSPC) {
-		t.Fatal(err)
+		t.Fatalf("filling the file system gave %v, want ENOSPC", err)
 	}
 }
 

@@ -431,7 +431,7 @@ func TestLeasesFillTheDisk(t *testing.T) {
 	refused := keptRange(count+1, count+9000)
 	extended := keptRange(11, 20) // these leases were confirmed before, so they stay
 	if err := d.Update(Plan{Tokens: 1 << 40}, 0, slices.Concat(released(keptRange(1, 10)), extended, refused)); !errors.Is(err, unix.ENOSPC) {
-		t.Fatal(err)
+		t.Fatalf("an update with more leases than fit gave %v, want ENOSPC", err)
 	}
 	if _, locks, _, err := read(d); err != nil || len(locks) != count-10 {
 		t.Errorf("a crash would restore %d leases, want %d; error %v", len(locks), count-10, err)
@@ -467,7 +467,7 @@ func TestStartOnAFullDisk(t *testing.T) {
 				}
 				started++
 			} else if !strings.Contains(err.Error(), "free up space") {
-				t.Error(err)
+				t.Errorf("a start with %d blocks free gave %v, want success or the advice to free up space", free, err)
 			}
 		}
 		if started == 0 || started == 8 {
