@@ -27,11 +27,12 @@ func TestCompareWarnsOfMisleadingRuns(t *testing.T) {
 	sound := made(30, 1000, 0, time.Millisecond)
 	sound.Setup.Wait, sound.Counts.Timeout = 30, 0
 	for want, change := range map[string]func(*Result){
-		"B has measured nothing":                        func(r *Result) { r.Counts = Counts{} },
-		"B was interrupted after 3.0 s":                 func(r *Result) { r.Interrupted = true },
-		"B was paused for 2.0 s":                        func(r *Result) { r.Paused = 2 },
-		"B counts 7 attempts that were refused as busy": func(r *Result) { r.Counts.Busy = 7 },
-		"B counts 7 attempts that timed out":            func(r *Result) { r.Counts.Timeout = 7 },
+		"B has measured nothing":                          func(r *Result) { r.Counts = Counts{} },
+		"B was interrupted after 3.0 s":                   func(r *Result) { r.Interrupted = true },
+		"B counts 7 requests that stalled across its end": func(r *Result) { r.Late = 7 },
+		"B was paused for 2.0 s":                          func(r *Result) { r.Paused = 2 },
+		"B counts 7 attempts that were refused as busy":   func(r *Result) { r.Counts.Busy = 7 },
+		"B counts 7 attempts that timed out":              func(r *Result) { r.Counts.Timeout = 7 },
 	} {
 		other := *sound
 		change(&other)
