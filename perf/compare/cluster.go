@@ -33,7 +33,7 @@ func measureCluster(o *options, out *figures) error {
 		return fmt.Errorf("the floor: %w", err)
 	}
 	out.note("pairs/s of the floor, a bare log", all[1].of(rate))
-	out.note("pairs/s at 1×1 relative to the floor", all[0].relativeTo(all[1], rate))
+	out.note("pairs/s at 1×1 relative to the floor", all[0].relativeTo(all[1], rate)).atLeast(.3)
 	return nil
 }
 

@@ -30,16 +30,17 @@ type failoverCluster struct {
 const heldLease = 250 * time.Second
 
 type failoverSystem struct {
-	title string
-	start func(*rig) (failoverCluster, error)
+	title        string
+	start        func(*rig) (failoverCluster, error)
+	targetMillis float64 // for the median; 0 for another project's server
 }
 
 // measureFailover measures each system without held locks, and with nearly as many as Ticketing allows.
 func measureFailover(o *options, out *figures) error {
-	systems := []failoverSystem{{"Ticketing", ticketingClusterStarter(o.binary)}}
+	systems := []failoverSystem{{title: "Ticketing", start: ticketingClusterStarter(o.binary), targetMillis: 60}}
 	if o.isInstalled("etcd") {
-		systems = append(systems, failoverSystem{"etcd, default timeouts", etcdClusterStarter()},
-			failoverSystem{"etcd, our timeouts", etcdClusterStarter("--heartbeat-interval=50", "--election-timeout=500")})
+		systems = append(systems, failoverSystem{title: "etcd, default timeouts", start: etcdClusterStarter()},
+			failoverSystem{title: "etcd, our timeouts", start: etcdClusterStarter("--heartbeat-interval=50", "--election-timeout=500")})
 	}
 	if err := measureKills(o, out, systems, 0); err != nil {
 		return err
@@ -67,7 +68,10 @@ func measureKills(o *options, out *figures, systems []failoverSystem, held int) 
 		size = thousands(held) + " locks"
 	}
 	for i, s := range systems {
-		out.cell(s.title, size+": median, ms", spreadOf(millis[i]...))
+		median := out.cell(s.title, size+": median, ms", spreadOf(millis[i]...))
+		if s.targetMillis > 0 {
+			median.atMost(s.targetMillis)
+		}
 		out.cell(s.title, size+": longest, ms", spreadOf(slices.Max(millis[i])))
 	}
 	return nil

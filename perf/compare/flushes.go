@@ -87,7 +87,7 @@ func (fs fileSystem) measureLoads(o *options, out *figures) error {
 		note("pairs/s", now.of(rate))
 		note("relative pairs/s", now.relativeTo(before, rate)).atLeast(.95)
 		note("p99, ms", now.latencyMillis(.99))
-		note("relative p99", now.relativeTo(before, p99))
+		note("relative p99", now.relativeTo(before, p99)).atMost(1.25)
 		note("flushes per commit", now.of(flushesPerCommit)).atMost(1.1)
 		note("flushes per commit, before", before.of(flushesPerCommit))
 		note("bytes per pair", now.of(bytesPerPair))

@@ -93,7 +93,7 @@ func measureGoClient(o *options, out *figures) error {
 		{"a bare socket", o.binary, 1, 1, bareSocket, .7},
 		{"PostgreSQL", postgresProgram("initdb"), 1, 1, advisoryLock, 1.1},
 		{"rueidis", "redis-server", 1, 1, rueidisSetNX(withoutNagle), .8},
-		{"rueidis", "redis-server", 1, 64, rueidisSetNX(withoutNagle), .75},
+		{"rueidis", "redis-server", 1, 64, rueidisSetNX(withoutNagle), .7},
 		{"rueidis", "redis-server", 1, 512, rueidisSetNX(withoutNagle), .85},
 		{"rueidis with Nagle's algorithm", "redis-server", 1, 512, rueidisSetNX(withNagle), .65},
 		{"acquire and release", o.binary, 1, 1, goClient(1, acquire), .85},

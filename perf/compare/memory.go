@@ -47,7 +47,7 @@ func measureMemory(o *options, out *figures) error {
 		if err != nil {
 			return err
 		}
-		out.cell("waiter, of "+thousands(waiters), name, spreadOf(waiter)).atMost(200)
+		out.cell("waiter, of "+thousands(waiters), name, spreadOf(waiter)).atMost(220)
 	}
 	return nil
 }

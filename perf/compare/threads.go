@@ -19,13 +19,14 @@ import (
 
 // measureThreads compares the settings of larger hosts (more event loops, threads or CPUs) with a single event loop.
 func measureThreads(o *options, out *figures) error {
+	twoThreadTargets := map[shape]float64{{64, 1}: 1.7, {16, 16}: 1.95, pipelined: 1.95}
 	for _, sh := range []shape{{64, 1}, {16, 16}, pipelined} {
 		all, err := compareSubjects(o, sh.work(), ticketing(1), ticketing(8), ticketing(2, "LOOP_THREADS=2"))
 		if err != nil {
 			return err
 		}
 		out.cell("`LOOPS=8`", sh.String(), all[1].relativeTo(all[0], serverCPU)).atMost(1.25)
-		out.cell("`LOOPS=2 LOOP_THREADS=2`", sh.String(), all[2].relativeTo(all[0], serverCPU)).atMost(1.95)
+		out.cell("`LOOPS=2 LOOP_THREADS=2`", sh.String(), all[2].relativeTo(all[0], serverCPU)).atMost(twoThreadTargets[sh])
 	}
 	for _, cpus := range []string{"GOMAXPROCS=16", "GOMAXPROCS=64"} {
 		defaults := subject{proto: newTicketingProtocol, start: func(r *rig) (*process, error) {
