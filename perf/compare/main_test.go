@@ -491,3 +491,10 @@ func TestRatiosArePaired(t *testing.T) {
 		t.Error(have)
 	}
 }
+
+func TestTrialIsTheDifferenceOfTwoReadings(t *testing.T) {
+	got := reading{nanos: 50, cpu: 30, pairs: 9}.since(reading{nanos: 10, cpu: 20, pairs: 2})
+	if have, want := fmt.Sprint(got.wall, got.cpu, got.pairs), "40ns 10ns 7"; have != want {
+		t.Errorf("time, CPU and pairs are %s, want %s", have, want)
+	}
+}
