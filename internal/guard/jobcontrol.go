@@ -4,20 +4,21 @@ package guard
 
 import "syscall"
 
-// handleStop does job control for a CMD that was stopped by a signal. If CMD needs the terminal and ticketing
-// lock's group has it, CMD borrows it. Otherwise, as after Ctrl-Z, that group is stopped too, provided that a
-// shell can continue it. SIGSTOP is left to its sender, even after Ctrl-Z: a CMD that stops itself, as top does,
-// looks like one that an operator has paused, whose lease must still be renewed.
+// handleStop does job control for a CMD that was stopped by a signal.
 func (w *watcher) handleStop(by syscall.Signal) {
 	foreground := w.tty.foreground()
 	switch needsTerminal := by == syscall.SIGTTIN || by == syscall.SIGTTOU; {
 	case foreground == 0:
 		// Without a terminal there is no job control: the signal's sender will continue CMD.
 	case needsTerminal && (foreground == w.tty.lockGroup || foreground == w.child.pid):
+		// CMD borrows the terminal, which its job already has.
 		w.tty.lend(w.child.pid)
 		w.child.signal(syscall.SIGCONT)
 	case by == syscall.SIGSTOP:
+		// SIGSTOP is left to its sender, even after Ctrl-Z. A CMD that stops itself, as top does, looks like one
+		// that an operator has paused, whose lease must still be renewed.
 	case !w.tty.isOrphaned():
+		// As after Ctrl-Z, the whole job stops, because a shell can continue it.
 		w.stopLockGroup()
 	case !needsTerminal:
 		w.child.signal(syscall.SIGCONT) // the kernel, too, ignores SIGTSTP in an orphaned group
