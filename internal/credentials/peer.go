@@ -91,6 +91,7 @@ type peerChoice struct {
 	kept    bool             // pair is not that of the files
 }
 
+// choose reads the files, decides between their pair and the kept one, and stores the decision.
 func (p *PeerTLS) choose(now time.Time) (choice peerChoice) {
 	defer func() { p.kept.Store(choice.kept) }()
 	last := p.accepted.Load()
@@ -118,6 +119,7 @@ func (p *PeerTLS) choose(now time.Time) (choice peerChoice) {
 // does not know the CA of the one in use, or may miss a name in it.
 func (p *PeerTLS) NoteFailure(err error) {
 	if isAlert(err, alertUnknownCA) || len(p.names) > 0 && IsBadCertificateAlert(err) {
+		// If the kept pair was in use, prefer the files from now on. If the files were, return to the kept pair.
 		p.refused.Store(p.kept.Load())
 	}
 }
@@ -138,7 +140,8 @@ func isAlert(err error, alert tls.AlertError) bool {
 // or its dates. That is all that TLS tells of the member's PeerNameError.
 func IsBadCertificateAlert(err error) bool { return isAlert(err, alertBadCertificate) }
 
-// InUse reads the files, and returns the certificates that a handshake would present.
+// InUse reads the files, and returns the certificates that a handshake would present. It follows the rules of choose,
+// but stores nothing. It does not parse the key, so only the last choice (p.kept) tells it of an unusable one.
 func (p *PeerTLS) InUse(now time.Time) []*x509.Certificate {
 	onDisk := parsePEM(p.files.Get().certData)
 	last := p.accepted.Load()
