@@ -1,5 +1,6 @@
 // Package keyfiles reads the files of secrets, certificates and keys, and follows a client certificate's renewals.
-// The commands and the Go client both call it, so that they read a file alike. It needs only the standard library.
+// The commands and the Go client both call it, so that they read a file alike.
+// It must import no other module, because the Go client depends on it.
 package keyfiles
 
 import (
