@@ -71,8 +71,8 @@ func resolveOne(ctx context.Context, addr string) (found []*Address) {
 	return found
 }
 
-// isOfUnusedFamily reports whether a's name works over one of IPv4 and IPv6, and a is of the other, where no address
-// of the name can be dialed. Clients then use the first by themselves.
+// isOfUnusedFamily reports whether a can be ignored: no address of its name and family (IPv4 or IPv6) can be dialed,
+// but the other family works. Clients then use that one by themselves.
 func (a *Address) isOfUnusedFamily(all []*Address) bool {
 	otherFamilyWorks := false
 	for _, other := range all {
