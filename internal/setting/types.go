@@ -184,7 +184,7 @@ func (n *NodeName) Decode(ctx *kong.DecodeContext) error {
 
 const maxNodeNameLen = 64
 
-// Valid reports whether n is an allowed node name.
+// Valid reports whether n has 1 to 64 letters, digits and . _ -, and does not begin with . or -.
 func (n NodeName) Valid() bool {
 	if n == "" || len(n) > maxNodeNameLen || n[0] == '.' || n[0] == '-' {
 		return false
