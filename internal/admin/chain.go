@@ -9,17 +9,17 @@ import (
 	"ticketing.example/loop"
 )
 
-// A key's holder may be innocent, because it waits for another key. This file follows such waits, like PostgreSQL's
+// A holder may be slow only because it waits for another key. This file follows such waits, like PostgreSQL's
 // pg_blocking_pids. The server knows clients, usually one per process, but not their threads. So a chain is a hint,
 // and it stops wherever the next step is not clear.
 
 const (
 	maxChainLength = 8
 
-	// minChainWait leaves out the passing waits of a busy process's other threads.
+	// minChainWait leaves out the short waits of a busy process's other threads.
 	minChainWait = 500 * time.Millisecond
 
-	// grantTimeSlack is how much too late a grant can be dated, by its commit.
+	// grantTimeSlack is how much later than the decision a hold's Granted can be, because it is set at the commit.
 	grantTimeSlack = 2 * time.Second
 )
 
@@ -47,7 +47,7 @@ type queuedWait struct {
 	connected time.Time // when the waiter's connection was opened
 }
 
-// canDelay reports whether a wait can be the reason that a hold of its process lasts. Otherwise it is another thread's.
+// canDelay reports whether the wait can be why its process still has hold. If not, another thread is waiting.
 func (w queuedWait) canDelay(hold *loop.Lock) bool {
 	if w.key == string(hold.Key) {
 		return false
@@ -56,12 +56,13 @@ func (w queuedWait) canDelay(hold *loop.Lock) bool {
 	if hold.Reserved {
 		return inSet
 	}
-	// Each failover or restart dates a grant later, but not a wait. So their order is unknown after a reconnect.
+	// A wait that began before the grant belongs to another thread. But a failover or restart moves Granted forward,
+	// so compare the two only if the waiter's connection is older than the grant.
 	beganEarlier := w.connected.Before(hold.Granted) && hold.Granted.Sub(w.since) > grantTimeSlack
 	return !inSet && !beganEarlier
 }
 
-// waitsByProcess returns the lasting waits of all known processes, except those of standbys.
+// waitsByProcess returns the waits that have lasted minChainWait, except those of standbys in a leader election.
 func (s *Server) waitsByProcess(ctx context.Context, now time.Time) (map[processID][]queuedWait, error) {
 	all := map[processID][]queuedWait{}
 	err := s.source.Waiters(ctx, func(key string, w *loop.Waiting) {

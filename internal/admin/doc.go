@@ -6,6 +6,10 @@
 // close connections, and change the cluster's membership. By default reads need no authentication, so the
 // endpoint belongs on a loopback or private address. Changes from other machines need the admin token.
 //
+// Read admin.go (the routes) first, then guard.go (access checks), leader.go (forwarding), keys.go, status.go and
+// metrics.go. The background work is in samples.go and scan.go. "History" has two meanings: /history has the samples
+// for the dashboard's charts (samples.go), and /history/events the past holds and waits (events.go).
+//
 // Package node starts it beside the lock server. Package api has the JSON types. Citations such as §7 refer
 // to docs/reference/protocol.md.
 package admin

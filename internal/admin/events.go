@@ -151,6 +151,7 @@ func (s *Server) handleTop(w http.ResponseWriter, r *http.Request) {
 	for _, part := range parts {
 		all.Keys, all.Coverage = append(all.Keys, part.Keys...), append(all.Coverage, part.Coverage...)
 	}
+	// The standbys of a leader election wait for ever, so its key would always be at the top.
 	all.Keys = slices.DeleteFunc(all.Keys, func(k api.TopKey) bool { return s.groups.Find([]byte(k.Key)).Leader })
 	writeJSON(w, http.StatusOK, api.Top{Keys: api.Rank(all.Keys, q.Limit), Coverage: sortedCoverage(all.Coverage, missing)})
 }

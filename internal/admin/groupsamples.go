@@ -40,8 +40,8 @@ func (g *groupSamples) add(sample groupSample) {
 	g.samples = append(g.samples, sample)
 }
 
-// before returns the newest sample that is at least age older than the current one, or from before its epoch, since only
-// a leader counts. Failing that, it returns the oldest.
+// before returns the sample at which the period of length age before current begins. The period is shorter if the
+// samples do not reach that far back, or if the epoch has changed within it, because only a leader counts.
 func (g *groupSamples) before(current groupSample, age time.Duration) groupSample {
 	g.mu.Lock()
 	defer g.mu.Unlock()

@@ -34,6 +34,7 @@ func (s *Server) handleReload(w http.ResponseWriter, r *http.Request) {
 	}
 	code, answer := s.responseFor(err)
 	if why := s.reloadError(); answer.Unknown && why != "" {
+		// The answer ends with "look at the status", so add what the status would show.
 		answer.Error += ", which says: " + why
 	}
 	writeJSON(w, code, answer)

@@ -33,6 +33,7 @@ export const ask = (path, options, token = signedIn) =>
     ...options,
     headers: {
       ...options?.headers,
+      // fetch sends each character as one byte, so pass the token's UTF-8 bytes.
       ...(token && { Authorization: `Bearer ${String.fromCharCode(...new TextEncoder().encode(token))}` }),
     },
   });

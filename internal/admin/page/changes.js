@@ -3,10 +3,11 @@
 import { ask, signedIn } from "./api.js";
 import { byId, setText, showUser } from "./text.js";
 
-// propose opens the confirmation dialog for a change. If the server answers 401 or 403, the dialog asks for
-// the admin token.
 let change = null;
 let changeToken = ""; // a token that is given for a change is never stored
+
+// propose opens the confirmation dialog for a change. If the server answers 401 or 403, the dialog asks for
+// the admin token.
 export function propose(text, yes, path, body, done, user) {
   showUser("ask-user", user);
   change = { path, body, done };

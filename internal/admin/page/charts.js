@@ -116,6 +116,7 @@ function drawCharts(totals) {
       else if (before && s.at > before.at)
         t.points.push({ at: s.at, x, v: Math.max(0, ((s[name] - before[name]) * 1000) / (s.at - before.at)) });
     });
+    // Without a leader, the last samples are 0 although the locks exist.
     while (isUnknown(name) && t.points.at(-1)?.v === 0) t.points.pop();
     if (shown !== null && shown !== undefined) t.points.push({ at: now.at, x: 1000, v: shown });
     const top = t.points.reduce((a, p) => Math.max(a, p.v), 0);
