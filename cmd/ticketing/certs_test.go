@@ -197,8 +197,8 @@ func TestCertificatesReplaceNothing(t *testing.T) {
 		t.Fatal(err)
 	}
 	_, stderr, code := runCerts(t, dir, "n3=h3")
-	if code != exitEnvironment {
-		t.Errorf("without the CA's key, exit code is %d, want %d", code, exitEnvironment)
+	if code != exitFailure {
+		t.Errorf("without the CA's key, exit code is %d, want %d", code, exitFailure)
 	}
 	if want := "only one of"; !strings.Contains(stderr, want) {
 		t.Errorf("without the CA's key, stderr is %q, want it to contain %q", stderr, want)
@@ -283,8 +283,8 @@ func TestCertificatesWithUnusableDirectory(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "file")
 	writeFile(t, file, "")
 	_, stderr, code := runCerts(t, file, "n1=h")
-	if code != exitEnvironment {
-		t.Errorf("exit code is %d, want %d", code, exitEnvironment)
+	if code != exitFailure {
+		t.Errorf("exit code is %d, want %d", code, exitFailure)
 	}
 	if !strings.Contains(stderr, file) {
 		t.Errorf("stderr is %q, want it to name %s", stderr, file)

@@ -140,7 +140,7 @@ func TestAcquireWithoutReadersOfStdout(t *testing.T) {
 	reader.Close()
 	r := servertest.StartJob(t, cmd)
 	writer.Close()
-	if _, stderr := r.Exits(exitEnvironment); !strings.Contains(stderr, "the token cannot be printed, so the key is released") {
+	if _, stderr := r.Exits(exitFailure); !strings.Contains(stderr, "the token cannot be printed, so the key is released") {
 		t.Errorf("stderr %q", stderr)
 	}
 	if s.Holds("k") {

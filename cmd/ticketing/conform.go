@@ -71,7 +71,7 @@ func (c *conformCmd) Run(ctx context.Context, p *process) error {
 	}
 	fmt.Fprintf(p.stdout, "%d passed, %d failed, %d not supported\n", passed, failed, skipped)
 	if failed > 0 {
-		return silentExit(exitEnvironment)
+		return silentExit(exitFailure)
 	}
 	return nil
 }
