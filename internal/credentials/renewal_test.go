@@ -174,7 +174,7 @@ func TestASuccessorThatClientsMayRefuseWaits(t *testing.T) {
 // Clients trust a self-signed certificate itself, so they would refuse its successor.
 func TestSelfSignedHasAnotherIssuer(t *testing.T) {
 	old, next := issue(t, &certs.CA{}, -80*day, day, "a"), issue(t, &certs.CA{}, 0, 90*day, "a")
-	if ChainOf(&next.Certificate).hasIssuersOf(ChainOf(&old.Certificate)) {
+	if ChainOf(&next.Certificate).leadsToRootOf(ChainOf(&old.Certificate)) {
 		t.Error("the issuers count as equal")
 	}
 }

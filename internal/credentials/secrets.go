@@ -27,7 +27,7 @@ type Secrets struct {
 	Value               setting.Secret
 	File                setting.Text
 	ValueName, FileName string // the settings' names in errors
-	WholeFile           bool   // a reload refuses a file that has lost its final newline
+	RefuseTruncated     bool   // a reload refuses a file that has lost its final newline
 
 	endedWithNewline bool // the file ended with a newline when it was last read
 }
@@ -69,7 +69,7 @@ func (s *Secrets) fromValue() (*auth.Secrets, error) {
 func (s *Secrets) fromFile() (secrets *auth.Secrets, err error) {
 	data, err := readSmall(s.File.Value, MaxSecretFile)
 	terminated := strings.HasSuffix(string(auth.DecodeText(data)), "\n")
-	if err == nil && s.WholeFile && s.endedWithNewline && !terminated {
+	if err == nil && s.RefuseTruncated && s.endedWithNewline && !terminated {
 		err = errors.New("it no longer ends with a newline, so it may be incomplete")
 	}
 	if err == nil {
