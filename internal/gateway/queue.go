@@ -69,7 +69,7 @@ func (q *queue) enter(ctx context.Context, user, key string, timeout time.Durati
 	}
 	p := &permit{key: key, admitted: make(chan struct{})}
 	queued := l.waiting.PushBack(p)
-	q.admit(l)
+	q.issuePermits(l)
 	admitted := p.batch != nil
 	q.mu.Unlock()
 	leave = func() {
@@ -79,7 +79,7 @@ func (q *queue) enter(ctx context.Context, user, key string, timeout time.Durati
 			p.batch.permits--
 			q.used--
 		}
-		q.admit(l)
+		q.issuePermits(l)
 	}
 	if admitted {
 		return leave, nil
@@ -98,8 +98,8 @@ func (q *queue) enter(ctx context.Context, user, key string, timeout time.Durati
 	return nil, err
 }
 
-// admit issues permits to a user's waiting requests, in order, as far as the user's budget allows.
-func (q *queue) admit(l *userQueue) {
+// issuePermits issues permits to a user's waiting requests, in order, as far as the user's budget allows.
+func (q *queue) issuePermits(l *userQueue) {
 	for l.waiting.Len() > 0 && l.newer.permits+l.older.permits < max(minUserPermits, queueCapacity-q.used) {
 		p := l.waiting.Remove(l.waiting.Front()).(*permit)
 		p.batch, l.key = l.newer, p.key
@@ -137,7 +137,7 @@ func (q *queue) reclaim(l *userQueue) {
 		q.mu.Lock()
 		q.used -= l.older.permits
 		l.older.permits = 0
-		q.admit(l)
+		q.issuePermits(l)
 		q.mu.Unlock()
 	}
 }

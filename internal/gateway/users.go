@@ -105,10 +105,10 @@ func (g *Gateway) authorize(r *http.Request, req *request) error {
 	return nil
 }
 
-// admit counts an acquire against its user's max_connections until done is called. The returned context is
+// beginAcquire counts an acquire against its user's max_connections until done is called. The returned context is
 // canceled if a reload revokes the user's access. Other requests are not counted: they are short, and a
 // holder must always be able to extend and release.
-func (u *users) admit(ctx context.Context, req *request) (_ context.Context, done func(), err error) {
+func (u *users) beginAcquire(ctx context.Context, req *request) (_ context.Context, done func(), err error) {
 	if req.login == nil {
 		return ctx, func() {}, nil
 	}
