@@ -28,16 +28,16 @@ const (
 // frees them. Tokens only grow, so a hold granted after the preview is never freed.
 func (s *Server) handleFreeMatching(w http.ResponseWriter, r *http.Request) {
 	if code, why := s.refuseChange(r); code != 0 {
-		writeJSON(w, code, api.ClusterAnswer{Error: why})
+		writeJSON(w, code, api.Answer{Error: why})
 		return
 	}
 	var want api.FreeMatching
 	if err := readChange(r, &want); err != nil {
-		writeJSON(w, http.StatusBadRequest, api.ClusterAnswer{Error: err.Error()})
+		writeJSON(w, http.StatusBadRequest, api.Answer{Error: err.Error()})
 		return
 	}
 	if want.Key+want.Prefix+want.Holder == "" {
-		writeJSON(w, http.StatusBadRequest, api.ClusterAnswer{Error: "one of key, prefix and holder is required"})
+		writeJSON(w, http.StatusBadRequest, api.Answer{Error: "one of key, prefix and holder is required"})
 		return
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), changeTimeout)
@@ -47,8 +47,8 @@ func (s *Server) handleFreeMatching(w http.ResponseWriter, r *http.Request) {
 	answer, holds, err := s.matchingHolds(ctx, &want)
 	if err == nil && want.UpToToken != 0 {
 		answer.Freed, err = s.source.FreeAll(ctx, holds)
-		s.withError(err).Warn("operator request to free matching keys", "key", keyLabel(want.Key), "prefix", keyLabel(want.Prefix),
-			"holder", keyLabel(want.Holder), "freed", answer.Freed, "from", r.RemoteAddr)
+		s.withError(err).Warn("operator request to free matching keys", "key", escapeLabel(want.Key), "prefix", escapeLabel(want.Prefix),
+			"holder", escapeLabel(want.Holder), "freed", answer.Freed, "from", r.RemoteAddr)
 		if s.history != nil {
 			s.history.Flush(recording)
 		}
@@ -69,29 +69,29 @@ func (s *Server) matchingHolds(ctx context.Context, want *api.FreeMatching) (ans
 	}
 	answer.Holders, answer.Paused = map[string]int{}, !s.source.PausedUntil().IsZero()
 	now, keys := time.Now(), 0
-	err = s.source.Locks(ctx, func(one *loop.Lock) {
+	err = s.source.Locks(ctx, func(hold *loop.Lock) {
 		switch {
-		case one.Reserved || one.Granted.IsZero() || want.UpToToken != 0 && one.Token > want.UpToToken:
+		case hold.Reserved || hold.Granted.IsZero() || want.UpToToken != 0 && hold.Token > want.UpToToken:
 			return
-		case one.Set == nil && !matches(string(one.Key)):
+		case hold.Set == nil && !matches(string(hold.Key)):
 			return
-		case one.Set != nil && (one.Set[0] != string(one.Key) || !slices.ContainsFunc(one.Set, matches)):
+		case hold.Set != nil && (hold.Set[0] != string(hold.Key) || !slices.ContainsFunc(hold.Set, matches)):
 			return
 		}
-		holder := s.holderName(one.Name, one.Connection)
+		holder := s.holderName(hold.Name, hold.Connection)
 		if !strings.Contains(holder, want.Holder) {
 			return
 		}
-		answer.Holds, answer.LastToken = answer.Holds+1, max(answer.LastToken, one.Token)
+		answer.Holds, answer.LastToken = answer.Holds+1, max(answer.LastToken, hold.Token)
 		if answer.Holders[holder] > 0 || len(answer.Holders) < maxPageSize {
 			answer.Holders[holder]++
 		}
 		if len(answer.First) < freePreview {
-			answer.First = append(answer.First, s.describeKey(one, now))
+			answer.First = append(answer.First, s.describeKey(hold, now))
 		}
-		keys += max(1, len(one.Set))
+		keys += max(1, len(hold.Set))
 		if answer.More = keys > maxFreedAtOnce; !answer.More {
-			holds = append(holds, loop.Lock{Key: bytes.Clone(one.Key), Set: one.Set, Token: one.Token})
+			holds = append(holds, loop.Lock{Key: bytes.Clone(hold.Key), Set: hold.Set, Token: hold.Token})
 		}
 	})
 	slices.SortFunc(answer.First, func(a, b api.Key) int { return cmp.Compare(a.Token, b.Token) })

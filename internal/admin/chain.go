@@ -77,9 +77,9 @@ func (s *Server) waitsByProcess(ctx context.Context, now time.Time) (map[process
 	return all, err
 }
 
-// awaitedUnder returns the key that a holder may be waiting for, given the waits of its process. It returns "" if there
-// is none, or more than one.
-func awaitedUnder(hold *loop.Lock, waits []queuedWait) (key string) {
+// keyAwaitedByHolder returns the key that a holder may be waiting for, given the waits of its process. It returns
+// "" if there is none, or more than one.
+func keyAwaitedByHolder(hold *loop.Lock, waits []queuedWait) (key string) {
 	if hold.Kept || hold.Holders > 1 {
 		return ""
 	}
@@ -104,7 +104,7 @@ func (s *Server) followChain(ctx context.Context, hold loop.Lock, now time.Time)
 	var chain api.Chain
 	seen := map[string]bool{string(hold.Key): true}
 	for !chain.Cycle {
-		key := awaitedUnder(&hold, waits[s.processOf(hold.Connection)])
+		key := keyAwaitedByHolder(&hold, waits[s.processOf(hold.Connection)])
 		if key == "" {
 			break
 		}

@@ -218,7 +218,7 @@ func TestClusterStatus(t *testing.T) {
 }
 
 // post sends a change over a real connection.
-func post(t *testing.T, url, path, body string, header ...string) (int, api.ClusterAnswer) {
+func post(t *testing.T, url, path, body string, header ...string) (int, api.Answer) {
 	t.Helper()
 	req, err := http.NewRequest("POST", url+path, strings.NewReader(body))
 	if err != nil {
@@ -233,7 +233,7 @@ func post(t *testing.T, url, path, body string, header ...string) (int, api.Clus
 		t.Fatal(err)
 	}
 	defer resp.Body.Close()
-	var answer api.ClusterAnswer
+	var answer api.Answer
 	data, _ := io.ReadAll(resp.Body)
 	if err := json.Unmarshal(data, &answer); err != nil {
 		t.Errorf("POST %s: body is %q, want JSON: %v", path, data, err)
@@ -257,7 +257,7 @@ func TestClusterChanges(t *testing.T) {
 		if code != 200 {
 			t.Fatalf("POST %s: status is %d, want 200; answer: %+v", c.path, code, answer)
 		}
-		if answer != (api.ClusterAnswer{}) {
+		if answer != (api.Answer{}) {
 			t.Fatalf("POST %s: answer is %+v, want an empty one", c.path, answer)
 		}
 		if got := <-f.changes; got != c.want {
@@ -270,12 +270,12 @@ func TestClusterChanges(t *testing.T) {
 	for _, c := range []struct {
 		err  error
 		code int
-		want api.ClusterAnswer
+		want api.Answer
 	}{
-		{fmt.Errorf("no such member"), 409, api.ClusterAnswer{Error: "no such member"}},
-		{fmt.Errorf("add: %w", replica.ErrNotLeader), 409, api.ClusterAnswer{
+		{fmt.Errorf("no such member"), 409, api.Answer{Error: "no such member"}},
+		{fmt.Errorf("add: %w", replica.ErrNotLeader), 409, api.Answer{
 			Error: "add: this node is not the leader", NotLeader: true, Leader: "n2", LeaderClient: "10.0.0.2:5225"}},
-		{fmt.Errorf("waiting: %w", context.DeadlineExceeded), 504, api.ClusterAnswer{
+		{fmt.Errorf("waiting: %w", context.DeadlineExceeded), 504, api.Answer{
 			Error: "the change may have been made, or may still be made: look at the status", Unknown: true}},
 	} {
 		f.err = c.err

@@ -25,7 +25,7 @@ var (
 // otherKeys names the keys without a group. No prefix equals it, because it has a space.
 const otherKeys = "(other keys)"
 
-func groupLabel(g keygroup.Group) string { return cmp.Or(keyLabel(g.Prefix), otherKeys) }
+func groupLabel(g keygroup.Group) string { return cmp.Or(escapeLabel(g.Prefix), otherKeys) }
 
 func ruleLabel(g keygroup.Group) string {
 	switch {
@@ -37,8 +37,8 @@ func ruleLabel(g keygroup.Group) string {
 	return "none"
 }
 
-func (s *Server) holderLabel(one *loop.Lock) string {
-	return cmp.Or(keyLabel(s.holderName(one.Name, one.Connection)), "an unknown client")
+func (s *Server) holderLabel(hold *loop.Lock) string {
+	return cmp.Or(escapeLabel(s.holderName(hold.Name, hold.Connection)), "an unknown client")
 }
 
 // sumGroup adds up the event loops' counters of the group with index i.
@@ -80,7 +80,7 @@ func (s sink) groupGauges(server *Server, snap *loop.Snapshot) {
 		s.gauge(groupHoldersDesc, float64(counted.holders), label)
 		s.gauge(groupOverdueDesc, float64(counted.overdue), label)
 		if oldest := &counted.oldestOverdue; counted.overdue > 0 {
-			s.gauge(groupOldestDesc, c.at.Sub(oldest.Granted).Seconds(), label, keyLabel(string(oldest.Key)), server.holderLabel(oldest))
+			s.gauge(groupOldestDesc, c.at.Sub(oldest.Granted).Seconds(), label, escapeLabel(string(oldest.Key)), server.holderLabel(oldest))
 		}
 	}
 }

@@ -11,24 +11,24 @@ import (
 // This file judges the current holds by the rules of their key groups (KEY_GROUPS).
 
 // groupOf returns the group of a hold. All keys of a set have that of the first.
-func (s *Server) groupOf(one *loop.Lock) keygroup.Group {
-	if one.Set != nil {
-		return s.groups.Find([]byte(one.Set[0]))
+func (s *Server) groupOf(hold *loop.Lock) keygroup.Group {
+	if hold.Set != nil {
+		return s.groups.Find([]byte(hold.Set[0]))
 	}
-	return s.groups.Find(one.Key)
+	return s.groups.Find(hold.Key)
 }
 
 // isCountedInGroup is true for exactly one key of each granted hold.
-func isCountedInGroup(one *loop.Lock) bool {
-	return isGranted(one) && (one.Set == nil || one.Set[0] == string(one.Key))
+func isCountedInGroup(hold *loop.Lock) bool {
+	return isGranted(hold) && (hold.Set == nil || hold.Set[0] == string(hold.Key))
 }
 
 // isOverdue reports whether a hold has lasted longer than its group allows, and its work is not done.
-func isOverdue(one *loop.Lock, group keygroup.Group, now time.Time) bool {
-	if group.OverdueAfter == 0 || one.Kept || !isGranted(one) {
+func isOverdue(hold *loop.Lock, group keygroup.Group, now time.Time) bool {
+	if group.OverdueAfter == 0 || hold.Kept || !isGranted(hold) {
 		return false
 	}
-	return now.Sub(one.Granted) > group.OverdueAfter
+	return now.Sub(hold.Granted) > group.OverdueAfter
 }
 
 // canBeOverdue reports whether any group has a duration.
@@ -54,17 +54,17 @@ func (s *Server) newCensus(epoch uint64, now time.Time) *census {
 }
 
 // add counts a hold that passes isCountedInGroup.
-func (c *census) add(one *loop.Lock) {
-	i := c.table.Index(one.Key)
+func (c *census) add(hold *loop.Lock) {
+	i := c.table.Index(hold.Key)
 	g := &c.groups[i]
 	g.holders++
-	if !isOverdue(one, c.table.All()[i], c.at) {
+	if !isOverdue(hold, c.table.All()[i], c.at) {
 		return
 	}
 	g.overdue++
 	// Tokens ascend with the grants. Unlike the times, they have no ties and are the same after a failover.
-	if g.overdue == 1 || one.Token < g.oldestOverdue.Token {
-		g.oldestOverdue = *one
-		g.oldestOverdue.Key = slices.Clone(one.Key)
+	if g.overdue == 1 || hold.Token < g.oldestOverdue.Token {
+		g.oldestOverdue = *hold
+		g.oldestOverdue.Key = slices.Clone(hold.Key)
 	}
 }

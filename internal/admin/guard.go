@@ -20,6 +20,49 @@ import (
 // reading the responses, unless the page's own host name resolves to this endpoint (DNS rebinding). So the
 // endpoint accepts only Host names that an attacker cannot own.
 
+// guard is the middleware of all routes. It sets common headers, applies the access checks in order, and
+// turns a handler's panic into a counted and logged 500.
+func (s *Server) guard(next http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		s.procs.Enter()
+		defer s.procs.Leave()
+		s.conns.Serving(r)
+		defer func() {
+			cause := recover()
+			if cause == nil {
+				return
+			}
+			if cause == http.ErrAbortHandler {
+				panic(cause)
+			}
+			s.logPanic("request "+r.URL.Path, cause)
+			http.Error(w, "internal error; see the log", http.StatusInternalServerError)
+		}()
+		h := w.Header()
+		h.Set("Cache-Control", "no-store")
+		h.Set("X-Content-Type-Options", "nosniff")
+		h.Set("Referrer-Policy", "no-referrer")
+		if !slices.Contains(anyHostPaths, r.URL.Path) && !isFromNode(r) && !s.isAllowedHost(r.Host) {
+			refuseHost(w, r)
+			return
+		}
+		if isCrossSite(r) {
+			http.Error(w, "requests from other sites are refused: enter this address directly, or use curl", http.StatusForbidden)
+			return
+		}
+		if r.Method != http.MethodGet && r.Method != http.MethodHead && hasBearerToken(r, s.readToken) {
+			writeJSON(w, http.StatusForbidden, api.Answer{Error: "the read token allows no change: use the admin token"})
+			return
+		}
+		if why := s.refuseAnonymous(r); why != "" {
+			h.Set("WWW-Authenticate", "Bearer")
+			writeJSON(w, http.StatusUnauthorized, api.Answer{Error: why})
+			return
+		}
+		next.ServeHTTP(w, r)
+	})
+}
+
 // privateSuffixes are DNS suffixes under which no name can be registered publicly.
 var privateSuffixes = []string{".localhost", ".local", ".internal", ".svc", ".cluster.local", ".home.arpa"}
 

@@ -113,20 +113,20 @@ func intParam(query url.Values, name string, otherwise, least, most int) (int, e
 }
 
 // matchesSearch reports whether a hold passes every filter of a search.
-func (s *Server) matchesSearch(k *keySearch, one *loop.Lock) bool {
+func (s *Server) matchesSearch(k *keySearch, hold *loop.Lock) bool {
 	has := func(text, part string) bool { return part == "" || strings.Contains(strings.ToLower(text), part) }
-	if !bytes.HasPrefix(one.Key, []byte(k.prefix)) || k.text != "" && !has(string(one.Key), k.text) {
+	if !bytes.HasPrefix(hold.Key, []byte(k.prefix)) || k.text != "" && !has(string(hold.Key), k.text) {
 		return false
 	}
-	if !k.overdueAt.IsZero() && !isOverdue(one, s.groupOf(one), k.overdueAt) {
+	if !k.overdueAt.IsZero() && !isOverdue(hold, s.groupOf(hold), k.overdueAt) {
 		return false
 	}
-	if k.group != nil && s.groupOf(one).Prefix != *k.group {
+	if k.group != nil && s.groupOf(hold).Prefix != *k.group {
 		return false
 	}
-	if k.holder != "" && !strings.Contains(s.holderName(one.Name, one.Connection), k.holder) {
+	if k.holder != "" && !strings.Contains(s.holderName(hold.Name, hold.Connection), k.holder) {
 		return false
 	}
-	return k.search == "" || has(string(one.Key), k.search) || has(one.Name, k.search) || has(one.User, k.search) ||
-		has(s.holderName("", one.Connection), k.search)
+	return k.search == "" || has(string(hold.Key), k.search) || has(hold.Name, k.search) || has(hold.User, k.search) ||
+		has(s.holderName("", hold.Connection), k.search)
 }

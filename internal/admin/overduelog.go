@@ -27,9 +27,9 @@ func (s *Server) newOverdueLog(now time.Time) *overdueLog {
 	return l
 }
 
-func (l *overdueLog) add(one *loop.Lock) {
-	group := l.server.groupOf(one)
-	if !isOverdue(one, group, l.now) || isOverdue(one, group, l.previous) {
+func (l *overdueLog) add(hold *loop.Lock) {
+	group := l.server.groupOf(hold)
+	if !isOverdue(hold, group, l.now) || isOverdue(hold, group, l.previous) {
 		return
 	}
 	if l.lines >= maxOverdueLines && l.loggedGroups[group.Prefix] {
@@ -39,8 +39,8 @@ func (l *overdueLog) add(one *loop.Lock) {
 	l.lines++
 	l.loggedGroups[group.Prefix] = true
 	l.server.log.Warn("a hold is overdue",
-		"key", keyLabel(string(one.Key)), "holder", l.server.holderLabel(one), "held", l.now.Sub(one.Granted).Round(time.Second).String(),
-		"group", keyLabel(group.Prefix), "overdue_after", group.OverdueAfter.String())
+		"key", escapeLabel(string(hold.Key)), "holder", l.server.holderLabel(hold), "held", l.now.Sub(hold.Granted).Round(time.Second).String(),
+		"group", escapeLabel(group.Prefix), "overdue_after", group.OverdueAfter.String())
 }
 
 func (l *overdueLog) close() {

@@ -97,23 +97,23 @@ func describeGroup(g keygroup.Group, from, to *keygroup.Counters) api.Group {
 	return row
 }
 
-func (o *overview) addHold(one *loop.Lock) {
-	counts := isCountedInGroup(one)
+func (o *overview) addHold(hold *loop.Lock) {
+	counts := isCountedInGroup(hold)
 	if o.census != nil && counts {
-		o.census.add(one)
+		o.census.add(hold)
 	}
-	if one.Kept {
-		o.explainTimeouts(one.Key)
+	if hold.Kept {
+		o.explainTimeouts(hold.Key)
 	}
-	switch group := o.server.groupOf(one); {
-	case isOverdue(one, group, o.now):
-		o.explainTimeouts(one.Key)
+	switch group := o.server.groupOf(hold); {
+	case isOverdue(hold, group, o.now):
+		o.explainTimeouts(hold.Key)
 		if counts {
-			o.addLongHold(api.ProblemOverdue, group, one)
+			o.addLongHold(api.ProblemOverdue, group, hold)
 		}
-	case isBlocked(one, group, o.now):
-		o.explainTimeouts(one.Key)
-		o.addLongHold(api.ProblemBlocked, group, one)
+	case isBlocked(hold, group, o.now):
+		o.explainTimeouts(hold.Key)
+		o.addLongHold(api.ProblemBlocked, group, hold)
 	}
 }
 
@@ -125,15 +125,15 @@ func (o *overview) explainTimeouts(key []byte) {
 	}
 }
 
-func (o *overview) addLongHold(kind string, group keygroup.Group, one *loop.Lock) {
-	p := problem{api.Problem{Kind: kind, Group: group.Prefix, Key: string(one.Key), Count: 1}, *one}
+func (o *overview) addLongHold(kind string, group keygroup.Group, hold *loop.Lock) {
+	p := problem{api.Problem{Kind: kind, Group: group.Prefix, Key: string(hold.Key), Count: 1}, *hold}
 	switch known := o.shared[p.Key]; {
 	case known != nil:
 		known.Count++
-		if one.Token < known.hold.Token {
-			known.hold = *one
+		if hold.Token < known.hold.Token {
+			known.hold = *hold
 		}
-	case one.Holders > 1:
+	case hold.Holders > 1:
 		o.shared[p.Key] = new(p)
 	default:
 		o.add(p)

@@ -42,31 +42,31 @@ func (h *sampler) run(ctx context.Context, snapshot func(context.Context, int) l
 func (h *sampler) add(snap *loop.Snapshot, now time.Time) {
 	total := sumLoops(snap)
 	totals := makeTotals(snap, &total)
-	one := api.Sample{
+	sample := api.Sample{
 		At: now.UnixMilli(), Granted: totals.Granted, Released: totals.Released, Expiries: totals.Expiries, Timeout: totals.Timeout,
 		Busy: totals.Busy, Keys: findGauge(snap, "keys").Used, Waiters: findGauge(snap, "waiters").Used, Connections: findGauge(snap, "connections").Used,
 	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.samples = slices.DeleteFunc(h.samples, func(s api.Sample) bool { return s.At > one.At }) // the clock was set back
+	h.samples = slices.DeleteFunc(h.samples, func(s api.Sample) bool { return s.At > sample.At }) // the clock was set back
 	if len(h.samples) == maxSamples {
 		copy(h.samples, h.samples[1:])
 		h.samples = h.samples[:maxSamples-1]
 	}
-	h.samples = append(h.samples, one)
+	h.samples = append(h.samples, sample)
 }
 
-func (h *sampler) read() api.History {
+func (h *sampler) read() api.Samples {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	return api.History{StepSeconds: int(sampleInterval / time.Second), Samples: append([]api.Sample{}, h.samples...)}
+	return api.Samples{StepSeconds: int(sampleInterval / time.Second), Samples: append([]api.Sample{}, h.samples...)}
 }
 
 // handleSamples answers with this node's samples, or with ?of=cluster the sum of all reachable nodes.
 func (s *Server) handleSamples(w http.ResponseWriter, r *http.Request) {
 	answer := s.sampler.read()
 	if s.cluster != nil && r.URL.Query().Get("of") == "cluster" {
-		parts, coverage := queryMembers[api.History](s, r, "/history")
+		parts, coverage := queryMembers[api.Samples](s, r, "/history")
 		parts[s.cluster.Status().Node] = answer
 		var all [][]api.Sample
 		for node, part := range parts {
@@ -89,17 +89,17 @@ func sumSamples(nodes [][]api.Sample, now time.Time) []api.Sample {
 		sum, covered := api.Sample{At: at.UnixMilli()}, false
 		for _, samples := range nodes {
 			taken := sort.Search(len(samples), func(i int) bool { return samples[i].At > sum.At })
-			one := &samples[max(0, taken-1)]
-			sum.Granted += one.Granted
-			sum.Released += one.Released
-			sum.Expiries += one.Expiries
-			sum.Timeout += one.Timeout
-			sum.Busy += one.Busy
+			sample := &samples[max(0, taken-1)]
+			sum.Granted += sample.Granted
+			sum.Released += sample.Released
+			sum.Expiries += sample.Expiries
+			sum.Timeout += sample.Timeout
+			sum.Busy += sample.Busy
 			if taken > 0 {
 				covered = true
-				sum.Connections += one.Connections
+				sum.Connections += sample.Connections
 				// Around a failover, two nodes' samples count the same locks.
-				sum.Keys, sum.Waiters = max(sum.Keys, one.Keys), max(sum.Waiters, one.Waiters)
+				sum.Keys, sum.Waiters = max(sum.Keys, sample.Keys), max(sum.Waiters, sample.Waiters)
 			}
 		}
 		if covered {

@@ -31,20 +31,20 @@ func (s *Server) scanKeys(ctx context.Context, now time.Time) {
 	snap := s.snapshot(ctx, 0)
 	s.groupSamples.add(s.sampleGroups(&snap, now))
 	contended := s.checkContention(&snap)
-	var holds *census
+	var counts *census
 	if s.groups != nil && s.knowsAllHolders(&snap) {
-		holds = s.newCensus(snap.Epoch, now)
+		counts = s.newCensus(snap.Epoch, now)
 	}
 	var blocked []blockedKey
-	if contended || holds != nil {
+	if contended || counts != nil {
 		var err error
-		blocked, err = s.visitKeys(ctx, now, holds)
+		blocked, err = s.visitKeys(ctx, now, counts)
 		if err != nil { // a follower has no locks
-			blocked, holds = nil, nil
+			blocked, counts = nil, nil
 		}
 	}
 	s.blocked.Store(&blocked)
-	s.census.Store(holds)
+	s.census.Store(counts)
 }
 
 // checkContention reports whether a client is waiting, or has given up since the last call. Otherwise no key is blocked.
@@ -62,21 +62,21 @@ func (s *Server) knowsAllHolders(snap *loop.Snapshot) bool {
 	return leads && snap.Ready && snap.PausedUntil.IsZero()
 }
 
-// visitKeys returns the blocked keys, longest hold first. Unless holds is nil, it also counts each hold there, and logs
+// visitKeys returns the blocked keys, longest hold first. Unless counts is nil, it also counts each hold there, and logs
 // the overdue ones.
-func (s *Server) visitKeys(ctx context.Context, now time.Time, holds *census) (blocked []blockedKey, err error) {
+func (s *Server) visitKeys(ctx context.Context, now time.Time, counts *census) (blocked []blockedKey, err error) {
 	overdue := s.newOverdueLog(now)
 	defer overdue.close()
-	visitHold := func(one *loop.Lock) bool {
-		if holds != nil && isCountedInGroup(one) {
-			holds.add(one)
-			overdue.add(one)
+	visitHold := func(hold *loop.Lock) bool {
+		if counts != nil && isCountedInGroup(hold) {
+			counts.add(hold)
+			overdue.add(hold)
 		}
 		return true
 	}
-	err = s.eachKey(ctx, visitHold, func(one *loop.Lock, _ bool) {
-		if isBlocked(one, s.groupOf(one), now) {
-			blocked = addBlocked(blocked, one.Key, now.Sub(one.Granted))
+	err = s.eachKey(ctx, visitHold, func(hold *loop.Lock, _ bool) {
+		if isBlocked(hold, s.groupOf(hold), now) {
+			blocked = addBlocked(blocked, hold.Key, now.Sub(hold.Granted))
 		}
 	})
 	return blocked, err

@@ -127,7 +127,7 @@ func TestKeyLabel(t *testing.T) {
 		`back\slash`:       `back\\slash`,
 		"<b>&amp;":         "<b>&amp;",
 	} {
-		if got := keyLabel(key); got != want {
+		if got := escapeLabel(key); got != want {
 			t.Errorf("%q: %s, want %s", key, got, want)
 		}
 	}

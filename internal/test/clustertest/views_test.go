@@ -82,7 +82,7 @@ func TestViewsAcrossLeaders(t *testing.T) {
 		awaitCommandOutput(t, n.Server, "top --json", `"timeouts": [2-9]`)
 	}
 	c.Until("a follower's charts have the leader's grant", func() bool {
-		var h api.History
+		var h api.Samples
 		_, body := second.Get("/history?of=cluster")
 		time.Sleep(100 * time.Millisecond)
 		return json.Unmarshal([]byte(body), &h) == nil && len(h.Coverage) == 3 && h.Samples[len(h.Samples)-1].Granted == 1 && h.Samples[len(h.Samples)-1].Keys == 1
