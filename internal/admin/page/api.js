@@ -1,18 +1,18 @@
 // Requests to the admin API, and the token that they carry.
 
-// signedIn is the admin token. It survives a reload in sessionStorage, which only this tab and this origin
+// adminToken survives a reload in sessionStorage, which only this tab and this origin
 // can read. A cookie would go to every port of the host, and localStorage would outlive the tab.
-export let signedIn = "";
+export let adminToken = "";
 const tokenItem = `token${location.pathname}`; // one proxy may serve several servers
 try {
-  signedIn = sessionStorage.getItem(tokenItem) ?? "";
+  adminToken = sessionStorage.getItem(tokenItem) ?? "";
 } catch {
   /* storage is blocked */
 }
 
 /** @param {string} token to try; empty: none */
 export function signIn(token) {
-  signedIn = token;
+  adminToken = token;
 }
 
 /** @param {string} token that the server has accepted; empty: forget it */
@@ -26,7 +26,7 @@ export function storeToken(token) {
 }
 
 // Paths are relative to the page, which a proxy may serve under a prefix.
-export const ask = (path, options, token = signedIn) =>
+export const request = (path, options, token = adminToken) =>
   fetch(`.${path}`, {
     cache: "no-store",
     signal: AbortSignal.timeout(10000),
@@ -44,7 +44,7 @@ export const ask = (path, options, token = signedIn) =>
  */
 export async function load(path) {
   try {
-    const answer = await ask(path);
+    const answer = await request(path);
     if (answer.ok) return await answer.json();
     const body = await answer.json().catch(() => ({}));
     return {

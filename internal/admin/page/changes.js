@@ -1,6 +1,6 @@
 // The dialog that confirms a change and sends it. After a success, the document gets a "serverchange" event.
 
-import { ask, signedIn } from "./api.js";
+import { adminToken, request } from "./api.js";
 import { byId, setText, showUser } from "./text.js";
 
 let change = null;
@@ -24,10 +24,10 @@ byId("ask-form").addEventListener("submit", async (e) => {
   const headers = { "Content-Type": "application/json" };
   byId("ask-yes").disabled = true;
   try {
-    const answer = await ask(
+    const answer = await request(
       change.path,
       { method: "POST", headers, body: JSON.stringify(change.body) },
-      changeToken || signedIn,
+      changeToken || adminToken,
     );
     if (answer.ok) {
       byId("ask").close();

@@ -3,7 +3,7 @@
 import { load } from "./api.js";
 import { coverageText } from "./history.js";
 import { isUnknown } from "./source.js";
-import { byId, make, number, setText, whole } from "./text.js";
+import { byId, integer, make, number, setText } from "./text.js";
 
 export const pollMillis = 2000;
 export const stepMillis = 10000; // between two samples of the history
@@ -21,10 +21,10 @@ const charts = [
   ["timeout", "Timeouts and canceled waits per second", "count"],
   ["busy", "Busy replies per second", "count"],
 ];
-// samples has the last few polls, oldest first, for current rates. history has the last hour, merged from
-// all reachable nodes.
-let samples = [];
-let history = [];
+// recentPolls has the last few polls, oldest first, for current rates. hourSamples has the last hour, merged
+// from all reachable nodes.
+let recentPolls = [];
+let hourSamples = [];
 let hasHistory = false;
 
 function sampleOf(status) {
@@ -35,18 +35,18 @@ function sampleOf(status) {
 }
 
 function rateOf(name) {
-  const last = samples[samples.length - 1];
-  const first = samples.find((s) => last.at - s.at <= rateSpanMillis + pollMillis / 2);
+  const last = recentPolls[recentPolls.length - 1];
+  const first = recentPolls.find((s) => last.at - s.at <= rateSpanMillis + pollMillis / 2);
   if (!first || first === last) return null;
   return ((last[name] - first[name]) * 1000) / (last.at - first.at);
 }
 
 function remember(status) {
   const sample = sampleOf(status);
-  const before = samples[samples.length - 1];
+  const before = recentPolls[recentPolls.length - 1];
   // Start over after a gap (the page was hidden), or when another process answers.
-  if (before && (before.started !== sample.started || sample.at - before.at > stepMillis)) samples = [];
-  samples = [...samples.slice(-9), sample];
+  if (before && (before.started !== sample.started || sample.at - before.at > stepMillis)) recentPolls = [];
+  recentPolls = [...recentPolls.slice(-9), sample];
 }
 
 const svg = (tag, attributes) => {
@@ -63,22 +63,22 @@ for (const [name, label, kind] of charts) {
   picture.append(line, mark);
   const value = make("div", "value", "–");
   const total = make("div", "total");
-  const top = make("span", "");
-  const from = make("span", "");
-  const under = make("span", "");
+  const peakLabel = make("span", "");
+  const sinceLabel = make("span", "");
+  const hoverLabel = make("span", "");
   const tile = make(
     "li",
     "",
     make("div", "label", label),
     value,
     total,
-    make("div", "scale", top),
+    make("div", "scale", peakLabel),
     picture,
-    make("div", "scale", from, under, make("span", "", "now")),
+    make("div", "scale", sinceLabel, hoverLabel, make("span", "", "now")),
   );
   tile.dataset.rate = name;
   byId("rates").append(tile);
-  const t = { label, kind, value, total, top, from, under, line, mark, picture, points: [] };
+  const t = { label, kind, value, total, peakLabel, sinceLabel, hoverLabel, line, mark, picture, points: [] };
   tiles[name] = t;
   picture.addEventListener("pointermove", (e) => {
     const box = picture.getBoundingClientRect();
@@ -88,18 +88,18 @@ for (const [name, label, kind] of charts) {
     mark.setAttribute("x1", near.x);
     mark.setAttribute("x2", near.x);
     mark.setAttribute("visibility", "visible");
-    setText(under, `${number(near.v)} at ${new Date(near.at).toLocaleTimeString()}`);
+    setText(hoverLabel, `${number(near.value)} at ${new Date(near.at).toLocaleTimeString()}`);
   });
   picture.addEventListener("pointerleave", () => {
     mark.setAttribute("visibility", "hidden");
-    setText(under, "");
+    setText(hoverLabel, "");
   });
 }
 
 // The time axis starts with the history, so that the charts of a recently started server are readable.
 function drawCharts(totals) {
-  const now = samples[samples.length - 1];
-  const span = Math.min(hourMillis, Math.max(5 * 60000, now.at - (history[0] ?? now).at));
+  const now = recentPolls[recentPolls.length - 1];
+  const span = Math.min(hourMillis, Math.max(5 * 60000, now.at - (hourSamples[0] ?? now).at));
   const since = span === hourMillis ? "1 h ago" : `${Math.round(span / 60000)} min ago`;
   setText(byId("rates-span"), span === hourMillis ? "The last hour" : `The last ${Math.round(span / 60000)} minutes`);
   for (const [name] of charts) {
@@ -107,31 +107,31 @@ function drawCharts(totals) {
     const shown = t.kind === "level" ? now[name] : rateOf(name);
     setText(t.value, shown === null || shown === undefined ? "–" : number(shown));
     const note = isUnknown(name) ? "not known without the leader" : "\u00a0";
-    setText(t.total, t.kind === "level" ? note : `${whole.format(totals[name])} total`);
+    setText(t.total, t.kind === "level" ? note : `${integer.format(totals[name])} total`);
     t.points = [];
-    history.forEach((s, i) => {
-      const before = history[i - 1];
+    hourSamples.forEach((s, i) => {
+      const before = hourSamples[i - 1];
       const x = 1000 - ((now.at - s.at) / span) * 1000;
-      if (t.kind === "level") t.points.push({ at: s.at, x, v: s[name] });
+      if (t.kind === "level") t.points.push({ at: s.at, x, value: s[name] });
       else if (before && s.at > before.at)
-        t.points.push({ at: s.at, x, v: Math.max(0, ((s[name] - before[name]) * 1000) / (s.at - before.at)) });
+        t.points.push({ at: s.at, x, value: Math.max(0, ((s[name] - before[name]) * 1000) / (s.at - before.at)) });
     });
     // Without a leader, the last samples are 0 although the locks exist.
-    while (isUnknown(name) && t.points.at(-1)?.v === 0) t.points.pop();
-    if (shown !== null && shown !== undefined) t.points.push({ at: now.at, x: 1000, v: shown });
-    const top = t.points.reduce((a, p) => Math.max(a, p.v), 0);
+    while (isUnknown(name) && t.points.at(-1)?.value === 0) t.points.pop();
+    if (shown !== null && shown !== undefined) t.points.push({ at: now.at, x: 1000, value: shown });
+    const top = t.points.reduce((a, p) => Math.max(a, p.value), 0);
     const peak = hasHistory && t.points.length ? `peak ${number(top)}` : "peak not known";
-    setText(t.top, peak);
-    setText(t.from, since);
+    setText(t.peakLabel, peak);
+    setText(t.sinceLabel, since);
     t.picture.setAttribute("aria-label", `${t.label}: ${peak} since ${since}`);
     t.line.setAttribute(
       "points",
-      t.points.map((p) => `${p.x.toFixed(1)},${(98 - (95 * p.v) / (top || 1)).toFixed(1)}`).join(" "),
+      t.points.map((p) => `${p.x.toFixed(1)},${(98 - (95 * p.value) / (top || 1)).toFixed(1)}`).join(" "),
     );
   }
 }
 
-export const hasSamples = () => samples.length > 0;
+export const hasSamples = () => recentPolls.length > 0;
 
 /** @param {object} status */
 export function showCharts(status) {
@@ -141,8 +141,8 @@ export function showCharts(status) {
 
 export async function loadChartHistory() {
   const all = await load("/history?of=cluster");
-  history = all.samples ?? [];
+  hourSamples = all.samples ?? [];
   hasHistory = !all.error;
   setText(byId("rates-about"), all.error ?? coverageText(all.coverage ?? []));
-  drawCharts(samples[samples.length - 1]);
+  drawCharts(recentPolls[recentPolls.length - 1]);
 }

@@ -1,7 +1,7 @@
 // The members of the cluster, their health, and the transfer of leadership.
 
 import { propose } from "./changes.js";
-import { byId, cells, duration, few, make, millis, setText, whole } from "./text.js";
+import { byId, cells, duration, integer, make, millis, oneDecimal, setText } from "./text.js";
 
 // diskFaults describes each value of disk_fault: the field with its age, and the table's cell.
 const diskFaults = {
@@ -36,12 +36,12 @@ export function showCluster(c, judged) {
         ...cells([
           ["", role, ""],
           ["", state, ill ? "ill" : ""],
-          ["entries behind", m.health ? whole.format(h.behind) : "–", "number"],
+          ["entries behind", m.health ? integer.format(h.behind) : "–", "number"],
           ["disk write", diskWrite(h), "number"],
           [
             "disk free",
             h.disk_size
-              ? `${few.format(h.disk_free / 1e9)} GB (${whole.format((100 * h.disk_free) / h.disk_size)} %)`
+              ? `${oneDecimal.format(h.disk_free / 1e9)} GB (${integer.format((100 * h.disk_free) / h.disk_size)} %)`
               : "–",
             "number",
           ],

@@ -9,13 +9,13 @@ import {
   clientName,
   duration,
   fillTable,
+  integer,
   keyText,
   make,
   printable,
   replaceRows,
   setText,
   userCell,
-  whole,
 } from "./text.js";
 
 export async function showConnections() {
@@ -30,13 +30,13 @@ export async function showConnections() {
         "",
         make("td", "", printable(g.name ?? "(no name)")),
         userCell(g.user),
-        make("td", "number", whole.format(g.connections)),
+        make("td", "number", integer.format(g.connections)),
       ),
     ),
   );
   fillTable(
     "top-hosts",
-    (all.top_hosts ?? []).map((g) => [g.host, whole.format(g.connections)]),
+    (all.top_hosts ?? []).map((g) => [g.host, integer.format(g.connections)]),
     "",
   );
   if (all.error) {
@@ -46,10 +46,10 @@ export async function showConnections() {
   }
   setText(
     byId("connections-about"),
-    whole.format(all.open) +
+    integer.format(all.open) +
       sourceSuffix +
       (all.open > 1 ? "; those that wait come first" : "") +
-      (all.old_secret ? `; ${whole.format(all.old_secret)} with an old secret` : ""),
+      (all.old_secret ? `; ${integer.format(all.old_secret)} with an old secret` : ""),
   );
   const focused = document.activeElement?.dataset.connection;
   byId("connections").replaceChildren(
@@ -76,10 +76,10 @@ export async function showConnections() {
         userCell(c.user),
         ...cells([
           ["connected for", duration(c.age_seconds), "number"],
-          ["unread bytes", whole.format(c.unread_bytes), "number"],
+          ["unread bytes", integer.format(c.unread_bytes), "number"],
           [
             c.awaits ? "waits for" : "",
-            c.awaited.map(keyText).join(", ") + (more > 0 ? ` and ${whole.format(more)} more` : ""),
+            c.awaited.map(keyText).join(", ") + (more > 0 ? ` and ${integer.format(more)} more` : ""),
             "key",
           ],
           ["", end, "number"],

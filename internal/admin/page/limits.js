@@ -1,7 +1,7 @@
 // The usage of limits, quotas and event loops, and the work that was refused.
 
 import { isUnknown } from "./source.js";
-import { byId, fillTable, keyText, make, number, setText, whole } from "./text.js";
+import { byId, fillTable, integer, keyText, make, number, setText } from "./text.js";
 
 const quotasShown = 4; // only the fullest quotas are shown until the user expands the list
 const nearlyFull = 0.9; // from this share on, a limit is also shown at the top of the page
@@ -43,7 +43,7 @@ function showGauges(id, gauges) {
       row.numbers,
       isUnknown(g.name)
         ? "not known"
-        : `${whole.format(g.used)} of ${whole.format(g.limit)} (${number(share * 100)} %)`,
+        : `${integer.format(g.used)} of ${integer.format(g.limit)} (${number(share * 100)} %)`,
     );
     row.item.classList.toggle("closed", !g.open);
     row.fill.style.width = `${share * 100}%`;
@@ -58,7 +58,7 @@ let allQuotas = false;
 function showQuotas() {
   byId("quotas-part").hidden = quotas.length === 0;
   byId("all-quotas").hidden = quotas.length <= quotasShown;
-  setText(byId("all-quotas"), allQuotas ? "Show the fullest" : `Show all ${whole.format(quotas.length)}`);
+  setText(byId("all-quotas"), allQuotas ? "Show the fullest" : `Show all ${integer.format(quotas.length)}`);
   showGauges("quotas", allQuotas ? quotas : quotas.slice(0, quotasShown));
 }
 byId("all-quotas").addEventListener("click", () => {
@@ -70,26 +70,28 @@ function showRefusals(refusals) {
   const rows = Object.entries(refusals)
     .filter(([, n]) => n > 0)
     .sort()
-    .map(([reason, n]) => [reason.replaceAll("_", " "), whole.format(n)]);
+    .map(([reason, n]) => [reason.replaceAll("_", " "), integer.format(n)]);
   setText(byId("no-refusals"), "Nothing was refused.");
   byId("no-refusals").hidden = rows.length > 0;
   byId("refusals-table").hidden = rows.length === 0;
   fillTable("refusals", rows, "");
 }
 
-/** @param {object} work a status */
-export function showLimits(work) {
+/** @param {object} leaderStatus the status that has the figures */
+export function showLimits(leaderStatus) {
   const fullness = (q) => (q.limit > 0 ? q.used / q.limit : -1); // a limit of 0 is always reached, on purpose
-  quotas = [...(work.user_limits ?? []), ...(work.quotas ?? [])].sort((a, b) => fullness(b) - fullness(a));
+  quotas = [...(leaderStatus.user_limits ?? []), ...(leaderStatus.quotas ?? [])].sort(
+    (a, b) => fullness(b) - fullness(a),
+  );
   showQuotas();
-  const near = [...work.gauges, ...quotas].filter((g) => fullness(g) >= nearlyFull);
+  const near = [...leaderStatus.gauges, ...quotas].filter((g) => fullness(g) >= nearlyFull);
   showGauges("near-limits", near.slice(0, quotasShown));
-  showGauges("limits", work.gauges);
-  byId("loops-part").hidden = work.loops.length < 2;
+  showGauges("limits", leaderStatus.gauges);
+  byId("loops-part").hidden = leaderStatus.loops.length < 2;
   fillTable(
     "loops",
-    work.loops.map((l, i) => [String(i), ...[l.connections, l.keys, l.waiters].map(whole.format)]),
+    leaderStatus.loops.map((l, i) => [String(i), ...[l.connections, l.keys, l.waiters].map(integer.format)]),
     "",
   );
-  showRefusals(work.totals.refusals);
+  showRefusals(leaderStatus.totals.refusals);
 }

@@ -9,15 +9,15 @@ import {
   clientName,
   counted,
   duration,
-  few,
+  integer,
   isPointedAt,
   make,
   millis,
+  oneDecimal,
   pausedSuffix,
   printable,
   replaceRows,
   setText,
-  whole,
 } from "./text.js";
 
 /**
@@ -49,7 +49,7 @@ const roundDuration = (seconds) => duration(seconds).replace(/ 0 \w+$/, "");
 function meanText(seconds) {
   if (seconds === undefined) return "–";
   if (seconds < 1) return millis(seconds);
-  return seconds < 60 ? `${few.format(seconds)} s` : duration(seconds);
+  return seconds < 60 ? `${oneDecimal.format(seconds)} s` : duration(seconds);
 }
 
 /** Returns what has happened, and who is involved. @param {Problem} p @returns {[string, string]} */
@@ -61,9 +61,9 @@ function describeProblem(p) {
   if (!p.hold) return ["", ""]; // a kind of a newer leader
   const k = p.hold;
   const who = clientName(k.name, k.holder);
-  const waiting = k.waiters ? `, ${whole.format(k.waiters)} waiting` : "";
+  const waiting = k.waiters ? `, ${integer.format(k.waiters)} waiting` : "";
   if (k.holders > 1) {
-    const share = `${whole.format(p.count)} of ${whole.format(k.limit ?? k.holders)} ${k.limit ? "permits" : "holders"}`;
+    const share = `${integer.format(p.count)} of ${integer.format(k.limit ?? k.holders)} ${k.limit ? "permits" : "holders"}`;
     return [`${share}, held for up to ${duration(k.held_seconds)}${waiting}`, `longest by ${who}`];
   }
   return [`held for ${duration(k.held_seconds)}${waiting}`, `by ${who}`];
@@ -75,10 +75,10 @@ function describeProblem(p) {
  */
 function foldProblems(problems) {
   const seen = new Map();
-  const countOf = (id) => seen.set(id, (seen.get(id) ?? 0) + 1).get(id);
+  const nextRank = (id) => seen.set(id, (seen.get(id) ?? 0) + 1).get(id);
   const ranked = problems.map((p) => {
-    const inGroup = countOf(`group ${p.kind} ${p.group ?? ""}`);
-    return { p, inGroup, inKind: countOf(`kind ${p.kind} ${inGroup}`) };
+    const inGroup = nextRank(`group ${p.kind} ${p.group ?? ""}`);
+    return { p, inGroup, inKind: nextRank(`kind ${p.kind} ${inGroup}`) };
   });
   ranked.sort((a, b) => a.inGroup - b.inGroup || a.inKind - b.inKind);
   const picked = ranked.slice(0, foldedRows.problems).map((r) => r.p);
@@ -88,7 +88,7 @@ function foldProblems(problems) {
 /** @param {"problems" | "groups"} table @param {number} rows */
 function showFoldButton(table, rows) {
   byId(`all-${table}`).hidden = rows <= foldedRows[table];
-  setText(byId(`all-${table}`), expanded[table] ? "Show fewer" : `Show all ${whole.format(rows)}`);
+  setText(byId(`all-${table}`), expanded[table] ? "Show fewer" : `Show all ${integer.format(rows)}`);
 }
 
 /** @param {Overview} overview @param {OpenGroup} openGroup */
@@ -99,7 +99,7 @@ function showProblems(overview, openGroup) {
       ? "with HISTORY=false, timeouts and lost locks are not known by key"
       : `now, with timeouts and lost locks of the last ${roundDuration(overview.period_seconds)}`,
     overview.paused && "some holders may be unknown after the crash",
-    overview.more_problems && `${whole.format(overview.more_problems)} more of the same kinds are not listed`,
+    overview.more_problems && `${integer.format(overview.more_problems)} more of the same kinds are not listed`,
   ];
   const paused = isPointedAt("problems");
   setText(byId("problems-about"), about.filter(Boolean).join(" · ") + (paused ? pausedSuffix : ""));
@@ -147,7 +147,7 @@ function ruleText(g) {
 /** @param {object} g a group @param {boolean} leaderless @param {OpenGroup} openGroup */
 function groupRow(g, leaderless, openGroup) {
   const marked = (isTrouble) => (isTrouble ? "number trouble" : "number");
-  const overdue = g.overdue ? ` (${whole.format(g.overdue)} overdue)` : "";
+  const overdue = g.overdue ? ` (${integer.format(g.overdue)} overdue)` : "";
   const onPurpose = g.timeouts && g.times_out_on_purpose ? " (on purpose)" : "";
   return make(
     "tr",
@@ -159,12 +159,12 @@ function groupRow(g, leaderless, openGroup) {
     ),
     ...cells([
       ["", ruleText(g), "soft"],
-      ["holders", whole.format(g.holders) + overdue, marked(g.overdue || leaderless)],
+      ["holders", integer.format(g.holders) + overdue, marked(g.overdue || leaderless)],
       ["mean wait", meanText(g.mean_wait_seconds), "number"],
       ["mean hold", meanText(g.mean_hold_seconds), "number"],
-      ["failed waits", whole.format(g.timeouts) + onPurpose, marked(failedWaits(g))],
-      ["canceled waits", whole.format(g.canceled), "number"],
-      ["lost locks", whole.format(g.lost), marked(g.lost)],
+      ["failed waits", integer.format(g.timeouts) + onPurpose, marked(failedWaits(g))],
+      ["canceled waits", integer.format(g.canceled), "number"],
+      ["lost locks", integer.format(g.lost), marked(g.lost)],
     ]),
   );
 }

@@ -6,10 +6,11 @@ export let sourceSuffix = "";
 // Only a serving leader knows the locks. Any other node of a cluster reports 0 for them.
 let knowsLocks = true;
 
-/** @param {object} status of this node @param {object} work the status that has the figures */
-export function setSource(status, work) {
-  knowsLocks = !work.cluster || work.cluster.serving;
-  sourceSuffix = work.cluster?.node === status.cluster?.node ? "" : ` on the leader ${work.cluster.node}`;
+/** @param {object} status of this node @param {object} leaderStatus the status that has the figures */
+export function setSource(status, leaderStatus) {
+  knowsLocks = !leaderStatus.cluster || leaderStatus.cluster.serving;
+  sourceSuffix =
+    leaderStatus.cluster?.node === status.cluster?.node ? "" : ` on the leader ${leaderStatus.cluster.node}`;
 }
 
 /** @param {string} name of a gauge */

@@ -2,12 +2,12 @@
 // only ever inserted as text, never as HTML.
 
 export const byId = (id) => document.getElementById(id);
-export const whole = new Intl.NumberFormat("en-US", { maximumFractionDigits: 0 });
-export const few = new Intl.NumberFormat("en-US", { maximumFractionDigits: 1 });
-export const number = (n) => (Math.abs(n) < 100 ? few : whole).format(n);
+export const integer = new Intl.NumberFormat("en-US", { maximumFractionDigits: 0 });
+export const oneDecimal = new Intl.NumberFormat("en-US", { maximumFractionDigits: 1 });
+export const number = (n) => (Math.abs(n) < 100 ? oneDecimal : integer).format(n);
 
 /** @param {number} n @param {string} noun in the singular */
-export const counted = (n, noun) => `${whole.format(n)} ${noun}${n === 1 ? "" : "s"}`;
+export const counted = (n, noun) => `${integer.format(n)} ${noun}${n === 1 ? "" : "s"}`;
 
 /** Polling leaves a table alone while the pointer is over it, so that rows do not move before a click. @param {string} id */
 export const isPointedAt = (id) => matchMedia("(hover: hover)").matches && byId(id).matches(":hover");
@@ -33,7 +33,7 @@ export const setText = (e, text) => {
 };
 
 /** @param {number} seconds */
-export const millis = (seconds) => `${few.format(seconds * 1000)} ms`;
+export const millis = (seconds) => `${oneDecimal.format(seconds * 1000)} ms`;
 
 export function duration(seconds) {
   const units = [
@@ -125,4 +125,4 @@ export function showUser(id, user) {
 }
 
 export const holders = (k) =>
-  clientName(k.name, k.holder) + (k.holders > 1 ? ` and ${whole.format(k.holders - 1)} more` : "") + tags(k);
+  clientName(k.name, k.holder) + (k.holders > 1 ? ` and ${integer.format(k.holders - 1)} more` : "") + tags(k);
