@@ -42,7 +42,8 @@ func writeCluster(out io.Writer, s *replica.Status) error {
 				row(m.Name, role, m.Peer, m.Client, "never", "-", "-", "-", "-", "-")
 				continue
 			}
-			answer, write, free, trip, cpu := "now", "-", "-", "-", "-"
+			answer := "now"
+			write, free, trip, cpu := "-", "-", "-", "-"
 			if !health.Answers(m) {
 				answer = printable.Seconds(h.SilentSeconds) + " ago"
 			}

@@ -54,7 +54,7 @@ func (c *conformCmd) Run(ctx context.Context, p *process) error {
 	if len(argv) == 0 {
 		return settingFailed(errors.New("no driver: give it behind two dashes, as in ticketing conform -- ./driver"))
 	}
-	passed, failed, skipped := 0, 0, 0
+	var passed, failed, skipped int
 	err = conform.Run(ctx, argv, cases, conform.Options{Parallelism: c.AtOnce, Retry: true}, func(o conform.Outcome) {
 		switch {
 		case o.Err != nil:

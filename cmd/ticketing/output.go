@@ -55,7 +55,8 @@ func tableWithUsers(out io.Writer, fill func(row func(cells ...any))) {
 	known := slices.ContainsFunc(rows[1:], func(cells []any) bool { return cells[column] != userCell("") })
 	table(out, func(row func(cells ...any)) {
 		for _, cells := range rows {
-			if cells[column] = cmp.Or(cells[column].(userCell), "-"); !known {
+			cells[column] = cmp.Or(cells[column].(userCell), "-")
+			if !known {
 				cells = slices.Delete(cells, column, column+1)
 			}
 			row(cells...)
@@ -63,12 +64,16 @@ func tableWithUsers(out io.Writer, fill func(row func(cells ...any))) {
 	})
 }
 
-// isTerminal reports whether out is a character device, such as a terminal or /dev/null.
+// isTerminal reports whether out is a character device other than /dev/null.
 func isTerminal(out io.Writer) bool {
 	file, ok := out.(*os.File)
 	if !ok {
 		return false
 	}
 	info, err := file.Stat()
-	return err == nil && info.Mode()&os.ModeCharDevice != 0
+	if err != nil || info.Mode()&os.ModeCharDevice == 0 {
+		return false
+	}
+	null, _ := os.Stat(os.DevNull)
+	return !os.SameFile(info, null)
 }

@@ -25,13 +25,17 @@ func (c *serveCmd) makeThrowaway(command *kong.Context) error {
 	given := map[string]bool{}
 	for _, step := range command.Path {
 		if f := step.Flag; f != nil {
-			if given[f.Name] = true; slices.Contains(throwawayConflicts, f.Name) || f.Tag.Get("group") == "Cluster" {
+			given[f.Name] = true
+			if slices.Contains(throwawayConflicts, f.Name) || f.Tag.Get("group") == "Cluster" {
 				return &setting.Error{Name: "--" + f.Name, Problem: "cannot be used with --throwaway, which runs a single node on free loopback ports and stores nothing"}
 			}
 		}
 	}
 	const freePort = "127.0.0.1:0"
-	c.ListenAddr, c.AdminAddr, c.HTTPAddr, c.V3Addr = freePort, freePort, freePort, freePort
+	c.ListenAddr = freePort
+	c.AdminAddr = freePort
+	c.HTTPAddr = freePort
+	c.V3Addr = freePort
 	for name, set := range map[string]func(){
 		"max-hold":      func() { c.MaxHold = setting.Span(24 * time.Hour) },
 		"drain-timeout": func() { c.DrainTimeout = 0 },
