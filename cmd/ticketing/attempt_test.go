@@ -92,7 +92,7 @@ func TestAFullServerIsSpared(t *testing.T) {
 	ask(t, 100*time.Second, 30*time.Second, []string{"k"}, func(srv *scripted.Server, ask func() (client.Tickets, error)) {
 		srv.Otherwise(scripted.Busy())
 		if _, err := ask(); !errors.Is(err, client.ErrBusy) {
-			t.Error(err)
+			t.Errorf("the acquire returned %v, want ErrBusy", err)
 		}
 		if n := len(srv.Frames()); n < 100 || n > 210 {
 			t.Errorf("it was asked %d times in 100 s", n)
