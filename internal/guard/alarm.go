@@ -45,15 +45,15 @@ func newAlarm() (*alarm, error) {
 	return a, nil
 }
 
-// set reschedules the alarm. A time in the past fires at once.
-func (a *alarm) set(at time.Duration) error {
+// set reschedules the alarm. A time in the past fires at once. It does nothing if the alarm is closed.
+func (a *alarm) set(at time.Duration) {
 	spec := unix.ItimerSpec{Value: unix.NsecToTimespec(int64(max(at, 1)))} // 0 would disarm the timer
 	raw, err := a.file.SyscallConn()
 	if err != nil {
-		return err
+		return
 	}
-	return raw.Control(func(fd uintptr) {
-		err = unix.TimerfdSettime(int(fd), unix.TFD_TIMER_ABSTIME, &spec, nil)
+	raw.Control(func(fd uintptr) {
+		unix.TimerfdSettime(int(fd), unix.TFD_TIMER_ABSTIME, &spec, nil) // fails only on invalid arguments
 	})
 }
 

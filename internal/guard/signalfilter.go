@@ -41,8 +41,9 @@ func (p *signalFilter) addRelayed(s syscall.Signal, now time.Time) {
 	p.hold(s)
 }
 
-// noSignal is held only as a timer: when it is due, the watcher calls handleDeathBySIGTERM.
-const noSignal = syscall.Signal(0)
+// checkSIGTERMDeath is no real signal. The watcher holds it to get the filter's delay, and calls
+// handleDeathBySIGTERM when it is due.
+const checkSIGTERMDeath = syscall.Signal(0)
 
 func (p *signalFilter) hold(s syscall.Signal) {
 	p.held = append(p.held, heldSignal{s, holdTicks})
