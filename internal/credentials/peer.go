@@ -118,7 +118,9 @@ func (p *PeerTLS) choose(now time.Time) (choice peerChoice) {
 // NoteFailure switches between the kept pair and the files if err, from a request to a member, says that the member
 // does not know the CA of the one in use, or may miss a name in it.
 func (p *PeerTLS) NoteFailure(err error) {
-	if isAlert(err, alertUnknownCA) || len(p.names) > 0 && IsBadCertificateAlert(err) {
+	lacksCA := isAlert(err, alertUnknownCA)
+	mayLackName := len(p.names) > 0 && IsBadCertificateAlert(err)
+	if lacksCA || mayLackName {
 		// If the kept pair was in use, prefer the files from now on. If the files were, return to the kept pair.
 		p.refused.Store(p.kept.Load())
 	}
@@ -145,9 +147,14 @@ func IsBadCertificateAlert(err error) bool { return isAlert(err, alertBadCertifi
 func (p *PeerTLS) InUse(now time.Time) []*x509.Certificate {
 	onDisk := parsePEM(p.files.Get().certData)
 	last := p.accepted.Load()
-	if last == nil || len(onDisk) > 0 && onDisk[0].Equal(last.Leaf) && !p.kept.Load() {
+	if last == nil { // there is no other pair
 		return onDisk
 	}
+	isAccepted := len(onDisk) > 0 && onDisk[0].Equal(last.Leaf)
+	if isAccepted && !p.kept.Load() {
+		return onDisk
+	}
+	// After a member has refused the kept pair, the files need not pass this node's own check.
 	filesFail := p.kept.Load() || !p.refused.Load() && p.verifyChain(onDisk, now) != nil
 	if filesFail && p.verify(last, now) == nil {
 		return parseAll(last.Certificate)
