@@ -14,7 +14,9 @@ import (
 func objectMembers(object []byte) iter.Seq2[string, []byte] {
 	return func(yield func(string, []byte) bool) {
 		// The current member starts at from, and its name ends at colon.
-		from, colon, depth, quoted := 1, 0, 0, false
+		from, colon := 1, 0
+		depth := 0 // of nested arrays and objects
+		quoted := false
 		for i := 1; i < len(object); i++ {
 			switch c := object[i]; {
 			case c == '\\':
@@ -32,7 +34,8 @@ func objectMembers(object []byte) iter.Seq2[string, []byte] {
 			case colon > from && (c == ',' || c == '}'): // a member ends; an empty object has no colon
 				var name string
 				setString(&name, bytes.TrimSpace(object[from:colon]))
-				if from = i + 1; !yield(name, bytes.TrimSpace(object[colon+1:i])) {
+				from = i + 1
+				if !yield(name, bytes.TrimSpace(object[colon+1:i])) {
 					return
 				}
 			}

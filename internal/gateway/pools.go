@@ -27,7 +27,7 @@ type pool struct {
 }
 
 func (p *pools) init(cfg *Config) {
-	p.waits = pool{capacity: cfg.Connections - cfg.Connections/8, sibling: &p.others, byUser: map[string]int{}}
+	p.waits = pool{capacity: cfg.waitingConnections(), sibling: &p.others, byUser: map[string]int{}}
 	p.others = pool{capacity: cfg.Connections, sibling: &p.waits, byUser: map[string]int{}}
 	p.unbounded = pool{capacity: cfg.Waiters, byUser: map[string]int{}}
 	p.largeBodies = pool{capacity: maxLargeBodies, byUser: map[string]int{}}
@@ -73,7 +73,8 @@ func (g *Gateway) hasUsers() bool {
 func (g *Gateway) admitConnection(req *request, policy *access.Policy) (done func(), err error) {
 	from := []*pool{&g.pools.others}
 	if req.waitSeconds > 0 {
-		if from[0] = &g.pools.waits; !policy.BoundsWaiters(req.keys) {
+		from[0] = &g.pools.waits
+		if !policy.BoundsWaiters(req.keys) {
 			from = append(from, &g.pools.unbounded)
 		}
 	}
@@ -90,7 +91,8 @@ func (g *Gateway) admitLargeBody(req *request) (done func(), ok bool) {
 		return g.pools.take(req.user(), &g.pools.largeBodies)
 	}
 	done = func() { g.largeBodies.Add(-1) }
-	if ok = g.largeBodies.Add(1) <= maxLargeBodies; !ok {
+	ok = g.largeBodies.Add(1) <= maxLargeBodies
+	if !ok {
 		done()
 	}
 	return done, ok

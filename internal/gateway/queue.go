@@ -75,7 +75,8 @@ func (q *queue) enter(ctx context.Context, user, key string, timeout time.Durati
 	leave = func() {
 		q.mu.Lock()
 		defer q.mu.Unlock()
-		if l.waiting.Remove(queued); p.batch != nil && p.batch.permits > 0 {
+		l.waiting.Remove(queued)
+		if p.batch != nil && p.batch.permits > 0 {
 			p.batch.permits--
 			q.used--
 		}
@@ -105,7 +106,8 @@ func (q *queue) issuePermits(l *userQueue) {
 		p.batch, l.key = l.newer, p.key
 		l.newer.permits++
 		q.used++
-		if close(p.admitted); !l.reclaiming {
+		close(p.admitted)
+		if !l.reclaiming {
 			l.reclaiming = true
 			go q.reclaim(l)
 		}
@@ -124,7 +126,8 @@ func (q *queue) reclaim(l *userQueue) {
 		case <-time.After(idleBarrierDelay):
 		}
 		q.mu.Lock()
-		if l.reclaiming = l.newer.permits > 0; !l.reclaiming {
+		l.reclaiming = l.newer.permits > 0
+		if !l.reclaiming {
 			q.mu.Unlock()
 			return
 		}
@@ -198,7 +201,8 @@ func (x *extensionLocks) enter(id extensionID) (leave func(), err error) {
 	forget := func() {
 		x.mu.Lock()
 		defer x.mu.Unlock()
-		if lock.requests--; lock.requests == 0 {
+		lock.requests--
+		if lock.requests == 0 {
 			delete(x.byID, id)
 		}
 	}
