@@ -43,6 +43,6 @@ func TestHolderAtMaxConnectionsSurvivesASilentLoss(t *testing.T) {
 		err = locks.ReleaseSet(t.Context(), []string{"a/k"}, ticket.Token())
 		return err == nil || errors.Is(err, client.ErrNotHeld)
 	}) {
-		t.Error(err)
+		t.Errorf("the last release returned %v, want success or ErrNotHeld", err)
 	}
 }
