@@ -65,7 +65,10 @@ func (p *RenewingPair) read(last *tls.Certificate, warn func(error)) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if err == nil {
-		p.last, p.warned = pair, p.warned && time.Since(begun) >= readWait
+		p.last = pair
+		if p.warned && time.Since(begun) < readWait {
+			p.warned = false
+		}
 	}
 	close(p.reading)
 	p.reading = nil
