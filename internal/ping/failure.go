@@ -31,10 +31,11 @@ const (
 
 // failure is the outcome of a try that has not succeeded.
 type failure struct {
-	cause       Cause
-	text        string
-	final       bool          // no election would cure it, so it is not retried
-	cutOffAfter time.Duration // how long the try had run when its step ended; 0 if it failed before
+	cause  Cause
+	text   string
+	final  bool          // no election would cure it, so it is not retried
+	cutOff bool          // the try had no outcome when its step ended
+	ran    time.Duration // for how long it had run by then; set only with cutOff
 }
 
 func (f *failure) Error() string { return f.text }
