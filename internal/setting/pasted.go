@@ -4,8 +4,6 @@ import (
 	"regexp"
 	"strings"
 	"unicode"
-
-	"github.com/alecthomas/kong"
 )
 
 // People paste a private key where its path belongs. An error that quoted that path would put the key into the log
@@ -15,11 +13,6 @@ const (
 	pemStart       = "-----BEGIN"
 	pemStartBase64 = "LS0tLS1CRUdJT" // as in a Kubernetes Secret
 )
-
-// namesPath reports whether a flag or an argument names a file or a directory.
-func namesPath(value *kong.Value) bool {
-	return value.Tag.PlaceHolder == "FILE" || value.Tag.PlaceHolder == "DIR"
-}
 
 // isPEM reports whether a value is the contents of a PEM file. It may have an opening quote without a closing one.
 func isPEM(value string) bool {

@@ -162,13 +162,21 @@ func (s *Servers) Decode(ctx *kong.DecodeContext) error {
 func (s Servers) Valid() bool {
 	all := s.List()
 	for i, addr := range all {
-		host, port, err := net.SplitHostPort(addr)
-		n, err2 := strconv.ParseUint(port, 10, 16)
-		if err != nil || err2 != nil || n == 0 || host == "" || strings.ContainsAny(host, " \t\"'/;") || slices.Contains(all[:i], addr) {
+		if !isServerAddress(addr) || slices.Contains(all[:i], addr) {
 			return false
 		}
 	}
 	return true
+}
+
+// isServerAddress reports whether addr has a plausible host, and a port other than 0.
+func isServerAddress(addr string) bool {
+	host, port, err := net.SplitHostPort(addr)
+	if err != nil || host == "" || strings.ContainsAny(host, " \t\"'/;") {
+		return false
+	}
+	n, err := strconv.ParseUint(port, 10, 16)
+	return err == nil && n != 0
 }
 
 // NodeName is the name of a node. It is also used in file names.
