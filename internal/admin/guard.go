@@ -86,12 +86,20 @@ func isCrossSite(r *http.Request) bool {
 			return strings.HasPrefix(r.UserAgent(), "Mozilla/")
 		}
 		accept := r.Header.Get("Accept")
-		from, err := url.Parse(cmp.Or(r.Header.Get("Origin"), r.Referer()))
-		foreign := err != nil || from.String() != "" && from.Host != r.Host
-		// Refuse images, and a foreign page's requests other than links.
-		return strings.HasPrefix(accept, "image/") || foreign && !strings.HasPrefix(accept, "text/html")
+		wantsImage := strings.HasPrefix(accept, "image/")
+		isLink := strings.HasPrefix(accept, "text/html")
+		return wantsImage || (isFromForeignPage(r) && !isLink)
 	}
 	return profile || r.Header.Get("Sec-Fetch-Dest") != "document"
+}
+
+// isFromForeignPage reports whether Origin, or else Referer, names another host or cannot be parsed.
+func isFromForeignPage(r *http.Request) bool {
+	from, err := url.Parse(cmp.Or(r.Header.Get("Origin"), r.Referer()))
+	if err != nil {
+		return true
+	}
+	return from.String() != "" && from.Host != r.Host
 }
 
 // isAllowedHost reports whether a Host header is safe from DNS rebinding.
@@ -143,30 +151,42 @@ var publicPaths = []string{"/healthz", "/readyz", "/"}
 func (s *Server) refuseAnonymous(r *http.Request) (why string) {
 	switch {
 	case !s.tokenForReads || isFromNode(r) || slices.Contains(publicPaths, r.URL.Path):
+		return ""
 	case hasBearerToken(r, s.readToken): // the read-only token; Server.guard has already refused changes with it
-	case strings.HasPrefix(r.Header.Get("Authorization"), "Bearer "):
-		_, why = s.refuseChange(r)
-	default:
-		why = "this node requires the admin token: pass a readable --admin-token-file, or send Authorization: Bearer TOKEN"
+		return ""
+	case !hasAnyBearerToken(r):
+		return "this node requires the admin token: pass a readable --admin-token-file, or send Authorization: Bearer TOKEN"
 	}
+	_, why = s.refuseWrongToken(r)
 	return why
 }
 
 // refuseChange returns the status and reason for refusing a change, or code 0 if it is allowed. With the
 // admin token a change may come from anywhere, because no foreign web page knows the token.
 func (s *Server) refuseChange(r *http.Request) (code int, why string) {
-	given := strings.HasPrefix(r.Header.Get("Authorization"), "Bearer ")
 	switch {
 	case isFromNode(r): // forwarded and authorized by another node
 		return 0, ""
-	case !given:
+	case !hasAnyBearerToken(r):
 		return refuseTokenlessChange(r)
+	}
+	return s.refuseWrongToken(r)
+}
+
+// refuseWrongToken returns the status and reason for refusing r's bearer token, or code 0 if it is the admin token.
+func (s *Server) refuseWrongToken(r *http.Request) (code int, why string) {
+	switch {
 	case len(s.token) == 0:
 		return http.StatusForbidden, "this node has no admin token: set ADMIN_TOKEN_FILE"
 	case !hasBearerToken(r, s.token):
 		return http.StatusForbidden, "the admin token is wrong"
 	}
 	return 0, ""
+}
+
+// hasAnyBearerToken reports whether a request carries a token, be it right or wrong.
+func hasAnyBearerToken(r *http.Request) bool {
+	return strings.HasPrefix(r.Header.Get("Authorization"), "Bearer ")
 }
 
 // hasBearerToken reports whether a request carries token. It ignores surrounding white space, because HTTP
@@ -190,15 +210,26 @@ func refuseTokenlessChange(r *http.Request) (code int, why string) {
 	if !fromThisMachine(r) {
 		return http.StatusForbidden, "changes from other machines need the admin token"
 	}
-	origin, site := r.Header.Get("Origin"), r.Header.Get("Sec-Fetch-Site")
-	// Either header marks a browser, whose page must be same-origin and on loopback.
-	if (origin != "" || site != "") && (origin != "http://"+r.Host || site != "" && site != "same-origin" || !isLocal(hostOf(r.Host))) {
+	isBrowser := r.Header.Get("Origin") != "" || r.Header.Get("Sec-Fetch-Site") != ""
+	if isBrowser && !isLocalDashboard(r) {
 		return http.StatusForbidden, "changes from a browser need the admin token, or the dashboard at http://127.0.0.1"
 	}
 	if kind, _, err := mime.ParseMediaType(r.Header.Get("Content-Type")); err != nil || kind != "application/json" {
 		return http.StatusUnsupportedMediaType, "Content-Type must be application/json"
 	}
 	return 0, ""
+}
+
+// isLocalDashboard reports whether a browser's request comes from this endpoint's own page, opened at a loopback
+// address. Origin is required, but Sec-Fetch-Site may be missing.
+func isLocalDashboard(r *http.Request) bool {
+	if r.Header.Get("Origin") != "http://"+r.Host {
+		return false
+	}
+	if site := r.Header.Get("Sec-Fetch-Site"); site != "" && site != "same-origin" {
+		return false
+	}
+	return isLocal(hostOf(r.Host))
 }
 
 // fromThisMachine reports whether both ends of the connection have the same
