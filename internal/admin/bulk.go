@@ -27,17 +27,13 @@ const (
 // matching holds, and returns their highest fencing token. The second passes that token as UpToToken and
 // frees them. Tokens only grow, so a hold granted after the preview is never freed.
 func (s *Server) handleFreeMatching(w http.ResponseWriter, r *http.Request) {
-	if code, why := s.refuseChange(r); code != 0 {
-		writeJSON(w, code, api.Answer{Error: why})
-		return
-	}
 	var want api.FreeMatching
-	if err := readChange(r, &want); err != nil {
-		writeJSON(w, http.StatusBadRequest, api.Answer{Error: err.Error()})
+	accepted := s.acceptChange(w, r, &want)
+	if !accepted {
 		return
 	}
 	if want.Key+want.Prefix+want.Holder == "" {
-		writeJSON(w, http.StatusBadRequest, api.Answer{Error: "one of key, prefix and holder is required"})
+		writeError(w, http.StatusBadRequest, "one of key, prefix and holder is required")
 		return
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), changeTimeout)

@@ -55,7 +55,7 @@ func (s *Server) clusterNotReady() string {
 
 func (s *Server) handleCluster(w http.ResponseWriter, _ *http.Request) {
 	if s.cluster == nil {
-		writeJSON(w, http.StatusNotFound, api.Answer{Error: "this node is not in a cluster"})
+		writeError(w, http.StatusNotFound, "this node is not in a cluster")
 		return
 	}
 	writeJSON(w, http.StatusOK, s.cluster.Status())
@@ -74,7 +74,7 @@ func (s *Server) handleChange(w http.ResponseWriter, r *http.Request, change fun
 		}
 	}
 	if code != 0 {
-		writeJSON(w, code, api.Answer{Error: why})
+		writeError(w, code, why)
 		return
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), changeTimeout)

@@ -71,12 +71,12 @@ func sortedCoverage(coverage ...[]api.Coverage) []api.Coverage {
 // historyQuery parses a request's parameters. If it fails, it has written the error response.
 func (s *Server) historyQuery(w http.ResponseWriter, r *http.Request, allowed ...string) (q history.Query, ok bool) {
 	if s.history == nil {
-		writeJSON(w, http.StatusNotFound, api.Answer{Error: errNoHistory.Error()})
+		writeError(w, http.StatusNotFound, errNoHistory.Error())
 		return q, false
 	}
 	q, err := parseHistoryQuery(r.URL.Query(), allowed)
 	if err != nil {
-		writeJSON(w, http.StatusBadRequest, api.Answer{Error: err.Error()})
+		writeError(w, http.StatusBadRequest, err.Error())
 		return q, false
 	}
 	if !isFromNode(r) && s.waitsToJoin() { // it knows no member to ask, so its empty history would look complete

@@ -51,12 +51,12 @@ func (s *Server) guard(next http.Handler) http.Handler {
 			return
 		}
 		if r.Method != http.MethodGet && r.Method != http.MethodHead && hasBearerToken(r, s.readToken) {
-			writeJSON(w, http.StatusForbidden, api.Answer{Error: "the read token allows no change: use the admin token"})
+			writeError(w, http.StatusForbidden, "the read token allows no change: use the admin token")
 			return
 		}
 		if why := s.refuseAnonymous(r); why != "" {
 			h.Set("WWW-Authenticate", "Bearer")
-			writeJSON(w, http.StatusUnauthorized, api.Answer{Error: why})
+			writeError(w, http.StatusUnauthorized, why)
 			return
 		}
 		next.ServeHTTP(w, r)

@@ -12,17 +12,13 @@ import (
 // handleReload reloads secrets, access rules and certificates as SIGHUP does, and reports the result. It
 // concerns this node alone, so it is never forwarded.
 func (s *Server) handleReload(w http.ResponseWriter, r *http.Request) {
-	if code, why := s.refuseChange(r); code != 0 {
-		writeJSON(w, code, api.Answer{Error: why})
-		return
-	}
 	var body api.Reload
-	if err := readChange(r, &body); err != nil {
-		writeJSON(w, http.StatusBadRequest, api.Answer{Error: err.Error()})
+	accepted := s.acceptChange(w, r, &body)
+	if !accepted {
 		return
 	}
 	if body.PID != 0 && body.PID != os.Getpid() {
-		writeJSON(w, http.StatusConflict, api.Answer{Error: fmt.Sprintf("this node is not process %d", body.PID)})
+		writeError(w, http.StatusConflict, fmt.Sprintf("this node is not process %d", body.PID))
 		return
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), changeTimeout)

@@ -34,6 +34,20 @@ func (s *Server) withError(err error) *slog.Logger {
 	return s.log.With("error", err)
 }
 
+// acceptChange checks that the caller may make a change, and only then decodes the request's body. If it returns
+// false, it has written the error response.
+func (s *Server) acceptChange(w http.ResponseWriter, r *http.Request, body any) bool {
+	if code, why := s.refuseChange(r); code != 0 {
+		writeError(w, code, why)
+		return false
+	}
+	if err := readChange(r, body); err != nil {
+		writeError(w, http.StatusBadRequest, err.Error())
+		return false
+	}
+	return true
+}
+
 // readChange decodes the JSON body of a POST request, and rejects unknown fields.
 func readChange(r *http.Request, into any) error {
 	body, err := io.ReadAll(io.LimitReader(r.Body, maxChangeBytes+1))
@@ -72,6 +86,10 @@ func (s *Server) responseFor(err error) (int, api.Answer) {
 		}
 	}
 	return http.StatusConflict, api.Answer{Error: err.Error()}
+}
+
+func writeError(w http.ResponseWriter, code int, text string) {
+	writeJSON(w, code, api.Answer{Error: text})
 }
 
 func writeJSON(w http.ResponseWriter, code int, v any) {
