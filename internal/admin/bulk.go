@@ -14,8 +14,9 @@ import (
 )
 
 const (
-	maxFreedAtOnce = 50_000 // keys, so that a request stays within its timeout
-	freePreview    = 20     // holds listed in a response
+	maxFreedAtOnce   = 50_000 // keys, so that a request stays within its timeout
+	freePreview      = 20     // holds listed in a response
+	maxHoldersListed = 1000   // names whose holds a response counts
 
 	// recordTimeout limits how long a request waits for its events to reach HISTORY_LOG, counted from the
 	// request's start. Waiting keeps the next request from overrunning the log; the limit lets keys be freed
@@ -63,11 +64,14 @@ func (s *Server) matchingHolds(ctx context.Context, want *api.FreeMatching) (ans
 	matches := func(key string) bool {
 		return strings.HasPrefix(key, want.Prefix) && (want.Key == "" || key == want.Key)
 	}
-	answer.Holders, answer.Paused = map[string]int{}, !s.source.PausedUntil().IsZero()
+	answer.Holders = map[string]int{}
+	answer.Paused = !s.source.PausedUntil().IsZero()
 	now, keys := time.Now(), 0
 	err = s.source.Locks(ctx, func(hold *loop.Lock) {
 		switch {
-		case hold.Reserved || hold.Granted.IsZero() || want.UpToToken != 0 && hold.Token > want.UpToToken:
+		case !isGranted(hold):
+			return
+		case want.UpToToken != 0 && hold.Token > want.UpToToken:
 			return
 		case hold.Set == nil && !matches(string(hold.Key)):
 			return
@@ -78,15 +82,17 @@ func (s *Server) matchingHolds(ctx context.Context, want *api.FreeMatching) (ans
 		if !strings.Contains(holder, want.Holder) {
 			return
 		}
-		answer.Holds, answer.LastToken = answer.Holds+1, max(answer.LastToken, hold.Token)
-		if answer.Holders[holder] > 0 || len(answer.Holders) < maxPageSize {
+		answer.Holds++
+		answer.LastToken = max(answer.LastToken, hold.Token)
+		if answer.Holders[holder] > 0 || len(answer.Holders) < maxHoldersListed {
 			answer.Holders[holder]++
 		}
 		if len(answer.First) < freePreview {
 			answer.First = append(answer.First, s.describeKey(hold, now))
 		}
 		keys += max(1, len(hold.Set))
-		if answer.More = keys > maxFreedAtOnce; !answer.More {
+		answer.More = keys > maxFreedAtOnce
+		if !answer.More {
 			holds = append(holds, loop.Lock{Key: bytes.Clone(hold.Key), Set: hold.Set, Token: hold.Token})
 		}
 	})

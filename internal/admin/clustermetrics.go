@@ -63,30 +63,7 @@ func (s sink) cluster(c *replica.Status) {
 		if m.Voter {
 			voters++
 		}
-		if m.Active != nil {
-			s.gauge(memberActiveDesc, oneIf(*m.Active), m.Name)
-		}
-		if m.Match != nil {
-			s.gauge(memberMatchDesc, float64(*m.Match), m.Name)
-		}
-		if m.ID != "" { // a member without an ID has not joined yet
-			s.gauge(reachableDesc, oneIf(m.Health != nil && m.Health.SilentSeconds < unreachableAfterSeconds), m.Name)
-		}
-		if m.Health != nil && (m.Health.RoundTripSeconds > 0 || m.Name == c.Node) {
-			s.gauge(roundTripDesc, m.Health.RoundTripSeconds, m.Name)
-		}
-		if h := m.Health; h != nil && h.StallSeconds != nil { // a member reports all three, or none if its release is old
-			s.gauge(writeAgeDesc, *h.WritingSeconds, m.Name, "log")
-			s.gauge(writeAgeDesc, *h.SnapshotSeconds, m.Name, "snapshot")
-			s.gauge(diskStallDesc, *h.StallSeconds, m.Name)
-		}
-		if m.Name == c.Node && m.Health != nil && m.Health.CPUWaitSeconds != nil {
-			s.gauge(cpuWaitDesc, *m.Health.CPUWaitSeconds)
-		}
-		if m.Name == c.Node && m.Health != nil && m.Health.DiskSize > 0 {
-			s.gauge(diskFreeDesc, float64(m.Health.DiskFree))
-			s.gauge(diskSizeDesc, float64(m.Health.DiskSize))
-		}
+		s.member(m, m.Name == c.Node)
 	}
 	s.gauge(membersDesc, float64(voters), "voter")
 	s.gauge(membersDesc, float64(len(c.Members)-voters), "learner")
@@ -100,4 +77,32 @@ func (s sink) cluster(c *replica.Status) {
 	s.counter(snapshotsDesc, c.Counts.Snapshots)
 	s.ch <- secondsHistogram(fsyncDesc, &c.Fsync)
 	s.ch <- secondsHistogram(commitTimeDesc, &c.Commits)
+}
+
+// member sends the metrics of one member. isSelf says that it is this node.
+func (s sink) member(m *replica.Member, isSelf bool) {
+	if m.Active != nil {
+		s.gauge(memberActiveDesc, oneIf(*m.Active), m.Name)
+	}
+	if m.Match != nil {
+		s.gauge(memberMatchDesc, float64(*m.Match), m.Name)
+	}
+	if m.ID != "" { // a member without an ID has not joined yet
+		s.gauge(reachableDesc, oneIf(m.Health != nil && m.Health.SilentSeconds < unreachableAfterSeconds), m.Name)
+	}
+	if m.Health != nil && (m.Health.RoundTripSeconds > 0 || isSelf) {
+		s.gauge(roundTripDesc, m.Health.RoundTripSeconds, m.Name)
+	}
+	if h := m.Health; h != nil && h.StallSeconds != nil { // a member reports all three, or none if its release is old
+		s.gauge(writeAgeDesc, *h.WritingSeconds, m.Name, "log")
+		s.gauge(writeAgeDesc, *h.SnapshotSeconds, m.Name, "snapshot")
+		s.gauge(diskStallDesc, *h.StallSeconds, m.Name)
+	}
+	if isSelf && m.Health != nil && m.Health.CPUWaitSeconds != nil {
+		s.gauge(cpuWaitDesc, *m.Health.CPUWaitSeconds)
+	}
+	if isSelf && m.Health != nil && m.Health.DiskSize > 0 {
+		s.gauge(diskFreeDesc, float64(m.Health.DiskFree))
+		s.gauge(diskSizeDesc, float64(m.Health.DiskSize))
+	}
 }

@@ -103,7 +103,9 @@ func parseHistoryQuery(query url.Values, allowed []string) (q history.Query, err
 	if !q.Until.IsZero() && q.Since.After(q.Until) {
 		return q, errors.New("since must not be after until")
 	}
-	q.Key, q.Prefix, q.Holder = query.Get("key"), query.Get("prefix"), query.Get("holder")
+	q.Key = query.Get("key")
+	q.Prefix = query.Get("prefix")
+	q.Holder = query.Get("holder")
 	q.Limit, err = intParam(query, "limit", defaultPageSize, 1, maxPageSize)
 	return q, err
 }
@@ -116,9 +118,7 @@ func (s *Server) handleEvents(w http.ResponseWriter, r *http.Request) {
 	parts, missing := queryMembers[api.Events](s, r, r.URL.RequestURI())
 	all := s.history.Events(q)
 	for _, part := range parts {
-		all.Matching += part.Matching
-		all.Events, all.Coverage = append(all.Events, part.Events...), append(all.Coverage, part.Coverage...)
-		all.InProgress, all.MatchingInProgress = append(all.InProgress, part.InProgress...), all.MatchingInProgress+part.MatchingInProgress
+		all.Add(part)
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), memberTimeout)
 	defer cancel()
@@ -126,7 +126,8 @@ func (s *Server) handleEvents(w http.ResponseWriter, r *http.Request) {
 		missing = append(missing, inProgressMissing)
 	}
 	slices.SortStableFunc(all.Events, func(a, b api.Event) int { return b.Time.Compare(a.Time) })
-	all.Events, all.Coverage = all.Events[:min(q.Limit, len(all.Events))], sortedCoverage(all.Coverage, missing)
+	all.Events = all.Events[:min(q.Limit, len(all.Events))]
+	all.Coverage = sortedCoverage(all.Coverage, missing)
 	writeJSON(w, http.StatusOK, all)
 }
 
@@ -149,7 +150,8 @@ func (s *Server) handleTop(w http.ResponseWriter, r *http.Request) {
 		missing = append(missing, inProgressMissing)
 	}
 	for _, part := range parts {
-		all.Keys, all.Coverage = append(all.Keys, part.Keys...), append(all.Coverage, part.Coverage...)
+		all.Keys = append(all.Keys, part.Keys...)
+		all.Coverage = append(all.Coverage, part.Coverage...)
 	}
 	// The standbys of a leader election wait for ever, so its key would always be at the top.
 	all.Keys = slices.DeleteFunc(all.Keys, func(k api.TopKey) bool { return s.groups.Find([]byte(k.Key)).Leader })

@@ -45,11 +45,13 @@ func (g *groupSamples) add(sample groupSample) {
 func (g *groupSamples) before(current groupSample, age time.Duration) groupSample {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	found := current
-	for _, found = range slices.Backward(g.samples) {
-		if found.epoch != current.epoch || current.at.Sub(found.at) >= age {
-			break
+	if len(g.samples) == 0 {
+		return current
+	}
+	for _, sample := range slices.Backward(g.samples) {
+		if sample.epoch != current.epoch || current.at.Sub(sample.at) >= age {
+			return sample
 		}
 	}
-	return found
+	return g.samples[0]
 }

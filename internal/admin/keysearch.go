@@ -62,7 +62,8 @@ func (s *Server) parseSearch(query url.Values) (k keySearch, err error) {
 		return k, err
 	}
 	order := cmp.Or(query.Get("sort"), "wait")
-	if k.order = keyOrders[order]; k.order == nil {
+	k.order = keyOrders[order]
+	if k.order == nil {
 		return k, fmt.Errorf("sort is %q: must be age, left, waiters or wait", query.Get("sort"))
 	}
 	if order == "wait" && s.groups != nil {

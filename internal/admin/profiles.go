@@ -109,7 +109,8 @@ func (c *contentionProfile) begin() {
 func (c *contentionProfile) end() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.active--; c.active == 0 {
+	c.active--
+	if c.active == 0 {
 		c.off()
 	}
 }

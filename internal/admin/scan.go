@@ -67,14 +67,14 @@ func (s *Server) knowsAllHolders(snap *loop.Snapshot) bool {
 func (s *Server) visitKeys(ctx context.Context, now time.Time, counts *census) (blocked []blockedKey, err error) {
 	overdue := s.newOverdueLog(now)
 	defer overdue.close()
-	visitHold := func(hold *loop.Lock) bool {
+	countHold := func(hold *loop.Lock) {
 		if counts != nil && isCountedInGroup(hold) {
 			counts.add(hold)
 			overdue.add(hold)
 		}
-		return true
 	}
-	err = s.eachKey(ctx, visitHold, func(hold *loop.Lock, _ bool) {
+	matchAll := func(*loop.Lock) bool { return true }
+	err = s.eachKey(ctx, countHold, matchAll, func(hold *loop.Lock, _ bool) {
 		if isBlocked(hold, s.groupOf(hold), now) {
 			blocked = addBlocked(blocked, hold.Key, now.Sub(hold.Granted))
 		}
