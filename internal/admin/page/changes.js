@@ -7,8 +7,9 @@ let change = null;
 let changeToken = ""; // a token that is given for a change is never stored
 
 // propose opens the confirmation dialog for a change. If the server answers 401 or 403, the dialog asks for
-// the admin token.
-export function propose(text, yes, path, body, done, user) {
+// the admin token. text is the question, and yes the label of its button. body is posted to path, and done is shown
+// after a success. user, if given, is the affected user of ACCESS_FILE.
+export function propose({ text, yes, path, body, done, user }) {
   showUser("ask-user", user);
   change = { path, body, done };
   setText(byId("ask-text"), text);

@@ -96,38 +96,54 @@ for (const [name, label, kind] of charts) {
   });
 }
 
+/**
+ * Returns the points of one chart from the hour's samples, oldest first. x is 0 at the start of the span, and 1000 now.
+ * @param {string} name @param {"level" | "count"} kind @param {number} now @param {number} span in milliseconds
+ */
+function pointsOf(name, kind, now, span) {
+  const points = [];
+  hourSamples.forEach((sample, i) => {
+    const before = hourSamples[i - 1];
+    const x = 1000 - ((now - sample.at) / span) * 1000;
+    if (kind === "level") {
+      points.push({ at: sample.at, x, value: sample[name] });
+    } else if (before && sample.at > before.at) {
+      const perSecond = ((sample[name] - before[name]) * 1000) / (sample.at - before.at);
+      points.push({ at: sample.at, x, value: Math.max(0, perSecond) });
+    }
+  });
+  // Without a leader, the last samples are 0 although the locks exist.
+  while (isUnknown(name) && points.at(-1)?.value === 0) points.pop();
+  return points;
+}
+
+/** Draws a tile's points, scaled to their peak. @param {object} tile @param {string} since the start of the span */
+function drawLine(tile, since) {
+  const peak = tile.points.reduce((most, p) => Math.max(most, p.value), 0);
+  const peakText = hasHistory && tile.points.length ? `peak ${number(peak)}` : "peak not known";
+  setText(tile.peakLabel, peakText);
+  setText(tile.sinceLabel, since);
+  tile.picture.setAttribute("aria-label", `${tile.label}: ${peakText} since ${since}`);
+  const yOf = (p) => 98 - (95 * p.value) / (peak || 1);
+  tile.line.setAttribute("points", tile.points.map((p) => `${p.x.toFixed(1)},${yOf(p).toFixed(1)}`).join(" "));
+}
+
 // The time axis starts with the history, so that the charts of a recently started server are readable.
-function drawCharts(totals) {
-  const now = recentPolls[recentPolls.length - 1];
-  const span = Math.min(hourMillis, Math.max(5 * 60000, now.at - (hourSamples[0] ?? now).at));
+function drawCharts() {
+  const latest = recentPolls[recentPolls.length - 1];
+  const span = Math.min(hourMillis, Math.max(5 * 60000, latest.at - (hourSamples[0] ?? latest).at));
   const since = span === hourMillis ? "1 h ago" : `${Math.round(span / 60000)} min ago`;
   setText(byId("rates-span"), span === hourMillis ? "The last hour" : `The last ${Math.round(span / 60000)} minutes`);
   for (const [name] of charts) {
-    const t = tiles[name];
-    const shown = t.kind === "level" ? now[name] : rateOf(name);
-    setText(t.value, shown === null || shown === undefined ? "–" : number(shown));
+    const tile = tiles[name];
+    const current = tile.kind === "level" ? latest[name] : rateOf(name);
+    const isKnown = current !== null && current !== undefined;
+    setText(tile.value, isKnown ? number(current) : "–");
     const note = isUnknown(name) ? "not known without the leader" : "\u00a0";
-    setText(t.total, t.kind === "level" ? note : `${integer.format(totals[name])} total`);
-    t.points = [];
-    hourSamples.forEach((s, i) => {
-      const before = hourSamples[i - 1];
-      const x = 1000 - ((now.at - s.at) / span) * 1000;
-      if (t.kind === "level") t.points.push({ at: s.at, x, value: s[name] });
-      else if (before && s.at > before.at)
-        t.points.push({ at: s.at, x, value: Math.max(0, ((s[name] - before[name]) * 1000) / (s.at - before.at)) });
-    });
-    // Without a leader, the last samples are 0 although the locks exist.
-    while (isUnknown(name) && t.points.at(-1)?.value === 0) t.points.pop();
-    if (shown !== null && shown !== undefined) t.points.push({ at: now.at, x: 1000, value: shown });
-    const top = t.points.reduce((a, p) => Math.max(a, p.value), 0);
-    const peak = hasHistory && t.points.length ? `peak ${number(top)}` : "peak not known";
-    setText(t.peakLabel, peak);
-    setText(t.sinceLabel, since);
-    t.picture.setAttribute("aria-label", `${t.label}: ${peak} since ${since}`);
-    t.line.setAttribute(
-      "points",
-      t.points.map((p) => `${p.x.toFixed(1)},${(98 - (95 * p.value) / (top || 1)).toFixed(1)}`).join(" "),
-    );
+    setText(tile.total, tile.kind === "level" ? note : `${integer.format(latest[name])} total`);
+    tile.points = pointsOf(name, tile.kind, latest.at, span);
+    if (isKnown) tile.points.push({ at: latest.at, x: 1000, value: current });
+    drawLine(tile, since);
   }
 }
 
@@ -136,7 +152,7 @@ export const hasSamples = () => recentPolls.length > 0;
 /** @param {object} status */
 export function showCharts(status) {
   remember(status);
-  drawCharts(status.totals);
+  drawCharts();
 }
 
 export async function loadChartHistory() {
@@ -144,5 +160,5 @@ export async function loadChartHistory() {
   hourSamples = all.samples ?? [];
   hasHistory = !all.error;
   setText(byId("rates-about"), all.error ?? coverageText(all.coverage ?? []));
-  drawCharts(recentPolls[recentPolls.length - 1]);
+  drawCharts();
 }

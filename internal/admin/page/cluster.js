@@ -61,11 +61,11 @@ export function showCluster(c, judged) {
 }
 byId("transfer-do").addEventListener("click", () => {
   const name = byId("transfer-to").value;
-  propose(
-    `Transfer leadership to ${name}? Clients connect there; all locks are kept.`,
-    "Transfer",
-    "/cluster/transfer",
-    { name },
-    `Leadership was transferred to ${name}.`,
-  );
+  propose({
+    text: `Transfer leadership to ${name}? Clients connect there; all locks are kept.`,
+    yes: "Transfer",
+    path: "/cluster/transfer",
+    body: { name },
+    done: `Leadership was transferred to ${name}.`,
+  });
 });

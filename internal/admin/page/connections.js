@@ -37,7 +37,6 @@ export async function showConnections() {
   fillTable(
     "top-hosts",
     (all.top_hosts ?? []).map((g) => [g.host, integer.format(g.connections)]),
-    "",
   );
   if (all.error) {
     setText(byId("connections-about"), all.error);
@@ -60,14 +59,14 @@ export async function showConnections() {
       end.dataset.connection = c.number;
       end.setAttribute("aria-label", `Close the connection of ${clientName(c.client_name, c)}`);
       end.addEventListener("click", () =>
-        propose(
-          `Close the connection of ${clientName(c.client_name, c)}? It leaves all queues. The locks that it holds stay until their leases expire.`,
-          "Close it",
-          "/connections/end",
-          { number: c.number, address: c.address },
-          `The connection of ${clientName(c.client_name, c)} is closed.`,
-          c.user,
-        ),
+        propose({
+          text: `Close the connection of ${clientName(c.client_name, c)}? It leaves all queues. The locks that it holds stay until their leases expire.`,
+          yes: "Close it",
+          path: "/connections/end",
+          body: { number: c.number, address: c.address },
+          done: `The connection of ${clientName(c.client_name, c)} is closed.`,
+          user: c.user,
+        }),
       );
       return make(
         "tr",

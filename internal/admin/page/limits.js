@@ -74,7 +74,7 @@ function showRefusals(refusals) {
   setText(byId("no-refusals"), "Nothing was refused.");
   byId("no-refusals").hidden = rows.length > 0;
   byId("refusals-table").hidden = rows.length === 0;
-  fillTable("refusals", rows, "");
+  fillTable("refusals", rows);
 }
 
 /** @param {object} leaderStatus the status that has the figures */
@@ -91,7 +91,6 @@ export function showLimits(leaderStatus) {
   fillTable(
     "loops",
     leaderStatus.loops.map((l, i) => [String(i), ...[l.connections, l.keys, l.waiters].map(integer.format)]),
-    "",
   );
   showRefusals(leaderStatus.totals.refusals);
 }

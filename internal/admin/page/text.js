@@ -109,12 +109,12 @@ export function replaceRows(id, rows) {
 export const button = (className, label, value, onclick) =>
   Object.assign(make("button", className, label), { type: "button", value, onclick });
 
-export function fillTable(id, rows, firstClass) {
+export function fillTable(id, rows) {
   const text = JSON.stringify(rows);
   if (byId(id).dataset.rows === text) return;
   byId(id).dataset.rows = text;
   byId(id).replaceChildren(
-    ...rows.map((row) => make("tr", "", ...row.map((cell, i) => make("td", i ? "number" : firstClass, cell)))),
+    ...rows.map((row) => make("tr", "", ...row.map((cell, i) => make("td", i ? "number" : "", cell)))),
   );
 }
 
