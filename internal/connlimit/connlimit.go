@@ -90,6 +90,13 @@ func (l *Limiter) Serving(r *http.Request) {
 	}
 }
 
+// Idle returns the number of idle connections. The tests of package admin wait for it.
+func (l *Limiter) Idle() int {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.numIdle
+}
+
 // update records a state change, and returns the connection that the caller must close, if any. That is conn
 // itself if the limit is reached and nothing can be evicted.
 func (l *Limiter) update(conn net.Conn, state http.ConnState) (evicted net.Conn) {
