@@ -31,12 +31,17 @@ func TestMemberWithoutALeaderDoesNotReassure(t *testing.T) {
 	for _, n := range c.Nodes {
 		wantContains(t, servertest.Run(t, 0, "resume", "--admin-addr="+n.AdminAddr()), "there was no pause")
 		wantContains(t, servertest.Run(t, 0, "connections", "--old-secret", "--admin-addr="+n.AdminAddr()), "0 with an old secret")
+		if out := servertest.Run(t, 0, "connections", "--admin-addr="+n.AdminAddr()); strings.Contains(out, "no leader") {
+			t.Errorf("connections on %s says %q, want the leader's list without a warning", n.Name, out)
+		}
 	}
 	leader.Kill()
 	c.Until("the follower knows no leader", func() bool { return follower.Status().Leader == "" })
 	wantNotLeader(t, follower, "keys", "resume", "connections --old-secret", "cluster remove n9", "cluster transfer n9",
 		"cluster add "+leader.Name+" --peer="+leader.PeerAddr()+" --client="+leader.ClientAddr())
-	wantContains(t, servertest.Run(t, 0, "connections", "--admin-addr="+follower.AdminAddr()), "connections: 0 open")
+	own := servertest.Run(t, 0, "connections", "--admin-addr="+follower.AdminAddr())
+	wantContains(t, own, "connections: 0 open")
+	wantContains(t, own, "only this member's own")
 }
 
 // Scripts take "is not a member" to mean that a removal is done.
