@@ -32,7 +32,10 @@ export class Channels {
     return ++this.generation;
   }
 
-  /** Return the last channel, or a new one if a takeover would fail callers that still wait there (§7.7). */
+  /**
+   * Return the last channel, or a new one if a takeover would fail callers that still wait there (§7.7). Call it after
+   * nextGeneration: the new channel is that generation, which was never a channel.
+   */
   nextChannel(): number {
     const taken = [...this.sessions].some((other) => other.channel === this.channel && other.acquires.size > 0);
     if (taken) this.channel = this.generation;

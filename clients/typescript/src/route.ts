@@ -85,7 +85,10 @@ export class Route {
     this.target = this.addresses[this.index]!;
   }
 
-  /** Make `address` the target. Return false if it is invalid, or already the target. */
+  /**
+   * Make `address` the target. Return false if it is invalid, or already the target. The connector also calls this
+   * without a server's redirect, when it adopts a session to another address.
+   */
   redirect(address: string): boolean {
     if (address === this.target || !parseAddress(address)) return false;
     this.redirects++;
