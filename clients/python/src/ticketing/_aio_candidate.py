@@ -99,7 +99,7 @@ class AsyncCandidate(BaseCandidate):
         await self._supervise(ticket, term)
         rest = term.end()
         end_block([ticket])
-        if ticket._last_request(keeps=False):
+        if ticket._prepare_last_request(keeps=False):
             with contextlib.suppress(TicketingError):  # the lease will expire
                 await ticket.release()
         return rest
