@@ -10,7 +10,8 @@ from typing import TYPE_CHECKING, Any
 from ._candidacy import OVERRUN_POLL, SIGNAL_POLL, BaseCandidate, LeaderTerm
 from ._errors import TicketingError
 from ._inputs import Duration
-from ._ticket import begin_block, check_awaitable, end_block
+from ._nesting import begin_block, end_block
+from ._work import check_awaitable
 
 if TYPE_CHECKING:
     from ._aio import AsyncClient, AsyncTicket
