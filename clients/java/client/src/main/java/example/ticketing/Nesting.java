@@ -59,7 +59,7 @@ final class Nesting {
   /** Returns a lease by which this thread holds the key, or null. */
   private Lease findOwn(String key) {
     for (Lease lease : claims.getOrDefault(new Claim(Thread.currentThread(), key), Set.of())) {
-      if (!lease.isDeserted()) {
+      if (!lease.isHolderGone()) {
         return lease;
       }
     }

@@ -9,7 +9,7 @@ import java.time.Duration;
  * the key, then runs the work. The work has its own thread, so the interrupt for a lost term cannot be confused with an
  * interrupt of the caller.
  */
-final class Candidacy {
+final class LeadTerm {
   private static final long STOP_WARNING_MILLIS = 1000; // how long interrupted work may run before a warning
   private static final long EXIT_POLL_MILLIS = 100; // the time between checks of interrupted work
 
@@ -24,7 +24,7 @@ final class Candidacy {
   private Throwable failure;
   private boolean lostEarly; // the lock was lost before the work was done
 
-  private Candidacy(Courier courier, Work<?> work, Runnable onLost) {
+  private LeadTerm(Courier courier, Work<?> work, Runnable onLost) {
     this.courier = courier;
     this.work = work;
     this.onLost = onLost;
@@ -35,7 +35,7 @@ final class Candidacy {
       throws E, InterruptedException {
     Options waiting = options.waitUpTo(Duration.ofSeconds(Wire.MAX_WAIT_SECONDS));
     while (true) {
-      Candidacy term = new Candidacy(engine.courier, work, options.onLost);
+      LeadTerm term = new LeadTerm(engine.courier, work, options.onLost);
       term.lead(elect(engine, key, waiting.onLost(term::handleLoss)));
       if (term.failure instanceof Error error) {
         throw error;
@@ -125,7 +125,7 @@ final class Candidacy {
       lostEarly = ticket.wasLostEarly();
       ticket.endTerm();
     } catch (Error e) { // lead must not return normally, because the work may have been cut short
-      ticket.lease.desert(Lease.State.DOUBTFUL_RELEASE);
+      ticket.lease.markHolderGone(Lease.State.DOUBTFUL_RELEASE);
       failure = failure == null || failure instanceof InterruptedException ? e : failure;
     } finally {
       termOver.set();
