@@ -52,8 +52,9 @@ export function completeResendable(
   reply: codec.Reply,
   now: number,
 ): void {
-  call.token = reply.token;
   call.confirmed = reply.op !== "N";
+  // At level 0, the reply has the query's result, in seconds, in place of a token.
+  if (call.kind === "maxHold") call.maxHoldMs = Number(codec.decodeToken(reply.token)) * SECOND;
   if (call.kind === "cancel") {
     // A cancel that reaches the same server on another channel (channels.ts) may have overtaken its acquire. It then
     // stays unconfirmed, and a failed wait is reported as indeterminate (waiting.ts).
@@ -62,7 +63,7 @@ export function completeResendable(
   } else if (call.confirmed && call.racesLateCopy) {
     // A shorter extension in flight elsewhere may undo this keep, so resend it afterwards.
     call.resent = true;
-    call.error = new IndeterminateError("an earlier extension is unanswered, and may still shorten the lease");
+    call.parkedError = new IndeterminateError("an earlier extension is unanswered, and may still shorten the lease");
     core.park(call, now);
   } else if (call.confirmed || (call.resent && now < call.expiry)) {
     core.complete(call); // a resent release that gets N within the lease: an earlier copy probably succeeded (§3.2)
@@ -80,11 +81,15 @@ export function completeRefused(core: Completer, session: Connection, call: Call
     handleAboveMaxHold(core, session, call, now);
   } else if (call.kind === "extend" && reason === codec.CANNOT_STORE) {
     const kind = call.resent ? IndeterminateError : UnavailableError;
-    call.error = new kind(
+    const error = new kind(
       "the server is unavailable: its disk cannot store the extension; or, after a crash, the hold has no place in its quota",
     );
-    if (call.renewedLease || now + RESEND_AFTER >= call.retryUntil) core.complete(call, call.error);
-    else core.park(call, now + RESEND_AFTER);
+    if (call.renewedLease || now + RESEND_AFTER >= call.retryUntil) {
+      core.complete(call, error);
+    } else {
+      call.parkedError = error;
+      core.park(call, now + RESEND_AFTER);
+    }
   } else {
     const key = JSON.stringify(codec.decodeText(call.key));
     const refusal =
