@@ -76,7 +76,8 @@ export class Route {
     this.error = error;
     if (error instanceof HandshakeError) {
       this.mismatch = error;
-      if (++this.totalMismatches === MISMATCH_ROUNDS && this.mismatches < MISMATCH_ROUNDS) {
+      this.totalMismatches++;
+      if (this.totalMismatches === MISMATCH_ROUNDS && this.mismatches < MISMATCH_ROUNDS) {
         // Only some addresses reject the settings, so calls will not fail early. Warn once.
         process.emitWarning(`${error.message}; still trying the other addresses`, "TicketingWarning");
       }

@@ -13,7 +13,7 @@
  * The Go client checks at other intervals, and mostly by ping; the rules allow both. Probes have a second purpose here:
  * they move forward the time from which a waiting acquire's lease counts (session.ts).
  */
-import { type Call, RESEND_AFTER, SECOND } from "./state.js";
+import { type Call, PING_AFTER, SECOND } from "./state.js";
 
 /** A reply may be this late (§2.7). */
 export const REPLY_GRACE = 250;
@@ -22,10 +22,11 @@ const STALL_THRESHOLD = 50;
 /** The ping of checkPing may be this early. */
 const PING_ADVANCE = SECOND / 4;
 const SILENCE_CHECK_INTERVAL = SECOND / 2;
-/** Silent checks until a probe; twice as many mean a hung server. */
-const HANG_CHECKS = 10;
-/** Silent checks until a probe in a cluster; twice as many make the session suspected. */
-const SUSPECT_CHECKS = 2;
+// The stages of silence, counted in checks without input:
+const PROBE_AFTER = 10;
+const HUNG_AFTER = 2 * PROBE_AFTER;
+const CLUSTER_PROBE_AFTER = 2;
+const SUSPECT_AFTER = 2 * CLUSTER_PROBE_AFTER; // only in a cluster
 
 type Verdict = "suspected" | "hung";
 
@@ -84,13 +85,16 @@ export class SilenceDetector {
     // A late check means that the process stalled, and input may be unread.
     if (now - this.checkAt < STALL_THRESHOLD) this.silentChecks++;
     this.checkAt = now + SILENCE_CHECK_INTERVAL;
-    const threshold = inCluster ? SUSPECT_CHECKS : HANG_CHECKS;
-    if (this.silentChecks >= threshold && !isProbing) {
+    const probeAfter = inCluster ? CLUSTER_PROBE_AFTER : PROBE_AFTER;
+    if (this.silentChecks >= probeAfter && !isProbing) {
       const waiting = [...acquires.values()].find((call) => call.probeAt !== Infinity);
-      if (waiting) [this.silentChecks, waiting.probeAt] = [threshold, now]; // restart the count, so the probe has time
+      if (waiting) {
+        this.silentChecks = probeAfter; // count on from here, so that the probe has time
+        waiting.probeAt = now;
+      }
     }
-    if (this.silentChecks >= 2 * HANG_CHECKS) return "hung";
-    if (inCluster && this.silentChecks >= 2 * threshold) {
+    if (this.silentChecks >= HUNG_AFTER) return "hung";
+    if (inCluster && this.silentChecks >= SUSPECT_AFTER) {
       this.suspected = true;
       return "suspected";
     }
@@ -104,7 +108,7 @@ export class SilenceDetector {
   maybeWaitLonger(call: Call, now: number, ping: () => void): void {
     if (now < call.replyDeadline || now >= call.deadline || this.lastReadAt < call.pingedAt) return;
     call.pingedAt = now;
-    call.replyDeadline = Math.min(call.deadline, now + (RESEND_AFTER / 2) * 2 ** call.resendCount);
+    call.replyDeadline = Math.min(call.deadline, now + PING_AFTER * 2 ** call.resendCount);
     call.stallGraceUsed = false; // another stall may hide the reply to this ping
     ping();
   }
