@@ -32,6 +32,7 @@ import { Secrets } from "../src/secrets.js";
 import type { Session } from "../src/session.js";
 import { newHello } from "../src/settings.js";
 import { Lease } from "../src/state.js";
+import { Steps } from "../src/steps.js";
 import { conclusive, program, root, startServer } from "./server.js";
 
 let server: Awaited<ReturnType<typeof startServer>>;
@@ -419,10 +420,10 @@ test("the question for MAX_HOLD begins at the server that the client uses", asyn
   }
 });
 
-test("a slot may be granted: the error says so, whatever the answers for the other slots were", async () => {
+test("a slot may be granted: the error says so, whatever the answers for the other slots were", async (t) => {
   const errors = [new WaitTimeoutError(), new WaitTimeoutError(), new BusyError(), new IndeterminateError()];
   await using other = new Client(server.address);
-  Object.defineProperty(other, "waitFor", { value: () => Promise.reject(errors.shift()!) });
+  t.mock.method(Steps.prototype, "waitFor", () => Promise.reject(errors.shift()!));
   await assert.rejects(other.acquire("unclear", { budgetMs: 0, slots: 2 }), IndeterminateError);
 });
 
