@@ -19,17 +19,26 @@ final class Extension extends Call {
   long promisedUntil = Long.MAX_VALUE;
 
   private final Lease lease;
-  private final long until;
+  private final long until; // unused in a renewal, which asks for maxSeconds
   private final long maxSeconds;
 
-  /** Asks for the expiry {@code until}, within maxSeconds. A renewal ignores until, and asks for maxSeconds. */
-  Extension(Lease lease, Wire.Mode mode, long until, long maxSeconds, long deadline) {
+  private Extension(Lease lease, Wire.Mode mode, long until, long maxSeconds, long deadline) {
     super('K', lease.token, lease.keys, deadline);
     forLiveTicket = true;
     this.lease = lease;
     this.mode = mode;
     this.until = until;
     this.maxSeconds = maxSeconds;
+  }
+
+  /** Asks for a lease of this many seconds. */
+  static Extension renewal(Lease lease, long seconds, long deadline) {
+    return new Extension(lease, Wire.Mode.RENEW, 0, seconds, deadline);
+  }
+
+  /** Asks for the expiry {@code until}, but for no more than maxSeconds. */
+  static Extension until(Lease lease, Wire.Mode mode, long until, long maxSeconds, long deadline) {
+    return new Extension(lease, mode, until, maxSeconds, deadline);
   }
 
   static UnsupportedException aboveMaxHold(String keys, long maxHoldNanos) {
@@ -46,10 +55,9 @@ final class Extension extends Call {
     long wanted = renews ? maxSeconds : Math.max(1, Clock.ceilDiv(until - now, SECOND));
     seconds = Math.min(Math.min(wanted, maxSeconds), (maxExpiry - now) / SECOND);
     long end = now + seconds * SECOND;
-    // Give up if MAX_HOLD leaves no whole second, or if the lease would shrink although nobody asked for that. Also
-    // give up if until is more than 1 s past MAX_HOLD.
-    boolean pointless = seconds < 1 || (renews || seconds < wanted) && end < lease.expires();
-    if (pointless || !renews && until > maxExpiry + SECOND) {
+    boolean shrinksUnasked = (renews || seconds < wanted) && end < lease.expires();
+    boolean farAboveMaxHold = !renews && until > maxExpiry + SECOND;
+    if (seconds < 1 || shrinksUnasked || farAboveMaxHold) {
       throw aboveMaxHold(keys, server.maxHoldNanos);
     }
     promisedUntil = Math.min(promisedUntil, end);

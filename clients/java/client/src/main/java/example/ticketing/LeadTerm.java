@@ -40,13 +40,13 @@ final class LeadTerm {
       if (term.failure instanceof Error error) {
         throw error;
       }
-      if (!term.lostEarly && term.failure instanceof InterruptedException && term.ticket.lease.loss() != null) {
-        throw term.ticket.notHeld(); // the loss caused the interrupt
-      }
-      if (!term.lostEarly && term.failure != null) {
-        throw (E) term.failure;
-      }
       if (!term.lostEarly) {
+        if (term.failure instanceof InterruptedException && term.ticket.lease.loss() != null) {
+          throw term.ticket.notHeld(); // the loss caused the interrupt
+        }
+        if (term.failure != null) {
+          throw (E) term.failure;
+        }
         return;
       }
       if (term.failure != null && !(term.failure instanceof InterruptedException)) {

@@ -53,7 +53,7 @@ class MomentsTest extends Rig {
   void queuedRenewalEndsWithItsLease() throws Exception {
     Lease lease = Wait.toHold(engine, "k", LONG).run().lease;
     long now = Clock.now();
-    engine.submit(new Extension(lease, Wire.Mode.SET, now + 100 * SECOND, 100, now + 60 * SECOND)).await();
+    engine.submit(Extension.until(lease, Wire.Mode.SET, now + 100 * SECOND, 100, now + 60 * SECOND)).await();
     engine.run(() -> {
       engine.session().close("outage", true);
       lease.tick(lease.expires() - SECOND);
