@@ -100,7 +100,7 @@ final class LeadTerm {
 
   /** Watches interrupted work until the term is over. Ends the term, without a release, if the work is trapped. */
   private void watchExit() {
-    while (worker.isAlive() && !termOver.isReleasable()) {
+    while (worker.isAlive() && !termOver.isSet()) {
       JvmExit.checkWork(worker, ticket);
       if (ticket.lease.trapped && JvmExit.mayHalt()) {
         termOver.set();
@@ -152,7 +152,7 @@ final class LeadTerm {
     } catch (InterruptedException e) {
       Thread.currentThread().interrupt();
     }
-    if (!termOver.isReleasable()) { // not set yet
+    if (!termOver.isSet()) {
       Lease.warn("the former leader's work for \"" + ticket.lease.keys + "\" still runs after its interrupt, so there"
           + " may be two leaders; stop it in onLost");
     }

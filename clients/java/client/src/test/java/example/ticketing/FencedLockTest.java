@@ -161,7 +161,7 @@ class FencedLockTest extends Rig {
   /** The thread that stays inside the map stands for a virtual thread without a carrier. */
   @Test
   void anExitedThreadIsForgottenWithoutDelayingRenewals() throws Exception {
-    var entries = engineOf(client).fencedLocks;
+    var entries = engineOf(client).fencedLocks.entries;
     Ticket ticket = client.hold("renewed", SHORT);
     Event mayExit = new Event();
     Thread holder = new Task<>(() -> {

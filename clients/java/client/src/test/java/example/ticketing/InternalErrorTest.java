@@ -45,7 +45,7 @@ class InternalErrorTest extends Rig {
       return ForkJoinPool.defaultForkJoinWorkerThreadFactory.newThread(owner);
     }, null, false);
     Future<Void> caller = pool.submit(this::leadInsideAHold);
-    Server.until(() -> working.isReleasable() || caller.isDone());
+    Server.until(() -> working.isSet() || caller.isDone());
     assertKeyIsHeldUntilTheWorkReturns(caller);
     pool.shutdown();
   }
