@@ -75,8 +75,8 @@ func (n *Node) maybeChooseSlot(t *peerTable, v *view) {
 		sameInitialPeers = sameInitialPeers || !h.SlotChosen && h.Peers == n.cfg.peersText()
 	}
 	// Prefer this node's index in CLUSTER_PEERS, because a replacement usually has the same list as the node that
-	// it replaces. The index must be below the number of members, unless a member's configured slot comes with the same
-	// list. Otherwise take the lowest vacant slot.
+	// it replaces. An index at or above the number of members is used only if another member has a configured slot
+	// and the same CLUSTER_PEERS. If the index is taken or unusable, take the lowest vacant slot.
 	slot := n.cfg.peerIndex()
 	isVacant := 0 <= slot && slot <= MaxSlot && !taken[slot]
 	fitsCluster := slot < len(v.Members) || sameInitialPeers

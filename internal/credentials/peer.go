@@ -142,8 +142,9 @@ func isAlert(err error, alert tls.AlertError) bool {
 // or its dates. That is all that TLS tells of the member's PeerNameError.
 func IsBadCertificateAlert(err error) bool { return isAlert(err, alertBadCertificate) }
 
-// InUse reads the files, and returns the certificates that a handshake would present. It follows the rules of choose,
-// but stores nothing. It does not parse the key, so only the last choice (p.kept) tells it of an unusable one.
+// InUse reads the files, and returns the certificates that a handshake would present. It approximates choose, but
+// stores nothing and does not parse the private key, so it cannot see whether that key is usable. If the last choose
+// took the kept pair (p.kept), InUse therefore assumes that the files are still bad.
 func (p *PeerTLS) InUse(now time.Time) []*x509.Certificate {
 	onDisk := parsePEM(p.files.Get().certData)
 	last := p.accepted.Load()
@@ -154,7 +155,8 @@ func (p *PeerTLS) InUse(now time.Time) []*x509.Certificate {
 	if isAccepted && !p.kept.Load() {
 		return onDisk
 	}
-	// After a member has refused the kept pair, the files need not pass this node's own check.
+	// The files fail if the last choose has rejected them, or if their chain fails this node's check. That check is
+	// skipped after a member has refused the kept pair, because the files then come first.
 	filesFail := p.kept.Load() || !p.refused.Load() && p.verifyChain(onDisk, now) != nil
 	if filesFail && p.verify(last, now) == nil {
 		return parseAll(last.Certificate)

@@ -52,8 +52,9 @@ func (r *Result) longestOutage() (longest float64) {
 }
 
 // secondsWithoutRenewals returns for how long renewals failed. Usually that is the whole outage. But after a crash, a
-// single node renews while it grants nothing for a whole lease, so a longer lease would only ask for a still longer
-// one. Then the result is the part of the lease that was used up, less the third that passes before any renewal.
+// single node grants nothing for a whole lease, while it already accepts renewals. That outage grows with the lease,
+// so advice based on its length could never be met. If no lease ran out, and less of it was used up than the outage
+// lasted, renewals must have worked. The result is then the part used up, less the third that passes before a renewal.
 func (o *Outage) secondsWithoutRenewals(lease float64) float64 {
 	leaseUsed := lease - o.LeastLeaseLeft
 	if o.LeastLeaseLeft > 0 && leaseUsed < o.Seconds {

@@ -50,11 +50,15 @@ final class Extension extends Call {
   @Override
   byte[] encode(Connection server, long now) {
     boolean renews = mode == Wire.Mode.RENEW;
-    // MAX_HOLD counts from the grant. A renewal assumes the earliest possible grant time, other modes the latest.
+    // MAX_HOLD counts from the grant, which lies between grantedAfter and arrivedAt. A renewal assumes the earlier
+    // time, to stay within the server's limit. Other modes assume the later one, from which a keep counts too. They
+    // may thus ask for slightly too much, and are then retried with fewer seconds (mayExceedMaxHold).
     long maxExpiry = (renews ? lease.grantedAfter : lease.arrivedAt) + server.maxHoldNanos;
     long wanted = renews ? maxSeconds : Math.max(1, Clock.ceilDiv(until - now, SECOND));
     seconds = Math.min(Math.min(wanted, maxSeconds), (maxExpiry - now) / SECOND);
     long end = now + seconds * SECOND;
+    // The request is silently capped at MAX_HOLD. It fails if less than a second is left, if it would shorten the
+    // lease although the caller did not ask for that, or if `until` is more than a second beyond the limit.
     boolean shrinksUnasked = (renews || seconds < wanted) && end < lease.expires();
     boolean farAboveMaxHold = !renews && until > maxExpiry + SECOND;
     if (seconds < 1 || shrinksUnasked || farAboveMaxHold) {

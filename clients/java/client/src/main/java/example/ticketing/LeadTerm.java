@@ -84,12 +84,17 @@ final class LeadTerm {
     } finally { // also after an error, because the caller may hold other locks around the work
       termOver.awaitUninterruptibly(); // the lease is extended meanwhile (§9.1)
     }
+    // This work, or work nested in it, is stuck in System.exit (see JvmExit). So neither return normally nor
+    // campaign again.
     if (ticket.lease.trapped) {
-      throw ticket.notHeld(); // only handleLoss can have noticed it
+      throw ticket.notHeld();
     }
   }
 
-  /** The caller does not poll itself, because a ForkJoinPool replaces only a thread that waits for an Event. */
+  /**
+   * Runs watchExit on a new thread, or on this one if none can be started. The caller should wait for termOver
+   * instead of polling, because a ForkJoinPool adds a spare thread only for one that waits for an Event.
+   */
   private void startExitWatch() {
     try {
       Threads.create("exit", this::watchExit).start();
@@ -132,7 +137,10 @@ final class LeadTerm {
     }
   }
 
-  /** Tells the work. This may run on the courier's spare thread, so it waits neither for the work nor for a logger. */
+  /**
+   * Interrupts the work and calls onLost, because the lock is lost. This may run on the courier's spare thread, so it
+   * waits neither for the work nor for a logger.
+   */
   private void handleLoss() {
     elected.awaitUninterruptibly();
     worker.interrupt();
