@@ -47,6 +47,7 @@ export async function showConnections() {
     byId("connections-about"),
     integer.format(all.open) +
       sourceSuffix +
+      (all.not_leader ? " on this member only, which knows no leader" : "") +
       (all.open > 1 ? "; those that wait come first" : "") +
       (all.old_secret ? `; ${integer.format(all.old_secret)} with an old secret` : ""),
   );
