@@ -13,7 +13,7 @@ for (const name of ["TICKETING_ADDR", "AUTH_SECRET", "AUTH_SECRET_FILE", ...tlsV
 export const root = new URL("../../../../", import.meta.url);
 export const program = process.env.TICKETING ?? fileURLToPath(new URL("bin/ticketing", root));
 
-export async function startServer(more = {}): Promise<{ address: string; stop: () => Promise<unknown> }> {
+export async function startServer(more = {}) {
   const env = {
     LISTEN_ADDR: "127.0.0.1:0",
     ADMIN_ADDR: "",
@@ -24,11 +24,11 @@ export async function startServer(more = {}): Promise<{ address: string; stop: (
   };
   const server = spawn(program, ["serve"], { env, stdio: ["ignore", "pipe", "inherit"] });
   const [line] = (await once(createInterface({ input: server.stdout }), "line")) as [string]; // client 127.0.0.1:41234
-  const stop = () => {
-    server.kill();
+  const stopBy = (signal: NodeJS.Signals) => () => {
+    server.kill(signal);
     return once(server, "exit");
   };
-  return { address: line.split(" ")[1]!, stop };
+  return { address: line.split(" ")[1]!, stop: stopBy("SIGTERM"), crash: stopBy("SIGKILL") };
 }
 
 /** Addresses at which a connect hangs, as if their hosts were down. Their process accepts nothing, and each backlog is full. */

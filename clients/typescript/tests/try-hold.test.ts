@@ -1,7 +1,7 @@
 /** tryHold skips its work only if the key is held (client-rules.md §8.8). */
 import assert from "node:assert/strict";
 import { once } from "node:events";
-import { cpSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { describe, type TestContext, test } from "node:test";
@@ -24,11 +24,15 @@ async function start(t: TestContext, settings = {}, secret?: string) {
     exited ??= server.stop();
     return exited;
   };
+  const crashServer = () => {
+    exited ??= server.crash();
+    return exited;
+  };
   t.after(async () => {
     await Promise.all([client.close(), other.close()]);
     await stopServer();
   });
-  return { client, other, stopServer };
+  return { client, other, stopServer, crashServer };
 }
 
 function makeDirectory(t: TestContext): string {
@@ -138,12 +142,11 @@ describe("tryHold", { concurrency: 4, timeout: 120_000 }, () => {
   });
 
   test("fails in the pause after a crash", async (t) => {
-    const [running, crashed] = [makeDirectory(t), makeDirectory(t)];
-    const first = await start(t, { STATE_DIR: running });
+    const directory = makeDirectory(t);
+    const first = await start(t, { STATE_DIR: directory });
     await occupy(first.other, "before-the-crash");
-    cpSync(running, crashed, { recursive: true }); // what a crash at this moment would leave
-    await first.stopServer();
-    const { client, stopServer } = await start(t, { STATE_DIR: crashed });
+    await first.crashServer();
+    const { client, stopServer } = await start(t, { STATE_DIR: directory });
     await assert.rejects(client.tryHold("k", forbidden), errors.PausedError);
     await assert.rejects(client.tryHold("k", { waitMs: 1000 }, forbidden), errors.PausedError);
     await stopServer(); // before its directory is removed
