@@ -10,6 +10,7 @@ import (
 	"ticketing.example/client"
 	"ticketing.example/client/scripted"
 	"ticketing.example/codec"
+	"ticketing.example/internal/test/need"
 )
 
 func TestClient_5_TicketContextEndsWithTheLease(t *testing.T) {
@@ -254,4 +255,26 @@ func TestClient_5_Stats(t *testing.T) {
 		wantReturned(t, stays)
 		wantStats("after the disconnect", client.Stats{Connects: 1, Writes: 1, Frames: 2})
 	})
+}
+
+// A session's first reply can overtake the connector that opened it. That is rare, so the test takes many clients.
+func TestClient_5_StatsCountAConnectionBeforeItsFirstReply(t *testing.T) {
+	need.Slow(t)
+	srv := scripted.New()
+	defer srv.Close()
+	for i := range 2000 {
+		c, err := client.New(client.Config{Addrs: []string{"server:1"}, Sessions: 1, DialContext: srv.DialContext})
+		if err != nil {
+			t.Fatal(err)
+		}
+		err = c.Release(t.Context(), "k", 1)
+		connects := c.Stats().Connects
+		c.Close()
+		if !errors.Is(err, client.ErrNotHeld) {
+			t.Fatalf("client %d: Release returned %v, want the server's ErrNotHeld", i, err)
+		}
+		if connects != 1 {
+			t.Fatalf("client %d: Connects is %d after a reply, want 1", i, connects)
+		}
+	}
 }
