@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"context"
 	"flag"
 	"net/http"
 	"net/http/httptest"
@@ -14,6 +15,7 @@ import (
 	"testing"
 	"time"
 
+	"ticketing.example/cluster/replica"
 	"ticketing.example/internal/history"
 	"ticketing.example/internal/test/need"
 	"ticketing.example/loop"
@@ -204,6 +206,40 @@ func TestClusterNameInABrowser(t *testing.T) {
 		if !strings.Contains(dom, want) {
 			t.Errorf("the page lacks %s", want)
 		}
+	}
+}
+
+// lostLeader is a follower's cluster whose leader is lost in each poll, right after it has sent its status.
+type lostLeader struct {
+	*fakeCluster
+	leaderStatus []byte
+}
+
+func (c lostLeader) AskLeader(_ context.Context, _, uri string, _ []byte) (int, []byte, error) {
+	if uri != "/status?of=leader" {
+		return 0, nil, replica.ErrNotLeader
+	}
+	return http.StatusOK, c.leaderStatus, nil
+}
+
+func TestConnectionsWithoutALeaderInABrowser(t *testing.T) {
+	path := chromium(t)
+	leader := &fakeCluster{status: busyCluster()}
+	leader.status.Node, leader.status.Leader = "n2", "n2"
+	_, leaderStatus, _ := request(t, newClusterServer(t, leader), "GET", "/status")
+	for name, knownLeader := range map[string]string{"no leader": "", "leader lost during the poll": "n2"} {
+		t.Run(name, func(t *testing.T) {
+			f := &fakeCluster{status: busyCluster()}
+			f.status.Leader, f.status.Serving = knownLeader, false
+			s := newClusterServer(t, f)
+			s.cluster = lostLeader{f, []byte(leaderStatus)}
+			url := serveWithScript(t, s, `(await shown("#connections-details")).open = true;`)
+			_, got, _ := strings.Cut(browse(t, path, url, "--dump-dom"), `<small id="connections-about">`)
+			got, _, _ = strings.Cut(got, "</small>")
+			if want := "3 on this member only, which knows no leader; those that wait come first"; got != want {
+				t.Errorf("the caption of the connections is %q, want %q", got, want)
+			}
+		})
 	}
 }
 

@@ -46,8 +46,7 @@ export async function showConnections() {
   setText(
     byId("connections-about"),
     integer.format(all.open) +
-      sourceSuffix +
-      (all.not_leader ? " on this member only, which knows no leader" : "") +
+      (all.not_leader ? " on this member only, which knows no leader" : sourceSuffix) +
       (all.open > 1 ? "; those that wait come first" : "") +
       (all.old_secret ? `; ${integer.format(all.old_secret)} with an old secret` : ""),
   );
