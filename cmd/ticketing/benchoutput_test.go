@@ -34,12 +34,19 @@ func TestBenchRefusesDevFull(t *testing.T) {
 	exitsSaying(t, benchOnce(t, nil, "--json=/dev/full"), exitSetting, benchDiskFull)
 }
 
+// smallDisk returns a directory on a file system of its own, with a size such as "4m".
+func smallDisk(t *testing.T, size string) string {
+	t.Helper()
+	dir := t.TempDir()
+	need.Require(t, syscall.Mount("tmpfs", dir, "tmpfs", 0, "size="+size))
+	t.Cleanup(func() { _ = syscall.Unmount(dir, syscall.MNT_DETACH) })
+	return dir
+}
+
 func TestBenchRefusesAFullDisk(t *testing.T) {
 	need.Slow(t)
 	t.Parallel()
-	dir := t.TempDir()
-	need.Require(t, syscall.Mount("tmpfs", dir, "tmpfs", 0, "size=200k"))
-	defer syscall.Unmount(dir, syscall.MNT_DETACH)
+	dir := smallDisk(t, "200k")
 	exitsSaying(t, benchOnce(t, nil, "--json="+dir+"/fits.json", "--report="+dir+"/fits.html"), exitOK, "verified")
 	_ = os.WriteFile(dir+"/filler", make([]byte, 200<<10), 0o644)
 	exitsSaying(t, benchOnce(t, nil, "--report="+dir+"/new.html"), exitSetting, benchDiskFull)
@@ -56,9 +63,7 @@ func TestBenchRefusesAFullDisk(t *testing.T) {
 func TestBenchReservesRoom(t *testing.T) {
 	need.Slow(t)
 	t.Parallel()
-	dir := t.TempDir()
-	need.Require(t, syscall.Mount("tmpfs", dir, "tmpfs", 0, "size=4m"))
-	defer syscall.Unmount(dir, syscall.MNT_DETACH)
+	dir := smallDisk(t, "4m")
 	file, err := os.Create(dir + "/report.html")
 	if err != nil {
 		t.Fatal(err)
