@@ -21,20 +21,31 @@ func TestBenchStopped(t *testing.T) {
 	for name, line := range stopAfter {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			s := start(t, nil)
-			r := servertest.StartJob(t, servertest.ClientCommand(s, nil, "bench", "--duration=4s", "--warmup=0s", "--wait=0s", "--rate=1000", "--pipeline=1"))
-			r.AwaitStderr("1.0 of 4 s, ")
-			s.Signal(syscall.SIGSTOP) // so that requests are in flight
-			r.AwaitStderr(line)
-			r.Signal(syscall.SIGSTOP)
-			time.Sleep(500 * time.Millisecond) // until all its threads have stopped
-			s.Signal(syscall.SIGCONT)
-			time.Sleep(bench.Defaults().Patience + time.Second)
-			r.Signal(syscall.SIGCONT)
-			stdout, _ := r.Exits(exitOK)
-			if want := "bench itself was paused for "; !strings.Contains(stdout, want) {
-				t.Errorf("the result lacks %q:\n%s", want, stdout)
-			}
+			servertest.Conclusive(t, func() bool {
+				patience := bench.Defaults().Patience
+				s := start(t, nil)
+				r := servertest.StartJob(t, servertest.ClientCommand(s, nil, "bench", "--duration=4s", "--warmup=0s", "--wait=0s", "--rate=1000", "--pipeline=1"))
+				r.AwaitStderr("1.0 of 4 s, ")
+				silentSince := time.Now()
+				servertest.Pause(t, s.Pid()) // so that requests are in flight
+				r.AwaitStderr(line)
+				_, lastSecond, isOver := strings.Cut(r.Err.String(), "4.0 of 4 s, ")
+				if isOver && !strings.HasPrefix(lastSecond, "0 attempts/s") {
+					return false // the server stopped late, so the drain may have nothing to wait for
+				}
+				if time.Since(silentSince) > patience-2*time.Second {
+					return false // bench may give up on the server before it is stopped itself
+				}
+				servertest.Pause(t, r.Cmd.Process.Pid)
+				s.Signal(syscall.SIGCONT)
+				time.Sleep(patience + time.Second) // any longer pause does as well
+				r.Signal(syscall.SIGCONT)
+				stdout, _ := r.Exits(exitOK)
+				if want := "bench itself was paused for "; !strings.Contains(stdout, want) {
+					t.Errorf("the result lacks %q:\n%s", want, stdout)
+				}
+				return true
+			})
 		})
 	}
 }
@@ -43,37 +54,45 @@ func TestBenchStopped(t *testing.T) {
 func TestBenchKeepsItsResult(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {
-		command, running string
-		signal           syscall.Signal
+		command, running, stalled string
+		signal                    syscall.Signal
 	}{
-		"hangup":            {"bench --duration=10m --warmup=0s", " of 600 s, ", syscall.SIGHUP},
-		"timeout":           {"bench --duration=10m --warmup=0s", " of 600 s, ", syscall.SIGTERM},
-		"failover, hangup":  {"bench failover --clients=2", rehearsalReady, syscall.SIGHUP},
-		"failover, timeout": {"bench failover --clients=2", rehearsalReady, syscall.SIGTERM},
+		"hangup":            {"bench --duration=10m --warmup=0s", " of 600 s, ", ", 0 attempts/s", syscall.SIGHUP},
+		"timeout":           {"bench --duration=10m --warmup=0s", " of 600 s, ", ", 0 attempts/s", syscall.SIGTERM},
+		"failover, hangup":  {"bench failover --clients=2", rehearsalReady, ", OUTAGE for ", syscall.SIGHUP},
+		"failover, timeout": {"bench failover --clients=2", rehearsalReady, ", OUTAGE for ", syscall.SIGTERM},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			if signal.Ignored(c.signal) {
 				t.Skipf("bench would inherit that %v is ignored", c.signal)
 			}
-			s, path := start(t, []string{"MAX_HOLD=1h"}), t.TempDir()+"/result.json"
-			args := append(strings.Fields(c.command), "--rate=100", "--json="+path)
-			r := servertest.StartJob(t, servertest.ClientCommand(s, nil, args...))
-			r.AwaitStderr(c.running)
-			s.Signal(syscall.SIGSTOP) // so that the run is still ending when the second signal comes
-			defer s.Signal(syscall.SIGCONT)
-			time.Sleep(100 * time.Millisecond)
-			r.Signal(c.signal)
-			time.Sleep(50 * time.Millisecond)
-			_ = r.Cmd.Process.Signal(c.signal)
-			r.AwaitExit()
-			text, err := os.ReadFile(path)
-			if err != nil {
-				t.Fatal(err)
-			}
-			if !json.Valid(text) {
-				t.Errorf("bench ended with %v and the result %q, want JSON", r.Cmd.ProcessState, text)
-			}
+			servertest.Conclusive(t, func() bool {
+				s, path := start(t, []string{"MAX_HOLD=1h"}), t.TempDir()+"/result.json"
+				args := append(strings.Fields(c.command), "--rate=100", "--json="+path)
+				r := servertest.StartJob(t, servertest.ClientCommand(s, nil, args...))
+				r.AwaitStderr(c.running)
+				servertest.Pause(t, s.Pid()) // so that the run is still ending when the second signal comes
+				defer s.Signal(syscall.SIGCONT)
+				r.AwaitStderr(c.stalled)
+				firstSignal := time.Now()
+				r.Signal(c.signal)
+				time.Sleep(repeatWindow / 20) // a repeat within the window, but not so soon that the kernel merges the two
+				_ = r.Cmd.Process.Signal(c.signal)
+				r.AwaitExit()
+				killed := !r.Cmd.ProcessState.Exited()
+				if killed && time.Since(firstSignal) >= repeatWindow {
+					return false // the repeat may have come after the window, when it must kill
+				}
+				text, err := os.ReadFile(path)
+				if err != nil {
+					t.Fatal(err)
+				}
+				if !json.Valid(text) {
+					t.Errorf("bench ended with %v and the result %q, want JSON", r.Cmd.ProcessState, text)
+				}
+				return true
+			})
 		})
 	}
 }
