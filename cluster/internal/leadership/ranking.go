@@ -13,7 +13,7 @@ type Voter struct {
 	Unfit  bool   // its settings are weaker than the majority's
 	History
 
-	ReportsNoLinks bool // see Tracker.ReportsNoLinks; such a member never reports its distance
+	ReportsNoLinks bool // see Tracker.ReportsNoLinks; an older release does not report its distance either
 }
 
 // flaws is a set of reasons against a successor. A higher bit outweighs all lower ones.
