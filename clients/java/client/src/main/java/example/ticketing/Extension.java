@@ -51,8 +51,8 @@ final class Extension extends Call {
   byte[] encode(Connection server, long now) {
     boolean renews = mode == Wire.Mode.RENEW;
     // MAX_HOLD counts from the grant, which lies between grantedAfter and arrivedAt. A renewal assumes the earlier
-    // time, to stay within the server's limit. Other modes assume the later one, from which a keep counts too. They
-    // may thus ask for slightly too much, and are then retried with fewer seconds (mayExceedMaxHold).
+    // time, to stay within the server's limit. Other modes assume the later one, from which Options.keep counts too.
+    // They may thus ask for slightly too much, and are then retried with fewer seconds (mayExceedMaxHold).
     long maxExpiry = (renews ? lease.grantedAfter : lease.arrivedAt) + server.maxHoldNanos;
     long wanted = renews ? maxSeconds : Math.max(1, Clock.ceilDiv(until - now, SECOND));
     seconds = Math.min(Math.min(wanted, maxSeconds), (maxExpiry - now) / SECOND);

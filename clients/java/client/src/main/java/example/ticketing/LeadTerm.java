@@ -10,14 +10,14 @@ import java.time.Duration;
  * interrupt of the caller.
  */
 final class LeadTerm {
-  private static final long STOP_WARNING_MILLIS = 1000; // how long interrupted work may run before a warning
+  private static final long STOP_WARNING_MILLIS = 1000; // interrupted work runs at least this long before a warning
   private static final long EXIT_POLL_MILLIS = 100; // the time between checks of interrupted work
 
   private final Courier courier;
   private final Work<?> work;
   private final Runnable onLost;
   private final Thread worker = Threads.create("leader", this::runWork);
-  private final Event elected = new Event(); // set once the worker was started
+  private final Event elected = new Event(); // set once the worker was started, or has failed to start
   private final Event termOver = new Event();
   private volatile Ticket ticket;
   // Written by the worker; read only after termOver is set.
@@ -92,8 +92,8 @@ final class LeadTerm {
   }
 
   /**
-   * Runs watchExit on a new thread, or on this one if none can be started. The caller should wait for termOver
-   * instead of polling, because a ForkJoinPool adds a spare thread only for one that waits for an Event.
+   * Runs watchExit on a new thread, or on this one if none can be started. A new thread leaves this one free to wait
+   * for termOver: a ForkJoinPool adds a spare thread for one that waits for an Event, but not for one that polls.
    */
   private void startExitWatch() {
     try {
@@ -103,7 +103,10 @@ final class LeadTerm {
     }
   }
 
-  /** Watches interrupted work until the term is over. Ends the term, without a release, if the work is trapped. */
+  /**
+   * Watches interrupted work until the term is over. If the work is trapped, ends the term without a release, once the
+   * JVM may halt (see JvmExit.mayHalt).
+   */
   private void watchExit() {
     while (worker.isAlive() && !termOver.isSet()) {
       JvmExit.checkWork(worker, ticket);
