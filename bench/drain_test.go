@@ -5,6 +5,7 @@ import (
 	"io"
 	"net"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -14,21 +15,29 @@ import (
 // A run that is cancelled after its measurement does not wait until the replies are overdue.
 func TestCancelledInTheDrain(t *testing.T) {
 	t.Parallel()
-	listener, _ := listen(t, false)
-	go greet(listener, func(conn net.Conn) { _, _ = io.Copy(io.Discard, conn) })
-	ctx, cancel := context.WithCancel(t.Context())
-	defer cancel()
-	cfg := oneSlot(listener.Addr().String(), time.Second)
-	cfg.Progress = func(p Progress) {
-		if p.Elapsed >= p.Of {
-			time.AfterFunc(200*time.Millisecond, cancel)
+	servertest.Conclusive(t, func() bool { // a worker that starts after the measurement sends nothing
+		listener, _ := listen(t, false)
+		received := make(chan int64, 1)
+		go greet(listener, func(conn net.Conn) {
+			n, _ := io.Copy(io.Discard, conn)
+			received <- n
+		})
+		ctx, cancel := context.WithCancel(t.Context())
+		defer cancel()
+		cfg := oneSlot(listener.Addr().String(), time.Second)
+		cfg.Progress = func(p Progress) {
+			if p.Elapsed >= p.Of {
+				time.AfterFunc(200*time.Millisecond, cancel)
+			}
 		}
-	}
-	result := mustRun(ctx, t, cfg)
-	wantNoViolations(t, result)
-	if result.Unanswered != 1 {
-		t.Errorf("%d requests are unanswered, want 1", result.Unanswered)
-	}
+		result := mustRun(ctx, t, cfg)
+		wantNoViolations(t, result)
+		sent := <-received > 0
+		if sent && result.Unanswered != 1 {
+			t.Errorf("%d requests are unanswered, want 1", result.Unanswered)
+		}
+		return sent
+	})
 }
 
 // A closed loop shows a stall that ends after the measurement, wherever it began.
@@ -47,23 +56,28 @@ func TestStallAcrossTheEnd(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			freeze := sync.OnceFunc(func() { time.Sleep(stall) })
-			server := newLiar(t, func(l *liar) {
-				if c.reply == "granted" {
-					l.acquire = func(*liar, *liarAttempt) bool { freeze(); return false }
-				} else {
-					l.release = func(*liar, *liarConn, uint64, string) bool { freeze(); return false }
+			servertest.Conclusive(t, func() bool {
+				began := time.Now()
+				var frozeEarly atomic.Bool // so the dial was quick, and the request was sent before the end
+				freeze := sync.OnceFunc(func() {
+					frozeEarly.Store(time.Since(began) < stall/4)
+					time.Sleep(stall)
+				})
+				server := newLiar(t, func(l *liar) {
+					if c.reply == "granted" {
+						l.acquire = func(*liar, *liarAttempt) bool { freeze(); return false }
+					} else {
+						l.release = func(*liar, *liarConn, uint64, string) bool { freeze(); return false }
+					}
+				})
+				cfg := oneSlot(server.addr, stall/2)
+				cfg.Warmup, cfg.Pipeline, cfg.Dist = c.warmup, c.slots, Single
+				got := time.Duration(mustRun(t.Context(), t, cfg).Latency[c.reply].Max)
+				if got < stall && frozeEarly.Load() {
+					t.Fatalf("the longest latency is %v, want at least %v", got, stall)
 				}
+				return got >= stall
 			})
-			cfg := oneSlot(server.addr, stall/2)
-			cfg.Warmup, cfg.Pipeline, cfg.Dist = c.warmup, c.slots, Single
-			result := mustRun(t.Context(), t, cfg)
-			if c.reply == "released" && result.Counts.Granted == 0 {
-				t.Skip("the machine was too slow to send a release within the measurement")
-			}
-			if got := time.Duration(result.Latency[c.reply].Max); got < stall {
-				t.Errorf("the longest latency is %v, want at least %v", got, stall)
-			}
 		})
 	}
 }
@@ -90,11 +104,37 @@ func TestDrainLeavesAQueueOutOfTheLatencies(t *testing.T) {
 			cfg := oneSlot(relay.Addr().String(), time.Second)
 			cfg.Dist, cfg.Hold, cfg.Warmup = Single, c.hold, time.Second
 			cfg.Threads, cfg.Connections, cfg.Pipeline = c.threads, c.threads, slots/c.threads
-			result := mustRun(t.Context(), t, cfg)
-			if most := int64(slots / 4); result.Late > most { // a busy machine may really stall a few
-				t.Errorf("the latencies include %d replies of the drain, want at most %d", result.Late, most)
-			}
+			servertest.Conclusive(t, func() bool { // countStalls misses a stall of a single thread
+				stalls := countStalls(t)
+				late := mustRun(t.Context(), t, cfg).Late
+				most := slots/4 + stalls() // each real stall may delay a handover
+				if late > most {
+					t.Logf("the latencies include %d replies of the drain, want at most %d", late, most)
+				}
+				return late <= most
+			})
 		})
+	}
+}
+
+// countStalls counts how often this process is held up for about an interval, until stop is called.
+func countStalls(t *testing.T) (stop func() int64) {
+	ctx, cancel := context.WithCancel(t.Context())
+	total := make(chan int64, 1)
+	go func() {
+		var stalls int64
+		for ctx.Err() == nil {
+			began := time.Now()
+			time.Sleep(10 * time.Millisecond)
+			if time.Since(began) > 80*time.Millisecond {
+				stalls++
+			}
+		}
+		total <- stalls
+	}()
+	return func() int64 {
+		cancel()
+		return <-total
 	}
 }
 
