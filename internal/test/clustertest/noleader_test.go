@@ -22,19 +22,33 @@ func wantNotLeader(t *testing.T, n *servertest.Node, commands ...string) {
 	}
 }
 
+// runWithALeader checks that a command on n succeeds without the warning of no leader. It repeats one that meets an election.
+func runWithALeader(t *testing.T, c *servertest.Cluster, n *servertest.Node, args ...string) (out string) {
+	t.Helper()
+	servertest.Conclusive(t, func() bool {
+		c.AwaitLeader()
+		var code int
+		out, code = servertest.Output(t, append(args, "--admin-addr="+n.AdminAddr())...)
+		ok := code == 0 && !strings.Contains(out, "no leader")
+		if !ok {
+			t.Logf("%v on %s exits with %d and says %q, want the leader's answer without a warning", args, n.Name, code, out)
+		}
+		return ok
+	})
+	return out
+}
+
 // A member without a leader knows neither of a pause, nor of the leader's clients, nor of later changes of members.
 func TestMemberWithoutALeaderDoesNotReassure(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 2)
+	for _, n := range c.Nodes {
+		wantContains(t, runWithALeader(t, c, n, "resume"), "there was no pause")
+		wantContains(t, runWithALeader(t, c, n, "connections", "--old-secret"), "0 with an old secret")
+		runWithALeader(t, c, n, "connections")
+	}
 	leader := c.AwaitLeader()
 	follower := c.Follower(leader)
-	for _, n := range c.Nodes {
-		wantContains(t, servertest.Run(t, 0, "resume", "--admin-addr="+n.AdminAddr()), "there was no pause")
-		wantContains(t, servertest.Run(t, 0, "connections", "--old-secret", "--admin-addr="+n.AdminAddr()), "0 with an old secret")
-		if out := servertest.Run(t, 0, "connections", "--admin-addr="+n.AdminAddr()); strings.Contains(out, "no leader") {
-			t.Errorf("connections on %s says %q, want the leader's list without a warning", n.Name, out)
-		}
-	}
 	leader.Kill()
 	c.Until("the follower knows no leader", func() bool { return follower.Status().Leader == "" })
 	wantNotLeader(t, follower, "keys", "resume", "connections --old-secret", "cluster remove n9", "cluster transfer n9",
