@@ -59,8 +59,13 @@ func TestIdleLimitOfAFence(t *testing.T) {
 			t.Parallel()
 			store := start(t)
 
-			frozen, _ := store.startHolder(t, "41", "UPDATE account SET balance = 77 WHERE id = 1; SELECT 'written';")
-			frozen.AwaitStdout(0, "written")
+			var frozen *servertest.Job
+			servertest.Conclusive(t, func() bool { // a stall of the machine can exceed the limit before the write
+				frozen, _ = store.startHolder(t, "41", "UPDATE account SET balance = 77 WHERE id = 1; SELECT 'written';")
+				written := func() bool { return strings.Contains(frozen.Out.String(), "written") }
+				servertest.Until(func() bool { return written() || frozen.Err.String() != "" })
+				return written()
+			})
 			frozen.Signal(syscall.SIGSTOP)
 			next, input := store.startHolder(t, "42", "SELECT CONCAT('balance ', balance) FROM account WHERE id = 1; COMMIT;")
 			input.Close()
