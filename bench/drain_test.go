@@ -158,6 +158,24 @@ func TestPauseAcrossTheEnd(t *testing.T) {
 	}
 }
 
+// A pause in the drain does not end it: the replies that have come meanwhile are yet to be read.
+func TestPauseInTheDrain(t *testing.T) {
+	cfg := Config{Threads: 1, Duration: time.Second, Patience: 5 * time.Second}
+	r := &run{cfg: cfg, interval: int64(cfg.interval()), tallies: make(chan *tally, 100)}
+	w := &worker{run: r, cfg: &r.cfg, tally: &tally{}, openConns: 1, inFlight: 1}
+	w.begin(1)
+	w.now = w.start + int64(cfg.Duration)
+	w.advance()
+	if w.phase != draining {
+		t.Fatalf("the phase after the measurement is %v, want draining", w.phase)
+	}
+	w.now += int64(time.Minute)
+	w.advance()
+	if left := time.Duration(w.drainDeadline - w.now); left < cfg.Patience {
+		t.Errorf("the drain has %v left after the pause, want at least %v", left, cfg.Patience)
+	}
+}
+
 // In a closed loop, a reply of the drain counts only if it was stalled, and slower than all of its kind.
 func TestCountsInDrain(t *testing.T) {
 	const sentAt, wait = 1000 * ms, 2000 * ms
