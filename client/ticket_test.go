@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"runtime"
+	"sync"
 	"testing"
 	"time"
 
@@ -257,24 +258,26 @@ func TestClient_5_Stats(t *testing.T) {
 	})
 }
 
-// A session's first reply can overtake the connector that opened it. That is rare, so the test takes many clients.
-func TestClient_5_StatsCountAConnectionBeforeItsFirstReply(t *testing.T) {
+// A connection is counted before it can answer a call. A late count shows only briefly, so the test takes many clients.
+func TestClient_5_StatsCountAConnectionBeforeItIsUsable(t *testing.T) {
 	need.Slow(t)
 	srv := scripted.New()
 	defer srv.Close()
-	for i := range 2000 {
+	for i := range 10000 {
 		c, err := client.New(client.Config{Addrs: []string{"server:1"}, Sessions: 1, DialContext: srv.DialContext})
 		if err != nil {
 			t.Fatal(err)
 		}
-		err = c.Release(t.Context(), "k", 1)
-		connects := c.Stats().Connects
-		c.Close()
-		if !errors.Is(err, client.ErrNotHeld) {
-			t.Fatalf("client %d: Release returned %v, want the server's ErrNotHeld", i, err)
+		var wg sync.WaitGroup
+		wg.Go(func() { _ = c.Release(t.Context(), "k", 1) }) // any call makes the client connect
+		for began := time.Now(); c.Unavailable() != nil && time.Since(began) < time.Minute; {
+			runtime.Gosched() // a sleep would miss a late count
 		}
-		if connects != 1 {
-			t.Fatalf("client %d: Connects is %d after a reply, want 1", i, connects)
+		connects := c.Stats().Connects
+		wg.Wait()
+		c.Close()
+		if connects == 0 {
+			t.Fatalf("client %d: Connects is 0 with a usable connection, want 1", i)
 		}
 	}
 }
