@@ -209,34 +209,46 @@ func TestClusterNameInABrowser(t *testing.T) {
 	}
 }
 
-// lostLeader is a follower's cluster whose leader is lost in each poll, right after it has sent its status.
-type lostLeader struct {
+// forwardingCluster is the cluster of a follower, which forwards requests to the leader's handler.
+type forwardingCluster struct {
 	*fakeCluster
-	leaderStatus []byte
+	leader     http.Handler
+	leaderLost bool // the leader is lost in each poll, right after it has sent its status
 }
 
-func (c lostLeader) AskLeader(_ context.Context, _, uri string, _ []byte) (int, []byte, error) {
-	if uri != "/status?of=leader" {
+func (c forwardingCluster) AskLeader(_ context.Context, method, uri string, _ []byte) (int, []byte, error) {
+	if c.leaderLost && uri != "/status?of=leader" {
 		return 0, nil, replica.ErrNotLeader
 	}
-	return http.StatusOK, c.leaderStatus, nil
+	w := httptest.NewRecorder()
+	c.leader.ServeHTTP(w, httptest.NewRequest(method, uri, nil))
+	return w.Code, w.Body.Bytes(), nil
 }
 
-func TestConnectionsWithoutALeaderInABrowser(t *testing.T) {
+func TestConnectionsOfAFollowerInABrowser(t *testing.T) {
 	path := chromium(t)
 	leader := &fakeCluster{status: busyCluster()}
 	leader.status.Node, leader.status.Leader = "n2", "n2"
-	_, leaderStatus, _ := request(t, newClusterServer(t, leader), "GET", "/status")
-	for name, knownLeader := range map[string]string{"no leader": "", "leader lost during the poll": "n2"} {
+	leaderHandler := newClusterServer(t, leader).Handler()
+	const ownOnly = "on this member only, which knows no leader"
+	for name, c := range map[string]struct {
+		knownLeader string
+		leaderLost  bool
+		source      string
+	}{
+		"leader":                      {"n2", false, "on the leader n2"},
+		"no leader":                   {"", true, ownOnly},
+		"leader lost during the poll": {"n2", true, ownOnly},
+	} {
 		t.Run(name, func(t *testing.T) {
 			f := &fakeCluster{status: busyCluster()}
-			f.status.Leader, f.status.Serving = knownLeader, false
+			f.status.Leader, f.status.Serving = c.knownLeader, false
 			s := newClusterServer(t, f)
-			s.cluster = lostLeader{f, []byte(leaderStatus)}
+			s.cluster = forwardingCluster{f, leaderHandler, c.leaderLost}
 			url := serveWithScript(t, s, `(await shown("#connections-details")).open = true;`)
 			_, got, _ := strings.Cut(browse(t, path, url, "--dump-dom"), `<small id="connections-about">`)
 			got, _, _ = strings.Cut(got, "</small>")
-			if want := "3 on this member only, which knows no leader; those that wait come first"; got != want {
+			if want := "3 " + c.source + "; those that wait come first"; got != want {
 				t.Errorf("the caption of the connections is %q, want %q", got, want)
 			}
 		})
