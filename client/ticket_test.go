@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"runtime"
-	"sync"
 	"testing"
 	"time"
 
@@ -268,15 +267,15 @@ func TestClient_5_StatsCountAConnectionBeforeItIsUsable(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		var wg sync.WaitGroup
-		wg.Go(func() { _ = c.Release(t.Context(), "k", 1) }) // any call makes the client connect
-		for began := time.Now(); c.Unavailable() != nil && time.Since(began) < time.Minute; {
+		done := make(chan error, 1)
+		go func() { done <- c.Release(t.Context(), "k", 1) }() // any call makes the client connect
+		for c.Unavailable() != nil && len(done) == 0 {
 			runtime.Gosched() // a sleep would miss a late count
 		}
 		connects := c.Stats().Connects
-		wg.Wait()
+		answered := errors.Is(<-done, client.ErrNotHeld) // a stall can time the call out before it connects
 		c.Close()
-		if connects == 0 {
+		if answered && connects == 0 {
 			t.Fatalf("client %d: Connects is 0 with a usable connection, want 1", i)
 		}
 	}
