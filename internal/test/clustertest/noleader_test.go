@@ -23,7 +23,7 @@ func wantNotLeader(t *testing.T, n *servertest.Node, commands ...string) {
 }
 
 // runWithALeader checks that a command on n succeeds without the warning of no leader. It repeats a command
-// that fails, because an election can cause that.
+// that fails or warns, because an election can cause either.
 func runWithALeader(t *testing.T, c *servertest.Cluster, n *servertest.Node, args ...string) (out string) {
 	t.Helper()
 	servertest.Conclusive(t, func() bool {
