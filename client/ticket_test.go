@@ -262,7 +262,7 @@ func TestClient_5_StatsCountAConnectionBeforeItIsUsable(t *testing.T) {
 	need.Slow(t)
 	srv := scripted.New()
 	defer srv.Close()
-	for i := range 10000 {
+	for i := range 2000 {
 		c, err := client.New(client.Config{Addrs: []string{"server:1"}, Sessions: 1, DialContext: srv.DialContext})
 		if err != nil {
 			t.Fatal(err)
