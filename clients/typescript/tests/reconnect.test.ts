@@ -12,7 +12,7 @@ import { Client } from "../src/index.js";
 import { Resolver, startAfter } from "../src/resolver.js";
 import { verifiesHost } from "../src/runner.js";
 import { Secrets } from "../src/secrets.js";
-import { startServer } from "./server.js";
+import { conclusive, startServer } from "./server.js";
 
 const server = await startServer({ AUTH_SECRET: "s3cret" });
 after(() => server.stop());
@@ -50,6 +50,14 @@ test("a secret function that fails or hangs gives one warning", async (t) => {
     assert.equal(String(secrets.pick()), "old");
   }
   assert.equal(warn.mock.calls.filter((call) => /sealed|no secret|no result/.test(`${call.arguments[0]}`)).length, 1);
+});
+
+test("the error of a call names its failed lookup", async (t) => {
+  t.mock.method(dns, "lookup", (_host: string, _: unknown, done: (error: Error) => void) => done(new Error("no name")));
+  await conclusive(async () => {
+    await using client = new Client("unknown.test:5225");
+    await assert.rejects(client.acquire("k", { budgetMs: 0, waitMs: 1000 }), /the DNS look-up failed: no name/);
+  });
 });
 
 test("only 'no such host' discards the previous answer", async (t) => {
