@@ -33,16 +33,6 @@ func contextCause(ctx context.Context) error {
 	return &otherCallError{cause}
 }
 
-// leadStopError returns the error of a Lead whose context is done: the context's cause, unless that would pass for the
-// error of Lead's own acquire. It is nil if ctx is not done.
-func leadStopError(ctx context.Context) error {
-	cause := context.Cause(ctx)
-	if ClassOf(cause) == ClassNone {
-		return cause
-	}
-	return causeOf(ctx)
-}
-
 // otherCallError is a context's cause that contains the error of another call, as in an errgroup. That call's class
 // and reason must not pass for those of the cancelled call, neither for the caller nor for this package. So there is
 // no Unwrap, and Is and As search only the caller's own errors in the cause.
@@ -52,6 +42,9 @@ func (e *otherCallError) Error() string { return e.cause.Error() }
 
 // Is also matches the other call's error itself, so that errors.Is(err, context.Cause(ctx)) holds.
 func (e *otherCallError) Is(target error) bool {
+	if target == context.Canceled || target == context.DeadlineExceeded { // callers tell a shutdown from a failure by these
+		return errors.Is(e.cause, target)
+	}
 	isComparable := reflect.ValueOf(target).Comparable()
 	return slices.ContainsFunc(visibleErrors(e.cause), func(err error) bool {
 		if isComparable && err == target {
