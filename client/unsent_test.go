@@ -221,6 +221,17 @@ func TestClient_2_5_OtherErrorsOfTheServerAreIndeterminate(t *testing.T) {
 	}
 }
 
+func TestClient_8_4_ALongWaitOutlivesOnlyBadRequest(t *testing.T) {
+	for reason, want := range map[string]error{"bad_request": nil, "bad_key": client.ErrIndeterminate, "no_such_reason": client.ErrIndeterminate} {
+		inVirtualTime(t, nil, func(r *rig) {
+			r.srv.Script(scripted.Error(reason))
+			if res := r.acquire(r.ctx, "k", client.LongWait(time.Minute)); !errors.Is(res.err, want) {
+				t.Errorf("after E %s, the acquire returns %v, want %v", reason, res.err, want)
+			}
+		})
+	}
+}
+
 func TestClient_2_5_ACutAnywhereBehindTheFirstByte(t *testing.T) {
 	for name, order := range map[string]scripted.Order{
 		"after the frame":          scripted.CutAfter(),

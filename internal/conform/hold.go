@@ -207,3 +207,20 @@ var holdCases = []Case{
 		},
 	},
 }
+
+// cutFrameCases are apart from holdCases, so that the numbers of released cases stay.
+var cutFrameCases = []Case{
+	{
+		Name: "hold keeps waiting after bad_request",
+		Rule: "client-rules.md §8.4",
+		Why:  "The server also says that to a sound client, if an outage of 5 s has cut a frame in two.",
+		run: func(r *run) {
+			for level := r.minLevel(); level <= 2; level++ {
+				r.serveAt(level).Otherwise(once(codec.OpAcquire, scripted.Error("bad_request")))
+				c := r.hold(request{}, 1200, 30)
+				c.want(granted)
+				r.release(c).want(released)
+			}
+		},
+	},
+}
