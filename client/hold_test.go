@@ -121,6 +121,17 @@ func TestClient_8_4_AttemptsThatAreNotRepeated(t *testing.T) {
 	}
 }
 
+func TestClient_8_4_AnAttemptIsCancelledAfterBadRequest(t *testing.T) {
+	withLevel1Server(t, func(r *rig) {
+		r.srv.Otherwise(onlyForOp(codec.OpAcquire, scripted.Error("bad_request")))
+		wantError(r, r.client.Hold(r.ctx, "k", noWork, client.Wait(2*sec)), client.ErrIndeterminate, client.ClassIndeterminate)
+		attempts, cancels := r.receivedFrames(codec.OpAcquire), r.receivedFrames(codec.OpCancel)
+		if len(attempts) < 2 || len(cancels) == 0 || cancels[0].ID != attempts[0].ID {
+			r.Errorf("the attempts are %v and the cancels %v, want several attempts and a cancel of the first", attempts, cancels)
+		}
+	})
+}
+
 func TestClient_8_4_ATimeoutIsPlainOnlyIfTheCancelIsConfirmed(t *testing.T) {
 	for class, cancel := range map[client.Class]scripted.Order{client.ClassNotGranted: scripted.Honest(), client.ClassIndeterminate: scripted.Silent()} {
 		withLevel1Server(t, func(r *rig) {
