@@ -18,6 +18,7 @@ var Releases = map[string]string{
 	"0.15.0": "82fba94d",
 	"0.16.0": "5fc972db",
 	"0.17.0": "a540b7d4",
+	"0.18.0": "95f1654d",
 }
 
 // ReleasedProgram returns the program of one of the Releases. It builds it from the git history, once per clone.
