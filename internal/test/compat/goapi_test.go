@@ -8,7 +8,6 @@ import (
 	"go/types"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 	"testing"
 
@@ -22,9 +21,8 @@ import (
 // goBaseline has the export data of each package. Its comment is the module path.
 const goBaseline = "testdata/go.zip"
 
-// Constants of the server's packages may change their value, as a format version or the size
-// of an enumeration does. Those of the protocol and the client may not.
-var fixedConstants = []string{"./client", "./codec", "./auth"}
+// publicPackages are the Go packages that the manual shows.
+var publicPackages = []string{"./client", "./client/scripted"}
 
 func TestSurfaceOfGo(t *testing.T) {
 	need.Slow(t)
@@ -37,31 +35,24 @@ func TestSurfaceOfGo(t *testing.T) {
 		t.Fatalf("the module path was %s; after make module, run make baseline", released.Path)
 	}
 	for _, change := range apidiff.ModuleChanges(released, today).Changes {
-		fixed := slices.ContainsFunc(fixedConstants, func(dir string) bool { return strings.HasPrefix(change.Message, dir) })
-		if !change.Compatible && (fixed || !strings.Contains(change.Message, ": value changed from ")) {
-			t.Errorf("incompatible with the release: %s", change.Message)
+		if !change.Compatible {
+			t.Errorf("incompatible with the release: %s\n%s", change.Message, ifDeliberate)
 		}
 	}
 }
 
-func importable(p *types.Package) bool {
-	return p.Name() != "main" && !strings.Contains(p.Path(), "/internal/") && slices.ContainsFunc(p.Scope().Names(), token.IsExported)
-}
-
 func loadModule(t *testing.T) *apidiff.Module {
 	const root = "../../.."
-	loaded, err := packages.Load(&packages.Config{Dir: root, Mode: packages.NeedName | packages.NeedTypes | packages.NeedModule | packages.NeedFiles}, "./...")
+	loaded, err := packages.Load(&packages.Config{Dir: root, Mode: packages.NeedName | packages.NeedTypes | packages.NeedModule | packages.NeedFiles}, publicPackages...)
 	if err != nil || packages.PrintErrors(loaded) > 0 {
 		t.Fatalf("loading the module: %v", err)
 	}
 	module := &apidiff.Module{Path: loaded[0].Module.Path}
 	for _, p := range loaded {
-		if importable(p.Types) {
-			module.Packages = append(module.Packages, p.Types)
-			// Reading the directory makes go test drop its cached result when a file in it changes.
-			if _, err := os.ReadDir(filepath.Join(root, strings.TrimPrefix(p.PkgPath, module.Path))); err != nil {
-				t.Fatal(err)
-			}
+		module.Packages = append(module.Packages, p.Types)
+		// Reading the directory makes go test drop its cached result when a file in it changes.
+		if _, err := os.ReadDir(filepath.Join(root, strings.TrimPrefix(p.PkgPath, module.Path))); err != nil {
+			t.Fatal(err)
 		}
 	}
 	return module
