@@ -30,8 +30,8 @@ rename_module() {
 	if [[ $module =~ /v([0-9]+)$ ]]; then
 		major=${BASH_REMATCH[1]}
 	fi
-	# Binary files and the pages about the past keep the old path. So do URLs, and longer names that contain it.
-	git grep -Ilz --fixed-strings "$old" -- ':!CHANGELOG.md' ':!docs/reference/earlier-releases.md' |
+	# Binary files and the changelog keep the old path. So do URLs, and longer names that contain it.
+	git grep -Ilz --fixed-strings "$old" -- ':!CHANGELOG.md' |
 		xargs -0 sed -Ei \
 			-e "s#(^|[^[:alnum:]_./-])${old//./\\.}(\.?([^[:alnum:]_.-]|$))#\1$module\2#g" \
 			-e "s#(${module}[ @]v)[0-9]+\.0\.0\b#\1$major.0.0#g"

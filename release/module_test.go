@@ -83,8 +83,8 @@ func TestModuleRename(t *testing.T) {
 	}
 	c.wantOutput("git grep -ilF -e /0-test -e .0-test -- ':!release/*_test.go' || true", "")
 
-	// Java's package and coordinate stay, and so does the record of earlier releases.
-	c.wantOutput("git diff --name-only -- '*.java' '*.xml' '*.zip' CHANGELOG.md docs/reference/earlier-releases.md", "")
+	// Java's package and coordinate stay, and so does the changelog.
+	c.wantOutput("git diff --name-only -- '*.java' '*.xml' '*.zip' CHANGELOG.md", "")
 
 	// The same path again changes nothing.
 	c.run(`git add . && release/module.sh "$(go list -m)"`)

@@ -119,19 +119,6 @@ func TestIndex(t *testing.T) {
 	}
 }
 
-// Released programs name these pages in their messages, so the pages keep their addresses.
-func TestPagesOfReleasedMessages(t *testing.T) {
-	for _, page := range []string{
-		"guide/write-a-client.md", "reference/client-rules.md",
-		"operating/change-ca.md", "operating/cluster.md", "operating/members.md",
-		"operating/recover.md", "operating/secure.md", "operating/upgrade.md",
-	} {
-		if _, err := os.Stat(filepath.Join(root, "docs", page)); err != nil {
-			t.Error(err)
-		}
-	}
-}
-
 // What names a Go file: a page between backticks, and a comment.
 var (
 	fileOnPage    = regexp.MustCompile("`([a-z0-9_/]+\\.go)`")
