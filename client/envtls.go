@@ -66,7 +66,7 @@ func (f pairFiles) load() (_ *tls.Certificate, certPEM []byte, err error) {
 	if err != nil {
 		return nil, nil, err
 	}
-	pair, err := tls.X509KeyPair(certPEM, keyPEM)
+	pair, err := keyfiles.Pair(certPEM, keyPEM)
 	if err != nil {
 		return nil, nil, fmt.Errorf("%s and %s: %w; must be the paths of a certificate and its unencrypted key", certVariable, keyVariable, err)
 	}

@@ -11,7 +11,10 @@ import (
 	"fmt"
 	"math/big"
 	"net"
+	"os"
 	"time"
+
+	"ticketing.example/internal/keyfiles"
 )
 
 // CA is a private CA: its certificate and key.
@@ -33,7 +36,15 @@ func NewCA(name string, now time.Time, validity time.Duration) (*CA, error) {
 }
 
 func loadCA(crt, key string) (*CA, error) {
-	pair, err := tls.LoadX509KeyPair(crt, key)
+	certFile, err := os.ReadFile(crt)
+	if err != nil {
+		return nil, err
+	}
+	keyFile, err := os.ReadFile(key)
+	if err != nil {
+		return nil, err
+	}
+	pair, err := keyfiles.Pair(certFile, keyFile)
 	if err != nil {
 		return nil, fmt.Errorf("%s and %s: %w", crt, key, err)
 	}

@@ -2,7 +2,6 @@ package certs
 
 import (
 	"crypto/x509"
-	"encoding/pem"
 	"errors"
 	"fmt"
 	"os"
@@ -11,6 +10,7 @@ import (
 	"time"
 
 	"ticketing.example/internal/files"
+	"ticketing.example/internal/keyfiles"
 )
 
 // expiryWarningPeriod is how long before a certificate's expiry Update warns.
@@ -85,12 +85,8 @@ func (d *directory) snapshot(all []Certificate) (restore func() error, err error
 
 // HasExpired reports whether a PEM file begins with a certificate that is no longer valid.
 func HasExpired(text []byte) bool {
-	block, _ := pem.Decode(text)
-	if block == nil {
-		return false
-	}
-	leaf, err := x509.ParseCertificate(block.Bytes)
-	return err == nil && time.Now().After(leaf.NotAfter)
+	chain := keyfiles.Certificates(text)
+	return len(chain) > 0 && time.Now().After(chain[0].NotAfter)
 }
 
 // checkCAKey fails if w's CA exists but its key is missing, as when the operator keeps it offline.
@@ -155,13 +151,9 @@ func readCertificate(path string) (*x509.Certificate, error) {
 	if err != nil {
 		return nil, err
 	}
-	block, _ := pem.Decode(data)
-	if block == nil {
+	chain := keyfiles.Certificates(data)
+	if len(chain) == 0 {
 		return nil, fmt.Errorf("%s: not a PEM certificate: restore it, or move it and its key away for a new one", path)
 	}
-	leaf, err := x509.ParseCertificate(block.Bytes)
-	if err != nil {
-		return nil, fmt.Errorf("%s: %w", path, err)
-	}
-	return leaf, nil
+	return chain[0], nil
 }

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"ticketing.example/internal/inflight"
+	"ticketing.example/internal/keyfiles"
 )
 
 // changeCACure is the advice for members that disagree on the CA.
@@ -146,7 +147,7 @@ func IsBadCertificateAlert(err error) bool { return isAlert(err, alertBadCertifi
 // stores nothing and does not parse the private key, so it cannot see whether that key is usable. If the last choose
 // took the kept pair (p.kept), InUse therefore assumes that the files are still bad.
 func (p *PeerTLS) InUse(now time.Time) []*x509.Certificate {
-	onDisk := parsePEM(p.files.Get().certData)
+	onDisk := keyfiles.Certificates(p.files.Get().certData)
 	last := p.accepted.Load()
 	if last == nil { // there is no other pair
 		return onDisk

@@ -7,6 +7,7 @@ import (
 	"bytes"
 	"crypto/tls"
 	"crypto/x509"
+	"encoding/pem"
 	"errors"
 	"fmt"
 	"io"
@@ -59,6 +60,21 @@ var pemBoundaryFixer = strings.NewReplacer("\ufeff", "\n", "----------BEGIN", "-
 // CleanPEM normalizes a PEM file, because encoding/pem silently skips malformed blocks.
 func CleanPEM(file []byte) []byte {
 	return []byte(pemBoundaryFixer.Replace(string(auth.DecodeText(file))) + "\n")
+}
+
+// Certificates returns the intact certificates of a PEM file, in its order.
+func Certificates(file []byte) (all []*x509.Certificate) {
+	for block, rest := pem.Decode(CleanPEM(file)); block != nil; block, rest = pem.Decode(rest) {
+		if cert, err := x509.ParseCertificate(block.Bytes); err == nil {
+			all = append(all, cert)
+		}
+	}
+	return all
+}
+
+// Pair parses the PEM files of a certificate chain and of its key.
+func Pair(certFile, keyFile []byte) (tls.Certificate, error) {
+	return tls.X509KeyPair(CleanPEM(certFile), CleanPEM(keyFile))
 }
 
 // CheckComplete fails unless pair has every certificate of its file, intact. crypto/tls skips a block that

@@ -5,8 +5,8 @@ package host
 import (
 	"cmp"
 	"crypto/sha256"
+	"crypto/x509"
 	"encoding/json"
-	"encoding/pem"
 	"errors"
 	"fmt"
 	"maps"
@@ -21,10 +21,10 @@ import (
 	"go.etcd.io/etcd/server/v3/storage/wal"
 	"go.etcd.io/etcd/server/v3/storage/wal/walpb"
 
-	"ticketing.example/auth"
 	"ticketing.example/internal/apply/plan"
 	"ticketing.example/internal/credentials"
 	"ticketing.example/internal/files"
+	"ticketing.example/internal/keyfiles"
 	"ticketing.example/internal/prepare"
 	"ticketing.example/internal/setting"
 )
@@ -201,15 +201,9 @@ func (h *Host) wantedFile(path string) []byte {
 func (h *Host) hasOtherCA(settings prepare.Settings) (bool, error) {
 	path := h.wanted["CLUSTER_TLS_CA_FILE"]
 	installed, err := files.ReadOptional(cmp.Or(settings["CLUSTER_TLS_CA_FILE"], path)) // a new host has none
-	own, others := certificates(installed), certificates(h.wantedFile(path))
-	return own != nil && !slices.ContainsFunc(own, func(der string) bool { return slices.Contains(others, der) }), err
-}
-
-func certificates(text []byte) (all []string) {
-	for block, rest := pem.Decode(auth.DecodeText(text)); block != nil; block, rest = pem.Decode(rest) {
-		all = append(all, string(block.Bytes))
-	}
-	return all
+	own, others := keyfiles.Certificates(installed), keyfiles.Certificates(h.wantedFile(path))
+	isWanted := func(ca *x509.Certificate) bool { return slices.ContainsFunc(others, ca.Equal) }
+	return own != nil && !slices.ContainsFunc(own, isWanted), err
 }
 
 // inspectDataDir returns the member ID in a data directory, and whether it has the data of a cluster. Every
