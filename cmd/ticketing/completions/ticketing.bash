@@ -19,9 +19,13 @@ _ticketing() {
 	[[ $line == *[[:space:]] ]] && words+=("")
 	local current=${words[${#words[@]} - 1]} before= word rest
 	[[ $current == *=* ]] && before=${current%%=*}=
+	local program=${words[0]}
+	if [[ $program =~ ^[[:alnum:]_.~/\$+-]+$ ]]; then # only ~ and variables can expand in this
+		eval "program=$program"
+	fi
 	COMPREPLY=()
 	while IFS=$'\t' read -r word rest; do
 		COMPREPLY+=("${word#"$before"}")
-	done < <("${words[0]}" complete -- "${words[@]:1}" 2>/dev/null)
+	done < <("$program" complete -- "${words[@]:1}" 2>/dev/null)
 }
 complete -o default -F _ticketing ticketing
