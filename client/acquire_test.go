@@ -154,7 +154,7 @@ func TestClient_2_4_WaitZeroIsOneImmediateAttempt(t *testing.T) {
 			res := r.acquire(r.ctx, "k", client.Wait(0))
 			wantError(t, res.err, client.ErrIndeterminate, client.ClassIndeterminate)
 			wantDuration(t, res.returnedAt, 5*sec)
-			r.wantOpenConns(0)
+			r.wantCancelled()
 		})
 	})
 	t.Run("late, and 0 all the same", func(t *testing.T) {

@@ -25,7 +25,6 @@ func TestClient_11_CandidatesLeadForDays(t *testing.T) {
 	}
 	inVirtualTime(t, logged, func(r *rig) {
 		r.srv.MaxHold(24 * time.Hour)
-		r.srv.Level2()
 		steps := make(chan uint64, 100)
 		work := func(_ context.Context, ticket *client.Ticket) error {
 			steps <- ticket.Token()
@@ -72,7 +71,6 @@ func TestClient_11_ClosedStandbyDoesNotBlameTheLeader(t *testing.T) {
 	logged := func(cfg *client.Config) { cfg.Logger = slog.New(slog.NewTextHandler(&log, nil)) }
 	inVirtualTime(t, logged, func(r *rig) {
 		r.srv.MaxHold(time.Hour)
-		r.srv.Level2()
 		r.srv.Hold("k", time.Hour)
 		standby := r.startCandidate(r.ctx, func(context.Context, *client.Ticket) error { return nil })
 		time.Sleep(sec)
@@ -141,7 +139,6 @@ func TestClient_11_KeptKeyIsNoLoss(t *testing.T) {
 		logged := func(cfg *client.Config) { cfg.Logger = slog.New(slog.NewTextHandler(&log, nil)) }
 		inVirtualTime(t, logged, func(r *rig) {
 			r.srv.MaxHold(time.Hour)
-			r.srv.Level2()
 			var mute atomic.Bool
 			r.srv.Otherwise(scripted.Choose(func(scripted.Frame) scripted.Order {
 				if mute.Load() {

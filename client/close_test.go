@@ -131,20 +131,14 @@ func TestClient_4_CloseWaitsForAReleaseButNotForAWaiter(t *testing.T) {
 	})
 }
 
-// Close ends a call that asks for MAX_HOLD.
-func TestClient_4_CloseInterruptsTheMaxHoldQuery(t *testing.T) {
-	inVirtualTime(t, nil, func(r *rig) {
-		r.srv.MaxHold(time.Hour)
-		r.mustAcquire("other") // opens a session
+func TestClient_4_CloseInterruptsMaxHold(t *testing.T) {
+	withMaxHold(t, func(r *rig) {
 		r.srv.HangDials(1)
-		asks := r.startAcquire(r.ctx, "k", client.Lease(250*sec), client.AutoExtend())
-		r.sleepUntil(sec)
-		_ = r.client.Close()
-		wantDuration(t, r.elapsed(), sec)
-		wantError(t, wantReturned(t, asks).err, client.ErrClosed, client.ClassNotExecuted)
-		if r.srv.Held("k") != 0 {
-			t.Error("the key is locked, and has no holder")
+		time.AfterFunc(sec, func() { r.client.Close() })
+		if _, err := r.client.MaxHold(r.ctx); !errors.Is(err, client.ErrClosed) {
+			t.Errorf("error is %v, want ErrClosed", err)
 		}
+		wantDuration(t, r.elapsed(), sec)
 	})
 }
 
@@ -332,23 +326,15 @@ func TestClient_5_ADialTimeoutIsNotAContextError(t *testing.T) {
 	})
 }
 
-// A server without protocol extensions is asked for its MAX_HOLD before an extension is resent. If Close interrupts
-// that query, the first copy may still have been executed.
+// Close interrupts an extension that waits to be resent. Its first copy may have been executed.
 func TestClient_4_CloseLeavesASentExtensionIndeterminate(t *testing.T) {
-	inVirtualTime(t, nil, func(r *rig) {
-		r.srv.MaxHold(time.Hour)
-		r.srv.Script(scripted.Honest(), scripted.CutAfter()) // the session: the acquire, and the extension
-		r.srv.Script(scripted.Honest())                      // the first query
-		r.srv.Script(scripted.Honest())                      // the next session
-		r.srv.Script(scripted.Silent())                      // the second query
+	withMaxHold(t, func(r *rig) {
+		r.srv.Script(scripted.Honest(), scripted.CutAfter())
 		ticket := r.mustAcquire("k")
-		if _, err := r.client.MaxHold(r.ctx); err != nil {
-			r.Fatalf("the first query has failed: %v", err)
-		}
+		r.srv.HangDials(1)
 		extended := make(chan error, 1)
 		go func() { extended <- r.client.Extend(r.ctx, "k", ticket.Token(), time.Minute) }()
 		r.sleepUntil(sec)
-		r.wantTotalConns(4)
 		r.client.Close()
 		wantError(r, <-extended, client.ErrClosed, client.ClassIndeterminate)
 	})

@@ -62,7 +62,7 @@ func TestClient_5_3_AnExtensionThatIsSentLate(t *testing.T) {
 }
 
 // A server without MAX_HOLD says so before the work begins; others on the client's
-// connection do not notice the query.
+// connection do not notice its refusal.
 func TestClient_5_1_NoExtensions(t *testing.T) {
 	inVirtualTime(t, nil, func(r *rig) {
 		r.srv.Hold("busy", 20*sec)
@@ -91,12 +91,12 @@ func TestClient_5_2_RenewalsSurviveBriefFaults(t *testing.T) {
 		r.srv.MaxHold(time.Hour)
 		n := 0
 		r.srv.Otherwise(scripted.Choose(func(f scripted.Frame) scripted.Order {
-			if f.Op != codec.OpExtend || f.ID == 0 {
+			if f.Op != codec.OpExtend {
 				return scripted.Honest()
 			}
 			switch n++; n {
 			case 1, 6, 7:
-				return scripted.Silent()
+				return scripted.Hang()
 			case 3:
 				return scripted.CutAfter()
 			case 4:
@@ -134,6 +134,7 @@ func TestClient_5_3_TheContextEndsInTime(t *testing.T) {
 		ends        time.Duration
 	}{
 		"no answer":                   {scripted.Honest(), scripted.Silent(), 40 * sec},
+		"dead connections":            {scripted.Honest(), scripted.Hang(), 40 * sec},
 		"a late answer and no answer": {late, scripted.Silent(), 40 * sec},
 		"not held":                    {scripted.Honest(), scripted.NotHeld(), 20 * sec},
 		"bad op":                      {scripted.Honest(), scripted.Error("bad_op"), 40 * sec},
@@ -142,7 +143,7 @@ func TestClient_5_3_TheContextEndsInTime(t *testing.T) {
 			r.srv.MaxHold(time.Hour)
 			r.srv.Otherwise(scripted.Choose(func(f scripted.Frame) scripted.Order {
 				switch {
-				case f.Op != codec.OpExtend || f.ID == 0:
+				case f.Op != codec.OpExtend:
 					return scripted.Honest()
 				case r.elapsed() < 15*sec:
 					return c.first
@@ -241,7 +242,7 @@ func TestClient_5_4_KeepAfterAnUnansweredExtension(t *testing.T) {
 			r.srv.MaxHold(time.Hour)
 			var hung atomic.Bool
 			r.srv.Otherwise(scripted.Choose(func(f scripted.Frame) scripted.Order {
-				if f.Op == codec.OpExtend && f.ID != 0 && hung.CompareAndSwap(false, true) {
+				if f.Op == codec.OpExtend && hung.CompareAndSwap(false, true) {
 					return scripted.Hang()
 				}
 				return scripted.Honest()
@@ -268,7 +269,7 @@ func TestClient_5_4_KeepAfterALateExtension(t *testing.T) {
 		r.srv.MaxHold(time.Hour)
 		took := 600 * ms
 		r.srv.Otherwise(scripted.Choose(func(f scripted.Frame) scripted.Order {
-			if f.Op == codec.OpExtend && f.ID != 0 {
+			if f.Op == codec.OpExtend {
 				defer func() { took = 200 * ms }()
 				return scripted.After(took, scripted.Honest())
 			}
@@ -284,7 +285,7 @@ func TestClient_5_4_KeepAfterALateExtension(t *testing.T) {
 	})
 }
 
-// Keep succeeds, and the key is freed, if the time to keep is over or nearly over once the client has learned MAX_HOLD.
+// Keep succeeds, and the key is freed, if the time to keep is over or nearly over.
 func TestClient_5_4_KeepSucceedsWhenItsTimeIsNearlyOver(t *testing.T) {
 	for _, maxHold := range []time.Duration{0, 10 * sec, time.Hour} {
 		for _, left := range []time.Duration{500 * ms, 1500 * ms} {
@@ -337,7 +338,7 @@ func TestClient_5_4_KeepAfterTheLease(t *testing.T) {
 	inVirtualTime(t, nil, func(r *rig) { // the server does not answer, and the lease ends
 		r.srv.MaxHold(time.Hour)
 		r.srv.Otherwise(scripted.Choose(func(f scripted.Frame) scripted.Order {
-			if f.Op == codec.OpExtend && f.ID != 0 {
+			if f.Op == codec.OpExtend {
 				return scripted.Silent()
 			}
 			return scripted.Honest()
@@ -368,7 +369,7 @@ func TestClient_5_2_ALockSurvivesSecondsOfFailedRenewals(t *testing.T) {
 	for _, reason := range []string{"no_leader", "auth_failed"} {
 		inVirtualTime(t, nil, func(r *rig) {
 			r.srv.MaxHold(time.Hour)
-			r.answerWithErrorBetween(reason, 10*sec, 16*sec, func(f scripted.Frame) bool { return f.Op == codec.OpExtend && f.ID != 0 })
+			r.answerWithErrorBetween(reason, 10*sec, 16*sec, func(f scripted.Frame) bool { return f.Op == codec.OpExtend })
 			ticket := r.mustAcquire("k", client.AutoExtend())
 			r.sleepUntil(60 * sec)
 			if !ticket.Held() {
@@ -383,7 +384,7 @@ func TestClient_5_2_ALockSurvivesSecondsOfFailedRenewals(t *testing.T) {
 func TestClient_5_4_KeepWithoutALeader(t *testing.T) {
 	inVirtualTime(t, nil, func(r *rig) {
 		r.srv.MaxHold(time.Hour)
-		r.answerWithErrorBetween("no_leader", 10*sec, 28*sec, func(scripted.Frame) bool { return true })
+		r.answerWithErrorBetween("no_leader", 10*sec, 35*sec, func(scripted.Frame) bool { return true })
 		r.mustAcquire("other", client.AutoExtend())
 		err := r.client.Do(r.ctx, "k", 0, func(context.Context, *client.Ticket) error {
 			r.sleepUntil(16 * sec)

@@ -62,7 +62,7 @@ func TestClient_2_7_GracePeriodReleasesALateGrant(t *testing.T) {
 	})
 }
 
-func TestClient_2_7_WithoutAReplyExactlyThatSessionIsClosed(t *testing.T) {
+func TestClient_2_7_WithoutAReplyTheAttemptIsCancelled(t *testing.T) {
 	for name, order := range map[string]scripted.Order{
 		"silent":       scripted.Silent(),
 		"far too late": scripted.After(1251*ms, scripted.Timeout()),
@@ -77,9 +77,9 @@ func TestClient_2_7_WithoutAReplyExactlyThatSessionIsClosed(t *testing.T) {
 				res := <-ch
 				wantError(t, res.err, client.ErrIndeterminate, client.ClassIndeterminate)
 				wantDuration(t, res.returnedAt, graceEndsAt)
-				r.wantOpenConns(0)
-				r.mustAcquire("next") // over another one
-				r.wantTotalConns(2)
+				r.wantCancelled()
+				r.mustAcquire("next") // the server has answered the cancel, so the session stays (§7.3)
+				r.wantTotalConns(1)
 			})
 		})
 	}
@@ -94,16 +94,19 @@ func TestClient_2_7_WithoutAReplyExactlyThatSessionIsClosed(t *testing.T) {
 			wantDuration(t, r.acquire(r.ctx, "k", client.Wait(5*sec)).returnedAt, 6*sec+250*ms-1)
 		})
 	})
-	t.Run("the other session lives on", func(t *testing.T) {
+	t.Run("a dead session closes, and the other lives on", func(t *testing.T) {
 		inVirtualTime(t, func(cfg *client.Config) { cfg.Sessions = 2 }, func(r *rig) {
-			r.srv.Script(scripted.Silent())
+			r.srv.Script(scripted.Hang())
 			mute := r.startAcquire(r.ctx, "mute", client.Wait(2*sec))
 			r.sleepUntil(sec)
 			holder := r.mustAcquire("k", client.Lease(100*sec))
 			r.wantOpenConns(2)
 			waits := r.startAcquire(r.ctx, "k", client.Wait(100*sec)) // on the session with the fewest calls
 			wantError(t, (<-mute).err, client.ErrIndeterminate, client.ClassIndeterminate)
-			r.wantOpenConns(1)
+			r.sleepUntil(4 * sec) // the cancel is overdue too
+			if n := r.client.Stats().Sessions; n != 1 {
+				t.Fatalf("%d sessions are open, want 1", n)
+			}
 			wantStillBlocked(t, waits)
 			if err := holder.Release(r.ctx); err != nil {
 				t.Fatal(err)
@@ -127,8 +130,8 @@ func TestClient_2_7_ABrokenConnectionIsIndeterminateAtOnce(t *testing.T) {
 	})
 }
 
-// Cancelling a session's last waiting acquire closes the connection, which removes the waiter at the server.
-func TestClient_2_7_CancellingTheLastCallClosesTheSession(t *testing.T) {
+// Cancelling a waiting acquire removes its waiter at the server, and the session stays (§7.3).
+func TestClient_2_7_CancellingTheLastCallRemovesItsWaiter(t *testing.T) {
 	inVirtualTime(t, nil, func(r *rig) {
 		r.mustAcquire("k", client.Lease(100*sec))
 		reason := errors.New("the caller has a reason")
@@ -144,7 +147,7 @@ func TestClient_2_7_CancellingTheLastCallClosesTheSession(t *testing.T) {
 		wantError(t, res.err, context.Canceled, client.ClassIndeterminate)
 		wantError(t, res.err, reason, client.ClassIndeterminate)
 		wantDuration(t, res.returnedAt, 2*sec)
-		r.wantOpenConns(0)
+		r.wantOpenConns(1)
 		if n := r.srv.Waiting("k"); n != 0 {
 			t.Fatalf("%d waiters are left at the server", n)
 		}
@@ -158,7 +161,9 @@ func TestClient_2_7_CancellingTheLastCallClosesTheSession(t *testing.T) {
 			cancel()
 			wantReturned(t, one)
 			wantReturned(t, two)
-			r.wantOpenConns(0)
+			if n := r.srv.Waiting("k"); n != 0 {
+				t.Fatalf("%d waiters are left at the server", n)
+			}
 		})
 	})
 }
@@ -215,55 +220,6 @@ func TestClient_2_7_CancellationAmongOthersKeepsTheSession(t *testing.T) {
 		res := <-others
 		if res.err != nil || res.ticket.Token() != 11 {
 			t.Fatalf("the patient one got %v", res.err)
-		}
-	})
-}
-
-// When the last caller on a session has its answer, the server drops the abandoned attempts too.
-func TestClient_2_7_TheLastAnswerAfterACancellation(t *testing.T) {
-	inVirtualTime(t, nil, func(r *rig) {
-		r.srv.Hold("a", 100*sec)
-		r.srv.Hold("b", 5*sec)
-		ctx, cancel := context.WithCancel(r.ctx)
-		left := r.startAcquire(ctx, "a", client.Wait(200*sec))
-		other := r.startAcquire(r.ctx, "b", client.Wait(200*sec))
-		r.sleepUntil(sec)
-		cancel()
-		wantReturned(t, left)
-		r.wantOpenConns(1)
-		if res := <-other; res.err != nil {
-			t.Fatal(res.err)
-		}
-		r.wantOpenConns(0)
-		if n := r.srv.Waiting("a"); n != 0 {
-			t.Fatalf("%d waiters are left at the server", n)
-		}
-	})
-}
-
-// A session with MaxAbandoned abandoned attempts gets no more calls. When it ends, the server
-// drops them, and they delay no other client.
-func TestClient_2_7_TooManyAbandonedAttemptsRetireASession(t *testing.T) {
-	inVirtualTime(t, nil, func(r *rig) {
-		r.srv.Hold("k", 100*sec)
-		longWait := r.startAcquire(r.ctx, "k", client.Wait(200*sec))
-		ctx, cancel := context.WithCancel(r.ctx)
-		for range client.MaxAbandoned - 1 {
-			r.startAcquire(ctx, "k", client.Wait(200*sec))
-		}
-		r.sleepUntil(sec)
-		cancel()
-		r.mustAcquire("a")
-		r.wantTotalConns(1)
-		ctx, cancel = context.WithCancel(r.ctx)
-		last := r.startAcquire(ctx, "k", client.Wait(200*sec))
-		r.sleepUntil(2 * sec)
-		cancel()
-		wantReturned(t, last)
-		r.mustAcquire("b")
-		r.wantTotalConns(2)
-		if res := <-longWait; res.err != nil {
-			t.Fatal(res.err)
 		}
 	})
 }

@@ -16,40 +16,35 @@ import (
 	"ticketing.example/codec"
 )
 
-// With servers of levels 0 and 1, Hold waits through a lost connection, and renews the lease until cancelled work has
+// Hold waits through a lost connection, and renews the lease until cancelled work has
 // returned.
 func TestClient_8_HoldWaitsAndRenewsThroughALongJob(t *testing.T) {
-	for _, extensions := range []bool{false, true} {
-		inVirtualTime(t, nil, func(r *rig) {
-			if r.srv.MaxHold(time.Hour); extensions {
-				r.srv.Extensions()
+	withMaxHold(t, func(r *rig) {
+		r.srv.Hold("k", 900*sec)
+		time.AfterFunc(100*sec, func() { r.srv.Conns()[0].Cut() })
+		ctx, cancel := context.WithCancel(r.ctx)
+		defer cancel()
+		err := r.client.Hold(ctx, "k", func(ctx context.Context, ticket *client.Ticket) error {
+			own, stop := ticket.Context(r.ctx)
+			defer stop()
+			wantDuration(r, r.elapsed(), 900*sec)
+			cancel()
+			time.Sleep(600 * sec)
+			if ctx.Err() == nil || r.srv.Held("k") != ticket.Token() {
+				r.Errorf("%v; held by %d", ctx.Err(), r.srv.Held("k"))
 			}
-			r.srv.Hold("k", 900*sec)
-			time.AfterFunc(100*sec, func() { r.srv.Conns()[0].Cut() })
-			ctx, cancel := context.WithCancel(r.ctx)
-			defer cancel()
-			err := r.client.Hold(ctx, "k", func(ctx context.Context, ticket *client.Ticket) error {
-				own, stop := ticket.Context(r.ctx)
-				defer stop()
-				wantDuration(r, r.elapsed(), 900*sec)
-				cancel()
-				time.Sleep(600 * sec)
-				if ctx.Err() == nil || r.srv.Held("k") != ticket.Token() {
-					r.Errorf("%v; held by %d", ctx.Err(), r.srv.Held("k"))
-				}
-				return own.Err()
-			}, client.Wait(1200*sec))
-			if err != nil || r.srv.Held("k") != 0 {
-				r.Errorf("%v; held by %d", err, r.srv.Held("k"))
-			}
-		})
-	}
+			return own.Err()
+		}, client.Wait(1200*sec))
+		if err != nil || r.srv.Held("k") != 0 {
+			r.Errorf("%v; held by %d", err, r.srv.Held("k"))
+		}
+	})
 }
 
 // Hold and Do fail without sending an acquire if MAX_HOLD is unset, or too short for Keep.
 func TestClient_8_2_RefusedBeforeSending(t *testing.T) {
 	for maxHold, keep := range map[time.Duration]time.Duration{0: 0, 100 * sec: 101 * sec} {
-		withLevel1Server(t, func(r *rig) {
+		withMaxHold(t, func(r *rig) {
 			r.srv.MaxHold(maxHold)
 			for _, err := range []error{r.client.Hold(r.ctx, "k", noWork, client.Keep(keep)), r.client.Do(r.ctx, "k", 0, noWork, client.Keep(600*sec))} {
 				wantError(r, err, client.ErrNoExtensions, client.ClassNotExecuted)
@@ -64,7 +59,7 @@ func TestClient_8_2_RefusedBeforeSending(t *testing.T) {
 
 // Inside a Hold, another Hold or Do of the same key fails with ErrNested, if either is exclusive.
 func TestClient_8_3_ANestedHoldIsRefused(t *testing.T) {
-	withLevel1Server(t, func(r *rig) {
+	withMaxHold(t, func(r *rig) {
 		err := r.client.HoldSet(r.ctx, []string{"a", "b"}, func(ctx context.Context, _ *client.Ticket) error {
 			return r.client.Hold(ctx, "read", func(ctx context.Context, _ *client.Ticket) error {
 				wantError(r, r.client.Hold(ctx, "b", noWork), client.ErrNested, client.ClassNotExecuted)
@@ -82,7 +77,7 @@ func TestClient_8_3_ANestedHoldIsRefused(t *testing.T) {
 
 // A Hold inside another of the same key is allowed on another server, or after the outer ticket is released.
 func TestClient_8_3_AnInnerHoldThatCannotDeadlockIsAllowed(t *testing.T) {
-	withLevel1Server(t, func(r *rig) {
+	withMaxHold(t, func(r *rig) {
 		r.srvB.MaxHold(time.Hour)
 		elsewhere, err := client.New(client.Config{Addrs: []string{"b:1"}, DialContext: r.servers.DialContext})
 		if err != nil {
@@ -110,7 +105,7 @@ func TestClient_8_4_AttemptsThatAreNotRepeated(t *testing.T) {
 		"little of its lease is left": {scripted.After(3500*ms, scripted.Honest()), 0, client.ErrIndeterminate, client.ClassIndeterminate},
 		"its cancel is unanswered":    {scripted.CutAfter(), 0, client.ErrIndeterminate, client.ClassIndeterminate},
 	} {
-		withLevel1Server(t, func(r *rig) {
+		withMaxHold(t, func(r *rig) {
 			r.srv.Script(c.first)
 			r.srv.Otherwise(onlyForOp(codec.OpCancel, scripted.Silent()))
 			wantError(r, r.client.Hold(r.ctx, "k", noWork, client.Wait(c.wait), client.Lease(4*sec)), c.want, c.class)
@@ -122,7 +117,7 @@ func TestClient_8_4_AttemptsThatAreNotRepeated(t *testing.T) {
 }
 
 func TestClient_8_4_AnAttemptIsCancelledAfterBadRequest(t *testing.T) {
-	withLevel1Server(t, func(r *rig) {
+	withMaxHold(t, func(r *rig) {
 		r.srv.Otherwise(onlyForOp(codec.OpAcquire, scripted.Error("bad_request")))
 		wantError(r, r.client.Hold(r.ctx, "k", noWork, client.Wait(2*sec)), client.ErrIndeterminate, client.ClassIndeterminate)
 		attempts, cancels := r.receivedFrames(codec.OpAcquire), r.receivedFrames(codec.OpCancel)
@@ -134,7 +129,7 @@ func TestClient_8_4_AnAttemptIsCancelledAfterBadRequest(t *testing.T) {
 
 func TestClient_8_4_ATimeoutIsPlainOnlyIfTheCancelIsConfirmed(t *testing.T) {
 	for class, cancel := range map[client.Class]scripted.Order{client.ClassNotGranted: scripted.Honest(), client.ClassIndeterminate: scripted.Silent()} {
-		withLevel1Server(t, func(r *rig) {
+		withMaxHold(t, func(r *rig) {
 			r.srv.Hold("k", time.Hour)
 			r.srv.Script(scripted.CutAfter())
 			r.srv.Script(cancel, scripted.Busy())
@@ -151,7 +146,7 @@ func TestClient_8_4_ATimeoutIsPlainOnlyIfTheCancelIsConfirmed(t *testing.T) {
 // for that, they ask for 250 s at once.
 func TestClient_8_5_AShortFirstLease(t *testing.T) {
 	for maxHold, first := range map[time.Duration]uint8{time.Hour: 30, 250 * sec: 250} {
-		withLevel1Server(t, func(r *rig) {
+		withMaxHold(t, func(r *rig) {
 			r.srv.MaxHold(maxHold)
 			work := func(_ context.Context, ticket *client.Ticket) error {
 				wantDuration(r, time.Until(ticket.Deadline()), 249500*ms)
@@ -172,7 +167,7 @@ func TestClient_8_5_AShortFirstLease(t *testing.T) {
 }
 
 func TestClient_8_5_AFirstLeaseThatIsNotExtendedIsReleased(t *testing.T) {
-	withLevel1Server(t, func(r *rig) {
+	withMaxHold(t, func(r *rig) {
 		r.srv.Otherwise(onlyForOp(codec.OpExtend, scripted.NotHeld()))
 		if res := r.acquire(r.ctx, "k", client.Lease(250*sec), client.ShortFirstLease()); res.err == nil || len(r.receivedReleases()) != 1 {
 			r.Errorf("%v; released %v", res.err, r.receivedReleases())
@@ -182,7 +177,7 @@ func TestClient_8_5_AFirstLeaseThatIsNotExtendedIsReleased(t *testing.T) {
 
 // A Keep within the default lease of 30 s needs no extension, so it may exceed MAX_HOLD.
 func TestClient_8_2_AKeepThatFitsInTheLease(t *testing.T) {
-	withLevel1Server(t, func(r *rig) {
+	withMaxHold(t, func(r *rig) {
 		r.srv.MaxHold(10 * sec)
 		wantError(r, r.client.Hold(r.ctx, "k", noWork, client.Keep(31*sec)), client.ErrNoExtensions, client.ClassNotExecuted)
 		if err := r.client.Hold(r.ctx, "k", noWork, client.Keep(30*sec)); err != nil {
@@ -194,7 +189,7 @@ func TestClient_8_2_AKeepThatFitsInTheLease(t *testing.T) {
 
 func TestClient_9_3_ALostLockFailsHold(t *testing.T) {
 	for reason, at := range map[string]time.Duration{"MAX_HOLD of 1h": time.Hour, "was freed": 11 * sec} {
-		withLevel1Server(t, func(r *rig) {
+		withMaxHold(t, func(r *rig) {
 			var cause error
 			err := r.client.Hold(r.ctx, "k", func(ctx context.Context, ticket *client.Ticket) error {
 				if reason == "was freed" {
@@ -221,7 +216,7 @@ func TestClient_9_3_ALostLockFailsHold(t *testing.T) {
 
 // Close does not wait for work whose context is not cancelled. That work runs until shortly before its lease expires.
 func TestClient_9_5_CloseDoesNotWaitForOtherWork(t *testing.T) {
-	withLevel1Server(t, func(r *rig) {
+	withMaxHold(t, func(r *rig) {
 		_ = r.client.Hold(r.ctx, "k", func(ctx context.Context, _ *client.Ticket) error {
 			r.client.Close()
 			wantDuration(r, r.elapsed(), 0)
@@ -234,7 +229,7 @@ func TestClient_9_5_CloseDoesNotWaitForOtherWork(t *testing.T) {
 
 func TestClient_9_5_CloseWaitsForCancelledWork(t *testing.T) {
 	for takes, released := range map[time.Duration]bool{900 * ms: true, 2 * sec: false} {
-		withLevel1Server(t, func(r *rig) {
+		withMaxHold(t, func(r *rig) {
 			ctx, cancel := context.WithCancel(r.ctx)
 			work := func(ctx context.Context, _ *client.Ticket) error {
 				<-ctx.Done()
@@ -257,7 +252,7 @@ func TestClient_9_5_CloseWaitsForCancelledWork(t *testing.T) {
 }
 
 func TestClient_9_6_APanicReleases(t *testing.T) {
-	withLevel1Server(t, func(r *rig) {
+	withMaxHold(t, func(r *rig) {
 		defer func() {
 			if recover() == nil || r.srv.Held("k") != 0 {
 				r.Errorf("held by %d", r.srv.Held("k"))
@@ -269,7 +264,7 @@ func TestClient_9_6_APanicReleases(t *testing.T) {
 
 // The error for a duration that is out of range says what to use instead.
 func TestClient_1_RangeErrorsSayWhatToUseInstead(t *testing.T) {
-	withLevel1Server(t, func(r *rig) {
+	withMaxHold(t, func(r *rig) {
 		for want, err := range map[string]error{
 			"LongWait":           r.client.Do(r.ctx, "k", 0, noWork, client.Wait(600*sec)),
 			"use Hold":           r.client.Do(r.ctx, "k", 600*sec, noWork),
@@ -284,7 +279,7 @@ func TestClient_1_RangeErrorsSayWhatToUseInstead(t *testing.T) {
 
 // When Hold refuses a call, the error says what is wrong or how to fix it.
 func TestClient_8_HoldExplainsItsRefusals(t *testing.T) {
-	withLevel1Server(t, func(r *rig) {
+	withMaxHold(t, func(r *rig) {
 		r.srv.MaxHold(0)
 		for want, err := range map[string]error{
 			"set it, such as MAX_HOLD=24h, or use Do": r.client.Hold(r.ctx, "k", noWork),
@@ -316,7 +311,7 @@ func TestClient_10_AnyTextAsAKey(t *testing.T) {
 
 // A snapshot of a process whose client is unused must contain no id, or all its copies would share it.
 func TestClient_7_1_TheIDIsDrawnAtTheFirstConnection(t *testing.T) {
-	withLevel1Server(t, func(r *rig) {
+	withMaxHold(t, func(r *rig) {
 		r.srv.MaxHold(time.Hour)
 		ids := [][16]byte{r.client.ID()}
 		for i := range 2 {
@@ -337,7 +332,7 @@ func TestClient_7_1_ClonesGetDifferentIDs(t *testing.T) {
 	var ids [2][16]byte
 	for i := range ids {
 		cryptotest.SetGlobalRandom(t, 1)
-		withLevel1Server(t, func(r *rig) {
+		withMaxHold(t, func(r *rig) {
 			time.Sleep(time.Duration(i) * time.Nanosecond)
 			ids[i] = r.client.DrawID()
 		})
@@ -348,7 +343,7 @@ func TestClient_7_1_ClonesGetDifferentIDs(t *testing.T) {
 }
 
 func TestClient_8_5_TheFullLeaseCountsFromItsRequest(t *testing.T) {
-	withLevel1Server(t, func(r *rig) {
+	withMaxHold(t, func(r *rig) {
 		lateReply := scripted.Then(scripted.Hold(scripted.Honest()), scripted.After(700*ms, scripted.Flush(scripted.Silent())))
 		r.srv.Otherwise(onlyForOp(codec.OpExtend, lateReply))
 		ticket := r.mustAcquire("k", client.Lease(250*sec), client.ShortFirstLease())

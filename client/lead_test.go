@@ -25,7 +25,6 @@ func TestClient_6_3_NoticeBeforeMaxHold(t *testing.T) {
 		t.Run(fmt.Sprint(c.lease, " of ", c.maxHold), func(t *testing.T) {
 			inVirtualTime(t, nil, func(r *rig) {
 				r.srv.MaxHold(c.maxHold)
-				r.srv.Level2()
 				ctx, cancel := context.WithCancel(r.ctx)
 				defer cancel()
 				_ = r.client.Lead(ctx, "k", func(ctx context.Context, ticket *client.Ticket) error {

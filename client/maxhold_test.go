@@ -2,10 +2,10 @@ package client_test
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"math"
 	"strings"
-	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -46,7 +46,7 @@ func TestClient_5_3_AnExtensionResentBeyondMaxHold(t *testing.T) {
 		r.srv.MaxHold(45 * sec)
 		r.srv.Otherwise(scripted.Choose(func(f scripted.Frame) scripted.Order {
 			if f.Op == codec.OpExtend && r.elapsed() == 20*sec {
-				return scripted.Hold(scripted.Honest())
+				return executeAndHang()
 			}
 			return scripted.Honest()
 		}))
@@ -59,43 +59,46 @@ func TestClient_5_3_AnExtensionResentBeyondMaxHold(t *testing.T) {
 	})
 }
 
-// The client asks for MAX_HOLD once, and again after a restart without it. A server
-// that is not the leader names the leader, and the client asks that one.
-func TestClient_5_1_MaxHoldIsAskedForOnce(t *testing.T) {
-	inVirtualTime(t, nil, func(r *rig) {
-		r.srv.MaxHold(time.Hour)
-		for _, key := range []string{"a", "b", "c"} {
-			r.mustAcquire(key, client.AutoExtend())
+// Each connection reports MAX_HOLD, so the client sends no query, and notices a restart without that setting.
+func TestClient_5_1_MaxHoldComesWithEachConnection(t *testing.T) {
+	withMaxHold(t, func(r *rig) {
+		r.mustAcquire("a", client.AutoExtend())
+		if maxHold, err := r.client.MaxHold(r.ctx); maxHold != time.Hour || err != nil {
+			t.Errorf("MaxHold returns %v and %v, want 1h and no error", maxHold, err)
 		}
-		if asked := len(r.receivedFrames(codec.OpExtend)); asked != 1 {
-			t.Errorf("asked %d times", asked)
+		if sent := r.srv.Frames(); len(sent) != 1 {
+			t.Errorf("the server has received %+v, want only the acquire", sent)
 		}
 		r.srv.MaxHold(0)
-		r.sleepUntil(11 * sec) // an extension was refused
-		wantError(t, r.acquire(r.ctx, "d", client.AutoExtend()).err, client.ErrNoExtensions, client.ClassNotExecuted)
+		r.srv.Conns()[0].Cut()
+		synctest.Wait()
+		wantError(t, r.acquire(r.ctx, "b", client.AutoExtend()).err, client.ErrNoExtensions, client.ClassNotExecuted)
+		if maxHold, err := r.client.MaxHold(r.ctx); maxHold != 0 || err != nil {
+			t.Errorf("after the restart, MaxHold returns %v and %v, want 0 and no error", maxHold, err)
+		}
 	})
+}
+
+func TestClient_5_1_MaxHoldIsTheLeaders(t *testing.T) {
 	inVirtualTime(t, nil, func(r *rig) {
 		r.srv.MaxHold(2 * time.Hour) // this server has lost leadership
+		r.srv.Greeting("none no_nonce\nMb:1\n")
 		r.srv.Otherwise(scripted.Moved("b:1"))
 		r.srvB.MaxHold(time.Hour)
-		maxHold, err := r.client.MaxHold(r.ctx)
-		if err != nil {
-			t.Errorf("the query for MAX_HOLD has failed: %v", err)
-		}
-		if maxHold != time.Hour {
-			t.Errorf("MAX_HOLD is %v, want that of the second server, %v", maxHold, time.Hour)
+		if maxHold, err := r.client.MaxHold(r.ctx); maxHold != time.Hour || err != nil {
+			t.Errorf("MaxHold returns %v and %v, want the second server's 1h and no error", maxHold, err)
 		}
 	})
 }
 
 // The first server is silent. The client has time to ask the second one.
-func TestClient_5_1_MaxHoldQueryMovesOnFromASilentServer(t *testing.T) {
+func TestClient_5_1_MaxHoldMovesOnFromASilentServer(t *testing.T) {
 	inVirtualTime(t, func(cfg *client.Config) { cfg.Addrs = []string{"a:1", "b:1"} }, func(r *rig) {
 		r.srv.Greeting("")
 		r.srvB.MaxHold(time.Hour)
 		maxHold, err := r.client.MaxHold(r.ctx)
 		if err != nil {
-			t.Errorf("the query for MAX_HOLD has failed: %v", err)
+			t.Errorf("MaxHold has failed: %v", err)
 		}
 		if maxHold != time.Hour {
 			t.Errorf("MAX_HOLD is %v, want that of the second server, %v", maxHold, time.Hour)
@@ -103,89 +106,34 @@ func TestClient_5_1_MaxHoldQueryMovesOnFromASilentServer(t *testing.T) {
 	})
 }
 
-// The end of the caller's context ends the query for MAX_HOLD, too.
-func TestClient_5_1_ContextCancelsTheMaxHoldQuery(t *testing.T) {
+func TestClient_5_1_TheContextEndsMaxHold(t *testing.T) {
 	for name, silent := range map[string]func(r *rig){
 		"no connection": func(r *rig) { r.srv.HangDials(1) },
 		"no greeting":   func(r *rig) { r.srv.Greeting("") },
-		"no answer":     func(r *rig) { r.srv.Script(scripted.Silent()) },
+		"no answer":     func(r *rig) { r.srv.Script(scripted.Stall(0)) },
 	} {
-		for _, known := range []bool{false, true} { // whether the client learned MAX_HOLD before a reconnect
-			inVirtualTime(t, nil, func(r *rig) {
-				r.srv.MaxHold(time.Hour)
-				r.mustAcquire("other") // opens a session
-				if known {
-					r.mustAcquire("extended", client.AutoExtend())
-					r.srv.Conns()[0].Cut()
-					r.mustAcquire("another")
-				}
-				silent(r)
-				ctx, cancel := context.WithTimeout(r.ctx, sec)
-				defer cancel()
-				res := r.acquire(ctx, "k", client.AutoExtend())
-				wantError(t, res.err, context.DeadlineExceeded, client.ClassNotExecuted)
-				wantDuration(t, res.returnedAt, sec)
-				synctest.Wait()
-				if r.srv.Held("k") != 0 {
-					t.Errorf("%s, known %v: the key is still held", name, known)
-				}
-			})
-		}
-	}
-}
-
-// After a reconnect, the query for MAX_HOLD gets no connection. The client uses the previous value, and only the first
-// call waits.
-func TestClient_5_1_AHungMaxHoldQueryUsesThePreviousValue(t *testing.T) {
-	inVirtualTime(t, nil, func(r *rig) {
-		r.srv.MaxHold(time.Hour)
-		r.mustAcquire("a", client.AutoExtend())
-		r.srv.Conns()[0].Cut()
-		r.mustAcquire("b")
-		begun := r.elapsed()
-		r.srv.HangDials(math.MaxInt8)
-		for _, key := range []string{"c", "d"} {
-			r.mustAcquire(key, client.AutoExtend())
-			wantDuration(t, r.elapsed(), begun+5*sec)
-		}
-		for _, conn := range r.srv.Conns() {
-			conn.Cut()
-		}
-		r.sleepUntil(begun + 6*sec)
-		ctx, cancel := context.WithTimeout(r.ctx, sec)
-		defer cancel()
-		if maxHold, err := r.client.MaxHold(ctx); maxHold != time.Hour || err != nil { // Lead makes the same query
-			t.Errorf("MAX_HOLD %v, %v", maxHold, err)
-		}
-	})
-}
-
-// A short lease is renewed in time, even if the query for MAX_HOLD hangs after a reconnect.
-func TestClient_5_2_AShortLeaseSurvivesAHungMaxHoldQuery(t *testing.T) {
-	inVirtualTime(t, nil, func(r *rig) {
-		r.srv.MaxHold(time.Hour)
-		ticket := r.mustAcquire("k", client.Lease(6*sec), client.AutoExtend())
-		r.srv.Conns()[0].Cut()
-		r.mustAcquire("other")
-		r.srv.HangDials(math.MaxInt8)
-		r.sleepUntil(20 * sec)
-		if !ticket.Held() {
-			t.Error("the lease has expired")
-		}
-	})
-}
-
-// The query for MAX_HOLD comes first, so it uses up nothing of the lease.
-func TestClient_2_10_MaxHoldQueryUsesNoneOfTheLease(t *testing.T) {
-	for lease, budget := range map[time.Duration]time.Duration{sec: 0, 10 * sec: 9 * sec} {
-		inVirtualTime(t, func(cfg *client.Config) { cfg.DialContext = delayDials(1500*ms, cfg.DialContext) }, func(r *rig) {
-			r.srv.MaxHold(time.Hour)
-			_, err := r.client.Acquire(r.ctx, "k", budget, client.Lease(lease), client.AutoExtend())
-			if err != nil {
-				t.Errorf("lease %v, budget %v: the error is %v", lease, budget, err)
+		withMaxHold(t, func(r *rig) {
+			silent(r)
+			ctx, cancel := context.WithTimeout(r.ctx, sec)
+			defer cancel()
+			if _, err := r.client.MaxHold(ctx); !errors.Is(err, context.DeadlineExceeded) {
+				t.Errorf("%s: error is %v, want the context's", name, err)
 			}
+			wantDuration(t, r.elapsed(), sec)
 		})
 	}
+}
+
+func TestClient_5_1_InAnOutageMaxHoldReturnsThePreviousValue(t *testing.T) {
+	withMaxHold(t, func(r *rig) {
+		r.mustAcquire("k")
+		r.srv.HangDials(math.MaxInt8)
+		r.srv.Conns()[0].Cut()
+		synctest.Wait()
+		if maxHold, err := r.client.MaxHold(r.ctx); maxHold != time.Hour || err != nil {
+			t.Errorf("MaxHold returns %v and %v, want 1h and no error", maxHold, err)
+		}
+	})
 }
 
 // A Keep for all of MAX_HOLD succeeds, although network delay puts its extension slightly beyond that limit.
@@ -193,7 +141,7 @@ func TestClient_5_4_KeepForMaxHold(t *testing.T) {
 	inVirtualTime(t, nil, func(r *rig) {
 		r.srv.MaxHold(600 * sec)
 		r.srv.Otherwise(scripted.Choose(func(f scripted.Frame) scripted.Order {
-			if f.Op == codec.OpExtend && f.ID != 0 {
+			if f.Op == codec.OpExtend {
 				return scripted.After(100*ms, scripted.Honest())
 			}
 			return scripted.Honest()
@@ -257,7 +205,7 @@ func TestClient_5_1_AtMaxHoldFollowsALowerMaxHoldAtOnce(t *testing.T) {
 	})
 }
 
-// The server is restarted with a lower MAX_HOLD. The client asks again, and the contexts of old and
+// The server is restarted with a lower MAX_HOLD. The contexts of old and
 // new tickets end in time.
 func TestClient_5_1_ALowerMaxHold(t *testing.T) {
 	inVirtualTime(t, nil, func(r *rig) {
@@ -282,30 +230,7 @@ func TestClient_5_1_ALowerMaxHold(t *testing.T) {
 	})
 }
 
-// Callers that need MAX_HOLD at the same time share one query, even if the server has no MAX_HOLD.
-func TestClient_5_1_CallersShareOneMaxHoldQuery(t *testing.T) {
-	for _, maxHold := range []time.Duration{0, time.Hour} {
-		inVirtualTime(t, func(cfg *client.Config) { cfg.DialContext = delayDials(ms, cfg.DialContext) }, func(r *rig) {
-			r.srv.MaxHold(maxHold)
-			var wg sync.WaitGroup
-			for i := range 200 {
-				wg.Go(func() {
-					err := r.client.Do(r.ctx, fmt.Sprint("k", i), 0, func(context.Context, *client.Ticket) error { return nil },
-						client.Keep(10*sec))
-					if err != nil {
-						t.Error(err)
-					}
-				})
-			}
-			wg.Wait()
-			r.wantTotalConns(2)
-			r.wantOpenConns(1)
-		})
-	}
-}
-
-// A server is restarted without MAX_HOLD. The tickets whose leases were extended do not send K: each one
-// would end the connection of all.
+// A server is restarted without MAX_HOLD. The tickets whose leases were extended send no more extensions.
 func TestClient_5_3_ARestartWithoutMaxHold(t *testing.T) {
 	inVirtualTime(t, nil, func(r *rig) {
 		r.srv.MaxHold(time.Hour)
@@ -322,15 +247,8 @@ func TestClient_5_3_ARestartWithoutMaxHold(t *testing.T) {
 		if made = len(r.srv.Conns()) - made; made > 2 {
 			t.Errorf("%d connections were made after the restart", made)
 		}
-	})
-	inVirtualTime(t, nil, func(r *rig) { // the client does nothing else
-		r.srv.MaxHold(time.Hour)
-		r.mustAcquire("k", client.AutoExtend())
-		r.srv.MaxHold(0)
-		r.srv.Conns()[0].Cut()
-		r.sleepUntil(60 * sec)
-		if n := r.client.Stats().Connects; n != 1 {
-			t.Errorf("%d sessions, the last of them for K", n)
+		if at, _ := r.receivedExtensions(); len(at) != 0 {
+			t.Errorf("extended after %v, want never", at)
 		}
 	})
 }

@@ -112,11 +112,9 @@ func TestClient_4_AThousandWaitersOnOneSession(t *testing.T) {
 				}
 			})
 		}
-		for i := range 999 {
+		for i := range 1000 {
 			startAcquire(i)
 		}
-		r.sleepUntil(1 * sec)
-		startAcquire(999) // is not abandoned: a session that only has such attempts is left, and a release makes another one
 		r.sleepUntil(3 * sec)
 		if n := r.srv.Waiting("k"); n != 1000 {
 			t.Fatalf("%d waiters", n)
@@ -132,11 +130,13 @@ func TestClient_4_AThousandWaitersOnOneSession(t *testing.T) {
 		}
 		r.wantOpenConns(1)
 		r.wantTotalConns(1)
-		// The abandoned attempts were granted too, in order, and released.
-		st := r.client.Stats()
-		if st.CompensationsSent != 100 {
-			t.Fatalf("%d compensating releases were sent, want 100, one for each cancelled acquire", st.CompensationsSent)
+		if n := len(r.receivedFrames(codec.OpCancel)); n != 100 {
+			t.Fatalf("%d cancels were sent, want 100, one for each cancelled acquire", n)
 		}
+		if n := r.srv.Granted("k"); n != 401 {
+			t.Fatalf("the key was granted %d times, want 401: never to a cancelled acquire", n)
+		}
+		st := r.client.Stats()
 		if st.CompensationsDropped != 0 {
 			t.Fatalf("%d compensating releases were dropped, want 0", st.CompensationsDropped)
 		}
@@ -210,13 +210,12 @@ func TestClient_4_UnaskedRepliesChangeNothing(t *testing.T) {
 		codec.AppendGranted(nil, 6, 2, "k"), // a second answer to an attempt that was answered
 	}
 	inVirtualTime(t, nil, func(r *rig) {
-		r.mustAcquire("first")
 		orders := []scripted.Order{}
 		for _, frame := range unasked {
 			orders = append(orders, scripted.Raw(frame))
 		}
-		r.srv.Conns()[0].Cut()
-		r.srv.Script(scripted.Honest(), scripted.Then(append(orders, scripted.Honest())...))
+		r.srv.Script(scripted.Honest(), scripted.Honest(), scripted.Then(append(orders, scripted.Honest())...))
+		r.mustAcquire("first")
 		r.mustAcquire("second")
 		third := r.mustAcquire("third")
 		if err := third.Release(r.ctx); err != nil {

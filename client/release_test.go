@@ -62,22 +62,26 @@ func TestClient_3_1_ReleasesGoFirst(t *testing.T) {
 
 // A release gives up as indeterminate after 5 s in total, including its resends and reconnects.
 func TestClient_3_1_AReleaseTimesOutAfterFiveSecondsInTotal(t *testing.T) {
-	t.Run("silence", func(t *testing.T) {
-		inVirtualTime(t, nil, func(r *rig) {
-			r.srv.Script(scripted.Grant(7))
-			ticket := r.mustAcquire("k")
-			r.srv.Otherwise(scripted.Silent())
-			r.srv.Conns()[0].Cut()
-			r.sleepUntil(10 * sec)
-			res := <-r.startRelease(r.ctx, ticket)
-			wantError(t, res.err, client.ErrIndeterminate, client.ClassIndeterminate)
-			wantDuration(t, res.returnedAt, 15*sec)
-			if n := len(r.receivedReleases()); n != 3 { // after 0, 1 and 3 s
-				t.Fatalf("it was sent %d times", n)
-			}
-			r.wantOpenConns(0) // no other call was waiting for those sessions
+	for name, silence := range map[string]struct {
+		order  scripted.Order
+		copies int
+	}{
+		"dead connections": {scripted.Hang(), 3},   // after 0, 1 and 3 s (§3.4)
+		"a stuck disk":     {scripted.Silent(), 1}, // the pings are answered (§7.8)
+	} {
+		t.Run(name, func(t *testing.T) {
+			inVirtualTime(t, nil, func(r *rig) {
+				r.srv.Otherwise(onlyForOp(codec.OpRelease, silence.order))
+				r.mustAcquire("other", client.Lease(sec)) // opens a session
+				r.sleepUntil(2 * sec)                     // the client holds nothing, so only the release makes it reconnect
+				wantError(t, r.client.Release(r.ctx, "k", 7), client.ErrIndeterminate, client.ClassIndeterminate)
+				wantDuration(t, r.elapsed(), 7*sec)
+				if n := len(r.receivedReleases()); n != silence.copies {
+					t.Fatalf("it was sent %d times, want %d", n, silence.copies)
+				}
+			})
 		})
-	})
+	}
 	t.Run("reconnects and retries included", func(t *testing.T) {
 		inVirtualTime(t, nil, func(r *rig) {
 			r.srv.Script(scripted.Grant(7))
@@ -121,7 +125,7 @@ func TestClient_3_1_AReleaseTimesOutAfterFiveSecondsInTotal(t *testing.T) {
 	})
 	t.Run("a session on which others wait is kept", func(t *testing.T) {
 		inVirtualTime(t, nil, func(r *rig) {
-			r.srv.Script(scripted.Grant(7), scripted.After(20*sec, scripted.Grant(8)), scripted.Silent())
+			r.srv.Script(scripted.Honest(), scripted.After(5*sec, scripted.Grant(8)), scripted.Hang())
 			ticket := r.mustAcquire("k")
 			other := r.startAcquire(r.ctx, "other")
 			r.sleepUntil(0)
@@ -189,7 +193,7 @@ func TestClient_3_2_NotHeldAfterAnUnseenReplySaysSo(t *testing.T) {
 		sure  bool // the lease has not ended when N comes
 	}{{2 * sec, true}, {sec, false}} {
 		inVirtualTime(t, nil, func(r *rig) { // a ticket knows its lease
-			r.srv.Script(scripted.Honest(), scripted.Hold(scripted.Honest()))
+			r.srv.Script(scripted.Honest(), executeAndHang())
 			ticket := r.mustAcquire("k", client.Lease(tc.lease))
 			err := ticket.Release(r.ctx)
 			wantWithinBackoffOf(t, r.elapsed(), sec) // the release was resent
@@ -253,9 +257,6 @@ func TestClient_3_2_RepliesAreMatchedByTokenAndKey(t *testing.T) {
 
 func TestClient_3_3_CompensationsAreBoundedAndTheDroppedAreVisible(t *testing.T) {
 	inVirtualTime(t, nil, func(r *rig) {
-		r.mustAcquire("first") // a session that answers
-		r.srv.Conns()[0].Cut()
-		r.wantOpenConns(0)
 		r.srv.HangDials(math.MaxInt8)
 		for i := range client.MaxCompensations + 10 {
 			_, err := r.client.IssueTicket(fmt.Sprint("k", i), 7, 0, 0, sec, 0) // late, so it is released
@@ -327,48 +328,44 @@ func TestClient_3_3_CompensationsAreBoundedAndTheDroppedAreVisible(t *testing.T)
 	})
 }
 
-// At every level of the server, callers have their error after 5 s, and the queue's limit applies to what is resent.
+// Callers have their error after 5 s, and the queue's limit applies to what is resent.
 func TestClient_9_3_ResentReleasesAreBounded(t *testing.T) {
 	const jobs = client.MaxCompensations + 10
-	for _, setLevel := range []func(*scripted.Server){func(*scripted.Server) {}, (*scripted.Server).Extensions, (*scripted.Server).Level2} {
-		inVirtualTime(t, nil, func(r *rig) {
-			r.srv.MaxHold(time.Hour)
-			setLevel(r.srv)
-			r.srv.Otherwise(scripted.Choose(func(scripted.Frame) scripted.Order {
-				if r.elapsed() > sec && r.elapsed() < 20*sec {
-					return scripted.Error("no_leader")
+	withMaxHold(t, func(r *rig) {
+		r.srv.Otherwise(scripted.Choose(func(scripted.Frame) scripted.Order {
+			if r.elapsed() > sec && r.elapsed() < 20*sec {
+				return scripted.Error("no_leader")
+			}
+			return scripted.Honest()
+		}))
+		for i := range jobs {
+			go func() {
+				err := r.client.Hold(r.ctx, fmt.Sprint("k", i), func(context.Context, *client.Ticket) error {
+					time.Sleep(2*sec - r.elapsed())
+					return nil
+				})
+				if !errors.As(err, new(*client.ReleaseError)) || r.elapsed() != 7*sec {
+					r.Errorf("after %v: %v", r.elapsed(), err)
 				}
-				return scripted.Honest()
-			}))
-			for i := range jobs {
-				go func() {
-					err := r.client.Hold(r.ctx, fmt.Sprint("k", i), func(context.Context, *client.Ticket) error {
-						time.Sleep(2*sec - r.elapsed())
-						return nil
-					})
-					if !errors.As(err, new(*client.ReleaseError)) || r.elapsed() != 7*sec {
-						r.Errorf("after %v: %v", r.elapsed(), err)
-					}
-				}()
+			}()
+		}
+		r.sleepUntil(22 * sec)
+		held := 0
+		for i := range jobs {
+			if r.srv.Held(fmt.Sprint("k", i)) != 0 {
+				held++
 			}
-			r.sleepUntil(22 * sec)
-			held := 0
-			for i := range jobs {
-				if r.srv.Held(fmt.Sprint("k", i)) != 0 {
-					held++
-				}
-			}
-			if st := r.client.Stats(); held != 10 || st.CompensationsDropped != 10 {
-				r.Errorf("%d keys are held; %+v", held, st)
-			}
-		})
-	}
+		}
+		if st := r.client.Stats(); held != 10 || st.CompensationsDropped != 10 {
+			r.Errorf("%d keys are held; %+v", held, st)
+		}
+	})
 }
 
 // Go's clock and timers stop while the machine is suspended, but the lease keeps running.
 func TestClient_9_3_NoReleaseIsResentAfterASuspensionThatOutlastsTheLease(t *testing.T) {
 	for suspended, wantReleased := range map[time.Duration]bool{10 * sec: true, 30 * sec: false} {
-		withLevel1Server(t, func(r *rig) {
+		withMaxHold(t, func(r *rig) {
 			r.srv.MaxHold(time.Hour)
 			r.srv.Otherwise(scripted.Choose(func(f scripted.Frame) scripted.Order {
 				if f.Op == codec.OpRelease && f.Key == "k" && r.elapsed() < 7*sec {
@@ -461,9 +458,9 @@ func TestClient_5_ASecondRelease(t *testing.T) {
 	})
 	t.Run("of one that got no answer succeeds", func(t *testing.T) {
 		inVirtualTime(t, nil, func(r *rig) {
-			r.srv.Script(scripted.Honest(), scripted.Hold(scripted.Honest()))
+			r.srv.Script(scripted.Honest(), scripted.CutReply(0, scripted.Honest()))
 			ticket := r.mustAcquire("k")
-			r.srv.Otherwise(scripted.Silent())
+			r.srv.Otherwise(scripted.Error("no_leader"))
 			wantError(t, ticket.Release(r.ctx), client.ErrIndeterminate, client.ClassIndeterminate)
 			r.srv.Otherwise(scripted.Honest())
 			if err := ticket.Release(r.ctx); err != nil { // the server says N: it is released

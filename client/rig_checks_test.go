@@ -105,6 +105,15 @@ func (r *rig) receivedFrames(op codec.Op) []scripted.Frame {
 	return got
 }
 
+// wantCancelled checks that a:1 has received a cancel of its first acquire, on the connection of that acquire.
+func (r *rig) wantCancelled() {
+	r.Helper()
+	acquire, cancels := r.receivedFrames(codec.OpAcquire)[0], r.receivedFrames(codec.OpCancel)
+	if len(cancels) == 0 || cancels[0].ID != acquire.ID || cancels[0].Conn != acquire.Conn {
+		r.Fatalf("the cancels are %+v, want one behind the acquire %+v", cancels, acquire)
+	}
+}
+
 // acquiresAtSrvB returns the acquires that b:1 has received.
 func (r *rig) acquiresAtSrvB() []scripted.Frame {
 	synctest.Wait()
@@ -139,13 +148,10 @@ func (r *rig) probeTimes(key string) []time.Duration {
 	return got
 }
 
-// receivedExtensions returns when a:1 received lease extensions, and for how many seconds. It omits queries for
-// MAX_HOLD.
+// receivedExtensions returns when a:1 received lease extensions, and for how many seconds.
 func (r *rig) receivedExtensions() (at []time.Duration, seconds []uint32) {
 	for _, f := range r.receivedFrames(codec.OpExtend) {
-		if f.ID != 0 {
-			at, seconds = append(at, f.At.Sub(r.start)), append(seconds, f.Seconds)
-		}
+		at, seconds = append(at, f.At.Sub(r.start)), append(seconds, f.Seconds)
 	}
 	return at, seconds
 }

@@ -24,6 +24,11 @@ func onlyForOp(op codec.Op, order scripted.Order) scripted.Order {
 	})
 }
 
+// executeAndHang executes the request, and then the connection is dead: its reply is lost, and no ping is answered.
+func executeAndHang() scripted.Order {
+	return scripted.Then(scripted.Hold(scripted.Honest()), scripted.Hang())
+}
+
 // delayDials returns a dial function that waits for d before it calls dial.
 func delayDials(d time.Duration, dial func(context.Context, string, string) (net.Conn, error)) func(context.Context, string, string) (net.Conn, error) {
 	return func(ctx context.Context, network, addr string) (net.Conn, error) {

@@ -19,7 +19,7 @@ const (
 )
 
 // rig is a client and two scripted servers on an in-memory network. A server behaves like a real one, unless the test
-// scripts its replies. It starts without protocol extensions and without MAX_HOLD.
+// scripts its replies. It starts without MAX_HOLD.
 type rig struct {
 	*testing.T
 	ctx    context.Context
@@ -52,19 +52,10 @@ func inVirtualTime(t *testing.T, change func(*client.Config), f func(r *rig)) {
 	})
 }
 
-// withLevel1Server is like inVirtualTime, but a:1 has level 1 of the protocol extensions and a MAX_HOLD of one hour.
-func withLevel1Server(t *testing.T, f func(r *rig)) {
+// withMaxHold is like inVirtualTime, but a:1 has a MAX_HOLD of one hour.
+func withMaxHold(t *testing.T, f func(r *rig)) {
 	inVirtualTime(t, nil, func(r *rig) {
-		r.srv.Extensions()
 		r.srv.MaxHold(time.Hour)
-		f(r)
-	})
-}
-
-// withLevel2Server is like withLevel1Server, with level 2.
-func withLevel2Server(t *testing.T, f func(r *rig)) {
-	withLevel1Server(t, func(r *rig) {
-		r.srv.Level2()
 		f(r)
 	})
 }

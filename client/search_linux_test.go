@@ -26,7 +26,6 @@ func TestClient_2_13_ASilentLeaderIsNotItsOwnSuccessor(t *testing.T) {
 	defer leader.Close()
 	defer leaderPort.Close()
 	defer followerPort.Close()
-	leader.Level2()
 	go leader.Serve(leaderPort)
 	var redirects atomic.Int64
 	go serveRedirects(followerPort, strings.Replace(leaderPort.Addr().String(), "127.0.0.1", "localhost", 1), &redirects)

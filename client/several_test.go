@@ -74,7 +74,7 @@ func TestClient_6_2_ErrHeldMeansAllSlots(t *testing.T) {
 		{"beyond the quota", scripted.Busy(), scripted.Busy(), false},
 		{"paused", scripted.Unavailable(), scripted.Unavailable(), false},
 	} {
-		withLevel1Server(t, func(r *rig) {
+		withMaxHold(t, func(r *rig) {
 			r.srv.Hold("k/1", time.Hour)
 			r.srv.Hold("k/2", time.Hour)
 			r.srv.Otherwise(scripted.Choose(func(f scripted.Frame) scripted.Order {
@@ -513,26 +513,6 @@ func TestClient_6_3_Lead(t *testing.T) {
 			})
 		})
 	}
-}
-
-// Lead's work starts with a valid lease, even if the query for MAX_HOLD takes longer than a lease.
-func TestClient_6_3_LeadStartsWorkWithAValidLease(t *testing.T) {
-	inVirtualTime(t, nil, func(r *rig) {
-		r.mustAcquire("other") // opens a session
-		r.srv.HangDials(math.MaxInt8)
-		ctx, cancel := context.WithTimeout(r.ctx, 20*sec)
-		defer cancel()
-		led := false
-		_ = r.client.Lead(ctx, "k", func(_ context.Context, ticket *client.Ticket) error {
-			if led = true; !ticket.Held() {
-				t.Errorf("after %v, fn runs without the key", r.elapsed())
-			}
-			return nil
-		}, client.Lease(3*sec))
-		if !led {
-			t.Error("it never led")
-		}
-	})
 }
 
 // Without a server, the releases of several keys have 5 s together.

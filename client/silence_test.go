@@ -10,16 +10,15 @@ import (
 	"ticketing.example/client/scripted"
 )
 
-// A server hangs with calls in its queue. After 10 s they are indeterminate, and what was
-// not sent goes to another server.
+// A connection to the only server hangs with a call in its queue. After 10 s that call is indeterminate, and what was not
+// sent goes over another connection.
 func TestClient_2_12_CallsMoveOnFromAHungServer(t *testing.T) {
-	twoServers := func(cfg *client.Config) { cfg.Addrs = []string{"a:1", "b:1"} }
 	for _, lease := range []time.Duration{sec, 30 * sec, 250 * sec} { // the lease also sets the probe interval
-		inVirtualTime(t, twoServers, func(r *rig) {
+		inVirtualTime(t, nil, func(r *rig) {
 			r.srv.Script(scripted.Honest(), scripted.Hang())
 			r.mustAcquire("before") // the server has answered a request
 			sent := r.startAcquire(r.ctx, "k", client.Wait(200*sec), client.Lease(lease))
-			r.sleepUntil(9 * sec) // the unread probe blocks the writer
+			r.sleepUntil(9 * sec) // the unread ping blocks the writer
 			queued := r.startAcquire(r.ctx, "queued", client.Wait(200*sec), client.Lease(lease))
 			r.sleepUntil(10*sec - 1)
 			wantStillBlocked(t, sent)
@@ -31,15 +30,12 @@ func TestClient_2_12_CallsMoveOnFromAHungServer(t *testing.T) {
 				t.Fatal(res.err)
 			}
 			wantWithinBackoffOf(t, res.returnedAt, 10*sec)
-			if r.acquire(r.ctx, "k"); len(r.acquiresAtSrvB()) != 2 {
-				t.Fatalf("at the other server: %v", r.acquiresAtSrvB())
-			}
 		})
 	}
 }
 
-// The client has another session to the server that hangs. That one gets no more calls either.
-func TestClient_2_12_EverySessionToAHungServerIsRetired(t *testing.T) {
+// The client finds the successor of a silent leader after 2 s. Its other session to that leader gets no more calls either.
+func TestClient_2_13_EverySessionToAHungServerIsRetired(t *testing.T) {
 	twoSessions := func(cfg *client.Config) { cfg.Addrs, cfg.Sessions = []string{"a:1", "b:1"}, 2 }
 	inVirtualTime(t, twoSessions, func(r *rig) {
 		r.srv.Otherwise(scripted.Choose(func(f scripted.Frame) scripted.Order {
@@ -57,12 +53,12 @@ func TestClient_2_12_EverySessionToAHungServerIsRetired(t *testing.T) {
 		start := r.elapsed()
 		res := r.acquire(r.ctx, "k", client.Wait(200*sec))
 		wantError(t, res.err, client.ErrIndeterminate, client.ClassIndeterminate)
-		wantDuration(t, res.returnedAt, start+10*sec)
+		wantDuration(t, res.returnedAt, start+2*sec)
 		res = r.acquire(r.ctx, "k", client.Wait(200*sec))
 		if res.err != nil {
 			t.Fatal(res.err)
 		}
-		wantWithinBackoffOf(t, res.returnedAt, start+10*sec)
+		wantWithinBackoffOf(t, res.returnedAt, start+2*sec)
 	})
 }
 
@@ -89,19 +85,18 @@ func TestClient_2_12_ABusyServerIsWaitedFor(t *testing.T) {
 	}
 }
 
-// While calls wait, a silent server gets a probe every 5 s. A connection on which no
-// call waits has no traffic.
-func TestClient_2_12_Probes(t *testing.T) {
+// While a call waits, the client pings the server about once a second. A connection on which no call waits has no traffic.
+func TestClient_2_12_Pings(t *testing.T) {
 	inVirtualTime(t, nil, func(r *rig) {
 		r.srv.Hold("k", 20*sec+sec/2)
 		ticket := r.mustAcquire("k", client.Lease(250*sec))
-		if got := r.probeTimes("k"); len(got) < 3 || len(got) > 4 {
-			t.Fatalf("probes after %v", got)
+		before := r.client.Stats().Writes
+		if before < 20 || before > 22 {
+			t.Fatalf("%d writes in a wait of 20.5 s, want the hellos, the acquire and about 20 pings", before)
 		}
-		before := len(r.srv.Frames())
 		r.sleepUntil(200 * sec)
-		if n := len(r.srv.Frames()); n != before {
-			t.Fatalf("%d frames without a call", n-before)
+		if n := r.client.Stats().Writes; n != before {
+			t.Fatalf("%d writes without a call, want 0", n-before)
 		}
 		if !ticket.Held() {
 			t.Fatal("the ticket has ended")
@@ -109,62 +104,36 @@ func TestClient_2_12_Probes(t *testing.T) {
 	})
 }
 
-// When the server goes on, a grant that it made before it noticed is released.
+// The client gives up a connection on which a grant is stuck. Its cancel frees the key as soon as the server can be reached.
 func TestClient_2_12_TheGrantOfAServerThatGoesOnIsReleased(t *testing.T) {
-	var network stallingNetwork
-	inVirtualTime(t, network.install, func(r *rig) {
-		r.mustAcquire("other") // opens a session
-		r.srv.Hold("k", 8*sec)
-		ch := r.startAcquire(r.ctx, "k", client.Wait(200*sec), client.Lease(250*sec))
-		network.stallRepliesFor(12 * sec)
-		res := <-ch
-		wantError(t, res.err, client.ErrIndeterminate, client.ClassIndeterminate)
-		wantDuration(t, res.returnedAt, 10*sec)
-		if r.srv.Held("k") == 0 {
-			t.Fatal("it was not granted")
-		}
-		r.sleepUntil(13 * sec)
-		if r.srv.Held("k") != 0 {
-			t.Fatal("the key is locked, and has no holder")
-		}
-	})
-}
-
-// The client still reads a session that it has given up, and releases a grant that arrives on it a minute late.
-func TestClient_2_7_ARetiredSessionIsReadUntilTheWaitIsOver(t *testing.T) {
-	var network stallingNetwork
-	inVirtualTime(t, network.install, func(r *rig) {
-		r.mustAcquire("other") // opens a session
-		r.srv.Hold("k", 8*sec)
-		ch := r.startAcquire(r.ctx, "k", client.Wait(200*sec), client.Lease(250*sec))
-		network.stallRepliesFor(60 * sec)
-		wantError(t, (<-ch).err, client.ErrIndeterminate, client.ClassIndeterminate)
-		r.sleepUntil(59 * sec)
-		if r.srv.Held("k") == 0 {
-			t.Fatal("it was not granted")
-		}
-		r.sleepUntil(70 * sec)
-		if r.srv.Held("k") != 0 {
-			t.Fatal("the key is locked, and has no holder")
-		}
-	})
-	inVirtualTime(t, nil, func(r *rig) { // and no longer, if the server does not close
-		r.srv.Script(scripted.Hang())
-		ctx, cancel := context.WithTimeout(r.ctx, sec)
-		defer cancel()
-		wantError(t, r.acquire(ctx, "k").err, client.ErrIndeterminate, client.ClassIndeterminate)
-		r.sleepUntil(60 * sec)
-		if n := r.client.Stats().Sessions; n != 0 {
-			t.Fatalf("%d sessions are open", n)
-		}
-	})
+	for _, stall := range []time.Duration{12 * sec, 60 * sec} {
+		var network stallingNetwork
+		inVirtualTime(t, network.install, func(r *rig) {
+			r.mustAcquire("other") // opens a session
+			r.srv.Hold("k", 8*sec)
+			ch := r.startAcquire(r.ctx, "k", client.Wait(200*sec), client.Lease(250*sec))
+			network.stallRepliesFor(stall)
+			res := <-ch
+			wantError(t, res.err, client.ErrIndeterminate, client.ClassIndeterminate)
+			wantDuration(t, res.returnedAt, 10*sec)
+			if r.srv.Held("k") == 0 {
+				t.Fatal("it was not granted")
+			}
+			r.sleepUntil(stall + sec)
+			if r.srv.Held("k") != 0 {
+				t.Fatalf("after a stall of %v, the key is locked and has no holder", stall)
+			}
+			if n := r.client.Stats().Sessions; n != 1 {
+				t.Fatalf("after a stall of %v, %d sessions are open, want 1", stall, n)
+			}
+		})
+	}
 }
 
 func TestClient_8_4_AnyWaitSurvivesSeveralDroppedSessions(t *testing.T) {
 	for _, wait := range []time.Duration{0, sec, 7 * sec} {
 		inVirtualTime(t, func(cfg *client.Config) { cfg.Sessions = 3 }, func(r *rig) {
 			var dropped atomic.Int64 // the connections up to this one
-			r.srv.Level2()
 			r.srv.MaxHold(time.Hour)
 			r.srv.Otherwise(scripted.Choose(func(f scripted.Frame) scripted.Order {
 				if int64(f.Conn) <= dropped.Load() {

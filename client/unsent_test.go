@@ -239,7 +239,7 @@ func TestClient_2_5_ACutAnywhereBehindTheFirstByte(t *testing.T) {
 		"before the reply":         scripted.CutReply(0, scripted.Grant(7)),
 		"inside the reply":         scripted.CutReply(10, scripted.Grant(7)),
 		"a byte before its end":    scripted.CutReply(18, scripted.Grant(7)),
-		"a reply that is no reply": scripted.Raw([]byte("Hello\n")),
+		"a reply that is no reply": scripted.Raw([]byte("Zebra\n")),
 		"grant with token 0":       scripted.Grant(0),
 		"grant of another key":     scripted.Func(func(c *scripted.Conn, f scripted.Frame) { c.Send(codec.AppendGranted(nil, 7, f.ID, "other")) }),
 	} {
@@ -250,8 +250,11 @@ func TestClient_2_5_ACutAnywhereBehindTheFirstByte(t *testing.T) {
 				wantError(t, res.err, client.ErrIndeterminate, client.ClassIndeterminate)
 				wantDuration(t, res.returnedAt, 0)
 				r.sleepUntil(60 * sec)
-				r.wantOpenConns(0)
-				r.wantTotalConns(1)
+				r.wantOpenConns(1)
+				r.wantTotalConns(2)
+				if sent := r.srv.Frames(); sent[len(sent)-1].Op != codec.OpCancel || len(r.receivedFrames(codec.OpAcquire)) > 1 {
+					t.Fatalf("the server has received %+v, want at most one acquire, and then its cancel", sent)
+				}
 			})
 		})
 	}

@@ -25,7 +25,6 @@ func TestALongWaitWithKeepWarnsUnlessALimitIsGiven(t *testing.T) {
 		var log bytes.Buffer
 		withLog := func(cfg *client.Config) { cfg.Logger = slog.New(slog.NewTextHandler(&log, nil)) }
 		inVirtualTime(t, withLog, func(r *rig) {
-			r.srv.Extensions()
 			r.srv.MaxHold(time.Hour)
 			options := append(tc.options, client.Keep(time.Minute), client.Wait(10*time.Minute))
 			if err := r.client.Hold(r.ctx, "k", noWork, options...); err != nil {

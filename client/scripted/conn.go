@@ -33,10 +33,9 @@ type Conn struct {
 	// without a secret, and only at first. Reader goroutine only.
 	mayAnswerGreeting bool
 
-	extended bool                     // the server accepts a hello, in which a client identifies itself
+	extended bool                     // the server accepts the hellos, in which a client identifies itself
 	client   [codec.ClientIDSize]byte // client id from the hello; guarded by table.mu
 
-	level2  bool // the server also accepts the second hello, which asks for level 2 of the protocol extensions
 	user    string
 	channel *channel // nil before the second hello; set under table.mu
 

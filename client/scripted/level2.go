@@ -6,15 +6,6 @@ import (
 	"ticketing.example/codec"
 )
 
-// Level2 is like Extensions, and adds level 2 of the protocol extensions: channels, renewals, refusals and
-// inspect (protocol-extensions.md, from E7). A server that follows the order Honest (order.go) records
-// Frame.Waited and Frame.MixLimits without acting on them, and rounds waits up to seconds.
-func (s *Server) Level2() {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.extended, s.level2 = true, true
-}
-
 // User sets the user name that new connections report when they accept level 2.
 func (s *Server) User(name string) {
 	s.mu.Lock()
@@ -34,9 +25,8 @@ type channel struct{ number, generation uint32 }
 // the same channel, it closes the one with the lower generation (E8).
 func (c *Conn) hello2(text []byte) {
 	number, generation, _ := codec.ParseHello2(text)
-	c.parser.Level2 = c.parser.Level2 && c.level2
 	if !c.parser.Level2 {
-		c.Send(codec.AppendNotHeld(nil, codec.Hello2Token, text)) // an older server's answer
+		c.Send(codec.AppendNotHeld(nil, codec.Hello2Token, text)) // no first hello was accepted
 		return
 	}
 	t, others := c.srv.table, c.srv.Conns()

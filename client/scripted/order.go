@@ -29,7 +29,8 @@ func Choose(choose func(Frame) Order) Order {
 	return whole(func(c *Conn, f Frame, send func([]byte)) { choose(f).act(c, f, send) })
 }
 
-// Honest treats the frame as a real server does.
+// Honest treats the frame as a real server does. It ignores Frame.Waited and Frame.MixLimits, and rounds waits up to
+// seconds.
 func Honest() Order {
 	return whole(func(c *Conn, f Frame, send func([]byte)) {
 		switch f.Op {
@@ -70,13 +71,13 @@ func Busy() Order {
 	return reply(func(f Frame) []byte { return codec.AppendBusy(nil, f.ID, f.Key) })
 }
 
-// Unavailable answers as a server with protocol extensions does after a crash, while it waits for forgotten
-// leases to expire (U).
+// Unavailable answers as a server does after a crash, while it waits for forgotten leases
+// to expire (U).
 func Unavailable() Order {
 	return reply(func(f Frame) []byte { return answer(codec.StatusUnavailable, f) })
 }
 
-// Unsupported answers as a cluster does if a member is too old for the request (V).
+// Unsupported answers that a member of the cluster does not support the request (V).
 func Unsupported() Order {
 	return reply(func(f Frame) []byte { return answer(codec.StatusUnsupported, f) })
 }
@@ -103,7 +104,7 @@ func reply(make func(Frame) []byte) Order {
 	return whole(func(_ *Conn, f Frame, send func([]byte)) { send(make(f)) })
 }
 
-// Silent never answers.
+// Silent never answers, like a server whose disk is stuck: it still answers pings and later frames. See also Hang.
 func Silent() Order { return whole(func(*Conn, Frame, func([]byte)) {}) }
 
 // After carries out o when d has passed, unless the connection has ended. Later frames are not held up. A d

@@ -23,13 +23,13 @@ type Frame struct {
 	ID      uint64 // owner of an acquire, token of a release or an extension
 	Key     string // the key, or several separated by spaces
 
-	// These need Server.Extensions. The extended acquire (Q) and extend (X) frames have Op OpAcquire and OpExtend.
+	// These come with the protocol extensions, whose acquires (Q, W) and extend (X) have Op OpAcquire and OpExtend.
 	LongWait uint32 // full wait in seconds; Wait is capped at 255
 	Limit    uint16 // maximum number of holders
 	Keep     bool   // the key stays locked after the work
 	Name     string // holder name from the client's last hello frame
 
-	// These need Server.Level2, the second level of protocol extensions. Its acquire (W) has Op OpAcquire.
+	// These come with level 2 of the extensions.
 	Waited    time.Duration // time that the caller waited in earlier attempts
 	MixLimits bool          // the acquire may join semaphore holders with other limits
 	Renew     bool          // the extension must not shorten the lease
@@ -47,7 +47,6 @@ type Server struct {
 	secrets   *auth.Secrets
 	greeting  []byte
 	extended  bool
-	level2    bool
 	user      string
 	dials     []dialOrder
 	frames    []Frame
@@ -56,9 +55,10 @@ type Server struct {
 	wg        sync.WaitGroup
 }
 
-// New returns a server that behaves like a real one (see Honest) until it is given a script.
+// New returns a server that behaves like a real one (see Honest) until it is given a script. It has both levels of
+// the protocol extensions. A cancel consumes an order like any frame. A hello consumes none, and is not recorded.
 func New() *Server {
-	s := &Server{otherwise: Honest()}
+	s := &Server{otherwise: Honest(), extended: true}
 	s.cond.L = &s.mu
 	s.table = newTable()
 	return s
@@ -102,13 +102,16 @@ func (s *Server) Greeting(line string) {
 	s.greeting = []byte(line)
 }
 
-// Extensions enables the protocol extensions on new connections: shared holds, key sets, long waits, names and
-// cancels. A cancel consumes an order like any frame. A hello consumes none, and is not recorded; without this
-// call it is answered as by an older server.
-func (s *Server) Extensions() {
+// NoExtensions makes new connections speak plain protocol 1: they answer a hello with N.
+func (s *Server) NoExtensions() { s.setExtended(false) }
+
+// Extensions undoes NoExtensions.
+func (s *Server) Extensions() { s.setExtended(true) }
+
+func (s *Server) setExtended(extended bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.extended = true
+	s.extended = extended
 }
 
 // dialOrder is the scripted fault for one call of DialContext.
@@ -192,7 +195,7 @@ func (s *Server) Accept(conn net.Conn) bool {
 	}
 	c := &Conn{
 		srv: s, conn: conn, id: len(s.conns) + 1,
-		otherwise: s.otherwise, secrets: s.secrets, greeting: s.greeting, extended: s.extended, level2: s.level2, user: s.user,
+		otherwise: s.otherwise, secrets: s.secrets, greeting: s.greeting, extended: s.extended, user: s.user,
 		wake:      make(chan struct{}, 1),
 		closingCh: make(chan struct{}), readerDone: make(chan struct{}),
 	}

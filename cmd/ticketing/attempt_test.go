@@ -100,16 +100,6 @@ func TestAFullServerIsSpared(t *testing.T) {
 	})
 }
 
-// An attempt that times out behind its own lost grant must not say that another host did the work.
-func TestALostGrantIsNoTimeout(t *testing.T) {
-	ask(t, 30*time.Second, 250*time.Second, []string{"k"}, func(srv *scripted.Server, ask func() (client.Tickets, error)) {
-		srv.Script(scripted.CutReply(0, scripted.Honest()))
-		if _, err := ask(); callExitCode(err, true) != exitIndeterminate {
-			t.Errorf("exit code %d: %v", callExitCode(err, true), err)
-		}
-	})
-}
-
 // The lease of the first key goes on while another key is waited for. The command has time then.
 func TestLockExtendsWhileItWaits(t *testing.T) {
 	for _, most := range []time.Duration{0, time.Hour} {

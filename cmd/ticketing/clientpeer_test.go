@@ -82,7 +82,6 @@ func TestExitCodesOfCalls(t *testing.T) {
 		{"limit and shared", scripted.Busy(), "acquire k --limit=2 --shared", exitSetting, "--limit and --shared cannot"},
 		{"shared and slots", scripted.Busy(), "lock k --shared --slots=2 -- true", exitSetting, "--shared and --slots (TICKETING_SLOTS) cannot"},
 		{"shared set", scripted.Busy(), "lock k --also=l --atomic --shared -- true", exitSetting, "--shared and --atomic cannot"},
-		{"old server", scripted.Busy(), "acquire k --wait=20m", exitSetting, "--wait above 255s"},
 		{"released", scripted.Released(), "release k 7", exitOK, ""},
 		{"not held", scripted.NotHeld(), "release k 7", exitNotHeld, "the token did not hold the key"},
 		{"release: silence", scripted.Silent(), "release k 7", exitIndeterminate, "indeterminate: "},

@@ -36,18 +36,6 @@ func TestLockForAsLongAsTheCommandTakes(t *testing.T) {
 	}
 }
 
-// An older server does not say its MAX_HOLD when the command begins. The lease is extended nevertheless.
-func TestLockExtendsLater(t *testing.T) {
-	t.Parallel()
-	s := newPeer(t, nil, scripted.CutAfter())
-	s.MaxHold(time.Hour)
-	s.Script(scripted.Honest())
-	job := servertest.StartJob(t, servertest.ClientCommand(nil, []string{"TICKETING_ADDR=" + s.addr}, "lock", "k", "--lease=25s", "--grace=0s", "--", "sh", "-c", "echo ready; sleep 30"))
-	job.AwaitStderr("if this goes on, this command will be terminated after 25 s\n")
-	s.Otherwise(scripted.Honest())
-	job.Exits(0)
-}
-
 // An operator frees the key of a command. The guard ends the command, and has the time for it.
 func TestLockOfAKeyThatIsFreed(t *testing.T) {
 	need.Slow(t)
@@ -188,22 +176,9 @@ func TestLockKeepDefaults(t *testing.T) {
 	}
 }
 
-// If the server does not say its MAX_HOLD, --keep is not to blame.
-func TestLockKeepWithoutAnAnswer(t *testing.T) {
-	t.Parallel()
-	s := newPeer(t, nil, scripted.Silent())
-	s.MaxHold(time.Hour)
-	s.Script(scripted.Honest(), scripted.Honest())
-	r := servertest.StartJob(t, servertest.ClientCommand(nil, []string{"TICKETING_ADDR=" + s.addr}, "lock", "k", "--keep=10m", "--", "echo", "was run"))
-	if stdout, stderr := r.Exits(exitNoSession); stdout != "" || !strings.Contains(stderr, ": the server did not report its MAX_HOLD") {
-		t.Errorf("stdout %q, stderr %q", stdout, stderr)
-	}
-}
-
 func TestLockFailsIfTheKeyIsNotKept(t *testing.T) {
 	t.Parallel()
 	s := newPeer(t, nil, scripted.NotHeld())
-	s.Extensions()
 	s.MaxHold(time.Hour)
 	s.Script(scripted.Honest(), scripted.Honest()) // the acquire, and the extension of its first lease
 	r := servertest.StartJob(t, servertest.ClientCommand(nil, []string{"TICKETING_ADDR=" + s.addr}, "lock", "k", "--keep=10m", "--", "true"))

@@ -53,7 +53,6 @@ func TestLockNamesNoLimitAfterARestartWithoutMaxHold(t *testing.T) {
 func checkErrorAfterNewMaxHold(t *testing.T, maxHold time.Duration, advice string) {
 	t.Parallel()
 	s := newPeer(t, nil, scripted.Honest())
-	s.Extensions()
 	s.MaxHold(20 * time.Second)
 	job := servertest.StartJob(t, servertest.ClientCommand(nil, []string{"TICKETING_ADDR=" + s.addr}, "lock", "k", "--lease=12s", "--", "sleep", "75"))
 	isRenewal := func(f scripted.Frame) bool { return f.Op == codec.OpExtend }

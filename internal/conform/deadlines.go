@@ -175,7 +175,7 @@ var deadlineCases = []Case{
 	{
 		Name: "a grant that comes after its call was cancelled is released, although the client works on",
 		Rule: "client-rules.md §2.7",
-		Why:  "The client has closed its sending side of that connection. If it writes there, it may lose the grant.",
+		Why:  "A plain client has closed its sending side of that connection. If it writes there, it may lose the grant.",
 		run: func(r *run) {
 			s, grant := r.lateGrantServer()
 			r.open(s.addr)
@@ -183,9 +183,10 @@ var deadlineCases = []Case{
 			r.awaitFirst(s, codec.OpAcquire, "k")
 			r.cancel(c)
 			c.want(indeterminate)
-			r.acquireFor("other", acquireParams{wait: 200, lease: 250}).want(granted)
-			time.Sleep(time.Second) // lets the client's timers fire
+			other := r.acquireFor("other", acquireParams{wait: 200, lease: 250}) // may share the blocked connection
+			time.Sleep(time.Second)                                              // lets the client's timers fire
 			grant()
+			other.want(granted)
 			r.wantRelease(s, 77)
 		},
 	},

@@ -105,7 +105,6 @@ func (n *namedServer) start(withTLS bool) {
 	}
 	n.s = n.server(wraps...)
 	n.s.MaxHold(time.Hour)
-	n.s.Level2()
 	n.publish()
 	q.Addresses = []string{strings.Replace(n.s.addr, "127.0.0.1", n.host, 1)}
 	n.openJobs(q)

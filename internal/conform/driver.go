@@ -71,16 +71,12 @@ type report struct {
 	Confirmed  *bool `json:"confirmed"`  // released: the server confirmed the release
 	Extensions bool  `json:"extensions"` // open: the client supports the protocol extensions
 	Level      int   `json:"level"`      // open: 2 if it also has level 2 of the extensions, and the calls hold and inspect
-	MinLevel   int   `json:"min_level"`  // open: 1 if the client extends leases only on servers with the extensions
 
 	// open
 	Jobs        bool     `json:"jobs"`        // the driver has the requests job and step
 	Differences []string `json:"differences"` // permitted deviations from the rules for jobs (client-rules.md §9.8)
-	HoldNames   bool     `json:"hold_names"`  // hold and lead take a name
 	Candidates  bool     `json:"candidates"`  // a job may have the form candidate
 	FirstDial   bool     `json:"first_dial"`  // the client's first dial has a short limit (client-rules.md §4)
-
-	MaxHoldAdvice bool `json:"max_hold_advice"` // a job that MAX_HOLD ends names its limit, and says what a raise does
 
 	Certificates        bool `json:"certificates"`         // open takes a client certificate, and the client follows its renewals
 	CertificateFallback bool `json:"certificate_fallback"` // the client also survives one that is not valid now, or refused

@@ -109,7 +109,7 @@ var faultCases = []Case{
 		Why:  "A wait of 0 has 5 s for its reply, and a longer one must not do worse.",
 		run: func(r *run) {
 			for _, delay := range []time.Duration{1500 * time.Millisecond, 3 * time.Second} {
-				r.serveAt(2).Otherwise(inSequence(codec.OpAcquire, scripted.Honest(), scripted.After(delay, scripted.Honest())))
+				r.serveLevel2().Otherwise(inSequence(codec.OpAcquire, scripted.Honest(), scripted.After(delay, scripted.Honest())))
 				r.release(r.holdFreeKey(30)).want(released) // connects
 				r.holdFreeKey(1)
 			}
@@ -149,7 +149,7 @@ var faultCases = []Case{
 		Rule: "client-rules.md §4",
 		Why:  "Otherwise its next short wait is over before it has reached the server that is up.",
 		run: func(r *run) {
-			s := r.serverAt(2)
+			s := r.serverWithMaxHold()
 			var toRefuse atomic.Int64
 			toRefuse.Store(math.MaxInt64)
 			var addresses []string

@@ -2,7 +2,6 @@ package conform
 
 import (
 	"fmt"
-	"sync/atomic"
 	"time"
 
 	"ticketing.example/client/scripted"
@@ -16,13 +15,11 @@ var holdCases = []Case{
 		Rule: "client-rules.md §8.2",
 		Why:  "The job would lose its lock after one lease.",
 		run: func(r *run) {
-			for level := range 3 {
-				s := r.serveAt(level)
-				s.MaxHold(0)
-				c := r.hold(request{}, 30, 30)
-				c.want(notExecuted)
-				c.wantMessage("MAX_HOLD")
-			}
+			s := r.serveLevel2()
+			s.MaxHold(0)
+			c := r.hold(request{}, 30, 30)
+			c.want(notExecuted)
+			c.wantMessage("MAX_HOLD")
 			if r.acquires("k") > 0 {
 				r.fail("an acquire has arrived")
 			}
@@ -33,16 +30,14 @@ var holdCases = []Case{
 		Rule: "client-rules.md §8.4",
 		Why:  "Otherwise every failover fails every waiting job.",
 		run: func(r *run) {
-			for level := r.minLevel(); level <= 2; level++ {
-				s := r.serveAt(level)
-				s.Otherwise(inSequence(codec.OpAcquire, scripted.CutAfter(), scripted.Busy()))
-				c := r.hold(request{}, 1200, 30)
-				c.want(granted)
-				if sent := s.framesForK(codec.OpAcquire); sent[0].ID == sent[1].ID {
-					r.fail("the second attempt has the owner of the first")
-				}
-				r.release(c).want(released)
+			s := r.serveLevel2()
+			s.Otherwise(inSequence(codec.OpAcquire, scripted.CutAfter(), scripted.Busy()))
+			c := r.hold(request{}, 1200, 30)
+			c.want(granted)
+			if sent := s.framesForK(codec.OpAcquire); sent[0].ID == sent[1].ID {
+				r.fail("the second attempt has the owner of the first")
 			}
+			r.release(c).want(released)
 		},
 	},
 	{
@@ -50,7 +45,7 @@ var holdCases = []Case{
 		Rule: "client-rules.md §8.4",
 		Why:  "A full queue or quota must reach the caller. Retries would add to the load.",
 		run: func(r *run) {
-			r.serveAt(2).Otherwise(once(codec.OpAcquire, scripted.Busy()))
+			r.serveLevel2().Otherwise(once(codec.OpAcquire, scripted.Busy()))
 			r.hold(request{}, 30, 30).wantNotGranted("busy")
 		},
 	},
@@ -59,10 +54,8 @@ var holdCases = []Case{
 		Rule: "client-rules.md §8.4",
 		Why:  "It would wait behind its own grant for a whole lease.",
 		run: func(r *run) {
-			for _, level := range []int{1, 2} {
-				r.serveAt(level).Otherwise(once(codec.OpAcquire, scripted.CutReply(0, scripted.Honest())))
-				r.acquireWith(request{LongWait: 1200}).want(granted)
-			}
+			r.serveLevel2().Otherwise(once(codec.OpAcquire, scripted.CutReply(0, scripted.Honest())))
+			r.acquireWith(request{LongWait: 1200}).want(granted)
 		},
 	},
 	{
@@ -70,24 +63,21 @@ var holdCases = []Case{
 		Rule: "client-rules.md §8.4",
 		Why:  "A timeout means that another client does the work. Without a cancel, the holder may be the lost attempt.",
 		run: func(r *run) {
-			results := []string{indeterminate, notGranted, notGranted} // the index is the level; level 0 has no cancel
-			for level := r.minLevel(); level <= 2; level++ {
-				s := r.serveAt(level)
-				s.Hold("k", time.Minute)
-				s.Otherwise(once(codec.OpAcquire, scripted.CutAfter()))
-				r.holdTracked(1).want(results[level])
-			}
-		},
-	},
-	{
-		Name: "hold waits beyond 255 s on a server without extensions",
-		Rule: "client-rules.md §8.7",
-		Why:  "The timeout of one attempt is not that of the wait.",
-		run: func(r *run) {
-			minLevel := r.minLevel()
-			r.skipUnless(minLevel <= 0, "hold without the protocol extensions")
-			r.serveAt(0).Otherwise(once(codec.OpAcquire, scripted.Timeout()))
-			r.hold(request{}, 1200, 30).want(granted)
+			s := r.serveLevel2()
+			s.Hold("k", time.Minute)
+			s.Otherwise(once(codec.OpAcquire, scripted.CutAfter()))
+			r.holdTracked(1).want(notGranted)
+
+			s = r.serveLevel2()
+			s.Hold("k", time.Minute)
+			cut := once(codec.OpAcquire, scripted.CutAfter())
+			s.Otherwise(scripted.Choose(func(f scripted.Frame) scripted.Order {
+				if f.Op == codec.OpCancel {
+					return scripted.Silent()
+				}
+				return cut
+			}))
+			r.holdTracked(1).want(indeterminate)
 		},
 	},
 	{
@@ -95,7 +85,7 @@ var holdCases = []Case{
 		Rule: "client-rules.md §8.5",
 		Why:  "A waiter whose host has lost power would block the key for the whole lease.",
 		run: func(r *run) {
-			s := r.serveAt(2)
+			s := r.serveLevel2()
 			c := r.hold(request{}, 30, 250)
 			c.want(granted)
 			first, next := r.awaitFirst(s, codec.OpAcquire, "k"), r.awaitFirst(s, codec.OpExtend, "k")
@@ -112,7 +102,7 @@ var holdCases = []Case{
 		Rule: "client-rules.md §8.5",
 		Why:  "Work that stalls its process relies on the whole lease, so it must not begin before the extension is confirmed.",
 		run: func(r *run) {
-			s := r.serveAt(2)
+			s := r.serveLevel2()
 			s.Otherwise(once(codec.OpExtend, scripted.NotHeld()))
 			c := r.hold(request{}, 30, 250)
 			c.want(granted)
@@ -127,7 +117,7 @@ var holdCases = []Case{
 		Rule: "client-rules.md §5.1",
 		Why:  "The answer to the hello has MAX_HOLD. A connection for each question would fill the server.",
 		run: func(r *run) {
-			s := r.serveAt(2)
+			s := r.serveLevel2()
 			var jobs []*call
 			for i := range 100 {
 				jobs = append(jobs, r.hold(request{Keys: []string{fmt.Sprint(i)}}, 30, 30))
@@ -145,7 +135,7 @@ var holdCases = []Case{
 		Rule: "client-rules.md §2.13",
 		Why:  "A host that has vanished closes no connection, and the cluster has a new leader within seconds.",
 		run: func(r *run) {
-			old, next := r.serverAt(2), r.serverAt(2)
+			old, next := r.serverWithMaxHold(), r.serverWithMaxHold()
 			old.Otherwise(on(codec.OpAcquire, scripted.Hang()))
 			r.openLevel2("", old.addr, next.addr)
 			r.hold(request{}, 1200, 30).wantWithin(9*time.Second, granted)
@@ -156,37 +146,8 @@ var holdCases = []Case{
 		Rule: "client-rules.md §2.12",
 		Why:  "A firewall may drop one connection silently, and there is no other server to ask.",
 		run: func(r *run) {
-			r.serveAt(2).Otherwise(once(codec.OpAcquire, scripted.Hang()))
+			r.serveLevel2().Otherwise(once(codec.OpAcquire, scripted.Hang()))
 			r.hold(request{}, 1200, 30).wantWithin(2*defaultTimeout, granted)
-		},
-	},
-	{
-		Name: "a late copy of an extension does not undo keep",
-		Rule: "client-rules.md §5.5",
-		Why:  "On an older server it shortens the lease, and the job runs again.",
-		run: func(r *run) {
-			for level := r.minLevel(); level < 2; level++ {
-				s := r.serveAt(level)
-				var executed atomic.Bool // the first extension has been executed
-				var last atomic.Uint32   // the seconds of the extension executed last
-				var asked atomic.Int64
-				s.Otherwise(on(codec.OpExtend, scripted.Choose(func(f scripted.Frame) scripted.Order {
-					if asked.Add(1) == 1 {
-						time.Sleep(2 * time.Second)
-						defer executed.Store(true)
-					}
-					last.Store(f.Seconds)
-					return scripted.Honest()
-				})))
-				c := r.hold(request{Keep: 3000}, 30, 15) // keep: the key stays locked for 3000 s after the work
-				c.want(granted)
-				r.until("the extension is repeated or answered", func() bool { return asked.Load() > 1 || executed.Load() })
-				r.release(c).want(released)
-				r.until("the first copy is executed", executed.Load)
-				if last.Load() < 2900 {
-					r.fail("keep has succeeded, but the last extension was for %d s", last.Load())
-				}
-			}
 		},
 	},
 	{
@@ -194,7 +155,7 @@ var holdCases = []Case{
 		Rule: "client-rules.md §7.3",
 		Why:  "Without its confirmation, a timeout long after the outage would be indeterminate.",
 		run: func(r *run) {
-			s := r.serveAt(2)
+			s := r.serveLevel2()
 			s.Hold("k", time.Hour)
 			outageEnd := time.Now().Add(6 * time.Second) // the cancel of a plain acquire has 5 s
 			s.Otherwise(scripted.Choose(func(scripted.Frame) scripted.Order {
@@ -206,21 +167,15 @@ var holdCases = []Case{
 			r.hold(request{}, 9, 1).wantWithin(2*defaultTimeout, notGranted)
 		},
 	},
-}
-
-// cutFrameCases are apart from holdCases, so that the numbers of released cases stay.
-var cutFrameCases = []Case{
 	{
 		Name: "hold keeps waiting after bad_request",
 		Rule: "client-rules.md §8.4",
 		Why:  "The server also says that to a sound client, if an outage of 5 s has cut a frame in two.",
 		run: func(r *run) {
-			for level := r.minLevel(); level <= 2; level++ {
-				r.serveAt(level).Otherwise(once(codec.OpAcquire, scripted.Error("bad_request")))
-				c := r.hold(request{}, 1200, 30)
-				c.want(granted)
-				r.release(c).want(released)
-			}
+			r.serveLevel2().Otherwise(once(codec.OpAcquire, scripted.Error("bad_request")))
+			c := r.hold(request{}, 1200, 30)
+			c.want(granted)
+			r.release(c).want(released)
 		},
 	},
 }

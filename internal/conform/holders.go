@@ -63,13 +63,13 @@ var holderCases = []Case{
 		},
 	},
 	{
-		Name: "a job's name that is invalid, or that the server cannot show, fails the job",
+		Name: "an invalid name fails the job",
 		Rule: "client-rules.md §7.11",
-		Why:  "A line break would end the frame. An older server would drop the name silently.",
+		Why:  "A line break would end the frame.",
 		run: func(r *run) {
-			for name, level := range map[string]int{"a\nb": 2, strings.Repeat("é", codec.MaxName/2+1): 2, "valid": 0} { // the server's level of the protocol extensions
-				s := r.serverAt(level)
-				r.openWithHoldNames(request{Addresses: []string{s.addr}})
+			for _, name := range []string{"a\nb", strings.Repeat("é", codec.MaxName/2+1)} {
+				s := r.serverWithMaxHold()
+				r.openJobs(request{Addresses: []string{s.addr}})
 				r.hold(request{Name: name}, 30, 30).want(notExecuted)
 				if r.acquires("k") > 0 {
 					r.fail("an acquire has arrived under the name %q", name)
@@ -79,16 +79,10 @@ var holderCases = []Case{
 	},
 }
 
-// openWithHoldNames opens a client, and skips the case unless its jobs can have names.
-func (r *run) openWithHoldNames(q request) {
-	rep := r.openReporting(q)
-	r.skipUnless(rep.HoldNames, "a name per hold")
-}
-
 func (r *run) checkNames(f form) {
 	names := map[string]string{"k": "order 7 für Zoë", "other": "the client"}
 	j := r.newJob(f)
-	r.openWithHoldNames(request{Addresses: []string{j.server.addr}, Name: names["other"]})
+	r.openJobs(request{Addresses: []string{j.server.addr}, Name: names["other"]})
 	awaitRenewals := func(n int) {
 		n += j.server.count(codec.OpExtend, "k")
 		r.until("the lease is renewed", func() bool { return j.server.count(codec.OpExtend, "k") >= n })

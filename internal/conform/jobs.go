@@ -258,10 +258,6 @@ var jobCases = []Case{
 			j.awaitLoss(j.server.addr)
 		}, formHold),
 	},
-}
-
-// secondKeepCases are apart from jobCases, so that the numbers of released cases stay.
-var secondKeepCases = []Case{
 	{
 		Name: "a second keep does not count on the lease that the first has shortened",
 		Rule: "client-rules.md §9.1",

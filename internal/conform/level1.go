@@ -18,9 +18,7 @@ func (r *run) openLevel1(s *server, name string) {
 }
 
 func (r *run) serveLevel1() *server {
-	s := r.server()
-	s.Extensions()
-	s.MaxHold(time.Hour)
+	s := r.serverWithMaxHold()
 	r.openLevel1(s, "")
 	return s
 }
@@ -47,7 +45,7 @@ func longKeys(n int) (keys []string) {
 
 // level1Cases test the optional protocol extensions. The frame K extends a lease. X also states the holder limit,
 // and whether the key is kept: left locked after the work. U refuses an acquire after a crash, and V one that a
-// cluster member is too old for.
+// cluster member does not support.
 var level1Cases = []Case{
 	{
 		Name: "a semaphore admits its limit, and each further caller is one waiter",
@@ -123,21 +121,19 @@ var level1Cases = []Case{
 		},
 	},
 	{
-		Name: "an older server gets no weaker lock",
+		Name: "a server without the extensions gets no weaker lock",
 		Rule: "client-rules.md §7.1",
 		Why:  "The caller would believe in a guarantee that it does not have.",
 		run: func(r *run) {
-			s := r.server()
+			s := r.serverWithMaxHold()
+			s.NoExtensions()
 			r.openLevel1(s, "")
 			for _, q := range []request{{Limit: new(2)}, {Shared: true}, {LongWait: 256}, {Keys: []string{"a", "b"}}} {
 				r.acquireWith(q).want(notExecuted)
 			}
-			r.lock("plain", defaultParams)
 			r.openLevel1(s, "named")
 			r.acquire("k").want(notExecuted)
-			if n := len(s.Frames()); n != 1 {
-				r.fail("%d requests arrived, want only the plain one", n)
-			}
+			r.wantNothingSent(s)
 		},
 	},
 	{

@@ -9,7 +9,7 @@ import (
 )
 
 // level2Cases test level 2 of the protocol extensions: repeated attempts, ordered cancels, refusals and inspect.
-// serveAt takes the server's level, and r.hold runs work under the key k, given a wait and a lease.
+// r.hold runs work under the key k, given a wait and a lease.
 var level2Cases = []Case{
 	{
 		Name: "a repeated attempt says how long it has waited, and its cancel uses the lost channel",
@@ -17,7 +17,7 @@ var level2Cases = []Case{
 		Why:  "The waiter would lose its place. On another channel, the cancel could overtake its acquire.",
 		run: func(r *run) {
 			const waited = 300 * time.Millisecond
-			s := r.serveAt(2)
+			s := r.serveLevel2()
 			s.Otherwise(once(codec.OpAcquire, scripted.After(waited, scripted.CutAfter())))
 			c := r.hold(request{}, 30, 30)
 			c.want(granted)
@@ -35,9 +35,11 @@ var level2Cases = []Case{
 		Rule: "client-rules.md §7.3",
 		Why:  "A cancel that arrives first does nothing, and the attempt then waits for a caller that has gone.",
 		run: func(r *run) {
-			s := r.serveAt(1)
+			s := r.serveLevel2()
 			s.Hold("k", time.Minute)
+			delayOver := make(chan struct{})
 			s.Otherwise(once(codec.OpRelease, scripted.Choose(func(scripted.Frame) scripted.Order {
+				defer close(delayOver)
 				time.Sleep(2 * time.Second)
 				return scripted.Honest()
 			})))
@@ -48,17 +50,27 @@ var level2Cases = []Case{
 			leaves := r.acquire("k")
 			delayed.want(released)
 			r.cancel(leaves)
-			r.until("the second acquire arrives", func() bool { return len(s.framesForK(codec.OpAcquire)) == 2 })
+			<-delayOver
+			delayedConn := s.Conns()[r.awaitFirst(s, codec.OpRelease, "other").Conn-1]
+			// A takeover of the channel closes the delayed connection, and ends all its attempts (§7.7).
+			r.until("the second acquire arrives, or its channel is taken over", func() bool {
+				return len(s.framesForK(codec.OpAcquire)) == 2 || delayedConn.Ended()
+			})
 			time.Sleep(50 * time.Millisecond) // a request is recorded before it is executed
-			r.until("only the first caller waits", func() bool { return s.Waiting("k") == 1 })
+			r.until("the second caller does not wait", func() bool {
+				if delayedConn.Ended() {
+					return s.Waiting("k") == 0
+				}
+				return s.Waiting("k") == 1
+			})
 		},
 	},
 	{
 		Name: "hold mixes limits, and acquire does not",
-		Rule: "client-rules.md §8.1",
+		Rule: "client-rules.md §8.7",
 		Why:  "During a deployment that changes a limit, old and new callers would exclude each other.",
 		run: func(r *run) {
-			s := r.serveAt(2)
+			s := r.serveLevel2()
 			r.hold(request{Limit: new(2)}, 30, 30).want(granted)
 			r.acquireWith(request{Limit: new(2), LongWait: 1200}).want(granted)
 			if sent := s.framesForK(codec.OpAcquire); !sent[0].MixLimits || sent[1].MixLimits {
@@ -71,7 +83,7 @@ var level2Cases = []Case{
 		Rule: "client-rules.md §7.9",
 		Why:  "The key is still held, and the next try may succeed.",
 		run: func(r *run) {
-			s := r.serveAt(2)
+			s := r.serveLevel2()
 			full := scripted.Refuse(codec.RefusalUnavailable)
 			s.Otherwise(inSequence(codec.OpExtend, full, scripted.Honest(), full))
 			c := r.hold(request{Keep: 600}, 30, 60) // k stays locked after the work
@@ -92,7 +104,7 @@ var level2Cases = []Case{
 		Rule: "client-rules.md §7.8",
 		Why:  "A copy on another connection would only wait anew.",
 		run: func(r *run) {
-			s := r.serveAt(2)
+			s := r.serveLevel2()
 			s.Otherwise(on(codec.OpExtend, scripted.After(3*time.Second, scripted.Honest())))
 			c := r.hold(request{Keep: 200}, 30, 30)
 			c.want(granted)
@@ -107,7 +119,7 @@ var level2Cases = []Case{
 		Rule: "client-rules.md §7.9",
 		Why:  "Later servers have more reasons, and other callers share the connection.",
 		run: func(r *run) {
-			s := r.serveAt(2)
+			s := r.serveLevel2()
 			s.Otherwise(once(codec.OpAcquire, scripted.Refuse(200)))
 			r.hold(request{}, 30, 30).want(notExecuted)
 			r.hold(request{}, 30, 30).want(granted)
@@ -118,7 +130,7 @@ var level2Cases = []Case{
 		Rule: "client-rules.md §7.9",
 		Why:  "Only an operator can change it, and needs to know which rule is missing.",
 		run: func(r *run) {
-			s, key := r.serveAt(2), "payroll/7"
+			s, key := r.serveLevel2(), "payroll/7"
 			s.User("reports")
 			s.Otherwise(scripted.Choose(func(f scripted.Frame) scripted.Order {
 				if f.Key == key {
@@ -144,7 +156,7 @@ var level2Cases = []Case{
 		run: func(r *run) {
 			const name = "Zoë at work"
 			inspect := request{Do: "inspect", Key: new("k")}
-			s := r.serverAt(2)
+			s := r.serverWithMaxHold()
 			r.openLevel2(name, s.addr)
 			r.lock("k", defaultParams)
 			r.openLevel2("", s.addr)
@@ -158,8 +170,6 @@ var level2Cases = []Case{
 			if time.Since(c.startedAt) < shortestDeadline { // a client does not wait long for the name
 				c.wantMessage(name)
 			}
-			r.serveAt(1)
-			r.dispatch(inspect, "inspect").want(notExecuted)
 		},
 	},
 }

@@ -13,11 +13,7 @@ var noticeCases = []Case{
 		notice{form: formLead, lease: 10, maxHold: 10, want: 0.5}),
 	noticeCase("hold has the usual notice before MAX_HOLD",
 		notice{form: formHold, lease: 9, maxHold: 10, want: 0.5}),
-}
-
-// fastClockCases repeat that test with a server whose clock gains a second during the term. It refuses the renewal
-// that the client takes for the last one.
-var fastClockCases = []Case{
+	// The server's clock gains a second during the term, so it refuses the renewal that the client takes for the last.
 	noticeCase("a leader has its notice although the server refuses the last renewal",
 		notice{form: formLead, lease: 6, maxHold: 13, clockGain: 1, want: 1.3}),
 }

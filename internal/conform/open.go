@@ -35,9 +35,3 @@ func (r *run) openLevel2With(q request) {
 	rep := r.openReporting(q)
 	r.skipUnless(rep.Level >= 2, "level 2")
 }
-
-// minLevel returns the lowest server level at which the client extends leases. It replaces the open client.
-func (r *run) minLevel() int {
-	rep := r.openReporting(request{Addresses: []string{unreachable}})
-	return min(1, rep.MinLevel)
-}

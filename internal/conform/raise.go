@@ -12,7 +12,6 @@ var raiseCases = []Case{
 		Rule: "client-rules.md §9.4",
 		Why:  "The operator has just raised the limit, and would look for a network fault, or doubt the new setting.",
 		run: func(r *run) {
-			r.requireMaxHoldAdvice()
 			j := r.newJob(formHold)
 			j.server.MaxHold(oldMaxHold)
 			r.tolerateStall(func() {
@@ -38,12 +37,6 @@ var raiseCases = []Case{
 const oldMaxHold = 7 * time.Second
 
 var oldMaxHoldText = regexp.MustCompile(`\b7 ?s\b`)
-
-// requireMaxHoldAdvice skips the case unless the driver has opted in.
-func (r *run) requireMaxHoldAdvice() {
-	rep := r.openReporting(request{Addresses: []string{r.server().addr}})
-	r.skipUnless(rep.MaxHoldAdvice, "jobs that explain a raise of MAX_HOLD")
-}
 
 // raiseMaxHold acts like a restart with a higher limit. The server keeps its locks.
 func (j *job) raiseMaxHold() {

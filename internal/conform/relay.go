@@ -43,13 +43,11 @@ type relayedConn struct {
 	closeOnce      sync.Once
 }
 
-// serveRelayed starts a server with level 2 of the protocol extensions behind a relay, and opens a client for it.
+// serveRelayed starts a server behind a relay, and opens a client for it.
 func (r *run) serveRelayed() (*server, *relay) {
 	n := &relay{}
 	r.closers = append(r.closers, n.shutDown)
-	s := r.server(n.wrap)
-	s.MaxHold(time.Hour)
-	s.Level2()
+	s := r.serverWithMaxHold(n.wrap)
 	r.openLevel2("", s.addr)
 	return s, n
 }

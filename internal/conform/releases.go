@@ -67,7 +67,7 @@ var releaseCases = []Case{
 		Why:  "A connection can fail without a word. The key would be locked until the lease expires.",
 		run: func(r *run) {
 			s := r.serve()
-			s.Otherwise(once(codec.OpRelease, scripted.Silent()))
+			s.Otherwise(once(codec.OpRelease, scripted.Hang()))
 			c := r.lock("k", defaultParams)
 			r.release(c).want(released)
 		},

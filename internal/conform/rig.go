@@ -69,16 +69,10 @@ func (r *run) server(wraps ...func(net.Conn) net.Conn) *server {
 	return s
 }
 
-// serverAt starts a server that allows lease extensions. level is that of its protocol extensions; 0 means none.
-func (r *run) serverAt(level int, wraps ...func(net.Conn) net.Conn) *server {
+// serverWithMaxHold starts a server that allows lease extensions.
+func (r *run) serverWithMaxHold(wraps ...func(net.Conn) net.Conn) *server {
 	s := r.server(wraps...)
 	s.MaxHold(time.Hour)
-	switch level {
-	case 1:
-		s.Extensions()
-	case 2:
-		s.Level2()
-	}
 	return s
 }
 
@@ -89,8 +83,9 @@ func (r *run) serve(wraps ...func(net.Conn) net.Conn) *server {
 	return s
 }
 
-func (r *run) serveAt(level int) *server {
-	s := r.serverAt(level)
+// serveLevel2 is serve for a client with level 2, hold and inspect. The server allows lease extensions.
+func (r *run) serveLevel2() *server {
+	s := r.serverWithMaxHold()
 	r.openLevel2("", s.addr)
 	return s
 }

@@ -19,7 +19,7 @@ var rotationCases = []Case{
 			for _, next := range []struct{ file, secret string }{
 				{"new\nold\n", "new"},
 				{"\ufeff# rotated\r\nключ\r\n", "ключ"},
-				{"\ufeffmarked\n", "\ufeffmarked"},             // older servers keep the byte order mark
+				{"\ufeffmarked\n", "marked"},
 				{"\xff\xfew\x00i\x00d\x00e\x00\n\x00", "wide"}, // UTF-16
 				{"not \xff UTF-8", "not \xff UTF-8"},
 			} {
@@ -90,10 +90,6 @@ var rotationCases = []Case{
 			r.openIfJobsDeclared(request{Addresses: []string{s.addr}, SecretFile: path})
 		},
 	},
-}
-
-// correctionCases test a client whose secret was wrong for a while.
-var correctionCases = []Case{
 	{
 		Name: "after a wrong secret is corrected, the next call follows a redirect",
 		Rule: "client-rules.md §4",

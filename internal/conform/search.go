@@ -148,10 +148,7 @@ func (f *failover) node(belowTLS func(net.Conn) net.Conn) *server {
 	if f.caFile != "" {
 		layers = append(layers, f.ca.wrap)
 	}
-	s := f.r.server(layers...)
-	s.MaxHold(time.Hour)
-	s.Level2()
-	return s
+	return f.r.serverWithMaxHold(layers...)
 }
 
 // frozen starts a node that accepts connections and sends nothing, and returns its address.

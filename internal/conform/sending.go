@@ -32,15 +32,14 @@ var sendingCases = []Case{
 		Why:  "The client cannot know how much of the request the server has read.",
 		Core: true,
 		run: func(r *run) {
-			s := r.server()
 			for n := 1; n < len(codec.AppendAcquire(nil, 1, 30, 30, "cut")); n++ {
+				s := r.serve()
 				s.Script(scripted.CutInside(n))
-				r.open(s.addr)
 				r.acquire("cut").want(indeterminate)
-			}
-			r.closeClient()
-			if n := s.count(codec.OpAcquire, "cut"); n != 0 {
-				r.fail("%d requests were sent again over another connection", n)
+				r.closeClient()
+				if s.count(codec.OpAcquire, "cut") != 0 {
+					r.fail("a request that was cut after %d bytes was sent again over another connection", n)
+				}
 			}
 		},
 	},
@@ -50,16 +49,11 @@ var sendingCases = []Case{
 		Why:  "A grant that is not whole has no token that can be trusted.",
 		Core: true,
 		run: func(r *run) {
-			s := r.server()
-			size := len(codec.AppendGranted(nil, 7, 1, "cut"))
-			for n := range size {
+			for n := range len(codec.AppendGranted(nil, 7, 1, "cut")) {
+				s := r.serve()
 				s.Script(scripted.CutReply(n, scripted.Grant(7)))
-				r.open(s.addr)
 				r.acquire("cut").want(indeterminate)
-			}
-			r.closeClient()
-			if n := s.count(codec.OpAcquire, "cut"); n != size {
-				r.fail("%d requests arrived for %d calls", n, size)
+				r.wantSentOnce("cut", s)
 			}
 		},
 	},
@@ -187,7 +181,7 @@ var replyCases = []Case{
 		run: func(r *run) {
 			for _, bad := range []string{
 				"Z\x00\x00\x00\x00\x00\x00\x00\x07k\n", // no such op
-				"L" + strings.Repeat("x", 400),         // no frame is that long
+				"L" + strings.Repeat("x", 4000),        // no frame is that long
 			} {
 				s := r.serve()
 				s.Otherwise(once(codec.OpAcquire, scripted.Unasked([]byte(bad), scripted.Grant(7))))

@@ -1,8 +1,6 @@
 package conform
 
 import (
-	"time"
-
 	"ticketing.example/client/scripted"
 	"ticketing.example/codec"
 )
@@ -27,17 +25,6 @@ var usageCases = []Case{
 			if wait := r.awaitFirst(s, codec.OpAcquire, "k").Wait; wait > 3 {
 				r.fail("the wait is %d s with a keep of 10 s, want 3 s at most", wait)
 			}
-		},
-	},
-	{
-		Name: "the first key is extended while the second is waited for",
-		Rule: "client-rules.md §6",
-		Why:  "Otherwise a wait that is longer than the lease always fails.",
-		run: func(r *run) {
-			s := r.extendingServer()
-			r.open(s.addr)
-			s.Hold("b", 4*time.Second)
-			r.runEmptyWork(request{Keys: []string{"a", "b"}, Extend: true}, 3).want(done)
 		},
 	},
 	{
@@ -74,7 +61,7 @@ var usageCases = []Case{
 			// Each pair is a file's contents and the secret in it. Text without a line break is taken literally.
 			for file, secret := range map[string]string{
 				"hush\n": "hush", "#\r\n# production\r\nhush\r\nold": "hush", "#hush\n": "#hush", " hush ": " hush ",
-				"\ufeffhush\r\n": "hush", "\ufeffhush": "\ufeffhush",
+				"\ufeffhush\r\n": "hush", "\ufeffhush": "hush",
 			} {
 				s := r.server()
 				r.setServerSecret(s, secret)

@@ -5,6 +5,7 @@ import (
 	"encoding/hex"
 	"encoding/json"
 	"os"
+	"strings"
 	"testing"
 
 	"ticketing.example/auth"
@@ -40,11 +41,50 @@ type vectors struct {
 		Op, Text, Bytes string
 		Owner, Token    uint64 `json:",string"`
 	} `json:"extension_replies"`
-	Malformed []struct{ Why, Bytes string } `json:"malformed_replies"`
-	Keys      []struct {
+	Level2Requests []level2Request `json:"level2_requests"`
+	Level2Replies  []level2Reply   `json:"level2_replies"`
+	Malformed      []struct {
+		Why, Bytes string
+		PlainOnly  bool `json:"plain_only"`
+	} `json:"malformed_replies"`
+	Keys []struct {
 		Key   string
 		Valid bool
 	}
+}
+
+type level2Request struct {
+	Op, Keys, Bytes              string
+	Channel, Generation, Seconds uint32
+	WaitMillis                   uint32 `json:"wait_ms"`
+	WaitedMillis                 uint32 `json:"waited_ms"`
+	ClockMillis                  uint32 `json:"clock_ms"`
+	Lease                        uint8
+	Limit                        uint16
+	Mix                          bool
+	Owner, Token                 uint64 `json:",string"`
+}
+
+type level2Reply struct {
+	Op, Text, Request, Bytes string
+	Owner, Token             uint64 `json:",string"`
+	Reason                   codec.Refusal
+
+	Holders, Waiters, Limit, Largest uint16
+	LeftMillis                       uint64 `json:"left_ms"`
+	Kept, Reserved, Own, Paused      bool
+	Names                            []string
+}
+
+func readVectors(t *testing.T) (v vectors) {
+	data, err := os.ReadFile("../../clients/vectors.json")
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := json.Unmarshal(data, &v); err != nil {
+		t.Fatal(err)
+	}
+	return v
 }
 
 func unhex(t *testing.T, text string) []byte {
@@ -58,14 +98,7 @@ func unhex(t *testing.T, text string) []byte {
 
 // TestVectors holds the vectors against the server's own code.
 func TestVectors(t *testing.T) {
-	data, err := os.ReadFile("../../clients/vectors.json")
-	if err != nil {
-		t.Fatal(err)
-	}
-	var v vectors
-	if err := json.Unmarshal(data, &v); err != nil {
-		t.Fatal(err)
-	}
+	v := readVectors(t)
 	for _, d := range v.Digests {
 		if got := string(auth.AppendResponse(nil, []byte(d.Secret), [auth.NonceSize]byte([]byte(d.Nonce)))); got != d.Digest+"\n" {
 			t.Errorf("digest of %q and %q: %q, want %q", d.Secret, d.Nonce, got, d.Digest)
@@ -131,6 +164,9 @@ func TestVectors(t *testing.T) {
 		if n, err := codec.ParseReply(unhex(t, m.Bytes), &codec.Reply{}); err == nil {
 			t.Errorf("%s: a frame of %d bytes", m.Why, n)
 		}
+		if _, err := codec.ParseReply2(unhex(t, m.Bytes), &codec.Reply2{}); err == nil && !m.PlainOnly {
+			t.Errorf("%s: a client with the extensions accepts it", m.Why)
+		}
 	}
 	for _, k := range v.Keys {
 		// A client refuses a carriage return, which the protocol allows (client-rules.md §1).
@@ -141,4 +177,45 @@ func TestVectors(t *testing.T) {
 	if len(v.Digests)*len(v.Greetings)*len(v.Requests)*len(v.Replies)*len(v.Malformed)*len(v.Keys)*len(v.ExtensionRequests)*len(v.ExtensionReplies) == 0 {
 		t.Error("a list is empty")
 	}
+}
+
+func TestLevel2Vectors(t *testing.T) {
+	v := readVectors(t)
+	if len(v.Level2Requests) == 0 || len(v.Level2Replies) == 0 {
+		t.Fatal("a list is empty")
+	}
+	for _, q := range v.Level2Requests {
+		attempt := codec.Attempt{Owner: q.Owner, WaitMillis: q.WaitMillis, WaitedMillis: q.WaitedMillis,
+			ClockMillis: q.ClockMillis, Limit: q.Limit, LeaseSeconds: q.Lease, MixLimits: q.Mix}
+		want := map[string][]byte{
+			"hello":   codec.AppendHello2(nil, q.Channel, q.Generation),
+			"acquire": codec.AppendAttempt(nil, &attempt, q.Keys),
+			"renew":   codec.AppendRenew(nil, q.Token, q.Seconds, q.Limit, q.Keys),
+			"inspect": codec.AppendInspect(nil, q.Owner, q.Keys),
+		}[q.Op]
+		if !bytes.Equal(unhex(t, q.Bytes), want) {
+			t.Errorf("%+v, want %x", q, want)
+		}
+	}
+	for _, p := range v.Level2Replies {
+		if want := p.encode(); !bytes.Equal(unhex(t, p.Bytes), want) {
+			t.Errorf("%+v, want %x", p, want)
+		}
+	}
+}
+
+// encode returns the frame that a server sends for the fields of p.
+func (p level2Reply) encode() []byte {
+	server := codec.Wire{Protocol: codec.Protocol1Extended}
+	switch codec.Op(p.Op[0]) {
+	case codec.OpRefused:
+		return codec.AppendRefused(nil, p.Owner, codec.Op(p.Request[0]), p.Reason, p.Text)
+	case codec.OpInspected:
+		body := codec.AppendInspection(nil, &codec.Inspection{Names: p.Names, LeftMillis: p.LeftMillis,
+			Holders: p.Holders, Waiters: p.Waiters, Limit: p.Limit, LargestLimit: p.Largest,
+			Kept: p.Kept, Reserved: p.Reserved, Own: p.Own, Paused: p.Paused})
+		return server.AppendResult(nil, &codec.Result{Status: codec.StatusInspected, ID: p.Owner, Keys: body})
+	}
+	_, user, _ := strings.Cut(p.Text, "=")
+	return server.AppendResult(nil, &codec.Result{Status: codec.StatusWelcome2, ID: p.Token, Keys: []byte(user)})
 }

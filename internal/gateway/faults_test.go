@@ -23,12 +23,11 @@ import (
 	"ticketing.example/internal/test/servertest"
 )
 
-// withLeader runs f in virtual time, with a gateway in front of a scripted server of 0.2.0.
+// withLeader runs f in virtual time, with a gateway in front of a scripted server.
 func withLeader(t *testing.T, f func(t *testing.T, leader *scripted.Server, post func(op, body string) answer)) {
 	synctest.Test(t, func(t *testing.T) {
 		leader := scripted.New()
 		defer leader.Close()
-		leader.Extensions()
 		leader.MaxHold(time.Hour)
 		g := New(Config{Connections: 100, Waiters: 100, Dial: func(ctx context.Context) (net.Conn, error) { return leader.DialContext(ctx, "", "") }})
 		if err := g.connect(); err != nil {
@@ -59,7 +58,7 @@ func TestALateReplyDoesNotLengthenTheValidity(t *testing.T) {
 func TestASlowLeaderGetsEachRequestOnce(t *testing.T) {
 	withLeader(t, func(t *testing.T, leader *scripted.Server, post func(op, body string) answer) {
 		slow := func(n int) scripted.Order { return scripted.After(seconds(n), scripted.Honest()) }
-		leader.Script(scripted.Honest(), slow(7), slow(4), slow(4))
+		leader.Script(scripted.Honest(), slow(17), slow(4), slow(4)) // an extension has 15 s
 		post("acquire", `{"key":"k"}`)
 		short := post("extend", `{"key":"k","token":"1","lease_seconds":9}`)
 		long := post("extend", `{"key":"k","token":"1","lease_seconds":60}`)

@@ -22,7 +22,6 @@ func TestOnlyASentRequestIsIndeterminate(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				leader := scripted.New()
 				defer leader.Close()
-				leader.Extensions()
 				leader.MaxHold(time.Hour)
 				alive, kill := context.WithCancel(t.Context())
 				defer kill()

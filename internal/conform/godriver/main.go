@@ -66,7 +66,6 @@ type report struct {
 	Waiters     int      `json:"waiters,omitempty"`
 	Jobs        bool     `json:"jobs,omitempty"`
 	Differences []string `json:"differences,omitempty"`
-	HoldNames   bool     `json:"hold_names,omitempty"`
 	FirstDial   bool     `json:"first_dial,omitempty"`
 	Candidates  bool     `json:"candidates,omitempty"`
 	Log         []string `json:"log,omitempty"`
@@ -77,7 +76,6 @@ type report struct {
 
 	Certificates        bool `json:"certificates,omitempty"`
 	CertificateFallback bool `json:"certificate_fallback,omitempty"`
-	MaxHoldAdvice       bool `json:"max_hold_advice,omitempty"`
 }
 
 // capabilities is the report of a successful open. It declares what the client and this driver support.
@@ -86,12 +84,10 @@ var capabilities = report{
 	Extensions:          true,
 	Level:               2,
 	Jobs:                true,
-	HoldNames:           true,
 	Candidates:          true,
 	Certificates:        true,
 	CertificateFallback: true,
 	FirstDial:           true,
-	MaxHoldAdvice:       true,
 	Differences:         differences,
 }
 
@@ -205,7 +201,7 @@ func (d *driver) call(ctx context.Context, c *client.Client, q *request) report 
 		}
 		return report{Result: "ok", Names: info.Names, Holders: info.Holders, Waiters: info.Waiters}
 	case q.Do == "run":
-		if err := c.DoAll(ctx, q.Keys, duration(q.Budget), func(context.Context, client.Tickets) error { return nil }, q.options()...); err != nil {
+		if err := c.DoSet(ctx, q.Keys, duration(q.Budget), func(context.Context, *client.Ticket) error { return nil }, q.options()...); err != nil {
 			return failed(err)
 		}
 		return report{Result: "ok"}
