@@ -59,7 +59,7 @@ func (n *Node) describeLink(id uint64, traffic linkTraffic) vitals.Link {
 		return at.After(h.answeredAt.Add(signOfLifeAfter)) && time.Since(at) < signOfLifeFor
 	}
 	link := vitals.Link{
-		NeverAnswered: h.answeredAt.IsZero(), Disconnected: h.SupportsPeerConn && !n.isConnected(id),
+		NeverAnswered: h.answeredAt.IsZero(), Disconnected: !h.answeredAt.IsZero() && !n.isConnected(id),
 		SendsRaft: isSignOfLife(traffic.ReceivedAt), SendsHellos: isSignOfLife(h.traitsAt),
 	}
 	if !link.NeverAnswered {
@@ -85,36 +85,17 @@ func (n *Node) isJustBack(name string) bool {
 	return name != n.cfg.Node && time.Since(n.peers.Load().of(m.ID).backAt) < justBackFor
 }
 
-// vitalsOf returns a member's report, or nil if that member does not answer.
+// vitalsOf returns a member's report, or nil if that member does not answer, or does not know this node yet.
 func (n *Node) vitalsOf(name string) *vitals.Report {
 	if name == n.cfg.Node {
 		return n.ownVitals()
 	}
-	v := n.view.Load()
-	m, _ := v.named(name)
+	m, _ := n.view.Load().named(name)
 	h := n.peers.Load().of(m.ID)
-	switch {
-	case time.Since(h.answeredAt) > unreachableAfter:
+	if time.Since(h.answeredAt) > unreachableAfter {
 		return nil
-	case h.Vitals != nil:
-		return h.Vitals
 	}
-	return h.partialVitals(v)
-}
-
-// partialVitals returns what the answer of a release up to 0.9.0 tells: the voters that it has no connection to.
-// Its other links are unknown, because a connection stays open to a frozen member.
-func (a *helloAnswer) partialVitals(v *view) *vitals.Report {
-	r := &vitals.Report{Partial: true, Links: map[string]vitals.Link{}}
-	if len(a.Connected) == 0 { // release 0.1.0 lists none, and no release does for a node that was removed
-		return r
-	}
-	for _, m := range v.Members {
-		if m.ID != a.ID && slices.Contains(v.Voters, m.ID) && !slices.Contains(a.Connected, m.ID) {
-			r.Links[m.Name] = vitals.Link{Disconnected: true}
-		}
-	}
-	return r
+	return h.Vitals
 }
 
 // roundedSeconds drops fractions of a millisecond, which keeps a hello short.

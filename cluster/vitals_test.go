@@ -153,11 +153,12 @@ func TestVitalsShowAStallAndAHungRaftLoop(t *testing.T) {
 // A closed connection shows a member's exit 2 s before its silence does.
 func TestVitalsShowAMissingConnectionAtOnce(t *testing.T) {
 	n := newSteppedNode(t)
-	for _, supported := range []bool{false, true} {
-		n.noteAnswer("n2", &helloAnswer{hello: hello{ID: 2, SupportsPeerConn: supported}})
-		if link := n.describeLink(2, linkTraffic{}); link.Disconnected != supported {
-			t.Errorf("SupportsPeerConn is %v: %+v", supported, link)
-		}
+	if n.describeLink(2, linkTraffic{}).Disconnected {
+		t.Error("a member that has never answered counts as disconnected")
+	}
+	n.noteAnswer("n2", &helloAnswer{hello: hello{ID: 2}})
+	if !n.describeLink(2, linkTraffic{}).Disconnected {
+		t.Error("a member that answers, and has no connection, does not count as disconnected")
 	}
 }
 

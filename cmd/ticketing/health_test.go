@@ -49,9 +49,9 @@ func TestHealthPrefersTheMemberThatKnowsMost(t *testing.T) {
 		}
 		return s
 	}
-	cutOff, older := statusOf(1, &api.Health{Node: "n1"}), statusOf(3, nil)
+	cutOff := statusOf(1, &api.Health{Node: "n1"})
 	first, second := statusOf(3, &api.Health{Node: "n3"}), statusOf(3, &api.Health{Node: "n4"})
-	if got := bestVerdict([]*api.Status{cutOff, older, first, second}); got != first.Health {
+	if got := bestVerdict([]*api.Status{cutOff, first, second}); got != first.Health {
 		t.Errorf("the verdict is %+v", got)
 	}
 }

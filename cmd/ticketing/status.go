@@ -42,6 +42,9 @@ func fetchStatus(ctx context.Context, addr string, token []byte, path string) (s
 	if json.Unmarshal(body, status) != nil || status.GoVersion == "" {
 		return nil, nil, errNotTicketingNode
 	}
+	if status.Health == nil {
+		return nil, nil, fmt.Errorf("its release, %s, reports no health: upgrade it", status.Version)
+	}
 	return status, body, nil
 }
 
@@ -50,7 +53,7 @@ func writeStatus(out io.Writer, s *api.Status) error {
 	uptime := time.Duration(s.UptimeSeconds * float64(time.Second)).Round(time.Second)
 	headline := fmt.Sprintf("ticketing %s (commit %s, %s), %s, up %v", s.Version, s.Commit, s.GoVersion, statusWord(s), uptime)
 	fmt.Fprintln(&text, oneLine(headline))
-	for _, f := range verdictOf(s).Findings {
+	for _, f := range s.Health.Findings {
 		fmt.Fprintln(&text, oneLine(f.Text))
 	}
 	if s.V3 != nil {
@@ -93,9 +96,7 @@ func writeStatus(out io.Writer, s *api.Status) error {
 			row(i, l.Connections, l.Keys, l.Waiters, fmt.Sprintf("%.1fs", l.AgeSeconds))
 		}
 	})
-	if s.Threads > 0 {
-		fmt.Fprintf(&text, "threads: %d, the busiest at %.0f %%\n", s.Threads, 100*s.Busy)
-	}
+	fmt.Fprintf(&text, "threads: %d, the busiest at %.0f %%\n", s.Threads, 100*s.Busy)
 	if len(s.Queues) > 0 {
 		table(&text, func(row func(cells ...any)) {
 			row("WAITERS", "LONGEST QUEUES")

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"io"
 	"net/http"
 	"net/http/httptest"
 	"strings"
@@ -15,7 +16,7 @@ import (
 func TestStatusTables(t *testing.T) {
 	var out strings.Builder
 	err := writeStatus(&out, &api.Status{
-		Version: "v1.2.3\x1b[31m", Commit: "abc", GoVersion: "go1.26", UptimeSeconds: 3661.4, Ready: true,
+		Version: "v1.2.3\x1b[31m", Commit: "abc", GoVersion: "go1.26", UptimeSeconds: 3661.4, Ready: true, Threads: 1, Busy: 0.25,
 		Gauges: []api.Gauge{{Name: "connections", Used: 7, Limit: 10, Open: true}, {Name: "keys", Used: 9, Limit: 9}},
 		Health: &api.Health{Findings: []api.Finding{{Text: "a finding\n"}}},
 		Totals: api.Totals{Granted: 3, Expiries: 1},
@@ -44,6 +45,7 @@ connections      0
 
 LOOP  CONNECTIONS  KEYS  WAITERS  AGE
 0     7            9     5        0.2s
+threads: 1, the busiest at 25 %
 
 WAITERS  LONGEST QUEUES
 5        long\u202e\x1b[2J
@@ -66,6 +68,9 @@ func TestStatusOfSomethingElse(t *testing.T) {
 		answer http.HandlerFunc
 		says   string
 	}{
+		"no health": {func(w http.ResponseWriter, _ *http.Request) {
+			io.WriteString(w, `{"version": "v0.9.0", "go_version": "go1.26"}`)
+		}, "v0.9.0, reports no health: upgrade it"},
 		"not there":   {http.NotFound, "the answer is 404 Not Found"},
 		"elsewhere":   {http.RedirectHandler("/other", http.StatusFound).ServeHTTP, "the answer is 302 Found"},
 		"other words": {func(w http.ResponseWriter, _ *http.Request) { w.Write([]byte("fine")) }, "the answer is not that of a ticketing node"},

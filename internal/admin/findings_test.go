@@ -12,15 +12,16 @@ func TestFindingsAreExported(t *testing.T) {
 	for name, report := range map[string]*vitals.Report{
 		"n1": {Links: map[string]vitals.Link{"n2": {RoundTripSeconds: 0.12}, "n3": {RoundTripSeconds: 0.2}}},
 		"n2": {},
-		"n3": {Partial: true}, // /status would ask it
+		"n3": {},
+		"n4": nil, // /status would ask it
 	} {
 		f.status.Members = append(f.status.Members, replica.Member{
-			Name: name, ID: name, Voter: true, Vitals: report, Health: &replica.Health{DiskFree: 5e8, DiskSize: 1e9},
+			Name: name, ID: name, Voter: report != nil, Vitals: report, Health: &replica.Health{DiskFree: 5e8, DiskSize: 1e9},
 		})
 	}
 	got, _ := scrape(t, newClusterServer(t, f))
 	for id, want := range map[string]float64{
-		"findings{code=disk_space}":   3,
+		"findings{code=disk_space}":   4,
 		"findings{code=data_gone}":    0,
 		"findings{code=slow_network}": 0, // only a note
 		"may_stop":                    1,

@@ -34,7 +34,7 @@ func gaveUpRank(lock *loop.Lock) float64 { return oneIf(!lock.GaveUp.IsZero()) }
 
 // keySearch is the parsed query of /keys. An empty filter matches everything.
 type keySearch struct {
-	text           string    // substring of the key, in lower case; the only filter that release 0.3.0 knows
+	text           string    // substring of the key, in lower case
 	search         string    // substring of the key, the holder or its user, in lower case
 	prefix, holder string    // the key's prefix; a substring of holderName
 	overdueAt      time.Time // if not zero, only the holds that are overdue then

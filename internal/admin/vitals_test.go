@@ -55,7 +55,7 @@ func TestVitalsShowAnExpiredCertificate(t *testing.T) {
 // Otherwise two members could ask each other in a loop.
 func TestAWitnessAsksNoFurtherMember(t *testing.T) {
 	cluster := &fakeCluster{status: busyCluster()}
-	cluster.status.Members[1].Health.SilentSeconds = 0 // it answers without vitals, as an older release does
+	cluster.status.Members[1].Health.SilentSeconds = 0 // it answers without vitals, as a member that is joining does
 	s := newClusterServer(t, cluster)
 	queriesOf := func(h http.Handler) int32 {
 		h.ServeHTTP(httptest.NewRecorder(), httptest.NewRequest(http.MethodGet, "/status", nil))

@@ -11,7 +11,7 @@ import (
 // Each member reports its link to each other member. One fault usually shows on several links, so the rules first look
 // for a member that they have in common. Only the links that no such finding explains get one of their own.
 
-// unnamed is the Fault of a link for which none is known. An older release names no fault on any link.
+// unnamed is the Fault of a link for which none is known.
 const unnamed vitals.Fault = ""
 
 // link is one member's view of another.
@@ -60,10 +60,8 @@ func (l link) mayBeOutdated() bool {
 	return (l.from.JustBack || l.to.JustBack) && !hasConnected
 }
 
-// isUntried reports whether the first hello is still in flight. An older release does not tell.
-func (l link) isUntried() bool {
-	return l.NeverAnswered && l.Fault == unnamed && !l.from.report.Partial
-}
+// isUntried reports whether the first hello is still in flight.
+func (l link) isUntried() bool { return l.NeverAnswered && l.Fault == unnamed }
 
 func failsWith(faults ...vitals.Fault) func(link) bool {
 	return func(l link) bool { return slices.Contains(faults, l.Fault) }
@@ -143,9 +141,6 @@ func (j *judge) checkOutbound(m *member) {
 	case every(out, failsWith(vitals.Unreachable)) && hasOpenConnection && !isDialed:
 		j.add(undialable, j.criticalOnLeader(m), m, "%s can neither make nor accept connections to members, while its open ones work: "+
 			"check its firewall and its conntrack table%s", m, j.adviceToStop(m))
-	case m.report.Partial && hasOpenConnection: // an older release names no fault
-		j.add(undialable, api.Warning, m, "%s gets no answer from the other members, while its open connections work: "+
-			"check its firewall, its MTU and the certificates, and ask another member", m)
 	}
 }
 

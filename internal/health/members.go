@@ -13,8 +13,8 @@ import (
 type member struct {
 	replica.Member
 	answers bool          // it answers a node whose status is known
-	report  vitals.Report // zero unless it answers
-	missed  bool          // the leader hears no Raft message from it
+	reports bool          // its answer has a report, as it does once it knows that node as a member
+	report  vitals.Report // zero unless it reports
 }
 
 func (m *member) name() string {
@@ -47,8 +47,8 @@ func Role(m *replica.Member, leader string) string {
 	return "follower"
 }
 
-// Witnesses returns the members whose own status would add to that of a member: those of an older release, and those
-// that reach a member which it does not. Usually there are none. status must be that of a member, not of a single node.
+// Witnesses returns the members whose own status would add to that of a member: those that send it no report, and
+// those that reach a member which it does not. Usually there are none. status must be that of a member, not of a single node.
 func Witnesses(status *api.Status) (names []string) {
 	members := membersOf(status, nil)
 	for _, m := range members {
@@ -59,7 +59,7 @@ func Witnesses(status *api.Status) (names []string) {
 			l, known := linkOf(m, other)
 			return !other.answers && known && !l.isSilent()
 		})
-		if m.report.Partial || seesMore {
+		if !m.reports || seesMore {
 			names = append(names, m.Name)
 		}
 	}
@@ -68,7 +68,9 @@ func Witnesses(status *api.Status) (names []string) {
 
 func membersOf(status *api.Status, others []*api.Status) (members []*member) {
 	if status.Cluster == nil {
-		return []*member{{Member: replica.Member{ReloadError: status.ReloadError}, answers: true, report: ownReport(status, status.Vitals)}}
+		m := &member{Member: replica.Member{ReloadError: status.ReloadError}, answers: true}
+		m.setReport(status.Vitals)
+		return []*member{m}
 	}
 	for _, row := range status.Cluster.Members {
 		m := &member{Member: row}
@@ -90,52 +92,20 @@ func membersOf(status *api.Status, others []*api.Status) (members []*member) {
 
 // learn takes a member's row in a status if it is the member's own, or the first in which the member answers.
 func (m *member) learn(from *api.Status, row replica.Member) {
-	if row.Active != nil && !*row.Active {
-		m.missed = true
-	}
-	switch {
-	case row.Name == from.Cluster.Node:
-		m.report = ownReport(from, row.Vitals)
-	case m.answers || !Answers(&row):
+	isOwn := row.Name == from.Cluster.Node
+	if !isOwn && (m.answers || !Answers(&row)) {
 		return
-	case row.Vitals != nil:
-		m.report = *row.Vitals
-	default:
-		m.report = vitals.Report{Partial: true}
 	}
+	m.setReport(row.Vitals)
 	m.answers = true
 	m.Health = row.Health
 	m.ReloadError = row.ReloadError
 }
 
-// ownReport returns a node's report on itself. A release up to 0.9.0 has none, so it is derived from the status.
-func ownReport(s *api.Status, reported *vitals.Report) vitals.Report {
-	if reported != nil {
-		return *reported
+func (m *member) setReport(r *vitals.Report) {
+	if r != nil {
+		m.reports, m.report = true, *r
 	}
-	r := vitals.Report{Partial: true, Process: LimitsOf(s)}
-	r.Version = s.Version
-	r.Stopping = s.Draining
-	r.HungLoop = slices.ContainsFunc(s.Loops, func(l api.LoopStatus) bool { return l.AgeSeconds > hungLoopSeconds })
-	c := s.Cluster
-	if c == nil {
-		return r
-	}
-	r.Term, r.Leader = c.Term, c.Leader
-	r.Serving, r.NotReady = c.Serving, c.NotReady
-	r.Links = map[string]vitals.Link{}
-	for _, m := range c.Members {
-		switch {
-		case m.Name == c.Node || m.ID == "":
-		case m.Health == nil:
-			r.Links[m.Name] = vitals.Link{NeverAnswered: true}
-		default:
-			leads := m.Name == c.Leader
-			follows := m.Active != nil && *m.Active
-			r.Links[m.Name] = vitals.Link{SilentSeconds: m.Health.SilentSeconds, RoundTripSeconds: m.Health.RoundTripSeconds, SendsRaft: leads || follows}
-		}
-	}
-	return r
 }
 
 func (j *judge) named(name string) *member {

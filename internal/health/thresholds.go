@@ -38,8 +38,4 @@ const (
 	lowDiskBytes    = 1e9
 	lowDiskFraction = 0.05
 	fullDiskBytes   = 32 << 20 // the next log file does not fit
-
-	// These two apply to older releases, which report less.
-	hungLoopSeconds  = 10
-	maxEntriesBehind = 20000
 )

@@ -1,6 +1,7 @@
 package health
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"regexp"
@@ -18,17 +19,19 @@ import (
 //
 //	cluster 3             has so many voters; without this line, it is a single node
 //	ask n2                the node that is asked; by default n1
-//	older n2,n3           these run release 0.9.0
+//	joining n2            this member sends the others no report
+//	unasked               the witnesses are not asked, as for the metrics
 //	status FIELD...       sets fields of /status
 //	n2,n3 FIELD...        sets fields of these members
 //	n1,n2 > n3 FIELD...   sets fields of these links; <> means both directions
 //
 // A FIELD is a path of JSON names with a value, as in health.disk_free=8192. The default value is true.
 type world struct {
-	t      *testing.T
-	status api.Status
-	asked  string
-	older  []string
+	t       *testing.T
+	status  api.Status
+	asked   string
+	joining string
+	unasked bool
 }
 
 func newWorld(t *testing.T) *world {
@@ -44,8 +47,10 @@ func (w *world) apply(line string) {
 		w.makeCluster(words[1])
 	case words[0] == "ask":
 		w.asked = words[1]
-	case words[0] == "older":
-		w.older = strings.Split(words[1], ",")
+	case words[0] == "joining":
+		w.joining = words[1]
+	case words[0] == "unasked":
+		w.unasked = true
 	case words[0] == "status":
 		w.set(&w.status, words[1:])
 	case words[1] == ">":
@@ -118,7 +123,7 @@ func (w *world) set(target any, fields []string) {
 // statusOf returns what a member can know.
 func (w *world) statusOf(name string) *api.Status {
 	s, c := w.status, *w.status.Cluster
-	own := w.member(name).Vitals
+	own := cmp.Or(w.member(name).Vitals, &vitals.Report{})
 	s.Cluster, c.Node = &c, name
 	c.Term, c.Leader = own.Term, own.Leader
 	c.Serving, c.NotReady = own.Serving, own.NotReady
@@ -130,7 +135,7 @@ func (w *world) statusOf(name string) *api.Status {
 		if own.Links[m.Name].NeverAnswered || (m.ID == "" && m.Name != name) {
 			m.Health = nil
 		}
-		if !Answers(m) || slices.Contains(w.older, name) || slices.Contains(w.older, m.Name) {
+		if !Answers(m) || m.Name == w.joining && m.Name != name {
 			m.Vitals = nil
 		}
 	}
@@ -143,7 +148,7 @@ func (w *world) judge() *api.Health {
 		return Judge(&w.status)
 	}
 	status := w.statusOf(w.asked)
-	if slices.Contains(w.older, w.asked) {
+	if w.unasked {
 		return Judge(status)
 	}
 	var others []*api.Status

@@ -48,7 +48,7 @@ type Status struct {
 	V3 *V3 `json:"v3,omitempty"`
 	// Vitals is the report of a single node. In a cluster, each member has its own.
 	Vitals *vitals.Report `json:"vitals,omitempty"`
-	// Health is the verdict on the node or its whole cluster; nil from versions up to 0.9.0.
+	// Health is the verdict on the node or its whole cluster.
 	Health *Health `json:"health,omitempty"`
 }
 
