@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"net"
 	"path/filepath"
 	"slices"
@@ -64,8 +65,18 @@ func withPrepared(p *process, request prepare.Request, use func(*prepare.Result)
 	} else if err != nil {
 		return err
 	}
+	noteRemovedSettings(p.stdout, result.Nodes)
 	noteMistypedGroups(p.stdout, result.Nodes)
 	return errors.Join(use(result), result.Close())
+}
+
+func noteRemovedSettings(out io.Writer, nodes []*prepare.Folder) {
+	for _, name := range slices.Sorted(maps.Keys(removedSettings)) {
+		isSet := func(f *prepare.Folder) bool { return f.Settings[name] != "" }
+		if slices.ContainsFunc(nodes, isSet) {
+			fmt.Fprintf(out, "warning: %s no longer exists, and is ignored: %s\n", name, removedSettings[name])
+		}
+	}
 }
 
 // noteMistypedGroups prints the warnings on KEY_GROUPS, which the operator would otherwise find only in the nodes' logs.

@@ -34,7 +34,8 @@ func checkPrepared(settings prepare.Settings, complete bool) error {
 	}
 	for _, entry := range environ {
 		name, _, _ := strings.Cut(entry, "=")
-		if slices.Contains(variablesOf(command.Selected()), name) || strings.HasPrefix(name, "GO") { // GOGC and the like belong to the Go runtime
+		isOfRuntime := strings.HasPrefix(name, "GO") // such as GOGC
+		if slices.Contains(variablesOf(command.Selected()), name) || isOfRuntime || removedSettings[name] != "" {
 			continue
 		}
 		if similar := misspelt(command.Selected(), []string{entry}); similar != nil {

@@ -50,6 +50,22 @@ func checkVariables(app *kong.Node, environ []string) error {
 	return nil
 }
 
+// removedSettings says what replaces each setting that no longer exists. Hosts and prepared directories may still
+// have these variables, so they are ignored with a warning.
+var removedSettings = map[string]string{
+	"CLUSTER_FOUND": "use CLUSTER_FORCE_BOOTSTRAP",
+}
+
+// removedIn returns the names of the removedSettings in an environment.
+func removedIn(environ []string) (names []string) {
+	for _, entry := range environ {
+		if name, _, _ := strings.Cut(entry, "="); removedSettings[name] != "" {
+			names = append(names, name)
+		}
+	}
+	return names
+}
+
 // misspeltVariable pairs an unknown variable with the setting that it resembles.
 type misspeltVariable struct{ given, meant string }
 
