@@ -72,7 +72,7 @@ func (h *Host) observe() (*observation, error) {
 	}
 	obs.Revision, obs.Changed = h.record.Revision, h.changedFiles()
 	obs.Bootstrapped, obs.Answers = h.record.Bootstrapped, h.answers
-	obs.Joins, obs.Fresh = !obs.installed.Bootstraps(), true
+	obs.Joins = !obs.installed.Bootstraps()
 	obs.Running = obs.process["CLUSTER_NODE_ID"] == h.wanted["CLUSTER_NODE_ID"]
 	if obs.Running {
 		obs.loaded = h.loadedBy(obs)

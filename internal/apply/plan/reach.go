@@ -17,10 +17,8 @@ func (s *planner) healthSeenBy(witness string, m *replica.Member) (health *repli
 	if status == nil || witness == m.Name {
 		return nil, false
 	}
-	// A witness that lacks even its own health runs an older release, which reports none.
-	own := slices.IndexFunc(status.Members, func(seen replica.Member) bool { return seen.Name == witness && seen.Health != nil })
 	other := slices.IndexFunc(status.Members, func(seen replica.Member) bool { return seen.Name == m.Name && seen.ID == m.ID })
-	if own < 0 || other < 0 {
+	if other < 0 {
 		return nil, false
 	}
 	return status.Members[other].Health, true

@@ -92,11 +92,6 @@ func TestAMemberThatNobodyReaches(t *testing.T) {
 		{"a stopped member is started", func(w *world) { w.hear("n1 n2", "n3", nil); w.stop("n3") }, "start n3", "", ""},
 		{"the others tell no status", func(w *world) { w.each("n1 n2", func(s *State) { s.Status = nil }) }, "", "", ""},
 		{"no node does", func(w *world) { w.each("n1 n2 n3", func(s *State) { s.Status = nil }) }, "", "", ""},
-		{"the others tell no health", func(w *world) {
-			for _, member := range []string{"n1", "n2", "n3"} {
-				w.hear("n1 n2", member, nil)
-			}
-		}, "", "", ""},
 		{"the only witness is cut off itself", func(w *world) { w.hear("n2", "n1", nil); w.node("n2").Ready = false; w.cutOff("n3") }, "", "", "n2: not ready"},
 		{"an installation on one host", func(w *world) { w.hear("n1 n2 n3", "n2", nil); w.alone() }, "", "", ""},
 	} {

@@ -60,7 +60,6 @@ type Report struct {
 
 	MemberID string `json:"disk"`     // the member ID in the data directory, if any
 	HasData  bool   `json:"has_data"` // false while the node waits for its cluster, although it has an ID
-	Fresh    bool   `json:"fresh"`    // always set; otherwise "cluster apply" of version 0.5.0 may remove a replacement
 
 	// OtherNode names a different node that runs on this host, or whose settings and data the host has.
 	OtherNode string `json:"other_node,omitempty"`
