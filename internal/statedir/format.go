@@ -23,10 +23,9 @@ import (
 const (
 	headerPrefix = "ticketing state "
 
-	// The versions of the format. extendedVersion is written only if a lock has several keys or replica.Terms
-	// (such as a holder name), so that older servers can read the state whenever they could understand its locks.
-	version         = "1"
-	extendedVersion = "2"
+	// The versions of the format.
+	oldestVersion   = "1" // has no line "hold", and is only read
+	textVersion     = "2" // the file lists the locks
 	databaseVersion = "3" // the locks are in the database; used while a server runs, and after a crash
 
 	databaseHeader = headerPrefix + databaseVersion + "\n"
@@ -34,7 +33,7 @@ const (
 	// maxStateOverhead is the maximum size of an unpadded state without its lock lines.
 	maxStateOverhead = int64(len(databaseHeader + "tokens 9223372036854775807\npause 4294967295\nend 01234567\n"))
 
-	// bufferSize is also the maximum line length that servers of all versions can read.
+	// bufferSize is also the maximum line length that a server reads.
 	bufferSize = 64 << 10
 
 	// linePadding is the maximum number of leading zeros in a line. The rest of bufferSize is room for the
@@ -78,9 +77,9 @@ func encode(out io.Writer, version string, p Plan, locks iter.Seq[Lock], padding
 }
 
 // measure returns the size of a state without padding, and how much padding it can carry.
-func measure(version string, p Plan, locks iter.Seq[Lock]) (size, padding int64) {
+func measure(p Plan, locks iter.Seq[Lock]) (size, padding int64) {
 	var c counter
-	_ = encode(&c, version, p, locks, 0)        // a counter never fails
+	_ = encode(&c, textVersion, p, locks, 0)    // a counter never fails
 	return c.bytes, (c.lines - 2) * linePadding // the first and the last line carry none
 }
 
@@ -101,18 +100,7 @@ func appendNumber(line []byte, n uint64, zeros int) []byte {
 	return strconv.AppendUint(line, n, 10)
 }
 
-func versionFor(locks iter.Seq[Lock]) string {
-	if locks != nil {
-		for l := range locks {
-			if l.isExtended() {
-				return extendedVersion
-			}
-		}
-	}
-	return version
-}
-
-// isExtended reports whether the lock needs extendedVersion. A space in Key marks a key set.
+// isExtended reports whether the lock needs a line "hold". A space in Key marks a key set.
 func (l *Lock) isExtended() bool {
 	return l.Terms != replica.Terms{} || bytes.IndexByte(l.Key, ' ') >= 0
 }
@@ -186,7 +174,7 @@ func decode(in io.Reader, restore func(Lock)) (p Plan, err error) {
 	switch written, ok := bytes.CutPrefix(first, []byte(headerPrefix)); {
 	case !ok:
 		return p, errForeign
-	case string(written) != version && string(written) != extendedVersion && string(written) != databaseVersion:
+	case string(written) != oldestVersion && string(written) != textVersion && string(written) != databaseVersion:
 		return p, &versionError{string(written)}
 	}
 	if p.Tokens, err = r.number("tokens", math.MaxInt64); err != nil {

@@ -28,7 +28,7 @@ import (
 // markBucket is the transaction ID of the last real commit; it shows readers that this rule was followed.
 const (
 	leasesBucket = "leases"
-	markBucket   = "staging" // version 0.3.0 makes no empty commits, and drops this bucket when it starts
+	markBucket   = "staging" // a database of 0.3.0 has no empty commits, and lacks this bucket
 	clockKey     = "\x00"
 )
 

@@ -38,10 +38,10 @@ func TestPaddingChangesOnlyTheSize(t *testing.T) {
 	p, set := Plan{Tokens: math.MaxInt64, Pause: math.MaxUint32 * time.Second}, largest(1)
 	for count := range 3 {
 		locks := slices.Repeat([]Lock{{Key: set.Key, Token: math.MaxInt64, Lease: math.MaxUint32, Terms: set.Terms}}, count)
-		size, most := measure(extendedVersion, p, slices.Values(locks))
+		size, most := measure(p, slices.Values(locks))
 		for _, padding := range []int64{-1, 0, 1, linePadding, linePadding + 1, most - 1, most, most + 1} {
 			var state bytes.Buffer
-			must(t, encode(&state, extendedVersion, p, slices.Values(locks), padding))
+			must(t, encode(&state, textVersion, p, slices.Values(locks), padding))
 			if want := size + max(0, min(padding, most)); int64(state.Len()) != want {
 				t.Errorf("%d locks, padding %d: %d bytes, want %d", count, padding, state.Len(), want)
 			}

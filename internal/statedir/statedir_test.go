@@ -8,6 +8,7 @@ import (
 	"math"
 	"os"
 	"path/filepath"
+	"reflect"
 	"slices"
 	"strings"
 	"testing"
@@ -103,16 +104,35 @@ func TestPauseIsRoundedUp(t *testing.T) {
 	}
 }
 
-// The file is what the package comment shows. Later versions must read it.
+// A stored file of either version gives its locks. The one that is written is what the package comment shows.
 func TestFormat(t *testing.T) {
-	want, err := os.ReadFile("testdata/version1")
-	if err != nil {
-		t.Fatal(err)
+	wantPlan := Plan{Tokens: 100, Pause: 30 * time.Second}
+	wantLocks := []Lock{{Key: []byte("invoice"), Token: 17, Lease: 60}, {Key: []byte("a\rb"), Token: 100, Lease: 250}}
+	stored := func(name string) []byte {
+		content, err := os.ReadFile("testdata/" + name)
+		must(t, err)
+		return content
+	}
+	for _, name := range []string{"version1", "version2"} {
+		var locks []Lock
+		plan, err := decode(bytes.NewReader(stored(name)), func(l Lock) {
+			l.Key = bytes.Clone(l.Key)
+			locks = append(locks, l)
+		})
+		must(t, err)
+		if plan != wantPlan {
+			t.Errorf("%s has the plan %+v, want %+v", name, plan, wantPlan)
+		}
+		if !reflect.DeepEqual(locks, wantLocks) {
+			t.Errorf("%s has the locks %+v, want %+v", name, locks, wantLocks)
+		}
 	}
 	d := open(t, t.TempDir())
-	write(t, d, Plan{Tokens: 100, Pause: 30 * time.Second}, Lock{Key: []byte("invoice"), Token: 17, Lease: 60}, Lock{Key: []byte("a\rb"), Token: 100, Lease: 250})
-	if got, err := os.ReadFile(d.file(stateFile)); err != nil || !bytes.Equal(got, want) {
-		t.Errorf("%q, error %v", got, err)
+	write(t, d, wantPlan, wantLocks...)
+	written, err := os.ReadFile(d.file(stateFile))
+	must(t, err)
+	if want := stored("version2"); !bytes.Equal(written, want) {
+		t.Errorf("the state is %q, want %q", written, want)
 	}
 }
 
@@ -173,7 +193,7 @@ func TestContentOutOfRange(t *testing.T) {
 		"tokens 9\npause 1\nlock 1 1 " + long + "\n",
 		"tokens 9\npause 1\nkey 1 1 k\n",
 	} {
-		lines = headerPrefix + version + "\n" + lines
+		lines = headerPrefix + textVersion + "\n" + lines
 		sum := newChecksum()
 		sum.Write([]byte(lines))
 		if _, err := decode(strings.NewReader(lines+checksumLine(sum)), func(Lock) {}); !errors.Is(err, errDamaged) {
@@ -214,7 +234,7 @@ func TestErrorsSayWhatToDo(t *testing.T) {
 		}
 	}
 	for first, want := range map[string]string{
-		"ticketing state 4\nwhatever": "has version \"4\", and this program reads versions 1 and 2 and 3: start the version that wrote it",
+		"ticketing state 4\nwhatever": "has version \"4\", and this program reads versions 1 to 3: start the version that wrote it",
 		"[Unit]\n":                    "is not one of this program",
 	} {
 		d := open(t, servertest.StateDir(t))

@@ -7,11 +7,11 @@ import (
 )
 
 // A cluster may bootstrap in the directory of a standalone server only if that server has never granted a key.
-// The file "unused" records this, as an exact copy of the file "state". It is separate so that older versions can
-// still read the state. If such a version runs, it rewrites the state, and the copy no longer matches.
+// The file "unused" records this, as an exact copy of the file "state". A server that runs rewrites the state, and
+// the copy then no longer matches.
 
 func (d *Dir) markUnused(p Plan) error {
-	if err := overwrite(d.file(unusedFile), version, p, nil, 0); err != nil {
+	if err := overwrite(d.file(unusedFile), textVersion, p, nil, 0); err != nil {
 		return err
 	}
 	return d.dir.Sync()
