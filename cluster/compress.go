@@ -8,8 +8,8 @@ import (
 )
 
 // Without TLS, a small cluster can work unnoticed on a path that drops large packets (an MTU black hole), as long as
-// its hello answers pass. Compression keeps them smaller than those of release 0.9.0, so an upgrade does not break such
-// a cluster. Every release accepts it, because net/http asks for gzip and decodes it by default.
+// its hello answers pass. Compression keeps them below the size of a packet for longer. net/http asks for gzip and
+// decodes it by default.
 //
 // With TLS there is nothing to gain, because each handshake has packets of full size.
 

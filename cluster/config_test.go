@@ -86,9 +86,6 @@ func TestIDs(t *testing.T) {
 	if _, err := storage.ReadIdentity([]byte(later), cfg.Dir, cfg.Cluster, cfg.Node); err == nil || !strings.Contains(err.Error(), "use the program that wrote it") {
 		t.Errorf("data of a later version: %v", err)
 	}
-	if first, again := clusterID("c"), clusterID("c"); first != again || first == clusterID("d") {
-		t.Error("a cluster's ID does not follow from its name")
-	}
 }
 
 // A node dials from its listen address only if that is an IPv4 loopback address other than 127.0.0.1.

@@ -22,10 +22,6 @@ const (
 
 	slowAfter = 2 * time.Second // the length of a stall from which a disk counts as slow
 
-	// Versions 0.4.0 to 0.8.0 call a disk stalling for legacyStallWindow after a write of legacyStall.
-	legacyStall       = 400 * time.Millisecond
-	legacyStallWindow = time.Minute
-
 	snapshotHangsAfter = 5 * time.Second // the largest snapshot has about 10 MB
 )
 
@@ -44,20 +40,23 @@ var diskFaultNames = [...]string{snapshotHung: vitals.SnapshotHung, diskSlow: vi
 
 // diskReport is the part of a hello that describes the disk at present.
 type diskReport struct {
-	Stall        *time.Duration `json:"stall,omitempty"`        // length of the stall, or 0; nil up to version 0.8.0
+	Stall        *time.Duration `json:"stall,omitempty"`        // length of the stall, or 0; nil if the node is too old (hello.isTooOld)
 	Snapshotting time.Duration  `json:"snapshotting,omitempty"` // age of the write of the node's own snapshot
 	Unsynced     uint64         `json:"unsynced,omitempty"`     // committed entries that the disk lacks
+}
 
-	// LegacyStalls is only for a leader of 0.4.0 to 0.8.0. Without it, that leader takes this disk for a steady one,
-	// and transfers leadership to it when all disks stall.
-	LegacyStalls bool `json:"stalls,omitempty"`
+func (r *diskReport) stall() time.Duration {
+	if r.Stall == nil {
+		return 0
+	}
+	return *r.Stall
 }
 
 func (h *hello) diskFault() diskFault {
 	switch {
 	case h.diskHangs():
 		return diskHung
-	case h.Stall != nil && *h.Stall >= slowAfter:
+	case h.stall() >= slowAfter:
 		return diskSlow
 	case h.Snapshotting >= snapshotHangsAfter:
 		return snapshotHung
@@ -65,18 +64,15 @@ func (h *hello) diskFault() diskFault {
 	return diskSound
 }
 
-// describeDisk adds a member's report to its health. It leaves unknown what an older release does not report.
+// describeDisk adds a member's report to its health.
 func (h *hello) describeDisk(health *replica.Health) {
-	if h.Stall != nil {
-		health.WritingSeconds, health.SnapshotSeconds = new(h.Writing.Seconds()), new(h.Snapshotting.Seconds())
-		health.StallSeconds, health.DiskFault = new(h.Stall.Seconds()), diskFaultNames[h.diskFault()]
-	}
+	health.WritingSeconds, health.SnapshotSeconds = new(h.Writing.Seconds()), new(h.Snapshotting.Seconds())
+	health.StallSeconds, health.DiskFault = new(h.stall().Seconds()), diskFaultNames[h.diskFault()]
 }
 
 // stallMeter measures stalls. One goroutine at a time records, and any may read.
 type stallMeter struct {
-	last       atomic.Pointer[stall]     // nil before the first slow write has finished
-	lastLegacy atomic.Pointer[time.Time] // when the last write of legacyStall or longer finished, or nil
+	last atomic.Pointer[stall] // nil before the first slow write has finished
 }
 
 // stall spans the finished writes of a stall. It is immutable.
@@ -87,9 +83,6 @@ type stall struct {
 
 // record notes a log write that has finished at now.
 func (m *stallMeter) record(now time.Time, took time.Duration) {
-	if took >= legacyStall {
-		m.lastLegacy.Store(new(now))
-	}
 	if took >= slowWrite {
 		length := m.length(now, took)
 		m.last.Store(&stall{began: now.Add(-length), ended: now, repeated: length > took})
@@ -112,17 +105,10 @@ func (m *stallMeter) length(now time.Time, writing time.Duration) time.Duration 
 	return 0
 }
 
-// legacyStalls returns the value of diskReport.LegacyStalls. writing is the age of the write in flight.
-func (m *stallMeter) legacyStalls(now time.Time, writing time.Duration) bool {
-	last := m.lastLegacy.Load()
-	return writing >= legacyStall || last != nil && now.Sub(*last) < legacyStallWindow
-}
-
 // measureDisk returns the age of the log write in flight, and the rest of this node's report.
 func (n *Node) measureDisk() (writing time.Duration, r diskReport) {
 	writing = n.writer.age()
-	stalls, now := &n.meter.stalls, time.Now()
-	r = diskReport{Stall: new(stalls.length(now, writing)), Unsynced: n.meter.unsynced.Load(), LegacyStalls: stalls.legacyStalls(now, writing)}
+	r = diskReport{Stall: new(n.meter.stalls.length(time.Now(), writing)), Unsynced: n.meter.unsynced.Load()}
 	if began := n.meter.snapshotBegan.Load(); began != nil {
 		r.Snapshotting = time.Since(*began)
 	}
@@ -181,7 +167,7 @@ func (n *Node) logDiskFaults() {
 		case fault == diskHung:
 			n.log.Warn("disk hangs", "node", m.Name, "for", h.Writing.Round(time.Millisecond))
 		case fault == diskSlow:
-			n.log.Warn("disk is slow", "node", m.Name, "for", h.Stall.Round(time.Millisecond))
+			n.log.Warn("disk is slow", "node", m.Name, "for", h.stall().Round(time.Millisecond))
 		case fault == snapshotHung:
 			n.log.Warn("snapshot hangs", "node", m.Name, "for", h.Snapshotting.Round(time.Millisecond))
 		}

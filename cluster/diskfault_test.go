@@ -48,8 +48,7 @@ func TestDiskFaultOfAMember(t *testing.T) {
 	n := newSteppedNode(t)
 	n.mustBootstrap(t, state.Member{Name: "n2", ID: 2})
 	for report, want := range map[string]string{
-		`"sync": 500000`: "unknown", // as version 0.8.0 answers
-		`"stall": 0`:     "",
+		`"stall": 0`: "",
 		`"stall": 1999999999, "writing": 1999999999, "snapshotting": 4999999999`: "",
 		`"stall": 2000000000, "writing": 2000000000, "snapshotting": 5000000000`: "hung",
 		`"stall": 2000000000, "snapshotting": 5000000000`:                        "slow",
@@ -61,9 +60,8 @@ func TestDiskFaultOfAMember(t *testing.T) {
 		}
 		n.noteAnswer("n2", &a)
 		n.peers.Load().of(2).answeredAt = time.Now().Add(time.Hour)
-		h := n.healthOf("n2")
-		if known := h.WritingSeconds != nil; known != (want != "unknown") || known && h.DiskFault != want {
-			t.Errorf("%s: %+v, want %q", report, h, want)
+		if got := n.healthOf("n2").DiskFault; got != want {
+			t.Errorf("%s: the fault is %q, want %q", report, got, want)
 		}
 	}
 }
@@ -89,26 +87,6 @@ func TestHelloTellsWhatTheDiskLacks(t *testing.T) {
 	if got := n.hello().Unsynced; got != 7 {
 		t.Errorf("%d entries, want 7", got)
 	}
-}
-
-func TestHelloTellsOlderLeadersOfAStall(t *testing.T) {
-	for _, c := range []struct {
-		took, ago time.Duration
-		want      bool
-	}{{legacyStall - 1, 0, false}, {legacyStall, legacyStallWindow / 2, true}, {legacyStall, legacyStallWindow, false}} {
-		n := newSteppedNode(t)
-		n.meter.stalls.record(time.Now().Add(-c.ago), c.took)
-		text, err := json.Marshal(n.hello())
-		if err != nil || strings.Contains(string(text), `"stalls":true`) != c.want {
-			t.Errorf("%v after a write of %v: %s, %v", c.ago, c.took, text, err)
-		}
-	}
-	n := newSteppedNode(t)
-	n.writer.state, n.writer.began = writerBackground, time.Now().Add(-legacyStall)
-	if !n.hello().LegacyStalls || n.meter.stalls.legacyStalls(time.Now(), legacyStall-1) {
-		t.Errorf("a write in flight must count from an age of %v", legacyStall)
-	}
-	n.writer.state = writerIdle
 }
 
 // The last report of a dead member would keep the alert on its disk firing, and blame that disk for a lost quorum.

@@ -1,6 +1,10 @@
 package cluster
 
 import (
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"strings"
 	"testing"
 	"time"
 
@@ -96,5 +100,62 @@ func TestDataOfAnotherClusterIsRefused(t *testing.T) {
 		if refused, _ := n.admit(v, &hello{Node: "n2", ID: 2, Empty: empty}); (refused == "") != empty {
 			t.Errorf("the disk is empty %v: refused with %q", empty, refused)
 		}
+	}
+}
+
+// Without these fields, a member of 0.18.0 does not dial this node, refuses sets and semaphores, or calls its disk and
+// CPU unknown.
+func TestHelloHasWhatTheLastReleaseReads(t *testing.T) {
+	n := newSteppedNode(t)
+	n.mustBootstrap(t, state.Member{Name: "n2", ID: 2})
+	n.noteAnswer("n2", &helloAnswer{hello: hello{ID: 2}})
+	request := httptest.NewRequest(http.MethodPost, helloPath, strings.NewReader(`{"id":"1"}`))
+	answer := httptest.NewRecorder()
+	n.handleHello(answer, request)
+	for _, want := range []string{`"wire":true,"format":5,`, `"stall":0,`, `"cpu_wait":`, `"2":{"format":5}`} {
+		if got := answer.Body.String(); !strings.Contains(got, want) {
+			t.Errorf("the answer is %s, want %s in it", got, want)
+		}
+	}
+	if got := n.notesOf(n.peers.Load()).Peers[2].Format; got != 5 {
+		t.Errorf("the notes have the format %d, want 5", got)
+	}
+}
+
+// tooOldHello is from a member of 0.8.0, which sends no field "stall".
+const tooOldHello = `{"cluster":"test","node":"n2","id":"2","wire":true,"format":5}`
+
+func TestHelloOfATooOldMemberIsRefused(t *testing.T) {
+	n := newSteppedNode(t)
+	n.mustBootstrap(t, state.Member{Name: "n2", ID: 2})
+	answer := httptest.NewRecorder()
+	n.handleHello(answer, httptest.NewRequest(http.MethodPost, helloPath, strings.NewReader(tooOldHello)))
+	if answer.Code != http.StatusUpgradeRequired {
+		t.Errorf("the status is %d, want %d", answer.Code, http.StatusUpgradeRequired)
+	}
+}
+
+// An old leader can dial before it has seen a refusal, and would then go on leading.
+func TestTooOldMemberLosesItsRaftConnection(t *testing.T) {
+	old := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { io.WriteString(w, tooOldHello) }))
+	defer old.Close()
+	n := newSteppedNode(t)
+	n.mustBootstrap(t, state.Member{Name: "n2", ID: 2})
+	n.links.syncMembers()
+	n.stepUntilIdle(t)
+	n.addPeerConn(newUnreadPeerConn(t, 2))
+	if err := n.driver().feedCore(); err != nil || !n.isConnected(2) {
+		t.Fatalf("n2 is not connected: %v", err)
+	}
+	answer, err := sendHello(t.Context(), old.Client(), old.URL, n.hello())
+	if want := "stop all nodes, upgrade them"; err == nil || !strings.Contains(err.Error(), want) {
+		t.Fatalf("the error is %v, want %q in it", err, want)
+	}
+	n.links.handleAnswer(&helloResult{n.links.known["n2"], answer, err})
+	if err := n.driver().feedCore(); err != nil {
+		t.Fatal(err)
+	}
+	if n.isConnected(2) {
+		t.Error("n2 is still connected")
 	}
 }

@@ -18,7 +18,7 @@ import (
 //
 // A frozen process and a link that drops large packets (an MTU black hole) look the same: the connection is established,
 // and no answer comes. A *small probe* tells them apart. It is a plaintext request of a few bytes, which the peer port
-// of every release answers with a short error, also if it expects TLS.
+// answers with a short error, also if it expects TLS.
 //
 // With TLS, each handshake has packets of full size. Without it, a hello may fit through a black hole that stops Raft's
 // larger messages. So there a node also sends a *large probe* now and then.

@@ -8,10 +8,9 @@ import (
 	"ticketing.example/cluster/internal/storage"
 )
 
-// Notes (storage.Notes) are the part of the peerTable that must survive a restart, such as each member's traits:
-// the newest log record format that it can apply (gate.go), and its slot, an index in clients' address lists
-// (slots.go). Members also pass traits on when they answer a peer's hello (hello.go), so that a node that joins
-// learns about a member that is down.
+// Notes (storage.Notes) are the part of the peerTable that must survive a restart, such as each member's slot, an
+// index in clients' address lists (slots.go). Members also pass these traits on when they answer a peer's hello
+// (hello.go), so that a node that joins learns about a member that is down.
 
 // notesRetryDelay is the wait after a failed write of the notes.
 const notesRetryDelay = 5 * time.Second
@@ -23,18 +22,11 @@ func newPeerTable(notes *storage.Notes) *peerTable {
 }
 
 // mergeTraits records stored or second-hand traits for nodes that this process has not heard from directly (zero
-// traitsAt). Of two formats the lower one wins, since the node may have been downgraded.
+// traitsAt).
 func (t *peerTable) mergeTraits(all map[uint64]storage.Traits) {
 	for id, traits := range all {
-		known := t.byID[id]
-		mayReplace := known == nil || known.traitsAt.IsZero() && traits.Format <= known.Format
-		if !mayReplace {
-			continue
-		}
-		h := t.edit(id)
-		h.Format = traits.Format
-		if h.slot() == NoSlot {
-			h.Slot = traits.Slot
+		if known := t.of(id); known.traitsAt.IsZero() && known.slot() == NoSlot {
+			t.edit(id).Slot = traits.Slot
 		}
 	}
 }
@@ -44,7 +36,7 @@ func (t *peerTable) traits(wanted func(id uint64) bool) map[uint64]storage.Trait
 	all := map[uint64]storage.Traits{}
 	for id, h := range t.byID {
 		if wanted(id) {
-			all[id] = storage.Traits{Format: h.Format, Slot: h.Slot}
+			all[id] = storage.Traits{Format: ownFormat, Slot: h.Slot}
 		}
 	}
 	return all

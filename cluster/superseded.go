@@ -101,7 +101,7 @@ func (n *Node) otherClusters(t *peerTable, v *view) (all []string) {
 func (n *Node) otherClusterAt(t *peerTable, name string) string {
 	switch h := t.named(name); {
 	case time.Since(h.answeredAt) >= unreachableAfter:
-	case slices.Contains(t.supersedes, h.ID): // version 0.2.0 does not stop by itself
+	case slices.Contains(t.supersedes, h.ID): // it stops by itself only if a hello of this cluster reaches it
 		return fmt.Sprintf("CLUSTER_DATA_DIR: %s runs with data from before the recovery, and may grant the same keys; "+
 			"stop it, and start it with an empty directory once no client still works under its locks", name)
 	case n.isRival(&h.helloAnswer):

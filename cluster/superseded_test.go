@@ -58,7 +58,7 @@ func TestOtherClustersAreReported(t *testing.T) {
 	}
 }
 
-// A hello from a disk that a recovery has replaced is refused with the reason. Release 0.2.0 does not stop by itself,
+// A hello from a disk that a recovery has replaced is refused with the reason. Its node may not have stopped,
 // but logs that refusal.
 func TestPredecessorIsRefused(t *testing.T) {
 	n := newSteppedNode(t)

@@ -2,9 +2,8 @@ package codec
 
 // Limits of protocol 1, in bytes unless noted.
 const (
-	MaxFrame = 192          // longest frame without its '\n' (§1.2); at MaxFrame+1 bytes without one it is line_too_long
-	MaxKey   = 128          // longest key (§2); the shortest is 1 byte
-	MaxText  = MaxFrame - 1 // longest text of OpMoved, OpLeader and OpError
+	MaxFrame = 192 // longest frame without its '\n' (§1.2); at MaxFrame+1 bytes without one it is line_too_long
+	MaxKey   = 128 // longest key (§2); the shortest is 1 byte
 
 	MinLease = 1   // shortest lease, in seconds (§2)
 	MaxLease = 250 // longest lease, in seconds (§2); 251..255 are reserved
@@ -23,10 +22,5 @@ const (
 	noticeHead      = 1             // op only: OpMoved, OpLeader and OpError
 )
 
-// Largest legal frames with their '\n' (§1.2), for sizing buffers.
-const (
-	MaxAcquire = acquireHead + MaxKey + 1 // 140
-	MaxRelease = releaseHead + MaxKey + 1 // 138
-	MaxExtend  = extendHead + MaxKey + 1  // 142: no request is longer
-	MaxGranted = grantedHead + MaxKey + 1 // 146: no reply about a key is longer
-)
+// MaxGranted is the size of the largest grant with its '\n' (§1.2). No reply about a key is longer.
+const MaxGranted = grantedHead + MaxKey + 1

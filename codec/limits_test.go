@@ -5,28 +5,26 @@ import (
 	"testing"
 )
 
-// The largest frames have the sizes of §1.2, and the exported constants state them.
+// The largest frames have the sizes of §1.2.
 func TestLargestFrames(t *testing.T) {
 	const owner, token, wait, seconds = 1, 1, 255, 1 // their values do not change a size
 	key := letters(MaxKey)
 	for _, c := range []struct {
-		name           string
-		frame          []byte
-		constant, want int
+		name  string
+		frame []byte
+		want  int
 	}{
-		{"acquire", AppendAcquire(nil, owner, wait, refMaxLease, key), MaxAcquire, 140},
-		{"release", AppendRelease(nil, token, key), MaxRelease, 138},
-		{"extend", AppendExtend(nil, token, seconds, key), MaxExtend, 142},
-		{"grant", AppendGranted(nil, token, owner, key), MaxGranted, 146},
+		{"acquire", AppendAcquire(nil, owner, wait, refMaxLease, key), 140},
+		{"release", AppendRelease(nil, token, key), 138},
+		{"extend", AppendExtend(nil, token, seconds, key), 142},
+		{"grant", AppendGranted(nil, token, owner, key), 146},
+		{"reply about a key", AppendGranted(nil, token, owner, key), MaxGranted},
 	} {
 		if len(c.frame) != c.want {
 			t.Errorf("the largest %s has %d bytes, want %d", c.name, len(c.frame), c.want)
 		}
-		if c.constant != c.want {
-			t.Errorf("the constant for the largest %s is %d, want %d", c.name, c.constant, c.want)
-		}
 	}
-	if got := len(AppendMoved(nil, strings.Repeat("a", MaxText))); got != MaxFrame+1 {
+	if got := len(AppendMoved(nil, strings.Repeat("a", MaxFrame-1))); got != MaxFrame+1 {
 		t.Errorf("the longest text makes a frame of %d bytes with its '\\n', want %d", got, MaxFrame+1)
 	}
 }

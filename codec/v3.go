@@ -18,7 +18,6 @@ const (
 
 const (
 	NoSlot     = 255 // the slot of a single node, and of a leader that is not known
-	MaxSlot    = 4
 	MaxV3Frame = v3Head + v3MaxBody
 
 	v3Head    = 1 + 2                             // op(1) length(2)

@@ -125,18 +125,35 @@ func TestNewLeaderKnowsSetsSharedHoldsAndNames(t *testing.T) {
 	p.exchange(acquireFrame(1, 0, 2, "pool"), codec.OpGranted)
 }
 
-func TestNoExtendedRecordBesideAnOldMember(t *testing.T) {
+func TestKindsOfRecords(t *testing.T) {
 	srv, log := startLeader(t, 1, allowExtensions)
 	log.confirmFromNowOn()
-	log.hasOldMember.Store(true)
+	dial(t, srv).mustAcquire(0, 200, "k")
 	p := dialLevel1(t, srv, "a")
-	p.exchange(acquireFrame(1, 0, 1, "a b"), codec.OpUnsupported)
-	p.exchange(acquireFrame(1, 0, 2, "a"), codec.OpUnsupported)
-	p.exchange(codec.AppendExtendWith(nil, p.exchange(acquireFrame(1, 600, 1, "k"), codec.OpGranted), 600, 1, true, "k"), codec.OpExtended)
-	log.hasOldMember.Store(false)
 	p.exchange(codec.AppendExtendWith(nil, p.exchange(acquireFrame(1, 0, 1, "a b"), codec.OpGranted), 600, 1, true, "a b"), codec.OpExtended)
-	if got := strings.Join(log.submittedTurns(srv.loops[0]), ""); got != "g k 1;k k 1;G a b 2;K a 2;" {
-		t.Errorf("records %q", got)
+	p.exchange(acquireFrame(1, 0, 1, "named"), codec.OpGranted)
+	if got := strings.Join(log.submittedTurns(srv.loops[0]), ""); got != "g k 1;G a b 2;K a 2;G named 3;" {
+		t.Errorf("the records are %q, want g for the plain client, K for the keep, and else G", got)
+	}
+}
+
+// A member of 0.18.0 takes any other record for a misfit.
+func TestWaiterWithAnotherLimitJoinsWithAMixedRecord(t *testing.T) {
+	srv, log := startLeader(t, 1, nil)
+	log.confirmFromNowOn()
+	p := dialLevel2(t, srv, "a")
+	acquire := func(attempt codec.Attempt) []byte {
+		attempt.LeaseSeconds, attempt.MixLimits = 200, true
+		return codec.AppendAttempt(nil, &attempt, "pool")
+	}
+	first := p.exchange(acquire(codec.Attempt{Owner: 1, Limit: 2}), codec.OpGranted)
+	p.exchange(acquire(codec.Attempt{Owner: 2, Limit: 2}), codec.OpGranted)
+	p.send(acquire(codec.Attempt{Owner: 3, Limit: 5, WaitMillis: 1e6})) // waits, because the smallest limit applies
+	awaitWaiters(t, srv, 1)
+	p.exchange(codec.AppendRelease(nil, first, "pool"), codec.OpReleased)
+	p.wantReply(codec.OpGranted)
+	if n := log.countRecords(replica.RecordGrantMixed); n != 1 {
+		t.Errorf("the log has %d mixed grants, want 1", n)
 	}
 }
 

@@ -5,7 +5,6 @@ import (
 	"slices"
 	"strings"
 	"sync"
-	"sync/atomic"
 	"testing"
 	"time"
 
@@ -68,10 +67,7 @@ type fakeRaftLog struct {
 	confirmed   []uint64         // the last confirmed turn of each loop
 	autoConfirm bool             // confirm at once
 
-	hasOldMember atomic.Bool // a member knows no extended records
 }
-
-func (r *fakeRaftLog) ExtendedRecords() bool { return !r.hasOldMember.Load() }
 
 func (r *fakeRaftLog) Slot() uint8 { return 1 }
 

@@ -12,7 +12,6 @@ import (
 // instantLog commits each turn as it is submitted.
 type instantLog struct{ srv *Server }
 
-func (r *instantLog) ExtendedRecords() bool { return true }
 func (r *instantLog) Submit(t replica.Turn) { r.srv.Confirm(t.Loop, t.Seq) }
 
 // runOnLoopWithUsers calls f on the loop of a server with 100 users and quotas, or without. pairs serves 64 acquires

@@ -5,19 +5,13 @@ import (
 	"runtime"
 	"testing"
 
-	"ticketing.example/cluster/replica"
 	"ticketing.example/internal/invariants"
 )
-
-// basicInstantLog confirms each turn at once. Unlike instantLog, it supports no extended records.
-type basicInstantLog struct{ srv *Server }
-
-func (r *basicInstantLog) Submit(t replica.Turn) { r.srv.Confirm(t.Loop, t.Seq) }
 
 // startInstantCommitLeader runs a leader whose log confirms each turn at once, without allocating.
 func startInstantCommitLeader(t testing.TB, loops int) *Server {
 	t.Helper()
-	r := &basicInstantLog{}
+	r := &instantLog{}
 	r.srv = startServer(t, func(c *Config) { c.Loops, c.MaxKeys, c.Replica = loops, ClusterMaxKeys, r })
 	mustLead(t, r.srv, 1, 0)
 	return r.srv

@@ -31,7 +31,7 @@ func newBench() *bench {
 	b := &bench{now: start}
 	b.Shard = New(Config{MaxWaiters: maxQueue, Budgets: NewBudgets(1<<24, 1<<16), Loops: 1}, start)
 	copy(b.key[:], "orders/customer/")
-	b.attempt = Attempt{Key: b.key[:], WaitSeconds: 1, LeaseSeconds: benchLeaseSeconds}
+	b.attempt = Attempt{Key: b.key[:], Wait: time.Second, LeaseSeconds: benchLeaseSeconds}
 	return b
 }
 
@@ -86,7 +86,7 @@ func BenchmarkPair(b *testing.B) {
 				s.now = s.now.Add(timePerOperation)
 				s.selectKey(keys + at)
 				_, token := s.Acquire(s.now, &s.attempt)
-				if !s.Release(s.now, s.attempt.Key, s.attempt.Hash, token) {
+				if !s.releaseKey(s.now, s.attempt.Key, s.attempt.Hash, token) {
 					b.Fatal("Release returned false, want true")
 				}
 				at += step
@@ -126,7 +126,7 @@ func BenchmarkPipeline(b *testing.B) {
 				for b.Loop() {
 					s.now = s.now.Add(timePerOperation)
 					forBatch(prefetch)
-					forBatch(func(i int) { s.Release(s.now, s.attempt.Key, s.attempt.Hash, uint64(tokens[i])) })
+					forBatch(func(i int) { s.releaseKey(s.now, s.attempt.Key, s.attempt.Hash, uint64(tokens[i])) })
 					for i := at; i < at+batch; i++ {
 						keyNumbers[i] = keys + next
 						next += keyStride
@@ -147,7 +147,7 @@ func BenchmarkPipeline(b *testing.B) {
 // BenchmarkHandOver measures a release that hands over to the first of 64 waiters, and an attempt that refills the queue.
 func BenchmarkHandOver(b *testing.B) {
 	s := newBench()
-	s.attempt.WaitSeconds = 250
+	s.attempt.Wait = 250 * time.Second
 	_, token := s.Acquire(s.now, &s.attempt)
 	for slot := range uint32(64) {
 		s.attempt.Session.Slot = slot
@@ -157,7 +157,7 @@ func BenchmarkHandOver(b *testing.B) {
 	defer reportCPU(b)()
 	for b.Loop() {
 		s.now = s.now.Add(timePerOperation)
-		if !s.Release(s.now, s.attempt.Key, s.attempt.Hash, token) {
+		if !s.releaseKey(s.now, s.attempt.Key, s.attempt.Hash, token) {
 			b.Fatal("Release returned false, want true")
 		}
 		e := s.Events()[0]
@@ -196,7 +196,7 @@ func BenchmarkParkTimeout(b *testing.B) {
 func BenchmarkRefuse(b *testing.B) {
 	s := newBench()
 	s.hold(1)
-	s.attempt.WaitSeconds = 0
+	s.attempt.Wait = 0
 	b.ReportAllocs()
 	defer reportCPU(b)()
 	for b.Loop() {

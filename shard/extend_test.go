@@ -44,7 +44,7 @@ func TestExtensionSetsTheExpiry(t *testing.T) {
 
 			wantExtend(t, s, c.now, "k", token, c.seconds, Extended)
 			var savedSeconds uint32
-			s.Locks(c.now+1, func(_ []byte, _ uint64, seconds uint32) { savedSeconds = seconds })
+			s.saveLeases(c.now+1, func(_ []byte, _ uint64, seconds uint32) { savedSeconds = seconds })
 			wantEqual(t, "the lease that is saved for a restart, in seconds,", savedSeconds, c.seconds)
 
 			expiry := c.now.Add(lease.Seconds(c.seconds))
@@ -115,7 +115,7 @@ func TestMaxHoldCountsFromTheGrant(t *testing.T) {
 	t.Run("across a failover", func(t *testing.T) {
 		const token, elapsed = 1, 300 * time.Second
 		s := newShardWithMaxHold(maxHold)
-		s.Load(start, []byte("k"), hashOf("k"), token, maxHold-time.Second/2, elapsed)
+		s.restoreKey(start, []byte("k"), hashOf("k"), token, maxHold-time.Second/2, elapsed)
 		const secondsLeft = uint32((maxHold - elapsed) / time.Second)
 		wantExtend(t, s, start, "k", token, secondsLeft+1, NotHeld)
 		wantExtend(t, s, start, "k", token, secondsLeft, Extended)
@@ -152,7 +152,7 @@ func TestCommandsAgreeOnTheInstantOfExpiry(t *testing.T) {
 		held := now < expiry
 		switch random.IntN(4) {
 		case 0:
-			if got := s.Release(now, a.Key, a.Hash, token); got != held {
+			if got := s.releaseKey(now, a.Key, a.Hash, token); got != held {
 				t.Fatalf("release %v before the expiry returned %v, want %v", expiry.Sub(now), got, held)
 			}
 			if held {
@@ -176,7 +176,7 @@ func TestCommandsAgreeOnTheInstantOfExpiry(t *testing.T) {
 			seconds := 1 + random.Uint32N(4)
 			newExpiry := now.Add(lease.Seconds(seconds))
 			want := held && newExpiry <= granted.Add(maxHold)
-			if got := s.Extend(now, a.Key, a.Hash, token, seconds); got != want {
+			if got := s.extendKey(now, a.Key, a.Hash, token, seconds); got != want {
 				t.Fatalf("extension for %d s, %v after the grant and %v before the expiry, returned %v, want %v",
 					seconds, now.Sub(granted), expiry.Sub(now), got, want)
 			}

@@ -37,7 +37,7 @@ func TestLeaseStartsAtConfirm(t *testing.T) {
 	wantAcquire(t, s, start, attempt("k"), Granted)
 	committed := start.Add(10 * attemptLease)
 	waiter := attempt("k")
-	waiter.WaitSeconds = 255 // outlasts the lease
+	waiter.Wait = 255 * time.Second // outlasts the lease
 	wantAcquire(t, s, committed, waiter, Parked)
 	s.Advance(committed)
 	wantEvents(t, s, "before the commit")
@@ -85,7 +85,7 @@ func TestClusterExpiresKeysWithoutWaitersOnTime(t *testing.T) {
 	// Each release leaves a stale item in the expiry heap. These must neither pile up nor expire the next holder.
 	for range 10 * compactionSlack {
 		token := grant("long", 1)
-		s.Release(start, []byte("long"), hash, token)
+		s.releaseKey(start, []byte("long"), hash, token)
 	}
 	grant("long", 3)
 	wantAtMost(t, "the size of the expiry heap for 2 leases", len(s.expiries.heap), 2*compactionSlack)
@@ -120,7 +120,7 @@ func TestLoadIsNotRefused(t *testing.T) {
 			t.Fatalf("with %d keys loaded, Open() is %v, want %v", loaded, got, want)
 		}
 		token := uint64(loaded + 1)
-		s.Load(start, []byte(key), hashOf(key), token, attemptLease, noneElapsed)
+		s.restoreKey(start, []byte(key), hashOf(key), token, attemptLease, noneElapsed)
 	}
 	wantAcquire(t, s, start, attempt("new"), BusyKeys)
 
@@ -139,7 +139,7 @@ func TestJournalAllocatesNothing(t *testing.T) {
 		now = now.Add(time.Microsecond)
 		_, token := s.Acquire(now, a)
 		s.Confirm(now, s.Grants())
-		s.Release(now, a.Key, a.Hash, token)
+		s.releaseKey(now, a.Key, a.Hash, token)
 		records = s.TakeRecords(records)
 	})
 	wantEqual(t, "the number of allocations per acquire, commit and release", allocs, 0)

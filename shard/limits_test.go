@@ -207,7 +207,7 @@ func TestNothingIsGrantedAfterTheLastToken(t *testing.T) {
 	wantEqual(t, "Budgets.Keys.Used() after the refusal", s.budgets.Keys.Used(), 1)
 
 	impatient, patient := attempt("a"), attempt("a")
-	impatient.Owner, impatient.WaitSeconds = 1, 1
+	impatient.Owner, impatient.Wait = 1, time.Second
 	patient.Owner = 2
 	wantAcquire(t, s, start, impatient, Parked)
 	wantAcquire(t, s, start, patient, Parked)
@@ -296,7 +296,7 @@ func overload(t *testing.T, s *Shard, prefix string) {
 
 		if (i+1)%releaseEvery == 0 {
 			for key, token := range held {
-				s.Release(now, []byte(key), hashOf(key), token)
+				s.releaseKey(now, []byte(key), hashOf(key), token)
 			}
 			clear(held)
 			collectHandOvers()

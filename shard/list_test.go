@@ -24,7 +24,7 @@ func TestLookShowsAHoldAndItsFirstWaiters(t *testing.T) {
 	var arrivals []Waiting
 	for n := range 1 + waiters {
 		at := start.Add(time.Duration(n) * time.Second)
-		a := Attempt{Key: key, Hash: hash, Owner: holderOwner + uint64(n), Connection: uint32(n + 1), WaitSeconds: attemptWaitSeconds, LeaseSeconds: attemptLeaseSeconds}
+		a := Attempt{Key: key, Hash: hash, Owner: holderOwner + uint64(n), Connection: uint32(n + 1), Wait: attemptWaitSeconds * time.Second, LeaseSeconds: attemptLeaseSeconds}
 		arrivals = append(arrivals, Waiting{Owner: a.Owner, Connection: a.Connection, Since: at, Deadline: at.Add(attemptWaitSeconds * time.Second)})
 		s.Acquire(at, &a)
 	}
@@ -67,7 +67,7 @@ func TestGaveUpIsWhenAClientLastStoppedWaiting(t *testing.T) {
 	now := start
 	acquireAfter := func(d time.Duration, waitSeconds uint8) uint64 {
 		now = now.Add(d)
-		_, token := s.Acquire(now, &Attempt{Key: key, Hash: hash, WaitSeconds: waitSeconds, LeaseSeconds: 200})
+		_, token := s.Acquire(now, &Attempt{Key: key, Hash: hash, Wait: time.Duration(waitSeconds) * time.Second, LeaseSeconds: 200})
 		return token
 	}
 	gaveUp := func() lease.Instant {
@@ -107,7 +107,7 @@ func TestGaveUpIsWhenAClientLastStoppedWaiting(t *testing.T) {
 	s.RemoveWaiters(now, Session{})
 	wantGaveUp("after a waiter's disconnect", now)
 
-	s.Release(now, key, hash, token)
+	s.releaseKey(now, key, hash, token)
 	acquireAfter(0, noWait)
 	wantEqual(t, "GaveUp of the next hold", gaveUp(), 0)
 }

@@ -36,8 +36,8 @@ func TestNoAllocations(t *testing.T) {
 	s := newShard(limits{queue: 100, keys: 1000, waiters: 10_000})
 	now := start
 	a, long := attempt("some/key/of/twenty-four/"), attempt(strings.Repeat("k", 128))
-	a.WaitSeconds, a.LeaseSeconds = 1, 1
-	long.WaitSeconds, long.LeaseSeconds = 1, 1
+	a.Wait, a.LeaseSeconds = time.Second, 1
+	long.Wait, long.LeaseSeconds = time.Second, 1
 	acquireTenTimes := func() {
 		for range 10 {
 			s.Acquire(now, a)
@@ -46,27 +46,27 @@ func TestNoAllocations(t *testing.T) {
 	for name, commands := range map[string]func(){
 		"acquire and release": func() {
 			_, token := s.Acquire(now, a)
-			s.Release(now, a.Key, a.Hash, token)
+			s.releaseKey(now, a.Key, a.Hash, token)
 		},
 		"acquire and release a long key": func() {
 			_, token := s.Acquire(now, long)
-			s.Release(now, long.Key, long.Hash, token)
+			s.releaseKey(now, long.Key, long.Hash, token)
 		},
 		"queue and hand over": func() {
 			_, token := s.Acquire(now, a)
 			acquireTenTimes()
-			s.Release(now, a.Key, a.Hash, token)
+			s.releaseKey(now, a.Key, a.Hash, token)
 			for len(s.Events()) > 0 {
 				token = s.Events()[0].Token
 				s.ClearEvents()
-				s.Release(now, a.Key, a.Hash, token)
+				s.releaseKey(now, a.Key, a.Hash, token)
 			}
 		},
 		"queue and disconnect": func() {
 			_, token := s.Acquire(now, a)
 			acquireTenTimes()
 			s.RemoveWaiters(now, a.Session)
-			s.Release(now, a.Key, a.Hash, token)
+			s.releaseKey(now, a.Key, a.Hash, token)
 		},
 		"time out, expire and sweep": func() {
 			acquireTenTimes()
@@ -105,7 +105,7 @@ func TestMemory(t *testing.T) {
 	s := newShard(limits{queue: maxQueue, keys: 1 << 20, waiters: 1 << 20})
 	tokens := make([]uint64, keys)
 	var key [24]byte
-	a := Attempt{Key: key[:], WaitSeconds: waitSeconds, LeaseSeconds: 200}
+	a := Attempt{Key: key[:], Wait: time.Duration(waitSeconds) * time.Second, LeaseSeconds: 200}
 	selectKey := func(n int) {
 		binary.BigEndian.PutUint64(key[16:], uint64(n))
 		a.Hash = xxhash.Sum64(key[:])
@@ -135,7 +135,7 @@ func TestMemory(t *testing.T) {
 	s.ClearEvents()
 	for n := range keys {
 		selectKey(n)
-		if !s.Release(afterWaits, a.Key, a.Hash, tokens[n]) {
+		if !s.releaseKey(afterWaits, a.Key, a.Hash, tokens[n]) {
 			t.Fatalf("release of key %d returned false, want true", n)
 		}
 		if n == keys/2 {

@@ -106,7 +106,7 @@ func (m *model) outcomeOf(now lease.Instant, a *Attempt) Outcome {
 	switch {
 	case m.isHeld(now, key):
 		switch {
-		case a.WaitSeconds == 0:
+		case a.Wait == 0:
 			return TimedOut
 		case len(m.queueOf(key)) >= m.limits.queue:
 			return BusyQueue
@@ -116,7 +116,7 @@ func (m *model) outcomeOf(now lease.Instant, a *Attempt) Outcome {
 		return Parked
 	case now < m.pausedUntil: // the key may have an unknown holder
 		switch {
-		case a.WaitSeconds == 0:
+		case a.Wait == 0:
 			return TimedOut
 		case !m.admitsWaiter(now):
 			return BusyWaiters
@@ -180,7 +180,7 @@ func (m *model) park(now lease.Instant, a *Attempt) {
 	m.counters.Parked++
 	k := m.keys[string(a.Key)]
 	k.queue = append(k.queue, modelWaiter{
-		owner: a.Owner, session: a.Session, since: now, deadline: now.Add(lease.Seconds(a.WaitSeconds)), leaseSeconds: a.LeaseSeconds,
+		owner: a.Owner, session: a.Session, since: now, deadline: now.Add(a.Wait), leaseSeconds: a.LeaseSeconds,
 	})
 	m.waiterAdmission.taken(now, m.waiters(), m.limits.waiters)
 }

@@ -4,7 +4,6 @@ import (
 	"time"
 
 	"ticketing.example/cluster/replica"
-	"ticketing.example/lease"
 )
 
 // Session identifies a client's connection: the event loop that serves it, a slot in that loop's table, and a
@@ -17,16 +16,12 @@ type Session struct {
 
 // Attempt is one acquire request (protocol.md §3). The shard does not retain its byte slices.
 type Attempt struct {
-	Key        []byte // 1..128 bytes (§2), checked by the caller
-	Hash       uint64 // hash of Key; every command must use the same function
-	Owner      uint64 // a number that the client chose for this attempt, returned with the outcome
-	Session    Session
-	Connection uint32 // the connection's number, for operators
-	// WaitSeconds is added to Wait.
-	//
-	// Deprecated: Use Wait.
-	WaitSeconds  uint8
-	LeaseSeconds uint8 // 1..250, checked by the caller
+	Key          []byte // 1..128 bytes (§2), checked by the caller
+	Hash         uint64 // hash of Key; every command must use the same function
+	Owner        uint64 // a number that the client chose for this attempt, returned with the outcome
+	Session      Session
+	Connection   uint32 // the connection's number, for operators
+	LeaseSeconds uint8  // 1..250, checked by the caller
 
 	Limit  uint16        // holders that may share the key; 0 and 1: exclusive
 	Wait   time.Duration // how long the attempt may be queued; 0 makes it a try-lock
@@ -37,8 +32,6 @@ type Attempt struct {
 	Waited    time.Duration // how long the caller's earlier attempts waited; this one queues as if it had arrived that much earlier
 	MixLimits bool          // may share a semaphore with holders that asked for another Limit
 }
-
-func (a *Attempt) wait() time.Duration { return lease.Seconds(a.WaitSeconds) + a.Wait }
 
 // Outcome is the result of a request. The zero value means undecided.
 type Outcome uint8
@@ -52,11 +45,6 @@ const (
 	BusyKeys                       // refused: the key is new, and the server-wide limit of keys is reached
 	BusyTokens                     // refused: fencing tokens have run out (§5)
 
-	// BusyInFlight says that too many acquires are in flight.
-	//
-	// Deprecated: Nothing returns it, because package loop refuses such an acquire before it reaches a shard.
-	BusyInFlight
-
 	// Outcomes that package loop mostly sets itself.
 	BusyState // refused: the state directory cannot be written
 	Released  // the token held the key and no longer does
@@ -69,9 +57,8 @@ const (
 	Unavailable // timed out while grants are paused after a crash (pause.go); only for attempts with a Client
 
 	// More outcomes that package loop sets.
-	Cancelled   // the attempt, if there was one, is cancelled
-	OtherKeys   // the token holds a named key, but was granted for other keys
-	Unsupported // refused, by the loop or the shard: a cluster member is too old for the request's log record
+	Cancelled // the attempt, if there was one, is cancelled
+	OtherKeys // the token holds a named key, but was granted for other keys
 
 	AboveMaxHold // the token holds the key, but the extension would exceed MAX_HOLD
 	NotStored    // extension refused: the state directory cannot be written, or a quota has no room for a pre-crash hold
@@ -81,9 +68,9 @@ const (
 
 var outcomeNames = [...]string{
 	Granted: "granted", TimedOut: "timed_out", Parked: "parked", BusyQueue: "busy_queue",
-	BusyWaiters: "busy_waiters", BusyKeys: "busy_keys", BusyTokens: "busy_tokens", BusyInFlight: "busy_in_flight", BusyState: "busy_state",
+	BusyWaiters: "busy_waiters", BusyKeys: "busy_keys", BusyTokens: "busy_tokens", BusyState: "busy_state",
 	Released: "released", Extended: "extended", NotHeld: "not_held", Undone: "undone", MaybeDone: "maybe_done",
-	Pending: "pending", Unavailable: "unavailable", Cancelled: "cancelled", OtherKeys: "other_keys", Unsupported: "unsupported",
+	Pending: "pending", Unavailable: "unavailable", Cancelled: "cancelled", OtherKeys: "other_keys",
 	AboveMaxHold: "above_max_hold", NotStored: "not_stored", Inspected: "inspected", BusyQuota: "busy_quota",
 }
 

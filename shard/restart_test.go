@@ -33,7 +33,7 @@ func TestHoldsSurviveARestart(t *testing.T) {
 
 	shutdown := start.Add(uptime)
 	var saved []replica.Held
-	old.Locks(shutdown, func(key []byte, token uint64, seconds uint32) {
+	old.saveLeases(shutdown, func(key []byte, token uint64, seconds uint32) {
 		saved = append(saved, replica.Held{Key: string(key), Token: token, Lease: lease.Seconds(seconds)})
 	})
 	const expired = keys / longestLease * uptimeSeconds
@@ -44,7 +44,7 @@ func TestHoldsSurviveARestart(t *testing.T) {
 	for _, h := range saved {
 		wantEqual(t, "the saved token of "+h.Key, h.Token, tokens[h.Key])
 		wantAtLeast(t, "the saved lease of "+h.Key, h.Lease, uptime+1)
-		next.Load(restart, []byte(h.Key), hashOf(h.Key), h.Token, h.Lease, noneElapsed)
+		next.restoreKey(restart, []byte(h.Key), hashOf(h.Key), h.Token, h.Lease, noneElapsed)
 	}
 
 	// Of the holds with each length of lease, half are released 1 ns before they expire, and half too late.
@@ -83,7 +83,7 @@ func TestLoadKeepsTheGrantTimeAndTheExpiry(t *testing.T) {
 		t.Run(fmt.Sprintf("%v of %v", c.elapsed, c.lease), func(t *testing.T) {
 			s := newShard(limits{queue: 10, keys: 10, waiters: 10})
 			useAndFreeAnEntry(t, s, "k")
-			s.Load(start, []byte("k"), hashOf("k"), oldToken, c.lease, c.elapsed)
+			s.restoreKey(start, []byte("k"), hashOf("k"), oldToken, c.lease, c.elapsed)
 			h, _ := s.Look(start, []byte("k"), hashOf("k"), 0, nil)
 			wantEqual(t, "the time since Hold.Granted", start.Sub(h.Granted), c.elapsed)
 			wantEqual(t, "the time from Hold.Granted to Hold.Deadline", h.Deadline.Sub(h.Granted), c.lease)

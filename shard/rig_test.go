@@ -56,13 +56,13 @@ func hashOf(key string) uint64 { return xxhash.Sum64String(key) }
 
 // attempt returns an acquire request for an exclusive lock. Its owner and session are zero.
 func attempt(key string) *Attempt {
-	return &Attempt{Key: []byte(key), Hash: hashOf(key), WaitSeconds: attemptWaitSeconds, LeaseSeconds: attemptLeaseSeconds}
+	return &Attempt{Key: []byte(key), Hash: hashOf(key), Wait: attemptWaitSeconds * time.Second, LeaseSeconds: attemptLeaseSeconds}
 }
 
 // tryLock returns an attempt that does not wait.
 func tryLock(key string) *Attempt {
 	a := attempt(key)
-	a.WaitSeconds = 0
+	a.Wait = 0
 	return a
 }
 
@@ -137,7 +137,7 @@ func wantAcquire(t *testing.T, s *Shard, now lease.Instant, a *Attempt, want Out
 func wantRelease(t *testing.T, s *Shard, now lease.Instant, key string, token uint64, want Outcome) {
 	t.Helper()
 	got := NotHeld
-	if s.Release(now, []byte(key), hashOf(key), token) {
+	if s.releaseKey(now, []byte(key), hashOf(key), token) {
 		got = Released
 	}
 	if got != want {
@@ -149,7 +149,7 @@ func wantRelease(t *testing.T, s *Shard, now lease.Instant, key string, token ui
 func wantExtend(t *testing.T, s *Shard, now lease.Instant, key string, token uint64, seconds uint32, want Outcome) {
 	t.Helper()
 	got := NotHeld
-	if s.Extend(now, []byte(key), hashOf(key), token, seconds) {
+	if s.extendKey(now, []byte(key), hashOf(key), token, seconds) {
 		got = Extended
 	}
 	if got != want {
@@ -193,4 +193,22 @@ func wantPanic(t *testing.T, what string, f func()) {
 		}
 	}()
 	f()
+}
+
+// These four are the shard's commands for an exclusive hold of one key.
+
+func (s *Shard) releaseKey(now lease.Instant, key []byte, hash, token uint64) bool {
+	return s.ReleaseSet(now, key, hash, nil, token, ByRelease)
+}
+
+func (s *Shard) extendKey(now lease.Instant, key []byte, hash, token uint64, seconds uint32) bool {
+	return s.ExtendWith(now, &Extension{Attempt: Attempt{Key: key, Hash: hash, Limit: 1}, Token: token, Seconds: seconds}) == Extended
+}
+
+func (s *Shard) restoreKey(now lease.Instant, key []byte, hash, token uint64, whole, elapsed time.Duration) {
+	s.load(now, &Attempt{Key: key, Hash: hash}, &Restored{Token: token, Lease: whole, Elapsed: elapsed})
+}
+
+func (s *Shard) saveLeases(now lease.Instant, f func(key []byte, token uint64, leaseSeconds uint32)) {
+	s.Save(now, func(r Restored) { f(r.Keys, r.Token, uint32(r.Lease/time.Second)) })
 }

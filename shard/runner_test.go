@@ -249,7 +249,7 @@ func (r *runner) acquire(key string, hash uint64, session Session, waitSeconds, 
 	r.lastOwner++
 	a := Attempt{
 		Key: []byte(key), Hash: hash, Owner: r.lastOwner, Session: session, Connection: connectionOf(r.lastOwner),
-		WaitSeconds: waitSeconds, LeaseSeconds: leaseSeconds,
+		Wait: time.Duration(waitSeconds) * time.Second, LeaseSeconds: leaseSeconds,
 	}
 	outcome, token := r.shard.Acquire(r.now, &a)
 	r.tracef("acquire %.4s, owner %d, session %v, wait %d s, lease %d s: %v, token %d", key, a.Owner, session, waitSeconds, leaseSeconds, outcome, token)
@@ -269,7 +269,7 @@ func (r *runner) rememberGrant(token, owner uint64) {
 
 func (r *runner) release(key string, hash, token uint64) bool {
 	r.Helper()
-	ok := r.shard.Release(r.now, []byte(key), hash, token)
+	ok := r.shard.releaseKey(r.now, []byte(key), hash, token)
 	r.tracef("release %.4s, token %d: %v", key, token, ok)
 	r.model.release(r.now, key, token, ok, r.takeEffects())
 	r.check()
@@ -278,7 +278,7 @@ func (r *runner) release(key string, hash, token uint64) bool {
 
 func (r *runner) extend(key string, hash, token uint64, seconds uint32) {
 	r.Helper()
-	ok := r.shard.Extend(r.now, []byte(key), hash, token, seconds)
+	ok := r.shard.extendKey(r.now, []byte(key), hash, token, seconds)
 	r.tracef("extend %.4s, token %d, for %d s: %v", key, token, seconds, ok)
 	r.model.extend(r.now, key, token, seconds, ok, r.takeEffects())
 	r.check()

@@ -142,7 +142,7 @@ func (r *runner) failOver() {
 	r.model.lastToken = log.committed.lastToken
 	for _, k := range testKeys {
 		if h, ok := log.committed.holds[k.key]; ok {
-			s.Load(r.now, []byte(h.Key), k.hash, h.Token, h.Lease, noneElapsed)
+			s.restoreKey(r.now, []byte(h.Key), k.hash, h.Token, h.Lease, noneElapsed)
 			r.tracef("load %.4s, token %d, lease %v", h.Key, h.Token, h.Lease)
 			r.model.load(r.now, h)
 		}

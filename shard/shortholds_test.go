@@ -92,7 +92,7 @@ func shortHolder(s *Shard) (holdOnce func()) {
 	return func() {
 		now = now.Add(time.Second)
 		_, token := s.Acquire(now, &a)
-		s.Release(now, a.Key, a.Hash, token)
+		s.releaseKey(now, a.Key, a.Hash, token)
 	}
 }
 

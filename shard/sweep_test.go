@@ -157,7 +157,7 @@ func TestFormerHoldersTimerDoesNotExpireALaterLease(t *testing.T) {
 			s := newShard(limits{queue: 10, keys: 10, waiters: 100})
 			withLease := func(seconds uint8) *Attempt {
 				a := attempt("k")
-				a.WaitSeconds, a.LeaseSeconds = 255, seconds
+				a.Wait, a.LeaseSeconds = 255*time.Second, seconds
 				return a
 			}
 			token := wantAcquire(t, s, start, withLease(leaseSeconds[0]), Granted)
@@ -192,7 +192,7 @@ func TestLeaseAfterAHandOverExpiresOnTime(t *testing.T) {
 			s := newShard(limits{queue: 10, keys: 100, waiters: 100})
 			client := func(owner uint64, leaseSeconds uint8) *Attempt {
 				a := attempt("k")
-				a.Owner, a.WaitSeconds, a.LeaseSeconds = owner, 100, leaseSeconds
+				a.Owner, a.Wait, a.LeaseSeconds = owner, 100*time.Second, leaseSeconds
 				return a
 			}
 			now := start.Add(time.Hour)

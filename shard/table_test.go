@@ -360,7 +360,7 @@ func TestKeysWithCollidingHashesStayApart(t *testing.T) {
 	// Each key is held, and not by the token of the next.
 	for _, h := range holds {
 		wantAcquire(t, s, start, &Attempt{Key: h.key, Hash: h.hash, LeaseSeconds: 1}, TimedOut)
-		if s.Release(start, h.key, h.hash, h.token+1) {
+		if s.releaseKey(start, h.key, h.hash, h.token+1) {
 			t.Fatalf("release of %q with another key's token returned true, want false", h.key)
 		}
 	}
@@ -369,7 +369,7 @@ func TestKeysWithCollidingHashesStayApart(t *testing.T) {
 	for left := len(holds); left > 0; left-- {
 		h := holds[0]
 		holds[0] = holds[left-1]
-		if !s.Release(start, h.key, h.hash, h.token) {
+		if !s.releaseKey(start, h.key, h.hash, h.token) {
 			t.Fatalf("release of %q with its token returned false, want true", h.key)
 		}
 		if left%releasesPerCheck == 0 {

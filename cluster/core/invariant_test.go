@@ -47,9 +47,7 @@ var incidents = []incident{
 	{"has a hung disk", func(w *net, n *node) { w.hung[n.id] = true }},
 	{"restarts", func(w *net, n *node) { w.start(n.id, n.storage).started = w.now }},
 	{"compacts its log", func(w *net, n *node) {
-		if _, err := n.Snapshot(); err != nil {
-			w.t.Fatal(err)
-		}
+		n.takeSnapshot(w.t)
 		n.Compact(n.Machine().Index())
 	}},
 }

@@ -69,21 +69,3 @@ func TestFirstOfFiveIsNotLate(t *testing.T) {
 		}
 	}
 }
-
-func TestOnlyAQuorumOutrunsTheLeader(t *testing.T) {
-	w := newNet(t, 3).withoutBacklogs()
-	leader := w.elect(1)
-	leader.submit(0, 1, grant("a", 1))
-	r, err := leader.Ready(w.now)
-	if err != nil {
-		t.Fatal(err)
-	}
-	w.send(1, r.Messages)
-	var received []*raftpb.Message
-	w.lost = func(m *raftpb.Message) bool { received = append(received, m, m); return true }
-	for _, id := range []uint64{2, 3} {
-		if w.pass(id); leader.Outrun(received) != (id == 3) {
-			t.Errorf("after the write of node %d, outrun is %v", id, id != 3)
-		}
-	}
-}

@@ -18,11 +18,8 @@ func newNetWithSnapshot(t *testing.T) *net {
 		n.submit(0, i+1, grant(fmt.Sprint("key", i), i+1))
 		w.runUntilIdle()
 	}
-	s, err := n.Snapshot()
-	if err != nil {
-		t.Fatal(err)
-	}
-	n.Compact(s.GetMetadata().GetIndex())
+	n.takeSnapshot(t)
+	n.Compact(n.Machine().Index())
 	return w
 }
 

@@ -12,7 +12,7 @@ import (
 // is lost in between, the nodes disagree on who votes. The one with the longest log may then be unable to win, while it
 // refuses its vote to the others. So a pre-vote request, and its refusal, tell the commit index too, as in TiKV.
 //
-// The field Commit has the index, and Vote the term of that entry. Raft and releases up to 0.10.0 read neither there.
+// The field Commit has the index, and Vote the term of that entry. Raft reads neither there.
 
 func carriesCommit(m *raftpb.Message) bool {
 	return m.GetType() == raftpb.MsgPreVote || m.GetType() == raftpb.MsgPreVoteResp && m.GetReject()

@@ -42,18 +42,18 @@ func TestLearnCommit(t *testing.T) {
 		wantVoters int
 		wantTerm   uint64
 	}{
-		"with the sender's term":    {silent, unchanged, 3, 4},
-		"from an earlier term":      {silent, func(m *raftpb.Message) { *m.Term = 2 }, 3, 2},
-		"from its former leader":    {silent, func(m *raftpb.Message) { *m.From = 1 }, 3, 4},
-		"from a refusal":            {silent, func(m *raftpb.Message) { *m.Type, m.Reject = raftpb.MsgPreVoteResp, new(true) }, 3, 5},
-		"not from a consent":        {silent, func(m *raftpb.Message) { *m.Type = raftpb.MsgPreVoteResp }, 4, 2},
-		"not with a living leader":  {silent - 1, unchanged, 4, 2},
-		"not for another entry":     {silent, func(m *raftpb.Message) { *m.Vote++ }, 4, 2},
-		"not for a grant alone":     {silent, func(m *raftpb.Message) { *m.Commit-- }, 4, 2},
-		"not for an earlier commit": {silent, func(m *raftpb.Message) { *m.Commit, *m.Vote = 4, 1 }, 4, 2},
-		"not beyond its log":        {silent, func(m *raftpb.Message) { *m.Commit, *m.Vote = 99, 0 }, 4, 2},
-		"not for a compacted entry": {silent, func(m *raftpb.Message) { *m.Commit = 1 }, 4, 2},
-		"not from an older release": {silent, func(m *raftpb.Message) { m.Commit, m.Vote = nil, nil }, 4, 2},
+		"with the sender's term":     {silent, unchanged, 3, 4},
+		"from an earlier term":       {silent, func(m *raftpb.Message) { *m.Term = 2 }, 3, 2},
+		"from its former leader":     {silent, func(m *raftpb.Message) { *m.From = 1 }, 3, 4},
+		"from a refusal":             {silent, func(m *raftpb.Message) { *m.Type, m.Reject = raftpb.MsgPreVoteResp, new(true) }, 3, 5},
+		"not from a consent":         {silent, func(m *raftpb.Message) { *m.Type = raftpb.MsgPreVoteResp }, 4, 2},
+		"not with a living leader":   {silent - 1, unchanged, 4, 2},
+		"not for another entry":      {silent, func(m *raftpb.Message) { *m.Vote++ }, 4, 2},
+		"not for a grant alone":      {silent, func(m *raftpb.Message) { *m.Commit-- }, 4, 2},
+		"not for an earlier commit":  {silent, func(m *raftpb.Message) { *m.Commit, *m.Vote = 4, 1 }, 4, 2},
+		"not beyond its log":         {silent, func(m *raftpb.Message) { *m.Commit, *m.Vote = 99, 0 }, 4, 2},
+		"not for a compacted entry":  {silent, func(m *raftpb.Message) { *m.Commit = 1 }, 4, 2},
+		"not without a commit index": {silent, func(m *raftpb.Message) { m.Commit, m.Vote = nil, nil }, 4, 2},
 	} {
 		w, n := unawareOfRemoval(t)
 		n.ticks += c.silence // without a campaign, as on a learner

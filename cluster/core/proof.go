@@ -15,8 +15,7 @@ import (
 // its followers, until Raft's quorum check makes it step down. That helps only if another voter is not distant.
 // Hellos time out on such slow links, so a distant follower says so in its heartbeat responses.
 
-// distantMark is the RejectHint of a distant follower's heartbeat response. Raft and older releases do not read that
-// field there.
+// distantMark is the RejectHint of a distant follower's heartbeat response. Raft does not read that field there.
 const distantMark = 1
 
 // proof is the state of a leader's wait for a proof.

@@ -42,8 +42,8 @@ func (c *Core) freeze() *PendingSnapshot {
 
 func isSnapshot(m *raftpb.Message) bool { return m.GetType() == raftpb.MsgSnap }
 
-// refreshSnapshots gives outgoing snapshots the current state. The snapshot in Storage may have no data, or be so
-// old that its configuration lacks the recipient.
+// refreshSnapshots moves outgoing snapshots to Ready.Outgoing, with the current state. The snapshot in Storage may have
+// no data, or be so old that its configuration lacks the recipient.
 func (c *Core) refreshSnapshots() {
 	r := &c.ready
 	if !slices.ContainsFunc(r.Messages, isSnapshot) {
@@ -55,34 +55,20 @@ func (c *Core) refreshSnapshots() {
 			fresh.messages = append(fresh.messages, m)
 		}
 	}
-	if c.deferSnapshots {
-		r.Messages, r.Outgoing = slices.DeleteFunc(r.Messages, isSnapshot), fresh
-	} else {
-		fresh.Messages() // fills them in place
-	}
+	r.Messages, r.Outgoing = slices.DeleteFunc(r.Messages, isSnapshot), fresh
 }
 
 // BeginSnapshot starts a snapshot of the state for the disk. Storage gets only its metadata. It must not be called
 // between Ready and Persisted. It returns nil if nothing has been applied since the last one.
 func (c *Core) BeginSnapshot() (*PendingSnapshot, error) {
-	s, err := c.storeSnapshot(nil)
-	if s == nil || err != nil {
-		return nil, err
-	}
-	return c.freeze(), nil
-}
-
-// Snapshot is like BeginSnapshot, but encodes the state at once, and keeps the data in Storage too.
-//
-// Deprecated: Use BeginSnapshot, which lets another goroutine encode the state.
-func (c *Core) Snapshot() (*raftpb.Snapshot, error) { return c.storeSnapshot(c.machine.Snapshot()) }
-
-func (c *Core) storeSnapshot(data []byte) (*raftpb.Snapshot, error) {
-	s, err := c.storage.CreateSnapshot(c.machine.Index(), c.conf, data)
+	_, err := c.storage.CreateSnapshot(c.machine.Index(), c.conf, nil)
 	if errors.Is(err, raft.ErrSnapOutOfDate) {
 		return nil, nil
 	}
-	return s, err
+	if err != nil {
+		return nil, err
+	}
+	return c.freeze(), nil
 }
 
 // Compact discards the in-memory entries up to and including index, which a snapshot on disk must cover.

@@ -105,7 +105,7 @@ func TestUnfitLeaderWaitsForNoCheckOfAnEarlierEpoch(t *testing.T) {
 
 func TestPolicyLearnsWhichMembersHideTheirLinks(t *testing.T) {
 	leader := newNet(t, 2).elect(1)
-	for _, answering := range [][]uint64{nil, {1}, nil} { // the member is upgraded, and downgraded again
+	for _, answering := range [][]uint64{nil, {1}, nil} { // the member reaches nobody, then one, and nobody again
 		leader.tracker.Answered(2, leadership.Answer{Answering: answering})
 		if hides := leader.describe().Voters[0].ReportsNoLinks; hides != (answering == nil) {
 			t.Errorf("it lists %v, and ReportsNoLinks is %v", answering, hides)

@@ -204,17 +204,33 @@ func TestSilentTurnWaitsBehindARead(t *testing.T) {
 	}
 }
 
+// answerAfterWrite does a pass, which must send nothing, and returns what the node sends after that pass's write.
+func (n *node) answerAfterWrite(t *testing.T) []*raftpb.Message {
+	t.Helper()
+	r, err := n.Ready(0)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if len(r.Messages) != 0 {
+		t.Errorf("the pass sends %v, want nothing before the write", r.Messages)
+	}
+	if early := n.Persisted(); len(early) != 0 {
+		t.Errorf("the end of the pass sends %v, want nothing before the write", early)
+	}
+	if n.backlog.Next() == nil {
+		t.Fatal("the pass has queued no write")
+	}
+	return n.Synced()
+}
+
 // What a node says about its disk waits for the disk; what it proposes does not.
 func TestAnswersWaitForTheDisk(t *testing.T) {
-	w := newNet(t, 3).withoutBacklogs()
+	w := newNet(t, 3)
 	n := w.elect(1)
 	n.submit(0, 1, grant("a", 1))
 	r, err := n.Ready(0)
 	if err != nil {
 		t.Fatal(err)
-	}
-	if !r.MustSync {
-		t.Fatal("Ready's MustSync is false after a proposal, want true")
 	}
 	if len(r.Entries) != 1 {
 		t.Fatalf("Ready has %d entries to write, want 1", len(r.Entries))
@@ -227,24 +243,17 @@ func TestAnswersWaitForTheDisk(t *testing.T) {
 		t.Errorf("the entry went to %d followers before it was on the leader's disk", sent)
 	}
 	w.send(1, r.Messages)
-	r, err = w.nodes[2].Ready(0)
-	if err != nil || !r.MustSync || len(r.Messages) != 0 {
-		t.Errorf("a follower sends %v before it has written (%v)", r.Messages, err)
-	}
-	if after := w.nodes[2].Persisted(); len(after) != 1 || after[0].GetIndex() != n.Machine().Index()+1 {
+	if after := w.nodes[2].answerAfterWrite(t); len(after) != 1 || after[0].GetIndex() != n.Machine().Index()+1 {
 		t.Errorf("then it sends %v", after)
 	}
 
-	voter := newNet(t, 3).withoutBacklogs().nodes[2]
+	voter := newNet(t, 3).nodes[2]
 	last := voter.Machine()
 	if err := voter.Step(&raftpb.Message{Type: raftpb.MsgVote.Enum(), From: new(uint64(1)), To: new(uint64(2)),
 		Term: new(voter.Term() + 1), Index: new(last.Index()), LogTerm: new(last.Term())}); err != nil {
 		t.Fatal(err)
 	}
-	if r, err := voter.Ready(0); err != nil || !r.MustSync || len(r.Messages) != 0 {
-		t.Errorf("a voter sends %v before it has written (%v)", r.Messages, err)
-	}
-	if after := voter.Persisted(); len(after) != 1 || after[0].GetType() != raftpb.MsgVoteResp || after[0].GetReject() {
+	if after := voter.answerAfterWrite(t); len(after) != 1 || after[0].GetType() != raftpb.MsgVoteResp || after[0].GetReject() {
 		t.Errorf("then it sends %v", after)
 	}
 }

@@ -16,23 +16,18 @@ const (
 	RecordRelease byte = 'r'
 	RecordExpire  byte = 'x'
 
-	// These kinds are written only once every member can apply them (Gate.ExtendedRecords).
-	RecordGrantWith byte = 'G'
-	RecordKeep      byte = 'K'
-
-	// RecordGrantMixed likewise needs MixingGate.MixedLimits.
-	RecordGrantMixed byte = 'M'
+	RecordGrantWith  byte = 'G' // a grant of a key set, or with Terms
+	RecordGrantMixed byte = 'M' // like RecordGrantWith, beside holders of a semaphore that have another limit
+	RecordKeep       byte = 'K'
 )
 
 // KnownRecord reports whether this version can apply records of a kind.
 func KnownRecord(kind byte) bool {
-	return kind == RecordGrant || kind == RecordExtend || kind == RecordRelease || kind == RecordExpire || ExtendedRecord(kind)
-}
-
-// ExtendedRecord reports whether a kind was added after cluster format 3, so that older members cannot apply it.
-// This is unrelated to RecordExtend.
-func ExtendedRecord(kind byte) bool {
-	return kind == RecordGrantWith || kind == RecordKeep || kind == RecordGrantMixed
+	switch kind {
+	case RecordGrant, RecordExtend, RecordRelease, RecordExpire, RecordGrantWith, RecordGrantMixed, RecordKeep:
+		return true
+	}
+	return false
 }
 
 // A Record is one replicated change of a key's holders. Its encoding, with field sizes in bytes:

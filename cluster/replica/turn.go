@@ -16,15 +16,6 @@ type Log interface {
 	Submit(t Turn)
 }
 
-// Gate is implemented by a Log that may accept the newer record kinds (ExtendedRecord). Any other Log gets none.
-type Gate interface {
-	// ExtendedRecords reports whether every member can apply them. Loops call it per request, so it takes no lock.
-	ExtendedRecords() bool
-}
-
-// MixingGate is like Gate, for RecordGrantMixed, which grants a semaphore with differing limits.
-type MixingGate interface{ MixedLimits() bool }
-
 // Server serves the clients of a node. *loop.Server implements it.
 type Server interface {
 	// Lead starts an epoch, a period in which this node serves as leader, from the replicated state. It may block.

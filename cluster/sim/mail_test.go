@@ -8,7 +8,6 @@ import (
 )
 
 func (*server) Locate(key []byte) (int, uint64) { return place(string(key)) }
-func (*server) ExtendedRecords() bool           { return true }
 
 // post carries the mail of a shard by the rules of shard.Mail. It may take longer than a commit.
 func (s *server) post(loop int) {

@@ -100,15 +100,13 @@ func (m *Machine) applyMember(content []byte) error {
 
 // applyBatch applies records in their order, all or none.
 func (m *Machine) applyBatch(records []byte) error {
-	counter, extended, mixed := m.counter, m.extended, m.mixed
+	counter := m.counter
 	m.undo = m.undo[:0]
 	var err error
 	for at := 0; at < len(records) && err == nil; {
 		switch r, n, ok := m.parser.Record(records[at:]); {
 		case ok:
 			at += n
-			m.extended = m.extended || replica.ExtendedRecord(r.Kind)
-			m.mixed = m.mixed || r.Kind == replica.RecordGrantMixed
 			err = m.applyRecord(&r)
 		case replica.KnownRecord(records[at]):
 			err = misfit("no record at byte %d", headerSize+at)
@@ -117,7 +115,7 @@ func (m *Machine) applyBatch(records []byte) error {
 		}
 	}
 	if err != nil {
-		m.counter, m.extended, m.mixed = counter, extended, mixed
+		m.counter = counter
 		m.rollBack()
 	}
 	clear(m.undo)
@@ -152,8 +150,8 @@ func (m *Machine) applyGrant(r *replica.Record) error {
 	if r.Kind == replica.RecordGrant && strings.IndexByte(h.Key, ' ') >= 0 { // a space would make it a key set
 		return misfit("grant of key %q, which has a space", h.Key)
 	}
-	// Once the log has a mixed grant, any grant may mix limits. The shards enforce the stricter rule.
-	if err := m.holds.check(h, m.mixed); err != nil {
+	// Any grant may mix the limits of a semaphore. The shards enforce the stricter rule.
+	if err := m.holds.check(h); err != nil {
 		return err
 	}
 	if r.Token <= m.termCounter {

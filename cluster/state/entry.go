@@ -5,8 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"time"
-
-	"ticketing.example/cluster/replica"
 )
 
 // The kinds of an entry.
@@ -16,11 +14,10 @@ const (
 	KindResume byte = 'r' // ends the pause, if there is one (pause.go)
 )
 
-// The entry versions. Only an entry with a record of a newer kind (replica.ExtendedRecord) has version 4, so that
-// members that know only version 3 can follow the log until the first such entry, and stop there.
+// The entry versions. They have the same layout; version 3 has only the records g, k, r and x.
 const (
-	version         = 3
-	extendedVersion = 4
+	version       = 4 // the one that is written
+	oldestVersion = 3
 )
 
 // headerSize is the length of a Header in an entry.
@@ -33,7 +30,6 @@ const headerSize = 1 + 1 + 8 + 8 + 8 + 8
 //
 // It lets a node recognize the entries that its current process proposed.
 type Header struct {
-	Version  byte          // set by DecodeHeader; ignored by the Encode functions
 	Kind     byte          // set by DecodeHeader; ignored by the Encode functions
 	Proposer uint64        // a Raft ID
 	Boot     uint64        // random for each start of the proposer's process
@@ -48,28 +44,11 @@ var ErrVersion = errors.New("made by another version")
 // EncodeBatch appends a batch entry. Each of turns, if any, holds the encoded records of one event loop turn.
 func EncodeBatch(dst []byte, h Header, turns ...[]byte) []byte {
 	h.Kind = KindBatch
-	start := len(dst)
 	dst = appendHeader(dst, &h)
 	for _, records := range turns {
 		dst = append(dst, records...)
 	}
-	Seal(dst[start:])
 	return dst
-}
-
-// Seal sets a batch entry's version to the one that its records need. Call it after appending records.
-func Seal(entry []byte) {
-	for records := entry[headerSize:]; len(records) > 0; {
-		if replica.ExtendedRecord(records[0]) {
-			entry[0] = extendedVersion
-			return
-		}
-		_, n, ok := replica.ParseRecord(records)
-		if !ok {
-			return
-		}
-		records = records[n:]
-	}
 }
 
 // The kinds of a membership change. The encoded member follows this byte.
@@ -104,13 +83,12 @@ func DecodeHeader(data []byte) (Header, error) {
 	switch {
 	case len(data) == 0:
 		return Header{}, misfit("the entry is empty")
-	case data[0] != version && data[0] != extendedVersion:
-		return Header{}, fmt.Errorf("entry of version %d, this program knows versions %d and %d: %w", data[0], version, extendedVersion, ErrVersion)
+	case data[0] != oldestVersion && data[0] != version:
+		return Header{}, fmt.Errorf("entry of version %d, this program knows versions %d and %d: %w", data[0], oldestVersion, version, ErrVersion)
 	case len(data) < headerSize:
 		return Header{}, misfit("invalid entry of %d bytes", len(data))
 	}
 	return Header{
-		Version:  data[0],
 		Kind:     data[1],
 		Proposer: binary.BigEndian.Uint64(data[2:]),
 		Boot:     binary.BigEndian.Uint64(data[10:]),

@@ -8,15 +8,14 @@ import (
 // Frozen is the state of a Machine at one index. It never changes, so any goroutine may read it while the Machine
 // applies further entries.
 type Frozen struct {
-	head     []byte // the snapshot's bytes before the holds
-	extended bool   // Machine.extended
-	keys     int    // Machine.Len
-	holds    pageList
+	head  []byte // the snapshot's bytes before the holds
+	keys  int    // Machine.Len
+	holds pageList
 }
 
 // Freeze returns the current state. It copies no hold, and so takes only microseconds (pages.go).
 func (m *Machine) Freeze() *Frozen {
-	return &Frozen{head: m.snapshotHead(), extended: m.extended, keys: m.Len(), holds: m.holds.pages.freeze()}
+	return &Frozen{head: m.snapshotHead(), keys: m.Len(), holds: m.holds.pages.freeze()}
 }
 
 // Held yields every hold: the exclusive ones in no order, and then the shared ones in token order.

@@ -52,8 +52,7 @@ func (m *Machine) maybeCheckpoint() {
 	}
 }
 
-// hashHold returns a hold's contribution to the hash. For an anonymous exclusive lock (zero Terms) it is what
-// versions with snapshot format 3 compute, so that old and new members agree during an upgrade.
+// hashHold returns a hold's contribution to the hash. Members of two releases compare it, so it must not change.
 func hashHold(h *Held) uint64 {
 	sum := mixText(mix(mix(h.Token, uint64(h.Lease)), uint64(h.Ends)), h.Key)
 	if h.Terms == (replica.Terms{}) {

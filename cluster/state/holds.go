@@ -55,9 +55,8 @@ func (s *holds) find(key []byte, token uint64) (slot, bool) {
 	return i, ok
 }
 
-// check returns an error if h conflicts with existing holds or exceeds MaxKeys. If mix is set, h may join
-// semaphore holders that have a different limit.
-func (s *holds) check(h *Held, mix bool) error {
+// check returns an error if h conflicts with existing holds or exceeds MaxKeys.
+func (s *holds) check(h *Held) error {
 	count := s.count // each round of the loop adds one of h's keys
 	for key, rest, more := "", h.Key, true; more; count++ {
 		key, rest, more = cutKey(rest)
@@ -70,7 +69,7 @@ func (s *holds) check(h *Held, mix bool) error {
 		if _, ok := s.setKeys[key]; ok {
 			return misfit("grant of key %q to token %d, held by a set", key, h.Token)
 		}
-		if err := s.checkShared(key, h, mix); err != nil {
+		if err := s.checkShared(key, h); err != nil {
 			return err
 		}
 	}
@@ -82,13 +81,13 @@ func (s *holds) check(h *Held, mix bool) error {
 
 // checkShared returns an error if key has shared holders that h cannot join. An exclusive h has the limit 0, so it
 // joins none.
-func (s *holds) checkShared(key string, h *Held, mix bool) error {
+func (s *holds) checkShared(key string, h *Held) error {
 	holders := s.shared[key]
 	for _, i := range holders {
 		other := s.pages.at(i)
 		_, isDuplicate := holders[h.Token]
 		isFull := len(holders) >= int(h.Limit)
-		if isDuplicate || !mayShare(other.Limit, h.Limit, mix) || isFull {
+		if isDuplicate || !mayShare(other.Limit, h.Limit) || isFull {
 			return misfit("grant of key %q to token %d with limit %d, held by %d with limit %d", key, h.Token, h.Limit, len(holders), other.Limit)
 		}
 		break // any one holder is enough (see mayShare), which keeps the cost constant
@@ -96,9 +95,9 @@ func (s *holds) checkShared(key string, h *Held, mix bool) error {
 	return nil
 }
 
-// mayShare reports whether holds with limits a and b may share a key. Without mix the limits must be equal;
-// with mix, any two semaphore limits are compatible. So the result is the same for every holder of a key.
-func mayShare(a, b uint16, mix bool) bool { return a == b || mix && max(a, b) < codec.LimitShared }
+// mayShare reports whether holds with limits a and b may share a key. Any two limits of a semaphore may, so the
+// result is the same for every holder of a key.
+func mayShare(a, b uint16) bool { return a == b || max(a, b) < codec.LimitShared }
 
 // add stores a hold. It does not look for conflicts, which check does.
 func (s *holds) add(h *Held) {

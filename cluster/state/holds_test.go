@@ -33,7 +33,7 @@ func TestSetsAndSharedHolds(t *testing.T) {
 		{of(replica.RecordKeep, 1, "b"), true, 2},
 		{grantWith(2, "s", 2), true, 3},
 		{grantWith(2, "s", 2), false, 3},
-		{grantWith(3, "s", 3), false, 3},
+		{grantWith(3, "s", codec.LimitShared), false, 3},
 		{grantWith(3, "s", 0), false, 3},
 		{grantWith(3, "s", 2), true, 4},
 		{grantWith(4, "s", 2), false, 4},
@@ -58,24 +58,9 @@ func TestSetsAndSharedHolds(t *testing.T) {
 		if loaded.Hash() != m.Hash() {
 			t.Fatalf("step %d: the loaded snapshot's hash is %x, want %x", i, loaded.Hash(), m.Hash())
 		}
-		if !loaded.Extended() {
-			t.Fatalf("step %d: the loaded snapshot's Extended is false, want true", i)
-		}
 		if got, want := slices.Collect(loaded.Held), slices.Collect(m.Held); !slices.Equal(got, want) {
 			t.Fatalf("step %d: the loaded snapshot's holds are %+v, want %+v", i, got, want)
 		}
-	}
-}
-
-// A member of format 3 stops at a version that it does not know, but would skip an unknown record.
-func TestOnlyExtendedRecordsRaiseTheVersion(t *testing.T) {
-	plain := replica.Record{Kind: replica.RecordGrant, Token: 1, Lease: 1, Key: []byte("G")}
-	if old, mixed := entryOf(plain)[0], entryOf(plain, grantWith(2, "a", 0))[0]; old != 3 || mixed != 4 {
-		t.Errorf("versions %d and %d, want 3 and 4", old, mixed)
-	}
-	m := New()
-	if err := m.Apply(1, 1, entryOf(plain)); err != nil || m.Extended() || m.Snapshot()[7] != 3 {
-		t.Errorf("a plain grant changes the format: %v", err)
 	}
 }
 
@@ -98,26 +83,25 @@ func TestMixedLimits(t *testing.T) {
 	for i, step := range []struct {
 		record replica.Record
 		fits   bool
-		format int
 	}{
-		{grantWith(1, "s", 5), true, 4},
-		{grantWith(2, "readers", codec.LimitShared), true, 4},
-		{mixed(3, "readers", 3), false, 4},
-		{mixed(3, "s", codec.LimitShared), false, 4},
-		{mixed(3, "s", 0), false, 4},
-		{mixed(3, "s", 3), true, 5},
-		{mixed(4, "s", 2), false, 5},
-		{mixed(4, "s", 3), true, 5},
+		{grantWith(1, "s", 5), true},
+		{grantWith(2, "readers", codec.LimitShared), true},
+		{mixed(3, "readers", 3), false},
+		{mixed(3, "s", codec.LimitShared), false},
+		{mixed(3, "s", 0), false},
+		{mixed(3, "s", 3), true},
+		{mixed(4, "s", 2), false},
+		{mixed(4, "s", 3), true},
 	} {
-		if err := m.Apply(m.Index()+1, 0, entryOf(step.record)); (err == nil) != step.fits || m.Format() != step.format {
-			t.Fatalf("step %d: %v, format %d", i, err, m.Format())
+		if err := m.Apply(m.Index()+1, 0, entryOf(step.record)); (err == nil) != step.fits {
+			t.Fatalf("step %d: the error is %v, want it to fit: %v", i, err, step.fits)
 		}
-		if loaded, err := Load(m.Snapshot()); err != nil || loaded.Hash() != m.Hash() || loaded.Format() != step.format {
+		if loaded, err := Load(m.Snapshot()); err != nil || loaded.Hash() != m.Hash() {
 			t.Fatalf("step %d: the snapshot differs: %v", i, err)
 		}
 		seed := m.Seed()
 		slices.Reverse(seed.Holds) // an import has them in any order
-		if next, err := NewFrom(seed); err != nil || next.Len() != m.Len() || next.Format() != step.format {
+		if next, err := NewFrom(seed); err != nil || next.Len() != m.Len() {
 			t.Fatalf("step %d: a new cluster differs: %v", i, err)
 		}
 	}

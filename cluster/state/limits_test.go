@@ -264,7 +264,7 @@ func TestEntriesOfOtherKinds(t *testing.T) {
 }
 
 func TestHeader(t *testing.T) {
-	want := Header{Version: 3, Kind: KindBatch, Proposer: 0x0102030405060708, Boot: 1<<64 - 1, Seq: 7, Clock: 1<<63 - 1}
+	want := Header{Kind: KindBatch, Proposer: 0x0102030405060708, Boot: 1<<64 - 1, Seq: 7, Clock: 1<<63 - 1}
 	data := EncodeBatch([]byte("x"), want)
 	got, err := DecodeHeader(data[1:])
 	if err != nil {

@@ -26,8 +26,8 @@ func Load(data []byte) (*Machine, error) {
 		return nil, corrupt("%d bytes do not begin like one", len(data))
 	}
 	v := binary.BigEndian.Uint32(data[len(snapshotMagic):])
-	if v < SnapshotVersion || v > MixedSnapshotVersion {
-		return nil, fmt.Errorf("snapshot of version %d, this program knows versions %d and %d and %d: %w", v, SnapshotVersion, ExtendedSnapshotVersion, MixedSnapshotVersion, ErrVersion)
+	if v < oldestSnapshotVersion || v > SnapshotVersion {
+		return nil, fmt.Errorf("snapshot of version %d, this program knows versions %d to %d: %w", v, oldestSnapshotVersion, SnapshotVersion, ErrVersion)
 	}
 	if len(data) < head+tail {
 		return nil, corrupt("%d bytes are too few", len(data))
@@ -37,8 +37,7 @@ func Load(data []byte) (*Machine, error) {
 		return nil, corrupt("checksum %08x, want %08x", got, want)
 	}
 	m := New()
-	m.extended, m.mixed = v >= ExtendedSnapshotVersion, v >= MixedSnapshotVersion
-	r := reader{data: data[head:end]}
+	r := reader{data: data[head:end], hasTerms: v > oldestSnapshotVersion}
 	m.index = r.number()
 	m.term = r.number()
 	m.counter = r.number()
@@ -93,7 +92,7 @@ func (m *Machine) loadKeys(r *reader) error {
 		case h.Token == 0 || h.Token > m.counter:
 			return corrupt("key %q is held by token %d, the last is %d", h.Key, h.Token, m.counter)
 		}
-		if err := m.holds.check(&h, m.mixed); err != nil {
+		if err := m.holds.check(&h); err != nil {
 			return corrupt("%v", err)
 		}
 		m.holds.add(&h)
@@ -105,7 +104,7 @@ func (m *Machine) loadKeys(r *reader) error {
 func (m *Machine) readHold(r *reader) (h Held, ok bool) {
 	h = Held{Token: r.number(), Ends: time.Duration(r.number()), Lease: time.Duration(r.number())}
 	var length int
-	if m.extended {
+	if r.hasTerms {
 		h.Terms, r.data, ok = m.parser.Terms(r.data)
 		if !ok {
 			return h, false
@@ -117,7 +116,7 @@ func (m *Machine) readHold(r *reader) (h Held, ok bool) {
 	keys := r.take(length)
 	h.Key = string(keys)
 	if strings.Contains(h.Key, " ") { // a multi-key hold
-		return h, m.extended && h.Allow(keys)
+		return h, r.hasTerms && h.Allow(keys)
 	}
 	return h, 1 <= len(keys) && len(keys) <= codec.MaxKey
 }
@@ -126,6 +125,7 @@ func (m *Machine) readHold(r *reader) (h Held, ok bool) {
 type reader struct {
 	data      []byte
 	truncated bool
+	hasTerms  bool // the snapshot's version has terms and key sets
 }
 
 func (r *reader) take(n int) []byte {

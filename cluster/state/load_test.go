@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"hash/crc32"
+	"os"
 	"strings"
 	"testing"
 	"time"
@@ -55,12 +56,50 @@ func TestDamagedSnapshots(t *testing.T) {
 	}
 }
 
+// stored returns bytes that release 0.18.0 wrote, in a version that is now only read.
+func stored(t testing.TB, name string) []byte {
+	data, err := os.ReadFile("testdata/" + name)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return data
+}
+
+func TestStoredSnapshots(t *testing.T) {
+	withTerms := sample(t)
+	if err := withTerms.Apply(withTerms.Index()+1, withTerms.Term(), entryOf(grantWith(21, "x y", 0), grantWith(22, "s", 2), grantWith(23, "s", 2))); err != nil {
+		t.Fatal(err)
+	}
+	for name, want := range map[string]*Machine{"snapshot3": sample(t), "snapshot4": withTerms} {
+		got, err := Load(stored(t, name))
+		if err != nil {
+			t.Fatalf("%s: %v", name, err)
+		}
+		if !bytes.Equal(got.Snapshot(), want.Snapshot()) {
+			t.Errorf("%s gives the state %q, want %q", name, got.Snapshot(), want.Snapshot())
+		}
+	}
+}
+
+func TestStoredEntry(t *testing.T) {
+	got, want := sample(t), sample(t)
+	err := errors.Join(
+		got.Apply(got.Index()+1, got.Term(), stored(t, "entry3")),
+		want.Apply(want.Index()+1, want.Term(), entryOf(grant(21, "e"), release(9, "a"))))
+	if err != nil {
+		t.Fatal(err)
+	}
+	if !bytes.Equal(got.Snapshot(), want.Snapshot()) {
+		t.Errorf("the state is %q, want %q", got.Snapshot(), want.Snapshot())
+	}
+}
+
 func TestSnapshotOfAnotherVersion(t *testing.T) {
 	data := sample(t).Snapshot()
 	data[7] = 1
 	for _, data := range [][]byte{data, data[:8], sealed(data[:len(data)-4])} {
 		_, err := Load(data)
-		if !errors.Is(err, ErrVersion) || !strings.Contains(err.Error(), "snapshot of version 1, this program knows versions 3 and 4") {
+		if !errors.Is(err, ErrVersion) || !strings.Contains(err.Error(), "snapshot of version 1, this program knows versions 3 to 5") {
 			t.Errorf("Load of %d bytes of version 1: %v, want ErrVersion with that version and the known ones", len(data), err)
 		}
 	}
@@ -133,7 +172,7 @@ func TestSnapshotCountsCostNothing(t *testing.T) {
 // FuzzLoad looks whether what is loaded is a state: its own snapshot is the
 // same, and entries can be applied to it.
 func FuzzLoad(f *testing.F) {
-	for _, data := range [][]byte{New().Snapshot(), sample(f).Snapshot(), renamed(f, 'b', 'a'), {}, []byte(snapshotMagic)} {
+	for _, data := range [][]byte{New().Snapshot(), sample(f).Snapshot(), renamed(f, 'b', 'a'), {}, []byte(snapshotMagic), stored(f, "snapshot3"), stored(f, "snapshot4")} {
 		f.Add(data[:max(0, len(data)-4)])
 	}
 	f.Fuzz(func(t *testing.T, body []byte) {
@@ -146,8 +185,12 @@ func FuzzLoad(f *testing.F) {
 			}
 			return
 		}
-		if again := m.Snapshot(); !bytes.Equal(again, data) {
+		again := m.Snapshot()
+		if data[7] == SnapshotVersion && !bytes.Equal(again, data) {
 			t.Fatalf("the snapshot of what was loaded is another one:\n%q\n%q", again, data)
+		}
+		if reloaded, err := Load(again); err != nil || reloaded.Hash() != m.Hash() {
+			t.Fatalf("the snapshot of what was loaded gives another state: %v", err)
 		}
 		if m.index < 1<<64-1 && m.counter < 1<<64-1 {
 			before := m.Len()

@@ -24,8 +24,6 @@ type Machine struct {
 	clock       time.Duration // the highest reading of the lease clock in an applied entry
 	members     []Member      // sorted by name
 	holds       holds
-	extended    bool // the log needs the format for key sets, shared holds and holder names
-	mixed       bool // a grant that mixes semaphore limits was applied; implies extended
 	parser      replica.Parser
 
 	checkpoints [keptCheckpoints]checkpoint // recent hashes of the state
@@ -48,22 +46,6 @@ func (m *Machine) Counter() uint64 { return m.counter }
 // Clock returns the log's lease clock: the highest reading in the applied entries, except those that misfit. It
 // never falls.
 func (m *Machine) Clock() time.Duration { return m.clock }
-
-// Format returns the format version that a node must support to follow this log.
-func (m *Machine) Format() int {
-	switch {
-	case m.mixed:
-		return MixedSnapshotVersion
-	case m.extended:
-		return ExtendedSnapshotVersion
-	}
-	return SnapshotVersion
-}
-
-// Extended reports whether Format is at least ExtendedSnapshotVersion.
-//
-// Deprecated: Use Format, which also tells the later formats apart.
-func (m *Machine) Extended() bool { return m.extended }
 
 // Len returns how many keys are held. A shared key counts once for each holder.
 func (m *Machine) Len() int { return m.holds.count }

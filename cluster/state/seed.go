@@ -2,10 +2,7 @@ package state
 
 import (
 	"fmt"
-	"strings"
 	"time"
-
-	"ticketing.example/cluster/replica"
 )
 
 // Seed is the state that a new cluster inherits from a single node or from a lost cluster.
@@ -36,18 +33,12 @@ func NewFrom(s Seed) (*Machine, error) {
 	if s.Pause > 0 {
 		m.counter++
 		m.holds.add(&Held{Key: PauseKey, Token: m.counter, Lease: max(s.Pause, time.Second), Ends: s.Pause})
-		m.extended = true // selects the newer format, because an older version would ignore the pause
 	}
 	for _, h := range s.Holds {
-		// Choose the format: mixed if a semaphore's holders have different limits, extended for anything but
-		// anonymous exclusive locks on one key.
-		// A hold that fails the first check may fit if limits can differ. Any other conflict fails the second too.
-		m.mixed = m.mixed || m.holds.check(&h, false) != nil
-		if err := m.holds.check(&h, m.mixed); err != nil {
+		if err := m.holds.check(&h); err != nil {
 			return nil, fmt.Errorf("a cluster cannot take over these %d locks: %w", len(s.Holds), err)
 		}
 		m.holds.add(&h)
-		m.extended = m.extended || h.Terms != replica.Terms{} || strings.Contains(h.Key, " ")
 	}
 	return Load(m.Snapshot()) // Load validates the remaining invariants
 }

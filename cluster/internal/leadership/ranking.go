@@ -13,7 +13,7 @@ type Voter struct {
 	Unfit  bool   // its settings are weaker than the majority's
 	History
 
-	ReportsNoLinks bool // see Tracker.ReportsNoLinks; an older release does not report its distance either
+	ReportsNoLinks bool // see Tracker.ReportsNoLinks
 }
 
 // flaws is a set of reasons against a successor. A higher bit outweighs all lower ones.
@@ -38,7 +38,7 @@ func (s *State) flaws(v *Voter, now Instant) (all flaws) {
 	add(notRedialed, !v.DialedAt.isWithin(dialValidFor, now))
 	add(slowDisk, v.isSlow(now))
 	add(silent, v.AnswersSince == Never)
-	add(isolated, !s.isQuorum(1+max(1, v.Connections))) // version 0.1.0 lists no connections, but gets this node's vote
+	add(isolated, !s.isQuorum(1+max(1, v.Connections))) // a count of 0 is stale, because this node is connected
 	add(farBehind, slices.ContainsFunc(s.Voters, func(other Voter) bool { return other.Match > v.Match+maxEntriesBehind }))
 	add(hungDisk, v.Hangs)
 	add(failedTransfer, v.failedRecently(now))

@@ -12,7 +12,7 @@ import (
 
 const notesFile = "notes.json"
 
-// Notes are what a node has learned from its peers outside the Raft log. Older versions ignore them.
+// Notes are what a node has learned from its peers outside the Raft log.
 type Notes struct {
 	ID    uint64            `json:"id,string"`       // the Identity.ID that the notes belong to
 	Peers map[uint64]Traits `json:"peers,omitempty"` // keyed by node ID
@@ -25,7 +25,7 @@ type Notes struct {
 
 // Traits are the facts about a member that others need even while it is down.
 type Traits struct {
-	Format int    `json:"format"`         // the newest record format that the member can apply
+	Format int    `json:"format"`         // the newest format that the member reads; only release 0.18.0 uses it
 	Slot   *uint8 `json:"slot,omitempty"` // the member's index in a protocol 3 client's address list
 }
 

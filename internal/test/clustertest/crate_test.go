@@ -105,7 +105,6 @@ func testCrateInFailover(t *testing.T) {
 		n.Start("V3_ADDR=" + addrs[i])
 	}
 	leader := c.AwaitLeader()
-	c.Until("all members support sets", func() bool { return leader.Status().ExtendedRecords })
 	fingerprint := regexp.MustCompile(`[0-9a-f]{64}`).FindString(servertest.Run(t, 0, "status", "--admin-addr="+leader.AdminAddr()))
 	c.Until("the status shows the slots", func() bool { return strings.Contains(c.Run("status"), "slots: n1=0 n2=1 n3=2") })
 	wantBankTransfersBalance(t, []string{"ADDRS=" + strings.Join(addrs, ","), "FINGERPRINT=" + fingerprint},

@@ -23,7 +23,6 @@ func TestIncidentThroughAFollower(t *testing.T) {
 // a follower. It returns the first failure. A leader change can cause one, because only the leader has the waits and
 // their history.
 func inspectAndFreeThroughFollower(t *testing.T, c *servertest.Cluster) (err error) {
-	c.Until("semaphores are granted", func() bool { return c.AwaitLeader().Status().ExtendedRecords })
 	wantExitAndOutput := func(code int, want string, args ...string) {
 		if err != nil {
 			return

@@ -48,22 +48,6 @@ func TestWipedDisk(t *testing.T) {
 	c.Until("it keeps the slot", hasSlots)
 }
 
-// Nodes remember across a restart that all members support semaphores, so two of three can grant one.
-func TestSemaphoresAfterARestartWithoutOneMember(t *testing.T) {
-	t.Parallel()
-	c := startCluster(t, 3)
-	for _, n := range c.Nodes {
-		c.Until("it has heard from all", func() bool { return n.Status().ExtendedRecords })
-	}
-	stopNodesGracefully(c.Nodes...)
-	c.Nodes[0].Start()
-	c.Nodes[1].Start()
-	c.Until("a semaphore is granted", func() bool {
-		_, code := servertest.Output(t, "lock", "pool", "--limit=100", "--addr="+c.AwaitLeader().ClientAddr(), "--", "true")
-		return code == 0
-	})
-}
-
 // A cluster grows from three nodes to five while a lock is held, and shrinks to three again. Removed nodes exit, and
 // tokens keep increasing.
 func TestJoinAndRemove(t *testing.T) {

@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"os"
-	"os/exec"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -40,7 +39,7 @@ func wantSmoothRollingRestart(t *testing.T, c *servertest.Cluster, programs ...s
 		granted := w.granted.Load()
 		c.Until("there is load", func() bool { return w.granted.Load() > granted+20 || t.Failed() })
 		n.Signal(syscall.SIGTERM)
-		if log := n.Exits(0); strings.Contains(log, "leadership transferred") || strings.Contains(log, "the lead was handed over") { // or the last release
+		if log := n.Exits(0); strings.Contains(log, "leadership transferred") {
 			transfers++
 		}
 		startWithProgram(t, n, program)
@@ -66,8 +65,7 @@ func TestRollingRestart(t *testing.T) {
 	wantSmoothRollingRestart(t, startCluster(t, 3), program, program, program)
 }
 
-// A cluster of the previous release is upgraded under load. It can go back to 0.1.0 while one old
-// member keeps holder names out of the log; after that, it refuses such nodes.
+// A cluster of the previous release is upgraded under load. It goes back, both half way and at the end.
 func TestUpgradeAndBack(t *testing.T) {
 	previous, present := os.Getenv(previousProgramEnv), servertest.Program(t)
 	if previous == "" {
@@ -78,36 +76,24 @@ func TestUpgradeAndBack(t *testing.T) {
 		startWithProgram(t, n, previous)
 	}
 	c.AwaitLeader()
-	help, err := exec.Command(previous, "lock", "--help").Output()
-	if err != nil {
-		t.Fatal(err)
-	}
-	hasNames := strings.Contains(string(help), "--name")
 	rollTo := func(program string, nodes ...*servertest.Node) {
 		for _, n := range nodes {
-			if !hasNames && c.AwaitLeader().Status().ExtendedRecords {
-				t.Fatal("extended records are allowed beside an old member")
-			}
 			for n.Cmd.Path != program {
 				c.Run("transfer", n.Name)
 				wantSmoothRollingRestart(t, c, program)
 			}
 		}
 	}
-	rollTo(present, c.Nodes[:2]...)
-	rollTo(previous, c.Nodes[:2]...)
-	rollTo(present, c.Nodes...)
-	c.Until("extended records are allowed", func() bool { return c.AwaitLeader().Status().ExtendedRecords })
-	mustAcquire(t, newClient(t, c), "named")
-	if hasNames {
-		rollTo(previous, c.Nodes...)
-		return
+	for i, nodes := range [][]*servertest.Node{c.Nodes[:2], c.Nodes} {
+		for k, program := range []string{present, previous} {
+			acquireSpecialHolds(t, c.AwaitLeader().Server, fmt.Sprint(i, k))
+			want := listSpecialHolds(t, c.AwaitLeader().Server)
+			rollTo(program, nodes...)
+			if got := listSpecialHolds(t, c.AwaitLeader().Server); got != want {
+				t.Fatalf("after %d nodes have changed to %s, the holds are\n%swant\n%s", len(nodes), program, got, want)
+			}
+		}
 	}
-	old := c.Add()
-	c.Run("add", old.Name, "--peer="+old.PeerAddr(), "--client="+old.ClientAddr())
-	c.Settings = []string{"CLUSTER_JOIN=true", "CLUSTER_PEERS=" + servertest.Peers(&c.AwaitLeader().Member, &old.Member)}
-	startWithProgram(t, old, previous)
-	wantContains(t, old.Exits(1), "runs an older release")
 }
 
 // A node of either release gets its first snapshot from a leader of the other.

@@ -65,7 +65,6 @@ func TestViewsAcrossLeaders(t *testing.T) {
 	t.Parallel()
 	c := servertest.NewCluster(t, 3)
 	first := c.StartAll()
-	c.Until("names are replicated", func() bool { return c.AwaitLeader().Status().ExtendedRecords })
 	locks, must := newOddlyNamedClient(t, c.ClientAddrs()...)
 	must(locks.Acquire(t.Context(), "k", 0, client.Lease(250*time.Second)))
 	second := c.Follower(first)
@@ -97,7 +96,6 @@ func TestHistoryOfAListedKeyAcrossLeaders(t *testing.T) {
 	t.Parallel()
 	c := servertest.NewCluster(t, 3, "MAX_HOLD=1h", "KEY_GROUPS=job")
 	first := c.StartAll()
-	c.Until("names are replicated", func() bool { return c.AwaitLeader().Status().ExtendedRecords })
 	lock := []string{"lock", "job", "--keep=10m", "--addr=" + strings.Join(c.ClientAddrs(), ",")}
 	for i, next := range []*servertest.Node{c.Follower(first), first, c.Follower(first)} {
 		servertest.Run(t, 1, append(lock, fmt.Sprint("--name=host-", i), "--", "false")...)
