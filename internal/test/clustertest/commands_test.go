@@ -33,7 +33,7 @@ func TestUpgradeOfCommands(t *testing.T) {
 		wantExitAndOutput(0, "keys", "nightly")
 		wantExitAndOutput(0, "keys free nightly", "")
 		wantExitAndOutput(0, "release nightly "+wantExitAndOutput(0, "acquire nightly", ""), "")
-		wantExitAndOutput(0, "lock pool --slots=2 -- echo ran", "ran")
+		wantExitAndOutput(0, "lock pool --limit=2 -- echo ran", "ran")
 		wantExitAndOutput(0, "lock a --also=b -- echo ran", "ran")
 		wantExitAndOutput(0, "status", "")
 		wantExitAndOutput(0, "cluster status", "n1")

@@ -2,7 +2,6 @@ package clustertest
 
 import (
 	"errors"
-	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -39,17 +38,13 @@ func mustOpenLog(t *testing.T, n *servertest.Node) (*wal.WAL, *raftpb.HardState,
 // newClusterThatDisagreesOnN4 returns a stopped cluster that holds the key "held", and has promoted or removed n4. Its
 // logs are edited to what power cuts can leave, because a test cannot hit that moment. n4 has the longest log, and
 // cannot campaign. n2 and n3 count it as a voter, so without n1 they need the vote that it refuses.
-func newClusterThatDisagreesOnN4(t *testing.T, program, change string) *servertest.Cluster {
-	c := servertest.NewCluster(t, 3)
-	for _, n := range c.Nodes {
-		startWithProgram(t, n, program)
-	}
-	c.AwaitLeader()
+func newClusterThatDisagreesOnN4(t *testing.T, change string) *servertest.Cluster {
+	c := startCluster(t, 3)
 	mustAcquire(t, newClient(t, c), "held", client.Lease(250*time.Second))
 	n4 := c.Add()
 	c.Run("add", n4.Name, "--peer="+n4.PeerAddr(), "--client="+n4.ClientAddr())
 	c.Settings = []string{"CLUSTER_JOIN=true", "CLUSTER_PEERS=" + servertest.Peers(&c.Nodes[0].Member, &c.Nodes[1].Member, &c.Nodes[2].Member, &n4.Member)}
-	startWithProgram(t, n4, program)
+	n4.Start()
 	awaitVoters(c, c.Nodes, "n1 n2 n3 n4")
 	unaware := c.Nodes[3:]
 	if change == "removal" {
@@ -98,46 +93,21 @@ func readLogUpToLastChange(t *testing.T, n *servertest.Node) []*raftpb.Entry {
 	return entries
 }
 
-// startAndWantGrantsAndHeldKey starts node i with programs[i], unless that is empty. The cluster must grant a new key,
-// and still hold the key "held".
-func startAndWantGrantsAndHeldKey(t *testing.T, c *servertest.Cluster, programs ...string) {
-	t.Helper()
-	for i, program := range programs {
-		if program != "" {
-			startWithProgram(t, c.Nodes[i], program)
-		}
-	}
-	c.AwaitLeader()
-	cl := newClient(t, c)
-	mustAcquire(t, cl, "new")
-	if !isHeld(t, cl, "held") {
-		t.Error("the held key is free")
-	}
-}
-
 // After power cuts, the members disagree on whether n4 votes. n2, n3 and n4 still elect a leader while n1 stays down.
 func TestMembersThatDisagreeElectALeader(t *testing.T) {
 	t.Parallel()
-	present := servertest.Program(t)
 	for _, change := range []string{"promotion", "removal"} {
 		t.Run(change, func(t *testing.T) {
-			startAndWantGrantsAndHeldKey(t, newClusterThatDisagreesOnN4(t, present, change), "", present, present, present)
-		})
-	}
-}
-
-// Each of the first two steps of recover.md ends the deadlock of an older cluster, also while n2 stays old.
-func TestUpgradeOfMembersThatDisagree(t *testing.T) {
-	previous, present := os.Getenv(previousProgramEnv), servertest.Program(t)
-	if previous == "" {
-		t.Skip("no previous release was built; run: make upgrade")
-	}
-	for _, change := range []string{"promotion", "removal"} {
-		t.Run(change+", n1 is back", func(t *testing.T) {
-			startAndWantGrantsAndHeldKey(t, newClusterThatDisagreesOnN4(t, previous, change), previous, previous, present)
-		})
-		t.Run(change+", two are upgraded", func(t *testing.T) {
-			startAndWantGrantsAndHeldKey(t, newClusterThatDisagreesOnN4(t, previous, change), "", previous, present, present)
+			c := newClusterThatDisagreesOnN4(t, change)
+			for _, n := range c.Nodes[1:] {
+				n.Start()
+			}
+			c.AwaitLeader()
+			cl := newClient(t, c)
+			mustAcquire(t, cl, "new")
+			if !isHeld(t, cl, "held") {
+				t.Error("the held key is free")
+			}
 		})
 	}
 }

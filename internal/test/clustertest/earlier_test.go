@@ -163,6 +163,21 @@ func TestWriteData(t *testing.T) {
 	}
 }
 
+// Each release writes a directory that names a setting which has been removed since.
+func TestPreparedDirectoriesOpen(t *testing.T) {
+	t.Parallel()
+	for _, version := range []string{"0.4.0", "0.5.0", "0.6.0", servertest.LastRelease} {
+		t.Run(version, func(t *testing.T) {
+			dir := t.TempDir()
+			writeFile(t, filepath.Join(dir, "common.env"), "CLUSTER_FOUND=false\n")
+			mustRunTool(t, servertest.ReleasedProgram(t, version), "cluster", "prepare", "--dir="+dir, "n1=10.0.0.1", "n2=10.0.0.2", "n3=10.0.0.3")
+			out := servertest.Run(t, 0, "cluster", "prepare", "--dir="+dir)
+			wantContains(t, out, "n3: up to date")
+			wantContains(t, out, "CLUSTER_FOUND no longer exists")
+		})
+	}
+}
+
 // Release 0.6.0 was the first to record the former hosts of a node that moves.
 func TestAPreparedDirectoryKeepsItsFormerHosts(t *testing.T) {
 	t.Parallel()

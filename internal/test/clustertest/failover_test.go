@@ -113,8 +113,8 @@ func TestRestartOfAProxyCausesNoEarlyElection(t *testing.T) {
 	}
 }
 
-// BenchmarkFailover measures from a fault of the leader to the next grant, in turns with release 0.5.0. The targets
-// are ratios of at most 0.6 for five nodes, and 1 for the others. A frozen leader is also how a lost host looks.
+// BenchmarkFailover measures from a fault of the leader to the next grant, in turns with the last release. The target
+// is a ratio of at most 1.03. A frozen leader is also how a lost host looks.
 // TEST_PREVIOUS names another program to compare with.
 //
 // The cases "by size" compare full clusters with an empty one. Their targets are ratios of at most 2 for a kill, and
@@ -132,7 +132,7 @@ func BenchmarkFailover(b *testing.B) {
 		b.Run(f.name, func(b *testing.B) {
 			previous := os.Getenv(previousProgramEnv)
 			if previous == "" {
-				previous = servertest.ReleasedProgram(b, "0.5.0")
+				previous = servertest.ReleasedProgram(b, servertest.LastRelease)
 			}
 			before, now := f.start(b, previous, heldKeys{}), f.start(b, servertest.Program(b), heldKeys{})
 			var released, took, ratios []float64

@@ -2,8 +2,6 @@ package clustertest
 
 import (
 	"net/http"
-	"os"
-	"path/filepath"
 	"syscall"
 	"testing"
 
@@ -18,19 +16,17 @@ func TestBootstrapAfterASingleNode(t *testing.T) {
 		runs       []string
 		bootstraps bool
 	}{
-		"started once":       {[]string{"idle"}, true},
-		"started twice":      {[]string{"idle", "idle"}, true},
-		"used later":         {[]string{"idle", "grant"}, false},
-		"used earlier":       {[]string{"grant", "idle"}, false},
-		"crashed":            {[]string{"idle", "crash"}, false},
-		"crashed earlier":    {[]string{"crash", "idle"}, false},
-		"an older one since": {[]string{"idle", "older"}, false},
+		"started once":    {[]string{"idle"}, true},
+		"started twice":   {[]string{"idle", "idle"}, true},
+		"used later":      {[]string{"idle", "grant"}, false},
+		"used earlier":    {[]string{"grant", "idle"}, false},
+		"crashed":         {[]string{"idle", "crash"}, false},
+		"crashed earlier": {[]string{"crash", "idle"}, false},
 	} {
 		t.Run(name, func(t *testing.T) {
 			cluster := servertest.NewCluster(t, 1)
 			n := cluster.Nodes[0]
 			for _, run := range c.runs {
-				mark, _ := os.ReadFile(filepath.Join(n.Data, "unused"))
 				s := servertest.Start(t, "STATE_DIR="+n.Data)
 				if run == "grant" {
 					mustAcquireByCLI(t, s.Client, "payroll")
@@ -41,11 +37,6 @@ func TestBootstrapAfterASingleNode(t *testing.T) {
 				}
 				s.Signal(syscall.SIGTERM)
 				s.Exits(0)
-				if run == "older" { // an older release neither writes nor removes the mark
-					if err := os.WriteFile(filepath.Join(n.Data, "unused"), mark, 0o600); err != nil {
-						t.Fatal(err)
-					}
-				}
 			}
 			if setting := "STATE_DIR=" + n.Data; c.bootstraps {
 				awaitReadiness(cluster, n.Start(setting), http.StatusOK, "ready")

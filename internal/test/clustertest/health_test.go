@@ -45,17 +45,6 @@ func TestHealthNamesTheLeadersLimit(t *testing.T) {
 	}, c.Nodes...)
 }
 
-func TestHealthWithAnOlderMember(t *testing.T) {
-	t.Parallel()
-	c := servertest.NewCluster(t, 3)
-	startWithProgram(t, c.Nodes[0], servertest.ReleasedProgram(t, "0.4.0"))
-	c.Nodes[1].Start()
-	c.Nodes[2].Start()
-	awaitHealth(t, func(h *api.Health) bool { return isHealthy(h) && h.Members[0].Version != "" }, c.Nodes...)
-	c.Nodes[2].Kill()
-	awaitHealth(t, reports(wantedHealth{finding: "member_down", about: c.Nodes[2], votersThatMayStop: 0}), c.Nodes[:2]...)
-}
-
 func TestHealthNamesFaultsOfTheNetwork(t *testing.T) {
 	t.Parallel()
 	need.Tool(t, "nft")
@@ -98,7 +87,7 @@ func TestHealthFindsABlackHoleThatHellosPass(t *testing.T) {
 	awaitHealth(t, isHealthy, s.Nodes...)
 }
 
-// A cluster of release 0.9.0 works on such a path, so what hellos have gained since must not make their packets larger.
+// A small cluster works on such a path, so hellos must not outgrow its packets.
 func TestHellosWithoutTLSPassASmallMTU(t *testing.T) {
 	t.Parallel()
 	need.Tool(t, "nft")

@@ -9,17 +9,12 @@ import (
 	"ticketing.example/internal/test/servertest"
 )
 
-// One node listens on ports that nobody knows, so it only dials out. As the leader, it gives up leadership. Its peers
-// run this version and an earlier one.
+// One node listens on ports that nobody knows, so it only dials out. As the leader, it gives up leadership.
 func TestUnreachedLeaderHandsOver(t *testing.T) {
 	t.Parallel()
 	const transferLogText = "no member reaches this node's peer port"
-	earlier := servertest.ReleasedProgram(t, "0.4.0")
 	c := startCluster(t, 3)
-	hidden, current, old := c.Nodes[0], c.Nodes[1], c.Nodes[2]
-	stopGracefully(old.Server)
-	startWithProgram(t, old, earlier)
-	c.AwaitLeader()
+	hidden, current := c.Nodes[0], c.Nodes[1]
 	stopGracefully(hidden.Server)
 	hidden.Start("CLUSTER_LISTEN="+net.JoinHostPort(hidden.Host, "5291"), "LISTEN_ADDR="+net.JoinHostPort(hidden.Host, "5226"),
 		"CLUSTER_ADVERTISE_CLIENT="+hidden.ClientAddr())
@@ -37,9 +32,9 @@ func TestUnreachedLeaderHandsOver(t *testing.T) {
 	})
 	mustAcquire(t, newClient(t, c), "key")
 
-	// The hellos of the earlier release are enough for a leader to stay.
+	// The hellos of one member are enough for a leader to stay.
 	hidden.Kill()
-	c.Until("this version leads", func() bool { transferTo(current); return current.Status().Serving })
+	c.Until("n2 leads", func() bool { transferTo(current); return current.Status().Serving })
 	time.Sleep(7 * time.Second)
 	if strings.Contains(current.Log.String(), transferLogText) {
 		t.Error("a leader that is reached has given up leadership")

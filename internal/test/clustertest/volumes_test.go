@@ -31,23 +31,12 @@ func newLoopVolume(t *testing.T, fs servertest.FileSystem) *servertest.Volume {
 
 func TestVolumesFailAndHostsReboot(t *testing.T) {
 	t.Parallel()
-	onExt4AndXFS(t, func(t *testing.T, fs servertest.FileSystem) { failVolumesAndReboot(t, fs, "") })
+	onExt4AndXFS(t, failVolumesAndReboot)
 }
 
-// Releases up to 0.13.0 append behind the hole, and the upgrade finds its bytes in the cache alone.
-func TestUpgradeAfterVolumesFailed(t *testing.T) {
-	previous := os.Getenv(previousProgramEnv)
-	if previous == "" {
-		t.Skip("no previous release was built; run: make upgrade")
-	}
-	onExt4AndXFS(t, func(t *testing.T, fs servertest.FileSystem) { failVolumesAndReboot(t, fs, previous) })
-}
-
-// failVolumesAndReboot requires a power cut to keep the locks from before and after a fault of all volumes. If previous
-// is not empty, that program meets the fault, and is upgraded before the power cut.
-func failVolumesAndReboot(t *testing.T, fs servertest.FileSystem, previous string) {
+// failVolumesAndReboot requires a power cut to keep the locks from before and after a fault of all volumes.
+func failVolumesAndReboot(t *testing.T, fs servertest.FileSystem) {
 	c := servertest.NewCluster(t, 3)
-	c.Program = previous
 	var volumes []*servertest.Volume
 	for _, n := range c.Nodes {
 		v := newLoopVolume(t, fs)
@@ -58,13 +47,6 @@ func failVolumesAndReboot(t *testing.T, fs servertest.FileSystem, previous strin
 	failVolumesUnderLoad(t, c, volumes)
 	c.StartAll()
 	token := mustAcquireByCLI(t, joinClientAddrs(c), "after")
-	if previous != "" {
-		c.Program = ""
-		for _, n := range c.Nodes {
-			stopGracefully(n.Server)
-			n.Start()
-		}
-	}
 	for i, n := range c.Nodes {
 		n.Kill()
 		t.Logf("%s has written %d files again", n.Name, strings.Count(n.Log.String(), "writing data again"))

@@ -116,30 +116,24 @@ func (s *site) bootstrapAgain(refusal string) {
 	s.each(first, joins)
 }
 
-// Release 0.5.0 has written the directory and installed the nodes. n1 is upgraded, and the others are not.
+// The last release has written the directory and installed the nodes. n1 is upgraded, and the others are not.
 func TestDirectoryAndNodesOfThePreviousRelease(t *testing.T) {
 	s := newSite(t, 1, 2, 3)
-	released := servertest.ReleasedProgram(t, "0.5.0")
+	released := servertest.ReleasedProgram(t, servertest.LastRelease)
 	s.put(released, "/tmp/ticketing")
 	for _, n := range first {
 		s.hosts[n].put(released, "/usr/bin/ticketing")
 	}
-	s.run(fmt.Sprintf("/tmp/%s%s; /tmp/%s; echo second >>prod/secrets; /tmp/%[3]s", prepare, three, apply), allServe)
+	s.run(fmt.Sprintf("/tmp/%s%s; echo CLUSTER_FOUND=false >>prod/common.env; /tmp/%s", prepare, three, apply), allServe)
 	s.hosts[1].put(servertest.Program(t), "/usr/bin/ticketing")
 	before := s.each(first, invocation)
 
 	s.run(apply+" --dry-run", noRestart)
-	s.hosts[3].run("systemctl stop testssh")
-	s.fails(apply, "^not known to have CLUSTER_JOIN=true.* on: n3$")
-	s.hosts[3].startSSH()
-	s.run(apply, allServe, allJoin)
-	s.each(first, joins)
-	s.run(apply, allServe, allJoin, "!install")
+	s.run(apply, allServe, "CLUSTER_FOUND no longer exists", "!install")
 	if s.each(first, invocation) != before {
 		t.Fatal("a node has restarted")
 	}
-	s.run("echo MAX_WAITERS=5 >>prod/common.env; "+apply, allServe, allJoin)
-	s.each(first, joins)
+	s.run("echo MAX_WAITERS=5 >>prod/common.env; "+apply, allServe)
 	s.run("/tmp/"+apply+" --dry-run", "!another copy")
 }
 

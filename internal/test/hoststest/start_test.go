@@ -58,7 +58,7 @@ func TestFirstStartAndLostData(t *testing.T) {
 	s.run("rm -r prod/prepared.json prod/n? prod/client; echo FIRST_TOKEN=100000000 >>prod/common.env; "+prepare+three+"; "+apply, allServe)
 	s.eventually("ticketing acquire k --secret-file=prod/secrets" + client + " >granted")
 	s.run(`read -r token _ <granted; [ "$token" -gt 100000000 ]; [ "$token" -lt $((100000000 + (1 << 24))) ]`)
-	s.run("grep -rc RANDOM_FIRST_TOKEN prod || true", "!:[1-9]") // release 0.7.0 would refuse it
+	s.run("grep -rc RANDOM_FIRST_TOKEN prod || true", "!:[1-9]") // it stays out of the directory
 	s.run(apply, allServe, noRestart)
 }
 
@@ -68,22 +68,18 @@ func (s *site) checkModes() {
 		`\Aroot:ticketing 750\n(root:ticketing 640\n){3}root:ticketing 600\z`)
 }
 
-// The nodes are set up by release 0.4.0, with the commands that it printed.
+// Release 0.4.0 has written the directory, and the nodes are installed by hand.
 func TestTakeOver(t *testing.T) {
 	s := newSite(t, 1, 2, 3)
 	previous := servertest.ReleasedProgram(t, "0.4.0")
 	s.put(previous, "/tmp/ticketing")
 	s.run("/tmp/" + prepare + three)
-	for _, n := range first {
-		s.hosts[n].run("cp /usr/bin/ticketing /tmp/new")
-		s.hosts[n].put(previous, "/usr/bin/ticketing")
-	}
 	s.run(`chmod -R a+rwX prod; for n in 1 2 3; do tar -C prod/n$n -cf - . |
 		ssh root@10.0.0.$n 'tar -C /etc/ticketing -xof - && chgrp -R ticketing /etc/ticketing && systemctl enable --now ticketing'; done`)
-	s.each([]int{1, 3}, "mv /tmp/new /usr/bin/ticketing")
+	s.hosts[2].run("mv /usr/bin/ticketing /tmp/new")
+	s.hosts[2].put(previous, "/usr/bin/ticketing")
 	s.fails(apply, "n2: its ticketing package is too old.*Nothing was changed")
 	s.each(first, "stat -c %a /etc/ticketing/ticketing.env", "666")
-
 	s.hosts[2].run("mv /tmp/new /usr/bin/ticketing")
 
 	// A member that apply has never seen is replaced by hand, on the same host.
