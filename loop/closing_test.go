@@ -86,7 +86,7 @@ func TestHandOverToGoneClient(t *testing.T) {
 	w.sendAcquire(2, 250, 250, key)
 	awaitTrue(t, "it waits", func() bool { return srv.budgets.Waiters.Used() == 1 })
 	_, hash := srv.shardOf([]byte(key))
-	resume := stallLoopAfter(t, there, func() { there.shard.ReleaseSet(there.now, []byte(key), hash, nil, token, shard.ByRelease) })
+	resume := stallLoopAfter(t, there, func() { there.shard.Release(there.now, []byte(key), hash, nil, token, shard.ByRelease) })
 	w.reset()
 	awaitTrue(t, "the waiter is gone", func() bool { return srv.live.Load() == 1 })
 	resume()

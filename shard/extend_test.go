@@ -91,7 +91,7 @@ func TestRenewalKeepsAHoldStored(t *testing.T) {
 	} {
 		x := step.extension
 		x.Attempt, x.Token, x.Level2 = *a, token, true
-		wantEqual(t, "the outcome of "+step.name, s.ExtendWith(step.now, &x), Extended)
+		wantEqual(t, "the outcome of "+step.name, s.Extend(step.now, &x), Extended)
 		changes := s.TakeChanges()
 		wantEqual(t, "the number of changes after "+step.name, len(changes), 1)
 		wantEqual(t, "the stored deadline after "+step.name, changes[0].Deadline, step.wantDeadline)
@@ -213,12 +213,12 @@ func TestPeriodicRenewalsCountsOnlyRenewalsThatCanWait(t *testing.T) {
 			token := wantAcquire(t, s, start, attempt("k"), Granted)
 			s.Confirm(start, s.Grants())
 			x := Extension{Attempt: *attempt("k"), Token: token, Seconds: extensionSeconds, Level2: true}
-			s.ExtendWith(start, &x)
+			s.Extend(start, &x)
 			s.TakeRecords(nil)
 
 			x.Renew, x.Keep = c.renew, c.keep
 			now := start.Add(extensionSeconds*time.Second - c.left)
-			wantEqual(t, "the outcome of the second extension", s.ExtendWith(now, &x), Extended)
+			wantEqual(t, "the outcome of the second extension", s.Extend(now, &x), Extended)
 			wantEqual(t, "PeriodicRenewals()", s.PeriodicRenewals(), c.want)
 		})
 	}

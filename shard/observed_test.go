@@ -94,13 +94,13 @@ func (o *observedNode) cancel(a *Attempt) {
 
 // extend makes the lease of a, which must be the latest grant, expire in a minute.
 func (o *observedNode) extend(a *Attempt, keep bool) {
-	o.shardOf(a.Key).ExtendWith(o.now, &Extension{Attempt: *a, Token: o.lastToken(), Seconds: 60, Keep: keep, Level2: true})
+	o.shardOf(a.Key).Extend(o.now, &Extension{Attempt: *a, Token: o.lastToken(), Seconds: 60, Keep: keep, Level2: true})
 }
 
 // release releases a, which must be the latest grant.
 func (o *observedNode) release(t *testing.T, a *Attempt) {
 	t.Helper()
-	released := o.shardOf(a.Key).ReleaseSet(o.now, a.Key, a.Hash, a.Set, o.lastToken(), ByRelease)
+	released := o.shardOf(a.Key).Release(o.now, a.Key, a.Hash, a.Set, o.lastToken(), ByRelease)
 	wantEqual(t, "the result of the release of "+string(a.Key), released, true)
 	o.advance(0)
 }

@@ -198,11 +198,11 @@ func wantPanic(t *testing.T, what string, f func()) {
 // These four are the shard's commands for an exclusive hold of one key.
 
 func (s *Shard) releaseKey(now lease.Instant, key []byte, hash, token uint64) bool {
-	return s.ReleaseSet(now, key, hash, nil, token, ByRelease)
+	return s.Release(now, key, hash, nil, token, ByRelease)
 }
 
 func (s *Shard) extendKey(now lease.Instant, key []byte, hash, token uint64, seconds uint32) bool {
-	return s.ExtendWith(now, &Extension{Attempt: Attempt{Key: key, Hash: hash, Limit: 1}, Token: token, Seconds: seconds}) == Extended
+	return s.Extend(now, &Extension{Attempt: Attempt{Key: key, Hash: hash, Limit: 1}, Token: token, Seconds: seconds}) == Extended
 }
 
 func (s *Shard) restoreKey(now lease.Instant, key []byte, hash, token uint64, whole, elapsed time.Duration) {

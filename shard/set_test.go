@@ -100,7 +100,7 @@ func TestSetsAndSharedHoldsAllocateNothing(t *testing.T) {
 			allocs := testing.AllocsPerRun(100, func() {
 				s.Acquire(start, &a)
 				deliverAllMail()
-				released := s.ReleaseSet(start, a.Key, a.Hash, a.Set, s.budgets.Tokens.Last(), ByRelease)
+				released := s.Release(start, a.Key, a.Hash, a.Set, s.budgets.Tokens.Last(), ByRelease)
 				wantEqual(t, "the result of the release", released, true)
 				deliverAllMail()
 			})
