@@ -58,12 +58,10 @@ func ParseSecrets(file []byte) (*Secrets, error) {
 	return s, nil
 }
 
-// First returns the first secret, which is the one that a client uses. If the file began with a byte order
-// mark directly before that secret, withBOM is the mark and the secret together, which older versions treat as
-// the secret. Otherwise withBOM is nil.
-func (s *Secrets) First() (secret, withBOM Secret) {
+// First returns the first secret, which is the one that a client uses, or nil if there is none.
+func (s *Secrets) First() Secret {
 	if s.Len() == 0 {
-		return nil, nil
+		return nil
 	}
-	return bytes.Clone(s.all[0]), bytes.Clone(s.withBOM)
+	return bytes.Clone(s.all[0])
 }

@@ -12,7 +12,7 @@ import (
 // *Secrets accepts no digest.
 type Secrets struct {
 	all     []Secret // at least one; none is empty
-	withBOM Secret   // all[0] with its file's byte order mark, as older versions read it, or nil; also accepted, except in protocol 3
+	withBOM Secret   // all[0] with its file's byte order mark, as a caller sends it that reads the file verbatim, or nil; also accepted, except in protocol 3
 }
 
 // NewSecrets returns a Secrets with verbatim copies of the arguments. It fails if there are none, or if one is

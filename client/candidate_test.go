@@ -111,11 +111,11 @@ func TestClient_11_CandidateNeedsWork(t *testing.T) {
 	})
 }
 
-// A candidate refuses Slots, and accepts Limit(1). The conformance kit tests the other options.
-func TestClient_11_CandidateRefusesSlots(t *testing.T) {
+// A candidate refuses Limit(2), and accepts Limit(1). The conformance kit tests the other options.
+func TestClient_11_CandidateAcceptsOnlyALimitOf1(t *testing.T) {
 	inVirtualTime(t, nil, func(r *rig) {
 		work := func(context.Context, *client.Ticket) error { return nil }
-		if _, err := r.client.Candidate(r.ctx, "k", work, client.Slots(2)); !errors.Is(err, client.ErrNotExecuted) {
+		if _, err := r.client.Candidate(r.ctx, "k", work, client.Limit(2)); !errors.Is(err, client.ErrNotExecuted) {
 			t.Errorf("the error is %v", err)
 		}
 		r.startCandidate(r.ctx, work, client.Limit(1)).Close()

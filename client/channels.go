@@ -2,7 +2,7 @@ package client
 
 import "slices"
 
-// Channels order requests across connections (§7.7). They need level 2 of the protocol extensions (E8).
+// Channels order requests across connections (§7.7, E8).
 //
 // When the client gives up a connection, requests that it has written there may still be in transit, and
 // execute after later requests on a new connection. An acquire that executes after its own cancel locks the key
@@ -14,14 +14,12 @@ import "slices"
 // takeover: a request of the older connection executes before all requests of the new one, or never (E8.3).
 //
 // A session that closes with acquires or lease extensions unanswered leaves a staleConn behind. Until its channel
-// is taken over, the client holds back queued cancels. Keep and Extend assume meanwhile that the unanswered
+// is taken over, the client holds back queued cancels. Keep and ExtendWith assume meanwhile that unanswered
 // extensions may still execute (order.go). The next session gets the stale connection's channel. If calls need no
-// new session, the client opens one only for the takeover. Three cases are special, in which the new session reaches:
+// new session, the client opens one only for the takeover. Two cases are special, in which the new session reaches:
 //
 //   - Another node. Only a leader answers hellos, and a failover or restart closes the old leader's connections.
 //     A frozen or partitioned old leader closes them late, but can commit nothing more. So the guarantee holds.
-//   - A server below level 2. It closes nothing, so there is no guarantee. The client has no better proof than
-//     its answer, and counts that as a takeover.
 //   - A full server, which refuses the connection. It would have admitted a takeover, so the stale connection is
 //     almost certainly gone. If another session is usable, the cancels are sent there: at worst, a late acquire
 //     blocks a key for one lease. A late extension could give a key two holders, so extensions still count as able
@@ -120,6 +118,9 @@ func (c *Client) takeoverDone(s *session) {
 	c.setStaleConnsLocked(remaining)
 	if !s.retired.Load() {
 		c.endSearchLocked()
+		if !c.route.failed {
+			c.route.reason = nil // connecting has succeeded
+		}
 	}
 	hasServedItsPurpose := s.takeoverOnly && len(c.live) > 1
 	exceedsSessions := len(c.live) > c.cfg.Sessions

@@ -28,6 +28,7 @@ func TestClient_4_CloseStopsAnAcquireThatIsAboutToBeSent(t *testing.T) {
 		defer there.Close()
 		raw := &countedConn{Conn: here}
 		s := newSession(c, "a:1", raw, raw)
+		s.negotiated.Store(true)
 		c.mu.Lock()
 		c.all[s] = struct{}{}
 		c.mu.Unlock()
@@ -48,20 +49,4 @@ func TestClient_4_CloseStopsAnAcquireThatIsAboutToBeSent(t *testing.T) {
 			t.Error("the call has not returned")
 		}
 	})
-}
-
-// Close comes before an extension is submitted. That proves it unexecuted only if no earlier copy was sent.
-func TestClient_4_CloseRefusesAResentExtensionAsIndeterminate(t *testing.T) {
-	c, err := New(Config{Addrs: []string{"a:1"}, DialContext: func(context.Context, string, string) (net.Conn, error) { return nil, net.ErrClosed }})
-	if err != nil {
-		t.Fatal(err)
-	}
-	c.Close()
-	for resent, want := range map[bool]outcome{false: outcomeClosed, true: outcomeIndeterminate} {
-		k := c.newCall(kindExtend, 7, "k", never)
-		k.resent = resent
-		if got := c.roundTrip(t.Context(), k).outcome; got != want {
-			t.Errorf("with resent %t, the outcome is %d, want %d", resent, got, want)
-		}
-	}
 }

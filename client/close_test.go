@@ -142,28 +142,6 @@ func TestClient_4_CloseInterruptsMaxHold(t *testing.T) {
 	})
 }
 
-// Close ends a call that has the first of its keys. That key is released.
-func TestClient_4_CloseBetweenTwoKeys(t *testing.T) {
-	inVirtualTime(t, nil, func(r *rig) {
-		r.srv.Hold("b", 100*sec)
-		ended := make(chan error, 1)
-		go func() {
-			_, err := r.client.AcquireAll(r.ctx, []string{"a", "b"}, 0)
-			ended <- err
-		}()
-		r.sleepUntil(sec)
-		if r.srv.Held("a") == 0 {
-			t.Fatal("the first key was not granted")
-		}
-		r.srv.Conns()[0].Cut()
-		_ = r.client.Close()
-		wantError(t, <-ended, client.ErrIndeterminate, client.ClassIndeterminate)
-		if r.srv.Held("a") != 0 {
-			t.Error("the first key is locked, and has no holder")
-		}
-	})
-}
-
 func TestClient_4_CloseWhileConnecting(t *testing.T) {
 	for name, prepare := range map[string]func(r *rig){
 		"dialing":    func(r *rig) { r.srv.HangDials(math.MaxInt8) },
@@ -333,7 +311,7 @@ func TestClient_4_CloseLeavesASentExtensionIndeterminate(t *testing.T) {
 		ticket := r.mustAcquire("k")
 		r.srv.HangDials(1)
 		extended := make(chan error, 1)
-		go func() { extended <- r.client.Extend(r.ctx, "k", ticket.Token(), time.Minute) }()
+		go func() { extended <- r.client.ExtendWith(r.ctx, []string{"k"}, ticket.Token(), time.Minute) }()
 		r.sleepUntil(sec)
 		r.client.Close()
 		wantError(r, <-extended, client.ErrClosed, client.ClassIndeterminate)

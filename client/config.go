@@ -49,7 +49,7 @@ type Config struct {
 	// so a stuck handler, such as one that writes to a full pipe, can let every lease expire.
 	Logger *slog.Logger
 	// Name shows operators who holds a lock: up to 96 bytes without control characters.
-	// Empty: host, program and pid. With a name, acquires need protocol extensions.
+	// Empty: host, program and pid.
 	Name string
 	// Program replaces the name of this program in the default of Name.
 	Program string

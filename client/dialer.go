@@ -103,8 +103,7 @@ func lookupWith(r *net.Resolver) func(context.Context, string) ([]string, error)
 type connectFunc func(ctx context.Context, network, addr string) (net.Conn, error)
 
 func (d *dialer) dial(ctx context.Context, network, addr string) (net.Conn, error) {
-	deadline, _ := ctx.Deadline()
-	if !d.claimFirstDial(deadline) {
+	if !d.claimFirstDial() {
 		return d.dialHost(ctx, d.tcp.DialContext, network, addr)
 	}
 	conn, err := d.dialHost(ctx, d.connectFirst, network, addr)

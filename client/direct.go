@@ -38,7 +38,6 @@ type directIO struct {
 	reader   atomic.Int32
 	loans    atomic.Uint32 // counts the times that a caller has read
 	returned chan struct{} // capacity 1; resumes the reader goroutine
-	deadline time.Time     // the read deadline to restore after recall; guarded by session.mu
 }
 
 // claimDirectLocked returns a session for direct I/O if the client is otherwise idle, or nil. The caller must
@@ -53,7 +52,7 @@ func (c *Client) claimDirectLocked(k *call) *session {
 		}
 	}
 	s := c.live[0]
-	if !s.direct.possible || s.direct.unansweredBytes.Load() > directBytes || s.level.Load() == levelUnknown {
+	if !s.direct.possible || s.direct.unansweredBytes.Load() > directBytes {
 		return nil
 	}
 	locked := s.direct.writing.TryLock() // Lock could deadlock: the writer takes Client.mu under this lock
@@ -145,22 +144,8 @@ func (s *session) maybeLend() {
 // recall interrupts a caller's Read, and waits until the caller has stopped reading.
 func (s *session) recall() {
 	d := &s.direct
-	s.mu.Lock()                                // so that readUntil cannot overwrite this deadline
 	_ = s.raw.SetReadDeadline(time.Unix(1, 0)) // fails only on a closed connection, whose Read returns anyway
-	s.mu.Unlock()
 	<-d.returned
 	d.reader.Store(readerGoroutine)
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	_ = s.raw.SetReadDeadline(d.deadline)
-}
-
-// readUntil sets the read deadline. An error means that the connection is broken, so Read returns anyway.
-func (s *session) readUntil(deadline time.Time) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.direct.deadline = deadline
-	if s.direct.reader.Load() != readerRecalled {
-		_ = s.raw.SetReadDeadline(deadline)
-	}
+	_ = s.raw.SetReadDeadline(time.Time{})
 }

@@ -5,9 +5,9 @@ import (
 	"time"
 )
 
-// Do acquires key, runs fn, and releases the key after fn has returned or panicked. fn's context is cancelled
-// with ctx, or with the cause ErrLeaseExpired when the lease expires. Do does not renew the lease without
-// [AutoExtend], so prefer [Client.Hold] unless the work is short.
+// Do runs fn under a lease that it does not renew without [AutoExtend], so prefer [Client.Hold] unless the work is
+// short. It acquires key, runs fn, and releases the key after fn has returned or panicked. fn's context is cancelled
+// with ctx, or with the cause ErrLeaseExpired when the lease expires.
 //
 // If the key is not granted, Do returns Acquire's error and fn has not run. Otherwise it returns fn's error. If
 // the release fails, the result is, or is joined with, a *ReleaseError. fn's own error can have a Class too, as

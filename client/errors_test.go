@@ -136,10 +136,7 @@ func TestClient_4_ErrorsSayTheirClass(t *testing.T) {
 // A timeout matches ErrHeld if the key is held, but not if the server is down.
 func TestErrHeldIsNoOutage(t *testing.T) {
 	inVirtualTime(t, nil, func(r *rig) {
-		all, err := r.client.AcquireAll(r.ctx, []string{"to", "from"}, 0)
-		if err != nil || all.Get("to") != all[1] || all.Get("other") != nil {
-			r.Fatal(all, err)
-		}
+		r.mustAcquire("to")
 		wantError(r, r.acquire(r.ctx, "to", client.Wait(0)).err, client.ErrHeld, client.ClassNotGranted)
 		r.srv.Close()
 		r.sleepUntil(sec)

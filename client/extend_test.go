@@ -137,7 +137,7 @@ func TestClient_5_3_TheContextEndsInTime(t *testing.T) {
 		"dead connections":            {scripted.Honest(), scripted.Hang(), 40 * sec},
 		"a late answer and no answer": {late, scripted.Silent(), 40 * sec},
 		"not held":                    {scripted.Honest(), scripted.NotHeld(), 20 * sec},
-		"bad op":                      {scripted.Honest(), scripted.Error("bad_op"), 40 * sec},
+		"an error":                    {scripted.Honest(), scripted.Error("bad_request"), 40 * sec},
 	} {
 		inVirtualTime(t, nil, func(r *rig) {
 			r.srv.MaxHold(time.Hour)
@@ -157,9 +157,6 @@ func TestClient_5_3_TheContextEndsInTime(t *testing.T) {
 			<-ctx.Done()
 			if ended := r.elapsed(); ended != c.ends || context.Cause(ctx) != client.ErrLeaseExpired || ticket.Held() {
 				t.Errorf("%s: the context ended after %v: %v", name, ended, context.Cause(ctx))
-			}
-			if at, _ := r.receivedExtensions(); name == "bad op" && len(at) != 2 { // each one ends a connection
-				t.Errorf("extensions after %v", at)
 			}
 		})
 	}

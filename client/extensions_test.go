@@ -81,9 +81,9 @@ func TestClient_7_ASetByItsToken(t *testing.T) {
 		if err != nil || !slices.Equal(set.Keys(), []string{"a", "b"}) {
 			r.Fatal(set, err)
 		}
-		wantError(r, r.client.Extend(r.ctx, "a", set.Token(), sec), client.ErrNotHeld, client.ClassNotGranted)
+		wantError(r, r.client.ExtendWith(r.ctx, []string{"a"}, set.Token(), sec), client.ErrNotHeld, client.ClassNotGranted)
 		wantError(r, r.client.Release(r.ctx, "a", codec.HelloToken), client.ErrNotHeld, client.ClassNotGranted)
-		err = r.client.ExtendSet(r.ctx, keys, set.Token(), 100*sec)
+		err = r.client.ExtendWith(r.ctx, keys, set.Token(), 100*sec)
 		r.sleepUntil(99 * sec)
 		if err = errors.Join(err, r.client.ReleaseSet(r.ctx, keys, set.Token())); err != nil {
 			r.Fatal(err)
@@ -113,10 +113,67 @@ func TestClient_7_AnUnansweredHelloLeadsToAnotherConnection(t *testing.T) {
 	})
 }
 
-func TestClient_7_SlotsWaitThroughThePauseAfterACrash(t *testing.T) {
-	withMaxHold(t, func(r *rig) {
-		r.srv.Script(scripted.Unavailable(), scripted.Unavailable(), scripted.Unavailable())
-		wantError(r, r.acquire(r.ctx, "k").err, client.ErrUnavailable, client.ClassNotExecuted)
-		r.mustAcquire("k", client.Slots(2))
+// A server without the protocol extensions gets no request. Every call fails at once, and says why.
+func TestClient_7_1_AServerWithoutExtensionsIsRefused(t *testing.T) {
+	for name, prepare := range map[string]func(*scripted.Server){
+		"no level": (*scripted.Server).NoExtensions,
+		"only level 1": func(srv *scripted.Server) {
+			srv.Greeting("none no_nonce\nH\x00\x00\x00\x00\x00\x00\x0e\x101\n" + string(codec.AppendNotHeld(nil, codec.Hello2Token, "0")))
+		},
+	} {
+		withMaxHold(t, func(r *rig) {
+			prepare(r.srv)
+			_, inspectErr := r.client.Inspect(r.ctx, "k")
+			_, maxHoldErr := r.client.MaxHold(r.ctx)
+			for _, err := range []error{
+				r.acquire(r.ctx, "k").err, r.client.Hold(r.ctx, "k", noWork), r.client.Lead(r.ctx, "k", noWork), inspectErr,
+				r.client.Release(r.ctx, "k", 7), r.client.ExtendWith(r.ctx, []string{"k"}, 7, sec),
+			} {
+				wantError(r, err, client.ErrUnsupported, client.ClassNotExecuted)
+				if !errors.As(err, new(*client.HandshakeError)) || !strings.Contains(err.Error(), "protocol extensions") {
+					r.Errorf("%s: error is %v, want a HandshakeError that names the protocol extensions", name, err)
+				}
+			}
+			if !errors.Is(maxHoldErr, client.ErrUnsupported) {
+				r.Errorf("%s: the error of MaxHold is %v, want ErrUnsupported", name, maxHoldErr)
+			}
+			if took := r.elapsed(); took > 3*sec { // each further dial has its backoff
+				r.Errorf("%s: seven calls took %v, want no timeout", name, took)
+			}
+			if sent := r.srv.Frames(); len(sent) != 0 {
+				r.Errorf("%s: the server has received %+v, want no request", name, sent)
+			}
+		})
+	}
+}
+
+func TestClient_7_1_AnotherAddressMayHaveTheExtensions(t *testing.T) {
+	inVirtualTime(t, func(cfg *client.Config) { cfg.Addrs = []string{"a:1", "b:1"} }, func(r *rig) {
+		r.srv.NoExtensions()
+		r.mustAcquire("k")
+		wantDuration(r, r.elapsed(), 0)
+	})
+}
+
+func TestClient_7_1_UnansweredHellosAreAnOutage(t *testing.T) {
+	inVirtualTime(t, nil, func(r *rig) {
+		r.srv.Script(scripted.Stall(0))
+		wantError(r, r.acquire(r.ctx, "k", client.Wait(sec)).err, client.ErrUnavailable, client.ClassNotExecuted)
+	})
+}
+
+// A second session whose hellos are unanswered holds up no call that the first one can carry.
+func TestClient_7_1_CallsPassASessionThatAwaitsItsHellos(t *testing.T) {
+	inVirtualTime(t, func(cfg *client.Config) { cfg.Sessions = 2 }, func(r *rig) {
+		r.srv.Script()
+		r.srv.Script(scripted.Stall(0))
+		r.srv.Hold("taken", time.Hour)
+		for range 2 {
+			r.startAcquire(r.ctx, "taken")
+			r.sleepUntil(0)
+		}
+		r.wantTotalConns(2)
+		r.mustAcquire("free")
+		wantDuration(r, r.elapsed(), 0)
 	})
 }

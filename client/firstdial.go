@@ -16,13 +16,9 @@ const firstConnectTimeout = 400 * time.Millisecond
 // errFirstConnect is the errConnecting that firstConnectTimeout causes.
 var errFirstConnect = fmt.Errorf("%w", errConnecting)
 
-// claimFirstDial reports whether a dial gets firstConnectTimeout. One with an earlier deadline, which the caller of
-// MaxHold can set, cannot tell a dead host from a distant one. It leaves the claim to the next.
-func (d *dialer) claimFirstDial(deadline time.Time) bool {
-	if len(d.c.cfg.Addrs) < 2 || time.Until(deadline) < firstConnectTimeout {
-		return false
-	}
-	return d.hasDialed.CompareAndSwap(false, true)
+// claimFirstDial reports whether a dial gets firstConnectTimeout.
+func (d *dialer) claimFirstDial() bool {
+	return len(d.c.cfg.Addrs) > 1 && d.hasDialed.CompareAndSwap(false, true)
 }
 
 // connectFirst returns errFirstConnect if the kernel is still connecting after firstConnectTimeout.
@@ -33,8 +29,7 @@ func (d *dialer) connectFirst(ctx context.Context, network, addr string) (net.Co
 	tcp := d.tcp
 	tcp.Control = func(_, _ string, socket syscall.RawConn) error {
 		timer := time.AfterFunc(firstConnectTimeout, func() {
-			// After a pause, an earlier deadline of the caller may be due too, and that says nothing about the host.
-			if deadline, _ := ctx.Deadline(); time.Now().Before(deadline) && isConnecting(socket) {
+			if isConnecting(socket) {
 				cancel(errFirstConnect)
 			}
 		})

@@ -13,7 +13,6 @@ import (
 	"time"
 
 	"ticketing.example/client"
-	"ticketing.example/client/scripted"
 )
 
 // The conformance kit tests the first dial's limit. These are the parts that only Go has.
@@ -75,73 +74,6 @@ func TestACustomDialerKeepsItsTimeAndItsError(t *testing.T) {
 	})
 }
 
-// MaxHold has a connection of its own, and "ticketing lock" calls it first if it has several keys.
-func TestASessionSkipsTheDeadHostThatMaxHoldHasFound(t *testing.T) {
-	t.Parallel()
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	srv := scripted.New()
-	defer srv.Close()
-	defer l.Close()
-	srv.MaxHold(time.Hour)
-	go srv.Serve(l)
-	c := mustNewClient(t, client.Config{Addrs: []string{deadHost(t), l.Addr().String()}})
-	first := c.Target()
-	hurried, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
-	defer cancel()
-	if _, err := c.MaxHold(hurried); err == nil || c.Target() != first {
-		t.Fatalf("a query of 0.1 s gave %v, and the next address is %s; want an error, and %s", err, c.Target(), first)
-	}
-	if _, err := c.MaxHold(t.Context()); err != nil { // this dial is the short one
-		t.Fatal(err)
-	}
-	if target := c.Target(); target != l.Addr().String() {
-		t.Errorf("the first session would dial %s, want %s", target, l.Addr())
-	}
-}
-
-func TestACallersDeadlineDoesNotMarkTheFirstHostAsDead(t *testing.T) {
-	t.Parallel()
-	slowLookup := func(context.Context, string) ([]string, error) {
-		time.Sleep(300 * time.Millisecond)
-		return []string{"127.0.0.1"}, nil
-	}
-	first := strings.Replace(deadHost(t), "127.0.0.1", "slow.test", 1)
-	for timeout, want := range map[time.Duration]bool{500 * time.Millisecond: false, time.Minute: true} {
-		c := mustNewClient(t, client.Config{Addrs: []string{first, "127.0.0.1:1"}})
-		ctx, cancel := context.WithTimeout(t.Context(), timeout)
-		if got := c.FindsDeadHost(ctx, slowLookup); got != want {
-			t.Errorf("with a deadline in %v, the host counts as dead: %v", timeout, got)
-		}
-		cancel()
-	}
-}
-
-// pausedContext imitates a process that resumes after a pause: the deadline has passed, but its timer has not yet run.
-type pausedContext struct {
-	context.Context
-	resumesAt time.Time
-}
-
-func (c pausedContext) Deadline() (time.Time, bool) {
-	if time.Now().After(c.resumesAt) {
-		return c.resumesAt, true
-	}
-	return c.Context.Deadline()
-}
-
-func TestAnOverdueDeadlineDoesNotMarkTheFirstHostAsDead(t *testing.T) {
-	t.Parallel()
-	c := mustNewClient(t, client.Config{Addrs: []string{deadHost(t), "127.0.0.1:1"}})
-	ctx, cancel := context.WithTimeout(t.Context(), time.Second)
-	defer cancel()
-	if c.FindsDeadHost(pausedContext{ctx, time.Now().Add(300 * time.Millisecond)}, nil) {
-		t.Error("the first dial's limit has won over the caller's earlier deadline")
-	}
-}
-
 // forEachFamily runs a test with a listener for IPv4, and with one for IPv6.
 func forEachFamily(t *testing.T, test func(*testing.T, net.Listener)) {
 	for _, ip := range []string{"127.0.0.1", "::1"} {
@@ -163,7 +95,7 @@ func TestTheFirstDialFindsADeadHost(t *testing.T) {
 		c := mustNewClient(t, client.Config{Addrs: []string{l.Addr().String(), "127.0.0.1:1"}})
 		ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
 		defer cancel()
-		if !c.FindsDeadHost(ctx, nil) {
+		if !c.FindsDeadHost(ctx) {
 			t.Error("the first dial has outlasted its limit")
 		}
 	})
@@ -212,7 +144,7 @@ func TestABusyProgramDoesNotTakeALiveHostForDead(t *testing.T) {
 			}
 		})
 	}
-	if c.FindsDeadHost(ctx, nil) {
+	if c.FindsDeadHost(ctx) {
 		t.Error("the first dial has given up")
 	}
 }

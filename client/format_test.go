@@ -41,7 +41,7 @@ func TestPrintingHidesTheSecret(t *testing.T) {
 			cfg := client.Config{Addrs: []string{"a:1"}, Secret: testSecret}
 			for _, value := range []any{
 				cfg, &cfg, []client.Config{cfg}, map[string]any{"locks": cfg}, struct{ Locks client.Config }{cfg},
-				r.client, ticket, client.Tickets{ticket}, struct{ Locks *client.Client }{r.client}, struct{ locks *client.Client }{r.client},
+				r.client, ticket, []*client.Ticket{ticket}, struct{ Locks *client.Client }{r.client}, struct{ locks *client.Client }{r.client},
 			} {
 				printed := strings.Join(printEveryWay(value), "\n")
 				for _, spelling := range spellings {

@@ -11,12 +11,11 @@ import (
 	"ticketing.example/codec"
 )
 
-// The deadline of a call with wait 1 s that is sent 400 ms late is at 1 s; its frame says 1 s, so a healthy
-// server's reply is due at 1.4 s, and the call waits for it until 1.65 s.
+// The deadline of a call with wait 1 s that is sent 400 ms late is at 1 s. The call waits for a reply that is in flight
+// for 1.25 s more.
 const (
 	dialDelay   = 400 * ms
-	replyDueAt  = 1400 * ms
-	graceEndsAt = 1650 * ms
+	graceEndsAt = 2250 * ms
 )
 
 // withDialsOf400ms is like inVirtualTime, but each dial takes dialDelay.
@@ -29,7 +28,7 @@ func TestClient_2_7_GracePeriodTakesTimeoutAndBusyAfterTheDeadline(t *testing.T)
 		order scripted.Order
 		want  error
 	}{{scripted.Timeout(), client.ErrTimeout}, {scripted.Busy(), client.ErrBusy}} {
-		for _, after := range []struct{ sent, seen int }{{601, 1001}, {1000, 1400}, {1249, 1649}} { // ms
+		for _, after := range []struct{ sent, seen int }{{601, 1001}, {1000, 1400}, {1849, 2249}} { // ms
 			withDialsOf400ms(t, func(r *rig) {
 				r.srv.Script(scripted.After(time.Duration(after.sent)*ms, tc.order))
 				res := r.acquire(r.ctx, "k", client.Wait(sec))
@@ -42,7 +41,7 @@ func TestClient_2_7_GracePeriodTakesTimeoutAndBusyAfterTheDeadline(t *testing.T)
 }
 
 func TestClient_2_7_GracePeriodReleasesALateGrant(t *testing.T) {
-	for _, sent := range []int{600, 601, 1000, 1249} { // 600 ms: exactly the deadline
+	for _, sent := range []int{600, 601, 1000, 1849} { // 600 ms: exactly the deadline
 		withDialsOf400ms(t, func(r *rig) {
 			r.srv.Script(scripted.After(time.Duration(sent)*ms, scripted.Grant(7)))
 			res := r.acquire(r.ctx, "k", client.Wait(sec))
@@ -65,7 +64,7 @@ func TestClient_2_7_GracePeriodReleasesALateGrant(t *testing.T) {
 func TestClient_2_7_WithoutAReplyTheAttemptIsCancelled(t *testing.T) {
 	for name, order := range map[string]scripted.Order{
 		"silent":       scripted.Silent(),
-		"far too late": scripted.After(1251*ms, scripted.Timeout()),
+		"far too late": scripted.After(1851*ms, scripted.Timeout()),
 	} {
 		t.Run(name, func(t *testing.T) {
 			withDialsOf400ms(t, func(r *rig) {
@@ -84,15 +83,12 @@ func TestClient_2_7_WithoutAReplyTheAttemptIsCancelled(t *testing.T) {
 		})
 	}
 	t.Run("at most 1.25 s past the deadline", func(t *testing.T) {
-		// Sent 1 ns late: what is left of 5 s rounds up to 5 s.
-		inVirtualTime(t, func(cfg *client.Config) { cfg.DialContext = delayDials(1, cfg.DialContext) }, func(r *rig) {
-			r.srv.Otherwise(scripted.Silent())
-			wantDuration(t, r.acquire(r.ctx, "k", client.Wait(5*sec)).returnedAt, 5*sec+250*ms+1)
-		})
-		inVirtualTime(t, func(cfg *client.Config) { cfg.DialContext = delayDials(sec-1, cfg.DialContext) }, func(r *rig) {
-			r.srv.Otherwise(scripted.Silent())
-			wantDuration(t, r.acquire(r.ctx, "k", client.Wait(5*sec)).returnedAt, 6*sec+250*ms-1)
-		})
+		for late, want := range map[time.Duration]time.Duration{0: 5250 * ms, ms: 6250 * ms, 999 * ms: 6250 * ms} {
+			inVirtualTime(t, func(cfg *client.Config) { cfg.DialContext = delayDials(late, cfg.DialContext) }, func(r *rig) {
+				r.srv.Otherwise(scripted.Silent())
+				wantDuration(t, r.acquire(r.ctx, "k", client.Wait(5*sec)).returnedAt, want)
+			})
+		}
 	})
 	t.Run("a dead session closes, and the other lives on", func(t *testing.T) {
 		inVirtualTime(t, func(cfg *client.Config) { cfg.Sessions = 2 }, func(r *rig) {

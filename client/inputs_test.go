@@ -151,17 +151,3 @@ func TestClient_1_Key(t *testing.T) {
 		}
 	})
 }
-
-func TestClient_6_2_SlotsInRange(t *testing.T) {
-	for _, tc := range []struct {
-		slots, key int // how many, and the length of the key, which gets /1 to /n behind it
-		ok         bool
-	}{{1, 1, true}, {64, 1, true}, {0, 1, false}, {65, 1, false}, {9, 126, true}, {10, 126, false}} {
-		inVirtualTime(t, nil, func(r *rig) {
-			err := r.acquire(r.ctx, strings.Repeat("x", tc.key), client.Slots(tc.slots)).err
-			if tc.ok && err != nil || !tc.ok && client.ClassOf(err) != client.ClassNotExecuted {
-				t.Errorf("%d slots of a key of %d bytes: %v", tc.slots, tc.key, err)
-			}
-		})
-	}
-}

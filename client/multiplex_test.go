@@ -170,8 +170,8 @@ func TestClient_4_ManyFramesGoOutInOneWrite(t *testing.T) {
 				t.Fatal(res.err)
 			}
 		}
-		if st := r.client.Stats(); st.Frames != 200 || st.Writes != 1 {
-			t.Fatalf("%d frames in %d writes", st.Frames, st.Writes)
+		if st := r.client.Stats(); st.Frames != 200 || st.Writes != 2 {
+			t.Fatalf("%d frames in %d writes, want 200 in one write after that of the hellos", st.Frames, st.Writes)
 		}
 	})
 }
@@ -328,7 +328,7 @@ func TestClient_4_AnAnswerAndTheEndOfAContextCoincide(t *testing.T) {
 		for range 40 { // select chooses at random
 			ticket, err := r.client.Acquire(ctx, "k", 0)
 			if err == nil {
-				err = errors.Join(r.client.Extend(ctx, "k", ticket.Token(), time.Minute), ticket.Release(ctx))
+				err = errors.Join(r.client.ExtendWith(ctx, []string{"k"}, ticket.Token(), time.Minute), ticket.Release(ctx))
 			}
 			if err != nil {
 				r.Fatal(err)

@@ -11,12 +11,11 @@ import (
 //
 // So the extensions of a hold (one grant) form a chain of extensionSeq entries. An entry is referenced by its
 // call, by its predecessor, and by each copy (transmission) of its request. A copy drops its reference when it is
-// answered, or when the server is known to have closed its connection (channels.go). Older servers give no such
-// proof, so there the copy drops it when the client closes the connection. An entry without references is done:
-// neither its extension nor an earlier one can still execute after a new request.
+// answered, or when the server is known to have closed its connection (channels.go). An entry without references
+// is done: neither its extension nor an earlier one can still execute after a new request.
 //
-// Keep and Extend report success only if the previous entry was done when their request was sent. Automatic
-// renewals need no entry with level 2 of the protocol extensions, where they never shorten a lease.
+// Keep and ExtendWith report success only if the previous entry was done when their request was sent. Automatic
+// renewals need no entry, because they never shorten a lease.
 
 // holdID identifies a hold. It includes the keys, because the callers of one client may not trust each other,
 // and one could name another's token.

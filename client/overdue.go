@@ -1,10 +1,6 @@
 package client
 
-import (
-	"time"
-
-	"ticketing.example/codec"
-)
+import "time"
 
 // This file decides what happens to a request whose reply is overdue. The timer loop calls tick for each session
 // (one connection). A call has two deadlines: at replyDeadline its reply is overdue, and at deadline the call itself
@@ -15,12 +11,12 @@ import (
 //   - Any other request is resendable. It returns to the client's queue, and the session is retired (it gets no new
 //     calls), so that the copy uses another connection. At its deadline, the call fails as indeterminate.
 //
-// A resend does not help if the server is only slow. So a session that uses pings first sends one, and a resendable
+// A resend does not help if the server is only slow. So the session first sends a ping, and a resendable
 // request stays on its session while the pings are answered.
 //
 // Terms, with the files that explain them:
 //
-//   - A ping is a request that a live server answers at once. Sessions to older servers use none (silence.go).
+//   - A ping is a request that a live server answers at once (silence.go).
 //   - A session is suspect once a ping has been unanswered for a second. Its server is hung after ten seconds of
 //     silence, or once another node answers as the leader (silence.go).
 //   - A probe is a no-op request whose reply shows that a waiting acquire has not been granted yet (probe.go).
@@ -95,10 +91,6 @@ func (s *session) tickAcquires(result *tickResult, now instant) {
 		case k.replyDeadline > now || s.postponeAcquire(k, now):
 			// k is not overdue, or has just been given more time.
 			result.next = min(result.next, k.replyDeadline, s.maybeProbe(k, now))
-		case !s.usesPings():
-			// k is overdue, and no ping can tell whether the connection still works.
-			result.retire = true
-			s.abandonAcquire(result, k, errReplyTimeout)
 		default:
 			// k is overdue. The session stays in use: if its connection is dead, the cancel of k becomes overdue too.
 			if s.isFailFastTryLock(k) && s.isPingUnanswered(k) {
@@ -147,10 +139,7 @@ func (s *session) tickResendable(result *tickResult, now instant) {
 				s.markQueued(k)
 				result.requeue = append(result.requeue, k)
 			default:
-				// k has timed out. If it was sent only just now, that does not show that the server is silent.
-				if !result.retire && !s.usesPings() {
-					result.retire = now.sub(k.sentAt) >= resendAfter
-				}
+				// k has timed out.
 				s.leaveTombstone(k)
 				k.complete(outcomeIndeterminate, errNoAnswer)
 				result.completed = append(result.completed, k)
@@ -186,9 +175,6 @@ func (s *session) applyTickResult(result *tickResult) {
 // in flight. All other requests are then resent too, so that s closes and the next session takes over its
 // channel (§7.7).
 func (s *session) shouldResendAll(now instant) bool {
-	if !s.usesPings() {
-		return false
-	}
 	for _, k := range s.acquires {
 		if k.state.Load() == callInFlight {
 			return false
@@ -207,12 +193,11 @@ func (s *session) shouldResendAll(now instant) bool {
 
 // isFailFastTryLock reports whether the acquire k is abandoned as soon as a ping is unanswered. That leaves time for
 // another attempt if the connection was dropped silently (§8.4). It applies to the first attempt of a try-lock
-// (wait 0) that retries, unless the try-lock is part of a longer wait. Supervised connections are exempt, because
-// they close by themselves when their server is replaced. For acquires that wait, see isMaybeLost.
+// (wait 0) that retries. Supervised connections are exempt, because they close by themselves when their server is
+// replaced. For acquires that wait, see isMaybeLost.
 func (s *session) isFailFastTryLock(k *call) bool {
 	firstAttempt := k.flags.retriesIndeterminate && !k.isRetry
-	shortDeadline := k.deadline <= k.sentAt.add(immediateTimeout)
-	return k.immediate && firstAttempt && shortDeadline && s.usesPings() && !s.c.cfg.Supervised
+	return k.immediate && firstAttempt && !s.c.cfg.Supervised
 }
 
 // failAndAbandon completes an in-flight acquire as indeterminate, and cancels it. An abandoned copy stays in
@@ -220,7 +205,6 @@ func (s *session) isFailFastTryLock(k *call) bool {
 func (s *session) failAndAbandon(k *call, cause error) {
 	s.cancelLocked(k)
 	abandoned := s.c.newCall(kindAcquire, k.id, k.key, k.deadline)
-	abandoned.replyDeadline = k.replyDeadline
 	abandoned.leaseSeconds = k.leaseSeconds
 	abandoned.firstLease = k.firstLease
 	abandoned.cancelled = true
@@ -251,9 +235,7 @@ func (k *call) postponeAfterStall(now instant) bool {
 // resendTimeout returns how long the server may be silent before k is resent. It doubles with each resend (§3.4).
 func (s *session) resendTimeout(k *call) time.Duration {
 	timeout := resendAfter
-	if k.seconds > codec.MaxLease && !s.usesPings() { // the server writes such a long lease to disk first
-		timeout = storeTimeout
-	} else if time.Duration(k.seconds)*time.Second >= stormMinLease && s.c.expectsDelay(s.addr) { // during a storm
+	if time.Duration(k.seconds)*time.Second >= stormMinLease && s.c.expectsDelay(s.addr) { // during a storm
 		timeout = stormResendAfter
 	}
 	return timeout << k.resends
@@ -261,20 +243,17 @@ func (s *session) resendTimeout(k *call) time.Duration {
 
 // firstReplyDeadline returns when a request that is sent now first becomes overdue.
 func (s *session) firstReplyDeadline(k *call, now instant) instant {
-	switch {
-	case s.c.cfg.Supervised:
+	if s.c.cfg.Supervised {
 		return k.deadline
-	case s.usesPings():
-		return min(k.deadline, now.add(pingAfter))
 	}
-	return min(k.deadline, now.add(s.resendTimeout(k)))
+	return min(k.deadline, now.add(pingAfter))
 }
 
 // pingAndPostpone pings the server and postpones an overdue request, unless the previous ping is unanswered. It
 // reports whether it did. If the server answers pings, the request is waiting for a disk or a quorum, and a
 // resend would not help.
 func (s *session) pingAndPostpone(k *call, now instant) bool {
-	if !s.usesPings() || k.deadline <= now || s.isPingUnanswered(k) {
+	if k.deadline <= now || s.isPingUnanswered(k) {
 		return false
 	}
 	s.ping(now)
@@ -323,17 +302,4 @@ func (s *session) freeTombstone(k *call) {
 	s.tombstones--
 	s.c.seqs.unref(k.seq)
 	s.c.free(k)
-}
-
-// hasUnansweredExtension reports whether s awaits the reply to a lease extension that could shorten the lease if it
-// executed late (order.go).
-func (s *session) hasUnansweredExtension() bool {
-	for _, k := range s.resendable {
-		for ; k != nil; k = k.next {
-			if k.seq != nil {
-				return true
-			}
-		}
-	}
-	return false
 }

@@ -1,7 +1,5 @@
 package client
 
-import "slices"
-
 // queue holds the calls that wait for a connection's writer goroutine. It is guarded by Client.mu. Releases go
 // first, because they free keys. Calls whose caller has left (callDropped) are removed lazily.
 type queue struct {
@@ -20,16 +18,6 @@ func (q *queue) len() int { return q.releases.len() + q.cancels.len() + q.acquir
 func (q *queue) fifos() [3]*fifo { return [...]*fifo{&q.releases, &q.cancels, &q.acquires} }
 
 func (q *queue) hasNonAcquires() bool { return q.len() > q.acquires.len() }
-
-// contains reports whether any queued call matches.
-func (q *queue) contains(matches func(*call) bool) bool {
-	for _, f := range q.fifos() {
-		if slices.ContainsFunc(f.items[f.head:], matches) {
-			return true
-		}
-	}
-	return false
-}
 
 func (q *queue) fifoOf(k *call) *fifo {
 	switch k.kind {

@@ -362,6 +362,40 @@ func TestClient_9_3_ResentReleasesAreBounded(t *testing.T) {
 	})
 }
 
+// The release of a ticket that renews goes on after its caller has the error, or has left. That of any other ticket ends
+// after 5 s, and so does one that follows a keep.
+func TestClient_9_3_TheReleaseOfARenewingTicketOutlastsAnOutage(t *testing.T) {
+	for name, c := range map[string]struct {
+		release  func(r *rig) error
+		wantFree bool
+	}{
+		"acquire": {func(r *rig) error { return r.mustAcquire("k", client.AutoExtend()).Release(r.ctx) }, true},
+		"Do":      {func(r *rig) error { return r.client.Do(r.ctx, "k", 0, noWork, client.AutoExtend()) }, true},
+		"a context that is done": {func(r *rig) error {
+			ctx, cancel := context.WithCancel(r.ctx)
+			cancel()
+			return r.mustAcquire("k", client.AutoExtend()).Release(ctx)
+		}, true},
+		"plain acquire": {func(r *rig) error { return r.mustAcquire("k").Release(r.ctx) }, false},
+		"plain Do":      {func(r *rig) error { return r.client.Do(r.ctx, "k", 0, noWork) }, false},
+		"after a keep": {func(r *rig) error {
+			ticket := r.mustAcquire("k", client.AutoExtend())
+			return errors.Join(ticket.Keep(r.ctx, time.Minute), ticket.Release(r.ctx))
+		}, false},
+	} {
+		withMaxHold(t, func(r *rig) {
+			r.answerWithErrorBetween("no_leader", 0, 7*sec, func(f scripted.Frame) bool { return f.Op == codec.OpRelease })
+			if err := c.release(r); !errors.Is(err, client.ErrIndeterminate) || r.elapsed() > 5*sec {
+				r.Errorf("%s: the release returns %v after %v, want ErrIndeterminate within 5s", name, err, r.elapsed())
+			}
+			r.sleepUntil(9 * sec)
+			if free := r.srv.Held("k") == 0; free != c.wantFree {
+				r.Errorf("%s: 2s after the outage, free is %v, want %v", name, free, c.wantFree)
+			}
+		})
+	}
+}
+
 // Go's clock and timers stop while the machine is suspended, but the lease keeps running.
 func TestClient_9_3_NoReleaseIsResentAfterASuspensionThatOutlastsTheLease(t *testing.T) {
 	for suspended, wantReleased := range map[time.Duration]bool{10 * sec: true, 30 * sec: false} {

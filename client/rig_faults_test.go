@@ -83,10 +83,6 @@ func (c *stallingConn) Read(b []byte) (int, error) {
 	return n, err
 }
 
-func (c *stallingConn) CloseWrite() error {
-	return c.Conn.(interface{ CloseWrite() error }).CloseWrite()
-}
-
 // errInjectedWrite is the error with which tests fail a Write.
 var errInjectedWrite = errors.New("the test broke this Write")
 

@@ -36,6 +36,7 @@ func serveGrantAll(conn net.Conn, token *atomic.Uint64) {
 	defer conn.Close()
 	buf, out := make([]byte, 64<<10), []byte(auth.OpenGreeting)
 	_, _ = conn.Write(out)
+	wire := codec.Wire{Dialect: codec.Standard}
 	for w := 0; ; {
 		n, err := conn.Read(buf[w:])
 		if err != nil {
@@ -45,16 +46,21 @@ func serveGrantAll(conn net.Conn, token *atomic.Uint64) {
 		r := 0
 		out = out[:0]
 		for {
-			var q codec.Request
-			n, reason := codec.ParseRequest(buf[r:w], &q)
+			var q codec.Command
+			n, reason := wire.Parse(buf[r:w], &q, nil)
 			if n == 0 || reason != codec.ReasonNone {
 				break
 			}
 			r += n
-			if q.Op == codec.OpAcquire {
-				out = codec.AppendGranted(out, token.Add(1), q.ID, q.Key)
-			} else {
-				out = codec.AppendReleased(out, q.ID, q.Key)
+			switch {
+			case q.Verb == codec.VerbAcquire:
+				out = codec.AppendGranted(out, token.Add(1), q.ID, q.Keys)
+			case q.Verb == codec.VerbHello:
+				out = wire.AppendResult(out, &codec.Result{Status: codec.StatusWelcome})
+			case q.ID == codec.Hello2Token:
+				out = wire.AppendResult(out, &codec.Result{Status: codec.StatusWelcome2})
+			default:
+				out = codec.AppendReleased(out, q.ID, q.Keys)
 			}
 		}
 		w = copy(buf, buf[r:w])

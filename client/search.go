@@ -147,6 +147,8 @@ func (s *session) queryLeadership(ctx context.Context, timeout time.Duration) cl
 		return s.moved(string(reply.Text))
 	case reply.Op == codec.OpError:
 		return s.errorReply(string(reply.Text))
+	case reply.Op == codec.OpNotHeld:
+		return s.lacksExtensions()
 	case reply.Op == codec.OpWelcome:
 		s.noteWelcome(&reply.Reply)
 	}
@@ -176,7 +178,7 @@ func readReply(r io.Reader, reply *codec.Reply2) error {
 //
 //  1. If a session with another server is silent or closing, or no session is in use, make the leader the route's
 //     target. That retires the sessions with other addresses: they get no new calls.
-//  2. Treat the silent or closing ones as hung, and wait until those that have a channel have closed. Then found
+//  2. Treat the silent or closing ones as hung, and wait until they have closed. Then found
 //     can take over one of their channels, which would otherwise need a further connection (§7.7).
 //  3. Offer found for as long as the connector is dialing that address.
 func (c *Client) offerLeader(ctx context.Context, p *poll, found *session) bool {
@@ -202,10 +204,7 @@ func (c *Client) offerLeader(ctx context.Context, p *poll, found *session) bool 
 		old.killIfIdle(errRetired)
 	}
 	for _, s := range replaced {
-		s.markReplaced()              // the next tick fails its acquires, and resends its other requests
-		if s.level.Load() == level1 { // at protocol level 1, s has no channel, and stays open for late grants
-			continue
-		}
+		s.markReplaced() // the next tick fails its acquires, and resends its other requests
 		select {
 		case <-s.gone:
 		case <-ctx.Done():
@@ -310,7 +309,7 @@ func (s *session) pollOthers() {
 		advance := true // whether to go on to the next address
 		if successor := s.successor(); successor == nil {
 			advance = s.pollAndWait(addrs[i])
-		} else if successor.level.Load() != levelUnknown { // successor's hellos are answered, so it reaches the leader
+		} else if successor.isNegotiated() { // successor's hellos are answered, so it reaches the leader
 			s.markReplaced()
 		}
 		if advance {

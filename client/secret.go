@@ -9,7 +9,6 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
-	"slices"
 	"sync"
 	"time"
 
@@ -26,17 +25,16 @@ const (
 )
 
 // secrets chooses the secret for each connection, so that it can be rotated while locks are held (§4.1). Each
-// connection rereads the source. After a server has rejected a secret, the next connection tries the next
-// candidate: the variants of the current secret (see parseSecret), then the last secret that was accepted.
+// connection rereads the source. After a server has rejected a secret, the next connection tries the other of two:
+// the current secret, and the last one that was accepted.
 type secrets struct {
 	source func(context.Context) ([]byte, error) // nil if the secret never changes
 	name   string                                // the source's Config field, for messages
 
 	mu       sync.Mutex
-	variants []auth.Secret // empty if the client has no secret
+	current  auth.Secret   // nil if the client has no secret
 	accepted auth.Secret   // the last secret that a server accepted
 	rejects  int           // rejections since the secret changed or was accepted
-	first    int           // index of the variant to try first
 	reading  chan struct{} // closed when the source returns; nil if no read is in flight
 	warned   bool          // a warning was logged since the last read that succeeded in time
 }
@@ -51,10 +49,10 @@ func (s *secrets) init(cfg Config) (err error) {
 		err = s.initFile(cfg.SecretFile)
 	case cfg.SecretFunc != nil:
 		s.name, s.source = "Config.SecretFunc", cfg.SecretFunc
-		s.variants, err = parseSecret(s.source(context.Background()))
+		s.current, err = parseSecret(s.source(context.Background()))
 	case len(cfg.Secret) > 0:
 		s.name = "Config.Secret"
-		s.variants, err = parseSecret(cfg.Secret, nil)
+		s.current, err = parseSecret(cfg.Secret, nil)
 	}
 	if err != nil {
 		return fmt.Errorf("ticketing: %s: %w", s.name, err)
@@ -75,7 +73,7 @@ func (s *secrets) initFile(path string) error {
 			return readSecretFile(path)
 		}
 	}
-	s.variants, err = parseSecret(readSecretFile(path))
+	s.current, err = parseSecret(readSecretFile(path))
 	return err
 }
 
@@ -100,12 +98,9 @@ func readSecretFile(path string) ([]byte, error) {
 	return data, err
 }
 
-// parseSecret returns the one or two variants in which a server may know the secret that a source has returned.
-// The first is the parsed secret. The second keeps a byte order mark, as older servers do. Without a mark, it is
-// the unparsed bytes, which a server embedded in a Go program may use as they are.
-//
-// It takes both results of a source, and returns the source's error unchanged.
-func parseSecret(given []byte, err error) ([]auth.Secret, error) {
+// parseSecret returns the first secret in what a source has returned. It takes both results of the source, and returns
+// its error unchanged.
+func parseSecret(given []byte, err error) (auth.Secret, error) {
 	if err != nil {
 		return nil, err
 	}
@@ -113,14 +108,7 @@ func parseSecret(given []byte, err error) ([]auth.Secret, error) {
 	if err != nil {
 		return nil, err
 	}
-	first, other := parsed.First()
-	if other == nil && !bytes.Equal(first, given) {
-		other = bytes.Clone(given)
-	}
-	if other == nil {
-		return []auth.Secret{first}, nil
-	}
-	return []auth.Secret{first, other}, nil
+	return parsed.First(), nil
 }
 
 // refresh starts a read of the source, and waits briefly for it. A slow read goes on under clientCtx, and
@@ -150,7 +138,7 @@ func (s *secrets) refresh(ctx, clientCtx context.Context, log *slog.Logger) {
 // read calls the source. Close does not wait for it, because the source may block or call Close.
 func (s *secrets) read(ctx context.Context, log *slog.Logger, done chan struct{}) {
 	begun := time.Now()
-	var variants []auth.Secret
+	var secret auth.Secret
 	err := errors.New("it has not returned") // stays if the source calls runtime.Goexit
 	defer func() {
 		defer close(done)
@@ -167,12 +155,12 @@ func (s *secrets) read(ctx context.Context, log *slog.Logger, done chan struct{}
 			return
 		}
 		s.warned = s.warned && time.Since(begun) >= secretWait
-		if !bytes.Equal(variants[0], s.variants[0]) {
-			s.first, s.rejects = 0, 0
+		if !bytes.Equal(secret, s.current) {
+			s.rejects = 0
 		}
-		s.variants = variants
+		s.current = secret
 	}()
-	variants, err = parseSecret(s.source(ctx))
+	secret, err = parseSecret(s.source(ctx))
 }
 
 func (s *secrets) maybeWarn(log *slog.Logger, err error) {
@@ -193,25 +181,16 @@ func (s *secrets) pick() auth.Secret {
 }
 
 func (s *secrets) pickLocked() auth.Secret {
-	all := s.variants
-	if len(all) == 0 {
-		return nil
+	if s.rejects%2 == 1 && s.accepted != nil {
+		return s.accepted
 	}
-	if s.accepted != nil && s.indexLocked(s.accepted) < 0 {
-		all = append(slices.Clip(all), s.accepted)
-	}
-	return all[(s.first+s.rejects)%len(all)]
-}
-
-func (s *secrets) indexLocked(secret auth.Secret) int {
-	return slices.IndexFunc(s.variants, func(one auth.Secret) bool { return bytes.Equal(one, secret) })
+	return s.current
 }
 
 func (s *secrets) handleAccepted(secret auth.Secret) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.accepted = secret
-	s.first = max(0, s.indexLocked(secret))
 	s.rejects = 0
 }
 

@@ -20,7 +20,7 @@ func (s *session) wasServerFull() bool {
 }
 
 // isNegotiated reports whether both hellos of s are answered.
-func (s *session) isNegotiated() bool { return s.level.Load() != levelUnknown }
+func (s *session) isNegotiated() bool { return s.negotiated.Load() }
 
 // handleServerFull runs when a refused session has closed, before sessionEnded.
 func (c *Client) handleServerFull(refused *session) {

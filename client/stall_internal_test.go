@@ -1,38 +1,26 @@
 package client
 
 import (
-	"context"
 	"errors"
-	"io"
-	"net"
 	"testing"
 	"testing/synctest"
 	"time"
 
-	"ticketing.example/auth"
+	"ticketing.example/client/scripted"
 )
 
 // If the process has stalled past the moment a reply was due, the reply may lie unread in the socket. The
-// client waits for it once more before it closes the session.
+// client waits for it once more before it gives up the attempt.
 func TestClient_2_7_AfterAStallTheSocketIsReadFirst(t *testing.T) {
 	for _, tc := range []struct {
 		late time.Duration // how late the timer loop runs
 		kept bool
 	}{{0, false}, {stallThreshold - 1, false}, {stallThreshold, true}, {time.Hour, true}} {
 		synctest.Test(t, func(t *testing.T) {
-			here, there := net.Pipe()
-			defer there.Close()
-			go func() { // a server that reads and answers nothing
-				_, _ = io.WriteString(there, auth.OpenGreeting)
-				var b [100]byte
-				for {
-					if _, err := there.Read(b[:]); err != nil {
-						return
-					}
-				}
-			}()
-			c, err := New(Config{Addrs: []string{"a:1"}, Sessions: 1,
-				DialContext: func(context.Context, string, string) (net.Conn, error) { return here, nil }})
+			srv := scripted.New()
+			defer srv.Close()
+			srv.Script(scripted.Silent())
+			c, err := New(Config{Addrs: []string{"a:1"}, Sessions: 1, DialContext: srv.DialContext})
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -81,13 +69,12 @@ func TestClient_2_12_APauseOfTheClientDoesNotCount(t *testing.T) {
 		s.acquires[1], s.active = k, 1
 		s.silence.start(0)
 		hangs := false
-		for range 2 * silentChecksBeforeProbe {
+		for range silentChecksUntilHung {
 			now := s.silence.checkAt.add(tc.late)
 			if hangs {
 				t.Fatalf("%v late: it hangs too early", tc.late)
 			}
 			hangs = s.checkHung(now)
-			s.maybeProbe(k, now)
 		}
 		if hangs == tc.kept {
 			t.Errorf("%v late: it hangs: %v", tc.late, hangs)

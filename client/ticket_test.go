@@ -247,14 +247,14 @@ func TestClient_5_Stats(t *testing.T) {
 		wantStats("while the dial hangs", client.Stats{Queued: 2})
 		r.srv.Script(scripted.Silent(), scripted.Silent())
 		r.sleepUntil(6 * sec)
-		wantStats("after the acquires were sent", client.Stats{InFlight: 2, Sessions: 1, Connects: 1, Writes: 1, Frames: 2})
+		wantStats("after the acquires were sent", client.Stats{InFlight: 2, Sessions: 1, Connects: 1, Writes: 2, Frames: 2})
 		cancel()
 		wantReturned(t, left)
-		wantStats("after one was cancelled", client.Stats{InFlight: 1, Abandoned: 1, Sessions: 1, Connects: 1, Writes: 2, Frames: 2})
+		wantStats("after one was cancelled", client.Stats{InFlight: 1, Abandoned: 1, Sessions: 1, Connects: 1, Writes: 3, Frames: 2})
 		r.srv.HangDials(1)
 		r.srv.Conns()[0].Cut()
 		wantReturned(t, stays)
-		wantStats("after the disconnect, with a cancel to send", client.Stats{Queued: 1, Connects: 1, Writes: 2, Frames: 2})
+		wantStats("after the disconnect, with a cancel to send", client.Stats{Queued: 1, Connects: 1, Writes: 3, Frames: 2})
 	})
 }
 

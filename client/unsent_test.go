@@ -14,14 +14,8 @@ import (
 	"ticketing.example/codec"
 )
 
-// helloSize is the length of the hellos in front of p.
-func helloSize(p []byte) int {
-	if !bytes.HasPrefix(p, []byte("R\xff")) {
-		return 0
-	}
-	n := bytes.IndexByte(p, '\n') + 1
-	return n + helloSize(p[n:])
-}
+// isHello reports whether p begins with a hello. A session's first Write has nothing else.
+func isHello(p []byte) bool { return bytes.HasPrefix(p, []byte("R\xff")) }
 
 // failFirstConnAfterBytes returns a dial function whose first connection fails its Write after the hellos and pass more
 // bytes. Later connections work.
@@ -33,7 +27,12 @@ func failFirstConnAfterBytes(pass int, dial func(context.Context, string, string
 			return conn, err
 		}
 		used = true
-		return &writeFaultConn{Conn: conn, fault: func(p []byte) (int, error) { return helloSize(p) + pass, errInjectedWrite }}, nil
+		return &writeFaultConn{Conn: conn, fault: func(p []byte) (int, error) {
+			if isHello(p) {
+				return 0, nil
+			}
+			return pass, errInjectedWrite
+		}}, nil
 	}
 }
 
@@ -79,7 +78,10 @@ func TestClient_2_5_AfterAWriteThatFailsTheSocketIsRead(t *testing.T) {
 			if err != nil || addr != "a:1" {
 				return conn, err
 			}
-			return &writeFaultConn{Conn: conn, fault: func([]byte) (int, error) {
+			return &writeFaultConn{Conn: conn, fault: func(p []byte) (int, error) {
+				if isHello(p) {
+					return 0, nil
+				}
 				time.AfterFunc(10*ms, func() { srv.Conns()[0].Send(codec.AppendMoved(nil, "b:1")) })
 				return 5, errInjectedWrite
 			}}, nil
@@ -94,7 +96,7 @@ func TestClient_2_5_AfterAWriteThatFailsTheSocketIsRead(t *testing.T) {
 }
 
 func TestClient_2_5_InABatchEachFrameIsJudgedByItsFirstByte(t *testing.T) {
-	const size = 13 // bytes in a frame with a one-byte key
+	size := len(codec.AppendAttempt(nil, &codec.Attempt{}, "a")) // the frame of an acquire that has waited for its connection
 	for pass := 0; pass <= 3*size; pass++ {
 		inVirtualTime(t, func(cfg *client.Config) {
 			// Until the connection is there all three are queued: one Write
@@ -130,7 +132,8 @@ func TestClient_2_5_AWriteThatIsBlockedAndThenCut(t *testing.T) {
 		sent bool
 	}{{0, false}, {1, true}, {7, true}} {
 		inVirtualTime(t, nil, func(r *rig) {
-			r.srv.Script(scripted.Stall(tc.read))
+			r.srv.Script(scripted.Honest(), scripted.Stall(tc.read))
+			r.mustAcquire("first") // the hellos are answered
 			ch := r.startAcquire(r.ctx, "k")
 			r.sleepUntil(sec)
 			wantStillBlocked(t, ch)
@@ -162,13 +165,19 @@ func TestClient_2_5_AnInvalidWriteCountMeansThatAllWasSent(t *testing.T) {
 	}
 }
 
-// wrongCountConn breaks the contract of io.Writer: Write sends nothing, fails, and reports n bytes.
+// wrongCountConn breaks the contract of io.Writer: after the hellos, Write sends nothing, fails, and reports
+// n bytes.
 type wrongCountConn struct {
 	net.Conn
 	n int
 }
 
-func (l *wrongCountConn) Write([]byte) (int, error) { return l.n, io.ErrShortWrite }
+func (l *wrongCountConn) Write(p []byte) (int, error) {
+	if isHello(p) {
+		return l.Conn.Write(p)
+	}
+	return l.n, io.ErrShortWrite
+}
 
 // After a redirect, or an error that means "not executed", an acquire is resent with the same owner and the remaining
 // wait.

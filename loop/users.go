@@ -159,7 +159,7 @@ func (l *loop) authenticatePlain(s *session, step func(*auth.Secrets) (int, auth
 
 // usesOldSecret reports whether the secret of a connection is no longer the first of its file.
 func (srv *Server) usesOldSecret(c *Connection) bool {
-	secret, _ := c.secret.First()
+	secret := c.secret.First()
 	return secret != nil && cmp.Or(srv.access.rules.Load(), &rules{}).IsOld(secret, srv.secrets.Load())
 }
 

@@ -77,11 +77,11 @@ func inVirtualTime(t *testing.T, f func(t *testing.T, srv *scripted.Server, cl *
 }
 
 // ask has a client ask a scripted server for keys, in virtual time.
-func ask(t *testing.T, wait, lease time.Duration, keys []string, f func(srv *scripted.Server, ask func() (client.Tickets, error))) {
+func ask(t *testing.T, wait, lease time.Duration, keys []string, f func(srv *scripted.Server, ask func() (tickets, error))) {
 	inVirtualTime(t, func(t *testing.T, srv *scripted.Server, cl *client.Client) {
 		var flags attemptFlags
 		flags.setDefaults(wait, lease)
-		f(srv, func() (client.Tickets, error) {
+		f(srv, func() (tickets, error) {
 			return flags.acquireWithRetries(t.Context(), new(process), cl, keys, nil)
 		})
 	})
@@ -89,7 +89,7 @@ func ask(t *testing.T, wait, lease time.Duration, keys []string, f func(srv *scr
 
 // A server that is full is asked once or twice a second.
 func TestAFullServerIsSpared(t *testing.T) {
-	ask(t, 100*time.Second, 30*time.Second, []string{"k"}, func(srv *scripted.Server, ask func() (client.Tickets, error)) {
+	ask(t, 100*time.Second, 30*time.Second, []string{"k"}, func(srv *scripted.Server, ask func() (tickets, error)) {
 		srv.Otherwise(scripted.Busy())
 		if _, err := ask(); !errors.Is(err, client.ErrBusy) {
 			t.Errorf("the acquire returned %v, want ErrBusy", err)
@@ -103,14 +103,14 @@ func TestAFullServerIsSpared(t *testing.T) {
 // The lease of the first key goes on while another key is waited for. The command has time then.
 func TestLockExtendsWhileItWaits(t *testing.T) {
 	for _, most := range []time.Duration{0, time.Hour} {
-		ask(t, 60*time.Second, 10*time.Second, []string{"a", "b"}, func(srv *scripted.Server, ask func() (client.Tickets, error)) {
+		ask(t, 60*time.Second, 10*time.Second, []string{"a", "b"}, func(srv *scripted.Server, ask func() (tickets, error)) {
 			srv.MaxHold(most)
 			srv.Hold("b", 8*time.Second)
 			all, err := ask()
 			if err != nil {
 				t.Fatal(err)
 			}
-			if left := time.Until(earliestExpiry(all)); most > 0 && left < 5*time.Second {
+			if left := time.Until(all.earliestExpiry()); most > 0 && left < 5*time.Second {
 				t.Errorf("the first lease ends after %v", left)
 			}
 		})

@@ -80,7 +80,6 @@ func TestExitCodesOfCalls(t *testing.T) {
 		{"locked", scripted.Busy(), "lock k --wait=0s -- echo was run", exitBusy, "a limit of the server is reached"},
 		{"causes of busy", scripted.Busy(), "lock k --wait=0s -- echo was run", exitBusy, "(not granted); a full quota, or a full or slow disk, can also cause this"},
 		{"limit and shared", scripted.Busy(), "acquire k --limit=2 --shared", exitSetting, "--limit and --shared cannot"},
-		{"shared and slots", scripted.Busy(), "lock k --shared --slots=2 -- true", exitSetting, "--shared and --slots (TICKETING_SLOTS) cannot"},
 		{"shared set", scripted.Busy(), "lock k --also=l --atomic --shared -- true", exitSetting, "--shared and --atomic cannot"},
 		{"released", scripted.Released(), "release k 7", exitOK, ""},
 		{"not held", scripted.NotHeld(), "release k 7", exitNotHeld, "the token did not hold the key"},
@@ -107,6 +106,21 @@ func TestExitCodesOfCalls(t *testing.T) {
 		if c.says == "" && stderr != "" || c.says != "" && strings.Count(stderr, "\n") != 1 || !strings.Contains(stderr, c.says) {
 			t.Errorf("%s: stderr %q, want one line with %q", c.name, stderr, c.says)
 		}
+	}
+}
+
+func TestCommandsRefuseAServerWithoutExtensions(t *testing.T) {
+	t.Parallel()
+	p := newPeer(t, nil, scripted.Honest())
+	p.NoExtensions()
+	for _, args := range []string{"acquire k --wait=200s", "lock k --wait=200s -- echo was run", "release k 7", "inspect k"} {
+		job := servertest.StartJob(t, servertest.ClientCommand(nil, []string{"TICKETING_ADDR=" + p.addr}, strings.Fields(args)...))
+		if stdout, stderr := job.Exits(exitNoSession); stdout != "" || !strings.Contains(stderr, "protocol extensions") {
+			t.Errorf("%s: stdout %q and stderr %q, want only an error that names the protocol extensions", args, stdout, stderr)
+		}
+	}
+	if sent := p.Frames(); len(sent) != 0 {
+		t.Errorf("the server has received %+v, want no request", sent)
 	}
 }
 

@@ -51,7 +51,7 @@ func (f *connectFlags) connect(environ []string) (*client.Client, error) {
 		fmt.Fprintf(os.Stderr, "ticketing: warning: using the last client certificate: %s\n", oneLine(err.Error()))
 	})
 	cfg := client.Config{Addrs: f.Addr.List(), TLS: encryption, Sessions: 1, Program: f.holderProgram, RenewInterval: renewInterval}
-	cfg.Secret = firstSecret(secrets)
+	cfg.Secret = secrets.First()
 	f.config = cfg
 	if f.SecretFile.Given {
 		cfg.Secret, cfg.SecretFunc = nil, f.rereadSecret(environ, secrets)
@@ -69,8 +69,7 @@ const secretVariable = "AUTH_SECRET"
 // read is like load, but returns only the first secret.
 func (f *credentialFlags) read(environ []string) (secret []byte, encryption *tls.Config, err error) {
 	secrets, encryption, err := f.load(environ)
-	secret, _ = secrets.First()
-	return secret, encryption, err
+	return secrets.First(), encryption, err
 }
 
 // load reads the secrets and the TLS files. Each result is nil if it is not configured.
@@ -135,16 +134,6 @@ func containsSecret(text string, secrets *auth.Secrets) bool {
 	})
 }
 
-// firstSecret returns the secret for client.Config. It keeps a leading byte order mark, so that the client
-// tries the secret with and without it: older servers take the mark for a part of the secret.
-func firstSecret(secrets *auth.Secrets) []byte {
-	secret, marked := secrets.First()
-	if marked != nil {
-		return marked
-	}
-	return secret
-}
-
 // rereadSecret returns a client.Config.SecretFunc that picks up a rotated secret. Its first call returns the
 // loaded secret, and later calls read --secret-file again. It warns once whenever the file becomes unusable.
 func (f *credentialFlags) rereadSecret(environ []string, loaded *auth.Secrets) func(context.Context) ([]byte, error) {
@@ -152,13 +141,13 @@ func (f *credentialFlags) rereadSecret(environ []string, loaded *auth.Secrets) f
 	return func(context.Context) ([]byte, error) {
 		if first := loaded; first != nil {
 			loaded = nil
-			return firstSecret(first), nil
+			return first.First(), nil
 		}
 		secrets, err := source.Load()
 		if err != nil && !warned {
 			fmt.Fprintf(os.Stderr, "ticketing: warning: using the last secret: %s\n", oneLine(err.Error()))
 		}
 		warned = err != nil
-		return firstSecret(secrets), err
+		return secrets.First(), err
 	}
 }

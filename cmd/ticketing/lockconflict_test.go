@@ -4,10 +4,7 @@ import (
 	"strings"
 	"syscall"
 	"testing"
-	"time"
 
-	"ticketing.example/client/scripted"
-	"ticketing.example/codec"
 	"ticketing.example/internal/test/servertest"
 )
 
@@ -22,10 +19,8 @@ func TestOnlyAConflictIsQuiet(t *testing.T) {
 			t.Errorf("%q: stdout %q, stderr %q", args, stdout, stderr)
 		}
 	}
-	for _, key := range []string{"k", "k/1"} {
-		servertest.StartJob(t, servertest.ClientCommand(s, nil, "acquire", key, "--lease=250s")).Exits(exitOK)
-	}
-	for _, kind := range []string{"--keep=10m", "--shared", "--limit=2", "--slots=1", "--also=a", "--also=a --atomic"} {
+	servertest.StartJob(t, servertest.ClientCommand(s, nil, "acquire", "k", "--lease=250s")).Exits(exitOK)
+	for _, kind := range []string{"--keep=10m", "--shared", "--limit=2", "--also=a", "--also=a --atomic"} {
 		lock(0, "", append(strings.Fields(kind), "k", "--conflict-exit-code=0", "--", "echo", "was run")...)
 	}
 	lock(255, "", "k", "-E", "255", "--", "true")
@@ -38,45 +33,19 @@ func TestOnlyAConflictIsQuiet(t *testing.T) {
 	lock(exitNoSession, "could not connect", "k", "-E0", "--wait=1s", "--", "true")
 	s = s.Restart()
 	lock(exitNoSession, "paused after a crash", "free", "-E0", "--", "true")
-	lock(exitNoSession, "paused after a crash", "free", "-E0", "--slots=2", "--", "true")
-}
-
-// One slot is held, and the quota refuses the free one.
-func TestARefusedSlotIsNoConflict(t *testing.T) {
-	t.Parallel()
-	l, srv := servertest.Listen(t), scripted.New()
-	defer srv.Close()
-	srv.Hold("k/1", time.Hour)
-	srv.Otherwise(scripted.Choose(func(f scripted.Frame) scripted.Order {
-		if f.Op == codec.OpAcquire && f.Key == "k/2" {
-			return scripted.Busy()
-		}
-		return scripted.Honest()
-	}))
-	go srv.Serve(l)
-	servertest.Conclusive(t, func() bool { // a stall can use up the wait before the held slot is waited for
-		cmd := servertest.ClientCommand(nil, nil, "lock", "k", "--slots=2", "--wait=2s", "-E0", "--addr="+l.Addr().String(), "--", "true")
-		r := servertest.StartJob(t, cmd)
-		if <-r.Ended; cmd.ProcessState.Success() {
-			t.Fatal("it was skipped quietly")
-		}
-		return cmd.ProcessState.ExitCode() == exitTimeout && strings.Contains(r.Err.String(), "another slot may be free")
-	})
 }
 
 func TestWaitingLineNamesTheHolder(t *testing.T) {
 	t.Parallel()
 	s := start(t, nil)
-	for _, key := range []string{"m", "m/1"} {
-		servertest.StartJob(t, servertest.ClientCommand(s, nil, "acquire", key, "--lease=250s", "--name=backup")).Exits(exitOK)
-	}
-	for flags, key := range map[string]string{"": "m", "--also=a --also=z": "m", "--also=b --also=z --atomic": "m", "--slots=1": "m/1"} {
+	servertest.StartJob(t, servertest.ClientCommand(s, nil, "acquire", "m", "--lease=250s", "--name=backup")).Exits(exitOK)
+	for _, flags := range []string{"", "--also=a --also=z", "--also=b --also=z --atomic"} {
 		servertest.Conclusive(t, func() bool { // a stalled server leaves the holder out
 			r, _ := servertest.StartOnTerminal(t, s, "exec ticketing lock m --wait=200s "+flags+" -- true")
 			r.AwaitStdout(r.AwaitStdout(0, `" until `), "\n")
 			r.Signal(syscall.SIGTERM)
 			r.Exits(exitSignal + int(syscall.SIGTERM))
-			return strings.Contains(r.Out.String(), `: "`+key+`" is held by "backup"`+"\n")
+			return strings.Contains(r.Out.String(), `: "m" is held by "backup"`+"\n")
 		})
 	}
 }

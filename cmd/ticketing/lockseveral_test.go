@@ -18,12 +18,12 @@ import (
 func TestLockJob(t *testing.T) {
 	inVirtualTime(t, func(t *testing.T, srv *scripted.Server, cl *client.Client) {
 		srv.Hold("b", 4*time.Second)
-		all, err := cl.AcquireAll(t.Context(), []string{"a", "b"}, 0, client.Lease(10*time.Second))
+		all, err := new(attemptFlags).acquireInTurn(t.Context(), cl, []string{"a", "b"}, time.Now().Add(time.Minute), nil)
 		if err != nil {
 			t.Fatal(err)
 		}
 		first := all[0].Deadline()
-		if !earliestExpiry(all).Equal(first) || !earliestExpiry(client.Tickets{all[1], all[0]}).Equal(first) {
+		if !all.earliestExpiry().Equal(first) || !(tickets{all[1], all[0]}).earliestExpiry().Equal(first) {
 			t.Error("the end is not that of the first lease")
 		}
 		c := lockCmd{Grace: setting.Span(5 * time.Second)}
@@ -86,25 +86,14 @@ func TestLockSeveralKeys(t *testing.T) {
 	}
 }
 
-// At most N commands run at a time. The slot of a killed command is free at once.
-func TestLockSlots(t *testing.T) {
+// A signal ends the wait for the second key, and the first one is free at once.
+func TestASignalReleasesTheFirstKey(t *testing.T) {
 	t.Parallel()
 	s := start(t, nil)
-	run := func(wait string) *servertest.Job {
-		return servertest.StartJob(t, servertest.ClientCommand(s, nil, "lock", "k", "--slots=2", wait, "--", "sh", "-c", "echo ready; exec sleep 60"))
-	}
-	first, second := run("--wait=0s"), run("--wait=60s")
-	first.AwaitStdout(0, "ready\n")
-	second.AwaitStdout(0, "ready\n")
-	run("--wait=0s").Exits(exitTimeout)
-	third := run("--wait=100s")
-	s.AwaitMetric("ticketing_waiters", 2) // the third client waits for both slots
-	first.Signal(syscall.SIGKILL)
-	third.AwaitStdout(0, "ready\n")
-	s.AwaitMetric("ticketing_waiters", 0)
-	run("--wait=0s").Exits(exitTimeout)
-	for _, r := range []*servertest.Job{second, third} {
-		r.Signal(syscall.SIGTERM)
-		r.Exits(exitSignal + int(syscall.SIGTERM))
-	}
+	servertest.StartJob(t, servertest.ClientCommand(s, nil, "acquire", "b", "--lease=250s")).Exits(exitOK)
+	r := servertest.StartJob(t, servertest.ClientCommand(s, nil, "lock", "a", "--also=b", "--wait=200s", "--", "true"))
+	s.AwaitMetric("ticketing_waiters", 1)
+	r.Signal(syscall.SIGTERM)
+	r.Exits(exitSignal + int(syscall.SIGTERM))
+	servertest.StartJob(t, servertest.ClientCommand(s, nil, "acquire", "a", "--wait=30s")).Exits(exitOK)
 }

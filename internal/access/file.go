@@ -86,7 +86,7 @@ func (f *File) load(admin *auth.Secrets) (*Policy, error) {
 	p.quotaPrefixes = quota.NewPrefixes(slices.Collect(maps.Keys(p.Quotas)))
 	var all [][]byte
 	for _, l := range p.logins {
-		secret, _ := l.secret.First()
+		secret := l.secret.First()
 		all = append(all, secret)
 	}
 	if len(all) > 0 {
@@ -138,7 +138,7 @@ func (f *File) readSecrets(path string) (*auth.Secrets, error) {
 // addLogins adds a Login for each secret. u is nil for AUTH_SECRET.
 func (p *Policy) addLogins(u *User, secrets *auth.Secrets) error {
 	for _, one := range secrets.Split() {
-		secret, _ := one.First()
+		secret := one.First()
 		l := &Login{User: u, secret: one, hash: hashOf(secret)}
 		switch other := p.byHash[l.hash]; {
 		case len(p.logins) == maxSecrets:

@@ -11,7 +11,7 @@ import (
 func (p *Policy) IsOld(secret []byte, plain *auth.Secrets) bool {
 	hash := hashOf(secret)
 	if p == nil {
-		first, _ := plain.First()
+		first := plain.First()
 		return hashOf(first) != hash
 	}
 	used := p.byHash[hash]

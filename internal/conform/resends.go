@@ -99,22 +99,16 @@ var resendCases = []Case{
 		},
 	},
 	{
-		Name: "the release of a plain ticket or of lock is not resent in the background",
+		Name: "the release of a plain ticket is not resent in the background",
 		Rule: "client-rules.md §3.1",
 		Why:  "It has 5 s in total.",
 		run: func(r *run) {
-			j := r.newJob(formLock)
-			if !j.has(noLockForm) {
-				j.begin(request{}, 30)
-				j.checkTicket()
-				j.endUnanswered(scripted.Honest())
-			}
+			j := r.newJob(formHold)
 			ticket := r.lock("plain", defaultParams)
-			time.Sleep(resendPause)
 			j.setAnswers(stepRelease, append(slices.Clone(unanswered), scripted.Honest())...)
 			r.release(ticket).want(indeterminate)
 			time.Sleep(resendPause)
-			if j.server.Held("plain") == 0 || j.server.Granted("k") > 0 && j.server.Held("k") == 0 {
+			if j.server.Held("plain") == 0 {
 				r.fail("a key was released after its caller had the error")
 			}
 		},

@@ -50,7 +50,7 @@ func (s *Secrets) Load() (*auth.Secrets, error) {
 // all nodes accept the first one. Without either setting, First returns nil and no error.
 func (s *Secrets) First() (auth.Secret, error) {
 	secrets, err := s.Load()
-	first, _ := secrets.First()
+	first := secrets.First()
 	return first, err
 }
 

@@ -24,7 +24,7 @@ func TestOpenAPIHasEveryFieldOfAReply(t *testing.T) {
 }
 
 func TestReasonComesFirst(t *testing.T) {
-	const reason, shownByGuzzle = "the token does not hold exactly these keys, or the hold would exceed MAX_HOLD", 120
+	const reason, shownByGuzzle = "the token does not hold exactly these keys", 120
 	w := httptest.NewRecorder()
 	notHeld.because(reason).write(w)
 	if shown := w.Body.String()[:shownByGuzzle]; !strings.Contains(shown, reason) || !strings.Contains(shown, notHeld.Code) {

@@ -253,31 +253,6 @@ func TestCancelledWaitsDisplaceNoOtherEventOfTheirKey(t *testing.T) {
 	}
 }
 
-func TestCancelledSlotsAreOneEvent(t *testing.T) {
-	r := newRecorder(1)
-	for granted := 1; granted <= 2; granted++ {
-		for _, name := range []string{"a", "b"} {
-			wait := cancelledWait
-			wait.Name = name
-			for number := 1; number <= maxSlots; number++ {
-				if number != granted {
-					r.note(granted, fmt.Sprint("pool/", number), wait)
-				}
-			}
-		}
-	}
-	if got := r.Events(Query{}).Matching; got != 4 {
-		t.Errorf("four calls left %d events", got)
-	}
-	others := []string{"order/7", "order/7", "order/0", "order/65", "order/x", "1", "2"}
-	for _, key := range others {
-		r.note(5, key, cancelledWait)
-	}
-	if got := r.Events(Query{Holder: "job"}).Matching; got != len(others) {
-		t.Errorf("%d events for %q", got, others)
-	}
-}
-
 func TestStandbysAreNotContended(t *testing.T) {
 	r := newRecorder(1)
 	r.cfg.Groups = keygroup.NewTable(keygroup.Group{Prefix: "partition-", Leader: true})

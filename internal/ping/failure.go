@@ -72,7 +72,7 @@ func (t *try) explain(err error) *failure {
 	case errors.Is(err, client.ErrBusy):
 		return &failure{cause: causeUnavailable, text: "the server is busy: a limit or a quota is reached, or its disk is full", final: true}
 	case errors.Is(err, client.ErrUnsupported):
-		return &failure{cause: causeUnavailable, text: "the server is too old for this check: it needs release 0.3.0", final: true}
+		return &failure{cause: causeUnavailable, text: "it lacks the protocol extensions: upgrade it", final: true}
 	case hasReason(err, codec.ReasonNoLeader):
 		return &failure{cause: causeUnavailable, text: "it knows no leader: run ticketing health on a node"}
 	}

@@ -41,7 +41,7 @@ func (w *worker) mixed(ctx context.Context) {
 	}
 	if w.random.IntN(3) == 0 {
 		op := history.Op{Worker: w.id, Kind: history.Extend, Key: t.Key(), Token: t.Token(), Lease: extension, Outcome: history.Extended, Call: w.load.clock.now()}
-		if err := w.client.ExtendSet(ctx, t.Keys(), t.Token(), extension*time.Second); err != nil {
+		if err := w.client.ExtendWith(ctx, t.Keys(), t.Token(), extension*time.Second); err != nil {
 			op.Outcome, op.Error = releaseOutcome(err), err.Error()
 		}
 		op.Return = w.load.clock.now()

@@ -230,7 +230,7 @@ func afterEvictedExtension(t *testing.T, then func(w *world, c, neighbor *caller
 		neighbor.begin("own/first", ms)()
 		ticket, err := c.Acquire(context.Background(), "own/k", 0, client.Lease(200*sec))
 		must(err)
-		extend := func() error { return c.Extend(context.Background(), "own/k", ticket.Token(), 200*sec) }
+		extend := func() error { return c.ExtendWith(context.Background(), []string{"own/k"}, ticket.Token(), 200*sec) }
 		c.connections()[0].Drop()
 		extended := make(chan error)
 		go func() { extended <- extend() }()

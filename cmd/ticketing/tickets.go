@@ -1,0 +1,98 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"sync"
+	"time"
+
+	"ticketing.example/client"
+)
+
+// tickets are the grants of one command, sorted by key. An atomic set has one.
+type tickets []*client.Ticket
+
+// acquireInTurn acquires all keys or none, by one deadline. It takes them one after another in byte order, so that
+// commands which need the same keys never deadlock. In the end, every lease has --min-work-budget left.
+func (f *attemptFlags) acquireInTurn(ctx context.Context, cl *client.Client, keys []string, deadline time.Time, opts []client.Option) (tickets, error) {
+	keys = slices.Sorted(slices.Values(keys))
+	if err := checkKeys(cl, keys); err != nil {
+		return nil, err
+	}
+	budget := time.Duration(f.MinWorkBudget)
+	var all tickets
+	for i, key := range keys {
+		t, err := cl.Acquire(ctx, key, budget, append(opts, waitUntil(deadline))...)
+		if err != nil {
+			all.startRelease()
+			return nil, err
+		}
+		all = append(all, t)
+		if i < len(keys)-1 { // its lease runs while the other keys are awaited
+			_ = t.AutoExtend(ctx) // without MAX_HOLD, the check below notices a lease that is used up
+		}
+	}
+	for _, t := range all {
+		if left := time.Until(t.Deadline()); left < budget || left <= 0 {
+			all.startRelease()
+			short := &client.InsufficientLeaseError{Lease: f.Lease.Value.Whole(), Budget: budget, Left: max(0, left)}
+			return nil, &client.CallError{Op: "acquire", Key: t.Key(), Class: client.ClassIndeterminate, Err: short}
+		}
+	}
+	return all, nil
+}
+
+// waitUntil is a wait that survives outages. The client rounds it up to seconds.
+func waitUntil(deadline time.Time) client.Option {
+	return client.LongWait(max(0, time.Until(deadline)))
+}
+
+// checkKeys refuses an invalid or repeated key, before the command waits for any other.
+func checkKeys(cl *client.Client, sorted []string) error {
+	for i, key := range sorted {
+		_, err := cl.Acquire(doneContext(), key, 0) // checks its inputs, and sends nothing
+		if !errors.Is(err, context.Canceled) {
+			return err
+		}
+		if i > 0 && key == sorted[i-1] {
+			twice := &client.InvalidKeyError{Key: key, Reason: "is given twice"}
+			return &client.CallError{Op: "acquire", Key: key, Class: client.ClassNotExecuted, Err: twice}
+		}
+	}
+	return nil
+}
+
+func doneContext() context.Context {
+	ctx, cancel := context.WithCancel(context.Background())
+	cancel()
+	return ctx
+}
+
+// startRelease sends the releases, and waits for no reply. Closing the client waits for them.
+func (all tickets) startRelease() {
+	for _, t := range slices.Backward(all) {
+		_ = t.Release(doneContext())
+	}
+}
+
+// release releases all keys at once, so that their timeouts do not add up. It returns their joined errors.
+func (all tickets) release(ctx context.Context) error {
+	errs := make([]error, len(all))
+	var wg sync.WaitGroup
+	for i, t := range all {
+		wg.Go(func() { errs[i] = t.Release(ctx) })
+	}
+	wg.Wait()
+	return errors.Join(errs...)
+}
+
+func (all tickets) earliestExpiry() time.Time {
+	first := all[0].Deadline()
+	for _, t := range all[1:] {
+		if end := t.Deadline(); end.Before(first) {
+			first = end
+		}
+	}
+	return first
+}
