@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import pickle
 import shutil
+import ssl
 import subprocess
 import sys
 import tempfile
@@ -16,7 +17,6 @@ from unittest import mock
 from ticketing import AsyncClient, Client
 
 from .child import PRELUDE
-from .renewing_context import RenewingContext
 from .server import PROGRAM, Server
 
 FILES = {
@@ -116,9 +116,7 @@ until(lambda: lines)
 assert "using the last one: TICKETING_TLS_KEY" in lines[0] and "app-client" not in lines[0], lines
 """)
 
-    def test_a_copy_of_the_released_example_follows_a_renewal(self) -> None:
-        install("old")
-        tls = RenewingContext("old/clients-ca.crt", "app-client.crt", "app-client.key")
-        client = Client(self.server.address, secret="hush", tls=tls)
-        install("new")
-        self.assert_locks(client)
+    def test_an_ssl_context_with_a_client_certificate(self) -> None:
+        tls = ssl.create_default_context(cafile="old/clients-ca.crt")
+        tls.load_cert_chain("app-client.crt", "app-client.key")
+        self.assert_locks(Client(self.server.address, secret="hush", tls=tls))

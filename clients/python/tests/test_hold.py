@@ -70,12 +70,12 @@ class LongHoldTest(unittest.TestCase):
             other.acquire("kept-away", budget=0, wait=20).release()
 
     def test_interrupt_while_releasing(self) -> None:
-        """The other keys are not extended for ever."""
+        """The keys are not extended for ever."""
         with Client(extending.address) as client, Client(extending.address) as other:
             with (
                 mock.patch.object(Ticket, "release", side_effect=KeyboardInterrupt),
                 self.assertRaises(KeyboardInterrupt),
-                client.lock_all(["ctrl-c-a", "ctrl-c-b"], budget=0, lease=100, extend=True),
+                client.lock_set(["ctrl-c-a", "ctrl-c-b"], budget=0, lease=100, extend=True),
             ):
                 pass
             for key in ("ctrl-c-a", "ctrl-c-b"):
@@ -91,10 +91,13 @@ class LongHoldTest(unittest.TestCase):
             self.assertFalse(refused(client, "long"))
 
     def test_a_server_that_has_lost_max_hold(self) -> None:
-        """The client asks again: otherwise each later lock would break the connection."""
-        with Client(server.address) as client:
-            with self.assertRaises(ReleaseError), client.lock("lost-hold", budget=0, keep=100):
-                client._runner.core.max_hold = 3600  # known from before a restart of the server
+        """Each connection tells the setting anew: otherwise a later lock would begin, and never be renewed."""
+        before = Server(MAX_HOLD="1h")
+        with Client(before.address) as client:
+            self.assertEqual(client.max_hold(), 3600)
+            before.stop()
+            self.addCleanup(Server(LISTEN_ADDR=before.address).stop)
+            client.inspect("another")  # reconnects
             with self.assertRaises(NoExtensionsError):
                 client.acquire("another", budget=0, extend=True)
 

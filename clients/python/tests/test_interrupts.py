@@ -111,9 +111,9 @@ class InterruptTest(unittest.TestCase):
 
         self.check(job)
 
-    def test_several_keys(self) -> None:
+    def test_a_set_beside_another_lock(self) -> None:
         def job(key: str) -> None:
-            with self.client.lock_all([key, key + "-2"], budget=0, extend=True):
+            with self.client.lock_set([key, key + "-2"], budget=0, extend=True):
                 pass
 
         self.check(job, beside_another=True)

@@ -13,7 +13,6 @@ import unittest
 import warnings
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
-from pathlib import Path
 from typing import Any
 
 from ticketing import AsyncClient, Client, ClientClosedError, HandshakeError, LeaseExpiredError, WaitTimeoutError
@@ -27,7 +26,6 @@ FORMS: list[Callable[[Any], Any]] = [
     lambda client: client.hold("k", limit=3),
     lambda client: client.lock("k", budget=0),
     lambda client: client.lock_set(["k", "l"], budget=0),
-    lambda client: client.lock_all(["k", "l"], budget=0),
 ]
 
 
@@ -102,21 +100,6 @@ class ThreadsTest(unittest.TestCase):
             copy = pickle.loads(pickle.dumps(self.client.hold("sent")))
             with copy._client, copy:
                 pass
-
-    def test_blocks_that_an_older_version_has_pickled_can_be_entered_once(self) -> None:
-        pickled = Path(__file__).with_name("testdata").joinpath("holds-0.6.0.pickle").read_bytes()
-        threaded, awaited = pickle.loads(pickled.replace(b"127.0.0.1:1\n", f"{server.address}\n".encode()))
-        with threaded._client, threaded as ticket:
-            self.assertTrue(ticket.held)
-            self.assertRaisesRegex(RuntimeError, "entered once", threaded.__enter__)
-
-        async def enter() -> None:
-            async with awaited._client, awaited as ticket:
-                self.assertTrue(ticket.held)
-                with self.assertRaisesRegex(RuntimeError, "entered once"):
-                    await awaited.__aenter__()
-
-        asyncio.run(enter())
 
     @unittest.skipUnless(hasattr(os, "fork"), "no fork")
     def test_a_block_that_a_forked_child_enters_is_quiet(self) -> None:

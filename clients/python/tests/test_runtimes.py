@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import contextlib
 import importlib.util
 import pickle
 import socket
@@ -167,17 +166,6 @@ class EventLoopTest(unittest.IsolatedAsyncioTestCase):
         ):
             self.assertTrue(ticket.held)
 
-    async def test_blocking_work_has_one_slot(self) -> None:
-        with Client(server.address) as other:
-            held = [other.acquire(f"pool/{i + 1}", budget=0) for i in range(4)]
-            asyncio.get_running_loop().call_later(0.3, lambda: list(map(type(held[0]).release, held)))
-            async with AsyncClient(server.address) as client, contextlib.AsyncExitStack() as stack:
-                # Another call waits, so the connection cannot be closed to cancel the spare attempts.
-                other.acquire("taken", budget=0)
-                stack.callback(asyncio.create_task(client.acquire("taken", budget=0)).cancel)
-                await stack.enter_async_context(client.lock("pool", budget=0, slots=4))
-                self.assertEqual(len({other.acquire("pool", budget=0, slots=4, wait=10).key for _ in range(3)}), 3)
-
     async def test_a_slow_name_server(self) -> None:
         real = socket.getaddrinfo
 
@@ -196,23 +184,23 @@ class EventLoopTest(unittest.IsolatedAsyncioTestCase):
 
 
 class InputTest(unittest.TestCase):
-    def test_timedeltas_lists_and_tickets_by_key(self) -> None:
+    def test_timedeltas_and_lists(self) -> None:
         minute = timedelta(minutes=1)
         with (
             Client([server.address]) as client,
-            client.lock_all(["to", "from"], budget=minute, wait=minute, lease=2 * minute) as tickets,
+            client.lock_set(["to", "from"], budget=minute, wait=minute, lease=2 * minute) as ticket,
         ):
-            self.assertGreater(tickets["to"].remaining, 60)
-            self.assertEqual(tickets, [tickets["from"], tickets["to"]])
+            self.assertGreater(ticket.remaining, 60)
+            self.assertEqual(ticket.keys, ["from", "to"])
 
     def test_wrong_types_are_named(self) -> None:
         wrong: Any
-        for wrong in ({"lease": "30"}, {"extend": "false"}, {"keep": None}, {"slots": "2"}):
+        for wrong in ({"lease": "30"}, {"extend": "false"}, {"keep": None}, {"limit": "2"}, {"name": 2}):
             with self.assertRaisesRegex(InvalidInputError, next(iter(wrong))):
                 Client(server.address).lock("k", budget=0, **wrong)
 
     def test_secrets(self) -> None:
         for encoding in ("utf-8", "utf-8-sig", "utf-16", "utf-16-le", "utf-16-be"):
-            self.assertEqual(read_secret("#\r\n# production\r\nhush\r\nold".encode(encoding)), [b"hush"])
+            self.assertEqual(read_secret("#\r\n# production\r\nhush\r\nold".encode(encoding)), b"hush")
         with self.assertRaisesRegex(ValueError, "comments"):
             read_secret("#\n# production\n")

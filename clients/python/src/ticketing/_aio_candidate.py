@@ -86,20 +86,20 @@ class AsyncCandidate(BaseCandidate):
 
     async def _elect(self) -> AsyncTicket | None:
         """Wait for the key. Return None if the candidate is stopped first."""
-        election = self._loop.create_task(self._client._acquire(self._keys, self._terms))
+        election = self._loop.create_task(self._client._acquire(self._wire_key, self._terms))
         await self._wait_for_any(election, self._stopping)
         election.cancel()
         while not election.done():
             await self._wait_for_any(election)
-        return None if election.cancelled() else election.result()[0]
+        return None if election.cancelled() else election.result()
 
     async def _lead(self, ticket: AsyncTicket) -> float:
         """Run one term, and release the key. Return the seconds to rest."""
-        begin_block([ticket], self._terms)
+        begin_block(ticket, self._terms)
         term = self._begin_term(ticket)
         await self._supervise(ticket, term)
         rest = term.end()
-        end_block([ticket])
+        end_block(ticket)
         if ticket._prepare_last_request(keeps=False):
             with contextlib.suppress(TicketingError):  # the lease will expire
                 await ticket.release()

@@ -18,19 +18,19 @@ class WaitCancelledError(TicketingError):
 class Cancellation:
     """Has `run` and `drive` like a `Runner`, but they raise `WaitCancelledError` once `request` was called.
 
-    The thread does not wait for a call itself, but for a group that contains it. So `request` can complete the group,
+    The thread does not wait for a call itself, but sleeps until it completes. So `request` can end the sleep,
     and the steps then abandon their call as after any other exception.
     """
 
     def __init__(self, runner: Runner) -> None:
         self._runner = runner
         self._requested = False
-        self._group: Call | None = None  # guarded by the runner's mutex
+        self._sleep: Call | None = None  # guarded by the runner's mutex
 
     def request(self) -> None:
         """Cancel the current wait and all later ones. Any thread or signal handler may call it."""
         self._requested = True
-        self._runner.defer(self._complete_group)
+        self._runner.defer(self._end_sleep)
 
     def drive(self, steps: Steps[object]) -> None:
         self._runner.drive(self._guard(steps))
@@ -49,11 +49,11 @@ class Cancellation:
         with contextlib.closing(steps):
             for call in steps:
                 while not call.completed and not self._requested:
-                    self._group = self._runner.core.first_of([call])
-                    yield self._group
+                    self._sleep = self._runner.core.sleep_until_completed(call)
+                    yield self._sleep
                 if self._requested:
                     raise WaitCancelledError("the wait was cancelled")
 
-    def _complete_group(self) -> None:
-        if self._group is not None and not self._group.completed:
-            self._runner.complete_early(self._group)
+    def _end_sleep(self) -> None:
+        if self._sleep is not None and not self._sleep.completed:
+            self._runner.complete_early(self._sleep)

@@ -13,27 +13,24 @@ import re
 from struct import Struct
 
 MAX_KEY = 128  # bytes
-MAX_FRAME = 192
-MAX_SET_FRAME = 2080  # the limit with the protocol extensions
+MAX_FRAME = 2080  # bytes of a reply: the grant of the largest key set
 HELLO = 0xFF54434B45585431  # the token of the first hello, which asks for level 1
 HELLO_2 = HELLO + 1  # the token of the second hello, which asks for level 2
 SHARED = 65535  # the holder limit that means a read lock
 
 GRANTED, TIMEOUT, BUSY, RELEASED, NOT_HELD, EXTENDED, MOVED, LEADER, ERROR = b"ATBRNKMLE"
 HELLO_REPLY, CANCELLED, UNAVAILABLE, UNSUPPORTED, INSPECTED, REFUSED = b"HCUVIF"
-SET, KEEP, RENEW = range(3)  # modes of a lease extension: set the expiry; also mark the work done; never shorten
+KEEP, RENEW = 1, 2  # modes of a lease extension: set the expiry, and mark the work done; never shorten the lease
 CANNOT_STORE, ABOVE_MAX_HOLD, DENIED = 1, 2, 3  # reasons in a REFUSED reply
 NEWLINE = 10
 
 # Bytes before the text, by op.
 _HEADER_SIZES = {GRANTED: 17, TIMEOUT: 9, BUSY: 9, RELEASED: 9, NOT_HELD: 9, EXTENDED: 9, MOVED: 1, LEADER: 1, ERROR: 1}
-_EXTENDED_HEADER_SIZES = _HEADER_SIZES | dict.fromkeys(b"HCUV", 9) | {INSPECTED: 26, REFUSED: 11}
+_HEADER_SIZES |= dict.fromkeys(b"HCUV", 9) | {INSPECTED: 26, REFUSED: 11}
 
 _acquire = Struct(">cBBQ").pack
 _release = Struct(">cQ").pack
-_extend = Struct(">cQI").pack
-_acquire_with = Struct(">cIBHQ").pack
-_extend_with = Struct(">cQIHB").pack
+_extend = Struct(">cQIHB").pack
 _wait = Struct(">cIBHQ?II").pack
 _number = Struct(">Q").unpack_from
 _grant = Struct(">QQ").unpack_from
@@ -53,10 +50,6 @@ def release_frame(token: int, key: bytes) -> bytes:
     return _release(b"R", token) + key + b"\n"
 
 
-def extend_frame(token: int, seconds: int, key: bytes) -> bytes:
-    return _extend(b"K", token, seconds) + key + b"\n"
-
-
 def hello_frame(client_id: bytes, name: str) -> bytes:
     return release_frame(HELLO, (client_id.hex() + name.replace(" ", "\t")).encode())
 
@@ -66,13 +59,8 @@ def hello_with_name(hello: bytes, name: str) -> bytes:
     return hello_frame(bytes.fromhex(hello[9:41].decode()), name)  # 32 hex digits of id, after op and token
 
 
-def acquire_with_frame(owner: int, wait: int, lease: int, holder_limit: int, keys: bytes) -> bytes:
-    """Encode an acquire of protocol level 1, which adds a holder limit, key sets and long waits."""
-    return _acquire_with(b"Q", wait, lease, holder_limit, owner) + keys + b"\n"
-
-
-def extend_with_frame(token: int, seconds: int, holder_limit: int, mode: int, keys: bytes) -> bytes:
-    return _extend_with(b"X", token, seconds, holder_limit, mode) + keys + b"\n"
+def extend_frame(token: int, seconds: int, holder_limit: int, mode: int, keys: bytes) -> bytes:
+    return _extend(b"X", token, seconds, holder_limit, mode) + keys + b"\n"
 
 
 def cancel_frame(owner: int, keys: bytes) -> bytes:
@@ -94,7 +82,7 @@ def wait_frame(
     monotonic_ms: int,
     keys: bytes,
 ) -> bytes:
-    """Encode an acquire of level 2.
+    """Encode an acquire that may have a holder limit, a key set or a long wait.
 
     With `mixes_limits`, it may join a semaphore's holders that have other limits. With `waited_ms`, a retry keeps its
     place in the server's queue; `monotonic_ms` is the client's clock when that was measured.
@@ -108,24 +96,23 @@ def inspect_frame(id: int, key: bytes) -> bytes:
     return _release(b"I", id) + key + b"\n"
 
 
-def parse_reply(data: bytes, start: int, extended: bool = False) -> tuple[int, int, int, bytes, int] | None:
+def parse_reply(data: bytes, start: int) -> tuple[int, int, int, bytes, int] | None:
     """Return (op, token, owner, text, end) of the reply at start, or None if it is incomplete.
 
     The text is a key, an address or a reason. A token or owner that a reply does not have is 0. In INSPECTED and
-    REFUSED, owner is the request's id, and text is all that follows it. `extended` allows the replies of level 1 and 2.
+    REFUSED, owner is the request's id, and text is all that follows it.
     """
     op = data[start]
     if op == NEWLINE:
         return NEWLINE, 0, 0, b"", start + 1
-    heads, longest = (_EXTENDED_HEADER_SIZES, MAX_SET_FRAME) if extended else (_HEADER_SIZES, MAX_FRAME)
-    head = heads.get(op)
+    head = _HEADER_SIZES.get(op)
     if head is None:
         raise MalformedError(f"a reply begins with {data[start : start + 1]!r}")
     text = start + head
-    end = data.find(b"\n", text, start + longest + 1)
+    end = data.find(b"\n", text, start + MAX_FRAME + 1)
     if end < 0:
-        if len(data) - start > longest:
-            raise MalformedError(f"a reply is longer than {longest} bytes")
+        if len(data) - start > MAX_FRAME:
+            raise MalformedError(f"a reply is longer than {MAX_FRAME} bytes")
         return None
     if op in (INSPECTED, REFUSED):
         return op, 0, _number(data, start + 1)[0], data[start + 9 : end], end + 1

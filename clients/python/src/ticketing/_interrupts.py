@@ -42,12 +42,9 @@ class GuardedExit(Block, ABC):
 
     _finalizer: object = None  # the armed finalizer, if any
 
-    def __init__(self, keys: list[bytes]) -> None:
-        super().__init__(keys)
+    def __init__(self, key: bytes) -> None:
+        super().__init__(key)
         self._offered: dict[int, object] = {}  # maps a thread id to the finalizer of its statement, until entry
-
-    def __setstate__(self, state: dict[str, object]) -> None:
-        super().__setstate__({"_offered": {}, **state})  # a pickle of version 0.6.0 lacks the attribute
 
     def _claim(self) -> None:
         finalizer = self._offered.pop(threading.get_ident(), None)

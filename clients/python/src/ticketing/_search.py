@@ -69,9 +69,7 @@ class LeaderSearch:
         if self._awaited_poll() is not None:
             return None
         # Skip the nodes whose hellos are still unanswered.
-        asked = {
-            session.address for session in self._sessions if session.has_level1 is None and self._is_one_node(session)
-        }
+        asked = {session.address for session in self._sessions if not session.negotiated and self._is_one_node(session)}
         for _ in self._route.addresses:
             address = next(self._round)
             if address != silent.address and address not in asked:

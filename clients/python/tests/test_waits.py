@@ -1,4 +1,4 @@
-"""The client without I/O, with a server of level 2."""
+"""Waits that retry, and the jobs that they start, in the client without I/O."""
 
 from __future__ import annotations
 
@@ -11,31 +11,12 @@ from ticketing import IndeterminateError, InsufficientLeaseError
 from ticketing._codec import cancel_frame, inspect_frame, release_frame
 from ticketing._core import Core
 from ticketing._inputs import SECOND
-from ticketing._session import Session
-from ticketing._settings import Settings
 from ticketing._state import Call, Kind, Lease
 from ticketing._steps import Terms, acquire
 from ticketing._terms import hold_terms, make_terms
 
-from .test_client import connect as connect_level0
-from .test_core import reply
+from .sans_io import connect, new_core, reply
 from .test_interrupts import interrupt
-
-
-def new_core() -> Core:
-    return Settings(("a:1",), None, None).core()
-
-
-def connect(core: Core, now: int) -> Session:
-    """Return the newest connection. Its hellos are answered, and it has taken what was queued."""
-    core.advance(now)
-    session = next(session for session in reversed(core.changed) if not session.connected and not session.closed)
-    session.handle_connected(now)
-    session.handle_data(b"none 12345678\n", now)
-    session.take_output()
-    session.handle_data(reply(b"H", 3600, key=b"1") + reply(b"H", 3600, key=b"2"), now)
-    core.advance(now)
-    return session
 
 
 def wait(core: Core, immediate: bool = False) -> Call:
@@ -48,7 +29,6 @@ def wait(core: Core, immediate: bool = False) -> Call:
 class RenewalTest(unittest.TestCase):
     def held(self) -> tuple[Core, Lease]:
         core, lease = new_core(), Lease(b"k", 7, 30, 0)
-        core.level = 2
         core.start_renewing(lease, 3600)
         return core, lease
 
@@ -125,14 +105,6 @@ class CloseTest(unittest.TestCase):
             core.close(seconds * SECOND)
             self.assertEqual(core.busy, waits)
 
-    def test_close_waits_for_a_late_grant_that_no_cancel_can_release(self) -> None:
-        core = new_core()
-        call = wait(core)
-        connect_level0(core, 0)
-        core.abandon(call, 0)
-        core.close(10 * SECOND)
-        self.assertTrue(core.busy)
-
 
 class StallTest(unittest.TestCase):
     """The process stalls before it reads an answer. A job needs a quarter of its lease, or it waits again."""
@@ -140,7 +112,7 @@ class StallTest(unittest.TestCase):
     def begins(self, terms: Terms, stall: float) -> bool:
         core, now = new_core(), round(stall * SECOND)
         with mock.patch("ticketing._steps.clock", return_value=0) as time:
-            steps = acquire(core, [b"k"], terms, 255 * SECOND, 3600)
+            steps = acquire(core, b"k", terms, 255 * SECOND, 3600)
             call = next(steps)
             session, answer = connect(core, 0), reply(b"A", 7, call.id)
             if terms.lease > call.lease_seconds:
