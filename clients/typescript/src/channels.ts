@@ -2,9 +2,9 @@
  * Orders requests across sessions (client-rules.md §5.5, §7.7; protocol-extensions.md E8). core.ts has the terms.
  *
  * A request on a silent or broken session may still execute later, after a cancel or keep that was sent on the next
- * session. So at protocol level 2, a session announces a channel number and a growing generation, and the server closes
- * the channel's older connection before it serves the new one. After this *takeover*, a request of the old session
- * executes before all requests of the new one, or never.
+ * session. So a session announces a channel number and a growing generation, and the server closes the channel's older
+ * connection before it serves the new one. After this *takeover*, a request of the old session executes before all
+ * requests of the new one, or never.
  *
  * A new session normally reuses the channel. If callers still wait on the old session, the new session gets a new
  * channel instead; once the old session is given up, its channel is *stale*, and a short-lived extra session takes it
@@ -75,7 +75,7 @@ export class Channels {
 
   /** Remember a closed session if a longer keep must wait for its takeover. */
   noteBroken(session: Session, now: number): void {
-    if (session.level === 2 && !session.takeoverDone && session.hasShorteningExtension) {
+    if (!session.takeoverDone && session.hasShorteningExtension) {
       this.broken.set(session, now + TOMBSTONE_TTL);
     }
   }
@@ -99,8 +99,7 @@ export class Channels {
   beginRetry(keep: Call, now: number): void {
     this.takeoverAt = now + SECOND;
     // Ping first: a full server evicts a connection whose client is idle, with its waiting acquires (E12.4).
-    for (const session of this.sessions)
-      if (session.acquires.size > 0 && session.level === 2 && !session.halfClose) session.ping();
+    for (const session of this.sessions) if (session.acquires.size > 0 && !session.halfClose) session.ping();
     for (const session of this.broken.keys()) if (session.mayShorten(keep)) this.markStale(session);
   }
 }

@@ -11,15 +11,14 @@
 import { createHash } from "node:crypto";
 
 export const MAX_KEY = 128;
-const MAX_FRAME = 192;
-/** The limit with the protocol extensions. */
-const MAX_SET_FRAME = 2080;
+/** The bytes of the longest reply: the grant of the largest key set. */
+const MAX_FRAME = 2080;
 /** The token of the first hello, which asks for level 1. */
 export const HELLO = "\xffTCKEXT1";
 /** The token of the second hello, which asks for level 2. */
 export const HELLO_2 = "\xffTCKEXT2";
-/** Modes of a lease extension (X): set the expiry; the same, after the work is done; never shorten the lease. */
-export const [SET, KEEP, RENEW] = [0, 1, 2];
+/** Modes of a lease extension (X): set the expiry, and mark the work done; never shorten the lease. */
+export const [KEEP, RENEW] = [1, 2];
 /** Reasons in an F (refused) reply. */
 export const [CANNOT_STORE, ABOVE_MAX_HOLD, DENIED] = [1, 2, 3];
 /** The holder limit that means a read lock. */
@@ -54,10 +53,6 @@ export function releaseFrame(token: string, key: string): string {
   return `R${token}${key}\n`;
 }
 
-export function extendFrame(token: string, seconds: number, key: string): string {
-  return `K${token}${encodeWord(seconds)}${key}\n`;
-}
-
 export function helloFrame(clientId: Buffer, name: string): string {
   return releaseFrame(HELLO, clientId.toString("hex") + encodeText(name.replaceAll(" ", "\t")));
 }
@@ -67,24 +62,7 @@ export function helloWithName(hello: string, name: string): string {
   return `${hello.slice(0, 1 + HELLO.length + 32)}${encodeText(name.replaceAll(" ", "\t"))}\n`;
 }
 
-/** Encode an acquire of protocol level 1, which adds a holder limit, key sets and long waits. */
-export function acquireWithFrame(
-  owner: string,
-  wait: number,
-  lease: number,
-  holderLimit: number,
-  keys: string,
-): string {
-  return `Q${encodeWord(wait)}${String.fromCharCode(lease, holderLimit >> 8, holderLimit & 255)}${owner}${keys}\n`;
-}
-
-export function extendWithFrame(
-  token: string,
-  seconds: number,
-  holderLimit: number,
-  mode: number,
-  keys: string,
-): string {
+export function extendFrame(token: string, seconds: number, holderLimit: number, mode: number, keys: string): string {
   return `X${token}${encodeWord(seconds)}${String.fromCharCode(holderLimit >> 8, holderLimit & 255, mode)}${keys}\n`;
 }
 
@@ -98,8 +76,8 @@ export function channelFrame(channel: number, generation: number): string {
 }
 
 /**
- * Encode an acquire of level 2. With `waitedMs`, a retry keeps its place in the server's queue. `mixesLimits` lets a
- * semaphore have holders with different limits.
+ * Encode an acquire that may have a holder limit, a key set or a long wait. With `waitedMs`, a retry keeps its place in
+ * the server's queue. `mixesLimits` lets a semaphore have holders with different limits.
  */
 export function waitFrame(
   owner: string,
@@ -120,20 +98,21 @@ export function inspectFrame(id: string, key: string): string {
 }
 
 /** Bytes before the text, by op. */
-const HEADER_SIZES: Record<string, number> = { A: 17, T: 9, B: 9, R: 9, N: 9, K: 9, M: 1, L: 1, E: 1 };
-const EXTENDED_HEADER_SIZES: Record<string, number> = { ...HEADER_SIZES, H: 9, C: 9, U: 9, V: 9, I: 26, F: 11 };
+const HEADER_SIZES: Record<string, number> = {
+  ...{ A: 17, T: 9, B: 9, R: 9, N: 9, K: 9, M: 1, L: 1, E: 1 }, // protocol 1
+  ...{ H: 9, C: 9, U: 9, V: 9, I: 26, F: 11 }, // its extensions
+};
 
-/** Return the reply at `start`, or undefined if it is incomplete. `extended` allows the protocol extensions. */
-export function parseReply(data: string, start: number, extended = false): Reply | undefined {
+/** Return the reply at `start`, or undefined if it is incomplete. */
+export function parseReply(data: string, start: number): Reply | undefined {
   const op = data[start]!;
   if (op === "\n") return { op, token: "", owner: "", text: "", end: start + 1 };
-  const head = (extended ? EXTENDED_HEADER_SIZES : HEADER_SIZES)[op];
+  const head = HEADER_SIZES[op];
   if (!head) throw new MalformedError(`a reply begins with ${JSON.stringify(op)}`);
-  const longest = extended ? MAX_SET_FRAME : MAX_FRAME;
   const at = start + head;
   const end = data.indexOf("\n", at);
-  if (end < 0 ? data.length - start > longest : end - start > longest) {
-    throw new MalformedError(`a reply is longer than ${longest} bytes`);
+  if (end < 0 ? data.length - start > MAX_FRAME : end - start > MAX_FRAME) {
+    throw new MalformedError(`a reply is longer than ${MAX_FRAME} bytes`);
   }
   if (end < 0) return undefined;
   if (op === "I" || op === "F") {

@@ -60,7 +60,7 @@ function secretOf(env: Env): ClientOptions["secret"] {
 }
 
 function checkSecret<T>(secret: T): T {
-  if (readSecret(secret).length === 0) throw new TypeError("it is empty");
+  if (!readSecret(secret)) throw new TypeError("it is empty");
   return secret;
 }
 

@@ -90,7 +90,7 @@ export class UnavailableError extends NotExecutedError {
   }
 }
 
-/** Client and server do not agree on secret or TLS. Only other settings help. */
+/** Client and server disagree on secret or TLS, or the server lacks the protocol extensions. */
 export class HandshakeError extends UnavailableError {
   static {
     identify(HandshakeError, "HandshakeError", "TICKETING_HANDSHAKE");
@@ -104,7 +104,7 @@ export class PausedError extends UnavailableError {
   }
 }
 
-/** The server, or a member of its cluster, is too old for a limit, a reader, a long wait, a name or a key set. */
+/** A member of the cluster must be upgraded before a limit, a reader or a key set can be used. */
 export class UnsupportedError extends NotExecutedError {
   static {
     identify(UnsupportedError, "UnsupportedError", "TICKETING_UNSUPPORTED");

@@ -19,7 +19,10 @@ import {
   UnsupportedError,
   WaitTimeoutError,
 } from "./errors.js";
-import { type Call, RESEND_AFTER, SECOND } from "./state.js";
+import { type Call, SECOND } from "./state.js";
+
+/** The pause before a keep is sent again that the server could not store. */
+const KEEP_RETRY_DELAY = SECOND;
 
 /** The part of `Core` that completes calls, or sends them again at once (requeue) or later (park). */
 export interface Completer {
@@ -53,8 +56,6 @@ export function completeResendable(
   now: number,
 ): void {
   call.confirmed = reply.op !== "N";
-  // At level 0, the reply has the query's result, in seconds, in place of a token.
-  if (call.kind === "maxHold") call.maxHoldMs = Number(codec.decodeToken(reply.token)) * SECOND;
   if (call.kind === "cancel") {
     // A cancel that reaches the same server on another channel (channels.ts) may have overtaken its acquire. It then
     // stays unconfirmed, and a failed wait is reported as indeterminate (waiting.ts).
@@ -67,8 +68,6 @@ export function completeResendable(
     core.park(call, now);
   } else if (call.confirmed || (call.resent && now < call.expiry)) {
     core.complete(call); // a resent release that gets N within the lease: an earlier copy probably succeeded (§3.2)
-  } else if (call.kind === "extend" && session.level < 2 && now + call.seconds * SECOND > call.maxExpiry) {
-    handleAboveMaxHold(core, session, call, now); // N may only mean that MAX_HOLD is reached (§5.3)
   } else {
     const again = call.resent ? ", or an earlier release did it, whose answer was lost" : "";
     core.complete(call, new NotHeldError(`the token does not hold the key: its lease has expired${again}`));
@@ -84,11 +83,11 @@ export function completeRefused(core: Completer, session: Connection, call: Call
     const error = new kind(
       "the server is unavailable: its disk cannot store the extension; or, after a crash, the hold has no place in its quota",
     );
-    if (call.renewedLease || now + RESEND_AFTER >= call.retryUntil) {
+    if (call.renewedLease || now + KEEP_RETRY_DELAY >= call.retryUntil) {
       core.complete(call, error);
     } else {
       call.parkedError = error;
-      core.park(call, now + RESEND_AFTER);
+      core.park(call, now + KEEP_RETRY_DELAY);
     }
   } else {
     const key = JSON.stringify(codec.decodeText(call.key));
@@ -102,7 +101,7 @@ export function completeRefused(core: Completer, session: Connection, call: Call
   }
 }
 
-/** Handle an extension that was refused, probably because it would exceed the server's MAX_HOLD. */
+/** Handle an extension that was refused because it would exceed the server's MAX_HOLD. */
 function handleAboveMaxHold(core: Completer, session: Connection, call: Call, now: number): void {
   const shorter = call.seconds - 1 - Math.floor((now - call.sentAt) / SECOND); // expires up to a second earlier
   if (now + call.seconds * SECOND <= call.maxExpiry) {

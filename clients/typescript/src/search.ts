@@ -74,8 +74,7 @@ export class LeaderSearch {
   nextAddress(silent: Session): string | undefined {
     if (this.awaitedPoll()) return undefined;
     const { addresses } = this.route;
-    // hasLevel1 is undefined until the handshake is complete.
-    const asked = [...this.sessions].filter((session) => session.hasLevel1 === undefined && this.isOneNode(session));
+    const asked = [...this.sessions].filter((session) => !session.negotiated && this.isOneNode(session));
     for (let tried = 0; tried < addresses.length; tried++) {
       const address = addresses[this.cursor++ % addresses.length];
       if (address !== silent.address && !asked.some((session) => session.address === address)) return address;

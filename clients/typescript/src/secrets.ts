@@ -2,8 +2,7 @@
  * Chooses the secret of each connection (docs/reference/client-rules.md §4.1).
  *
  * A *source* (a file or function) is read again for each connection, so that secrets can rotate. After a rejection, the
- * next connection tries the next candidate: each variant of the secret (without and with its byte order mark), then the
- * secret that a server accepted last.
+ * next connection tries the other of two: the current secret, and the one that a server accepted last.
  */
 import { closeSync, createReadStream, openSync, readSync, statSync } from "node:fs";
 import { stat } from "node:fs/promises";
@@ -22,12 +21,10 @@ export class Secrets {
   readonly #source: Source<unknown> | undefined;
   /** Names the source in messages. */
   readonly #name: string = "the secret function";
-  /** The secret's variants. Empty if the client has no secret, or an async function has not returned one yet. */
-  #variants: Buffer[] = [];
+  /** Undefined if the client has no secret, or an async function has not returned one yet. */
+  #secret: Buffer | undefined;
   /** The secret that a server accepted last. */
   #accepted: Buffer | undefined;
-  /** The index of the variant to try first. */
-  #first = 0;
   /** Rejections since the secret last changed or was accepted. */
   #rejects = 0;
 
@@ -46,7 +43,7 @@ export class Secrets {
     } else if (typeof secret === "function") {
       this.#source = new Source<unknown>(this.#name, "secret", secret, store);
     } else {
-      this.#variants = readSecret(secret);
+      this.#secret = readSecret(secret);
     }
   }
 
@@ -55,7 +52,7 @@ export class Secrets {
   }
 
   get hasSecret(): boolean {
-    return this.hasSource || this.#variants.length > 0;
+    return this.hasSource || this.#secret !== undefined;
   }
 
   /** Read the source, and wait briefly for it. A slow read serves a later connection. Reject if there is no secret. */
@@ -65,15 +62,12 @@ export class Secrets {
 
   /** Return the secret for a new connection. */
   pick(): Buffer | undefined {
-    const all = [...this.#variants];
-    if (this.#accepted && this.indexOf(this.#accepted) < 0) all.push(this.#accepted);
-    return all[(this.#first + this.#rejects) % all.length];
+    return this.#rejects % 2 === 1 && this.#accepted ? this.#accepted : this.#secret;
   }
 
   handleAccepted(secret: Buffer | undefined): void {
     if (!secret) return;
     this.#accepted = secret;
-    this.#first = Math.max(0, this.indexOf(secret));
     this.#rejects = 0;
   }
 
@@ -81,15 +75,11 @@ export class Secrets {
     if (secret && this.pick()?.equals(secret)) this.#rejects++; // otherwise pick has already switched
   }
 
-  private indexOf(secret: Buffer): number {
-    return this.#variants.findIndex((one) => one.equals(secret));
-  }
-
   private store(given: unknown): void {
-    const variants = readSecret(given);
-    if (!variants[0]) throw new TypeError(`${this.#name} gives no secret`);
-    if (!this.#variants[0]?.equals(variants[0])) this.#first = this.#rejects = 0;
-    this.#variants = variants;
+    const secret = readSecret(given);
+    if (!secret) throw new TypeError(`${this.#name} gives no secret`);
+    if (!this.#secret?.equals(secret)) this.#rejects = 0;
+    this.#secret = secret;
   }
 }
 

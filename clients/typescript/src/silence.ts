@@ -7,8 +7,8 @@
  * - While acquires wait, it checks for input twice a second, and probes after 5 s of silence. After 10 s the server
  *   counts as hung, and the acquires are abandoned (§2.12).
  * - In a cluster it probes after 1 s. After 2 s the session is *suspected*, and the client polls for a leader (§2.13).
- * - Other requests are resendable. An overdue one is resent on another session; at protocol level 2, only if a ping is
- *   unanswered too, because the server may be waiting for its disk (§3.4, §7.8).
+ * - Other requests are resendable. An overdue one is resent on another session, but only if a ping is unanswered too,
+ *   because the server may be waiting for its disk (§3.4, §7.8).
  *
  * The Go client checks at other intervals, and mostly by ping; the rules allow both. Probes have a second purpose here:
  * they move forward the time from which a waiting acquire's lease counts (session.ts).
@@ -102,7 +102,7 @@ export class SilenceDetector {
   }
 
   /**
-   * At level 2, postpone an overdue call and send a ping, unless the call's previous ping is unanswered. A server that
+   * Postpone an overdue call and send a ping, unless the call's previous ping is unanswered. A server that
    * answers pings is alive, and may only be waiting for its disk (§7.8).
    */
   maybeWaitLonger(call: Call, now: number, ping: () => void): void {

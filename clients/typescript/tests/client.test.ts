@@ -10,10 +10,17 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { inspect, promisify } from "node:util";
 
 import { now } from "../src/clock.js";
-import { encodeToken, extendFrame, NO_TOKEN, releaseFrame } from "../src/codec.js";
-import { Core } from "../src/core.js";
 import {
-  BusyError,
+  ABOVE_MAX_HOLD,
+  cancelFrame,
+  encodeToken,
+  extendFrame,
+  KEEP,
+  NO_TOKEN,
+  RENEW,
+  releaseFrame,
+} from "../src/codec.js";
+import {
   Client,
   ClientClosedError,
   HandshakeError,
@@ -27,12 +34,10 @@ import {
   Ticket,
   WaitTimeoutError,
 } from "../src/index.js";
-import { checkKeys, checkParams } from "../src/inputs.js";
-import { Secrets } from "../src/secrets.js";
+import { checkLock } from "../src/inputs.js";
 import type { Session } from "../src/session.js";
-import { newHello } from "../src/settings.js";
-import { Lease } from "../src/state.js";
-import { Steps } from "../src/steps.js";
+import { IMMEDIATE_TIMEOUT, Lease } from "../src/state.js";
+import { connect, newCore } from "./sans-io.js";
 import { conclusive, program, root, startServer } from "./server.js";
 
 let server: Awaited<ReturnType<typeof startServer>>;
@@ -126,12 +131,13 @@ test("inputs", async () => {
   assert.throws(() => new Client([]), TypeError);
   assert.throws(() => new Client("127.0.0.1:1", { tls: { cert: "x", key: "x" } }));
   const keepMs = 87_600 * 3_600_000; // the longest MAX_HOLD
-  checkParams({ budgetMs: 0, slots: 64, keepMs });
-  for (const wrong of [{ slots: 65 }, { slots: -1 }, { slots: 1.5 }, { keepMs: keepMs + 1 }, { keepMs: -1 }]) {
-    assert.throws(() => checkParams({ budgetMs: 0, ...wrong }), InvalidInputError);
-  }
-  checkKeys(["x".repeat(125)], 64);
-  assert.throws(() => checkKeys(["x".repeat(126)], 64), InvalidInputError);
+  checkLock({ budgetMs: 0, keepMs });
+  for (const wrong of [keepMs + 1, -1])
+    assert.throws(() => checkLock({ budgetMs: 0, keepMs: wrong }), InvalidInputError);
+  const begun = () => assert.fail("the work has begun");
+  await assert.rejects(client.lock("a b", { budgetMs: 0 }, begun), /contains a space/);
+  await assert.rejects(client.lockSet("ab" as never, { budgetMs: 0 }, begun), /must be an array/);
+  await assert.rejects(client.lockSet(["a", "a"], { budgetMs: 0 }, begun), /each once/);
 });
 
 test("TLS asks for a certificate of a known authority", async (t) => {
@@ -161,24 +167,6 @@ test("close ends calls", async () => {
   await ended;
   await assert.rejects(other.acquire("closed", { budgetMs: 0 }), ClientClosedError);
 });
-
-test("close while several keys are acquired: the first one is released", () =>
-  conclusive(async (attempt) => {
-    const [first, second] = [`closing-${attempt}-1`, `closing-${attempt}-2`];
-    await (await client.acquire(first, { budgetMs: 0 })).release(); // connect first
-    const other = new Client(server.address);
-    const { signal } = new AbortController();
-    let closed: Promise<void> | undefined;
-    let calls = 0;
-    signal.addEventListener = () => {
-      if (++calls === 2) queueMicrotask(() => (closed = other.close())); // the second key is not yet sent
-    };
-    const begun = () => assert.fail("the work has begun");
-    const work = other.lockAll([first, second], { budgetMs: 0, leaseMs: 100_000, signal }, begun);
-    await assert.rejects(work, ClientClosedError);
-    await closed;
-    await (await client.acquire(first, { budgetMs: 0, waitMs: 0 })).release();
-  }));
 
 test("a lease is extended", async (t) => {
   const extending = await startServer({ MAX_HOLD: "1h" });
@@ -212,96 +200,6 @@ test("without MAX_HOLD", async () => {
   assert.ok(performance.now() - start >= 4900);
 });
 
-test("slots: never more than three at a time, and each gets its turn", async () => {
-  let [inside, most] = [0, 0];
-  const work = () =>
-    client.lock("partner", { budgetMs: 0, leaseMs: 100_000, slots: 3 }, async () => {
-      most = Math.max(most, ++inside);
-      await sleep(1);
-      inside--;
-    });
-  await Promise.all(Array.from({ length: 30 }, work));
-  assert.ok(most <= 3);
-  const take = () => client.acquire("partner", { budgetMs: 0, waitMs: 20_000, slots: 3 });
-  const tickets = [await take(), await take(), await take()];
-  assert.deepEqual(tickets.map((ticket) => ticket.key).sort(), ["partner/1", "partner/2", "partner/3"]);
-  await assert.rejects(client.acquire("partner", { budgetMs: 0, waitMs: 0, slots: 3 }), WaitTimeoutError);
-  await assert.rejects(client.acquire("partner", { budgetMs: 0, slots: 3, signal: AbortSignal.timeout(50) }), {
-    name: "TimeoutError",
-  });
-  await Promise.all(tickets.map((ticket) => ticket.release()));
-});
-
-test("more than ten slots give no warning", async (t) => {
-  const warnings: Error[] = [];
-  // After a stall, a release is resent.
-  const listen = (warning: Error) => /is not confirmed/.test(warning.message) || warnings.push(warning);
-  process.on("warning", listen);
-  t.after(() => process.off("warning", listen));
-  const slots = Array.from({ length: 11 }, (_, i) => `many/${i + 1}`);
-  await client.lockAll(slots, { budgetMs: 0, leaseMs: 100_000 }, () =>
-    assert.rejects(client.acquire("many", { budgetMs: 0, slots: 11, signal: AbortSignal.timeout(1000) }), {
-      name: "TimeoutError",
-    }),
-  );
-  assert.deepEqual(warnings, []);
-});
-
-test("several keys, all or none", async () => {
-  const work = (keys: string[]) =>
-    client.lockAll(keys, { budgetMs: 0 }, (tickets) => {
-      assert.deepEqual(
-        tickets.map((ticket) => ticket.key),
-        ["a", "b"],
-      );
-    });
-  await Promise.all(Array.from({ length: 40 }, (_, i) => work(i % 2 ? ["a", "b"] : ["b", "a"])));
-  const holder = await client.acquire("b", { budgetMs: 0 });
-  const begun = () => assert.fail("all or none");
-  await assert.rejects(client.lockAll(["a", "b"], { budgetMs: 0, waitMs: 0 }, begun), WaitTimeoutError);
-  await (await client.acquire("a", { budgetMs: 0, waitMs: 20_000 })).release(); // lockAll has released the key
-  await holder.release();
-  await assert.rejects(client.lockAll("ab" as never, { budgetMs: 0 }, begun), /must be an array/);
-  await assert.rejects(client.lockAll(["a", "a"], { budgetMs: 0 }, begun), InvalidInputError);
-});
-
-test("several keys: when one release fails, the others are released", async () => {
-  for (let attempt = 0; ; attempt++) {
-    const [a, b] = [`lost-${attempt}-a`, `lost-${attempt}-b`];
-    const start = performance.now();
-    const work = client.lockAll([a, b], { budgetMs: 0, leaseMs: 100_000 }, (tickets) =>
-      client.release(b, tickets[1]!.token),
-    );
-    const error = await work.catch((error: unknown) => error);
-    if (performance.now() - start >= 1000) continue; // a release that was repeated does not fail
-    assert.ok(error instanceof ReleaseError, String(error));
-    await (await client.acquire(a, { budgetMs: 0, waitMs: 0 })).release();
-    return;
-  }
-});
-
-test("a signal that is aborted between two attempts ends the waiting", async () => {
-  const holder = await client.acquire("between-b", { budgetMs: 0 });
-  const slot = await client.acquire("between", { budgetMs: 0, slots: 1 });
-
-  const first = new AbortController();
-  Object.defineProperty(first.signal, "aborted", {
-    get: () => {
-      queueMicrotask(() => first.abort()); // the client has between-a, and goes on
-      return false;
-    },
-  });
-  const options = { budgetMs: 0, waitMs: 20_000 };
-  const both = client.lockAll(["between-a", "between-b"], { ...options, signal: first.signal }, () => {});
-  await assert.rejects(both, { name: "AbortError" });
-
-  const second = new AbortController();
-  second.signal.removeEventListener = () => second.abort(); // the slot was not free
-  const waiting = client.acquire("between", { ...options, slots: 1, signal: second.signal });
-  await assert.rejects(waiting, { name: "AbortError" });
-  await Promise.all([holder.release(), slot.release()]);
-});
-
 test("one leader", async () => {
   const leads: bigint[] = [];
   const result = await client.lead("leader", { leaseMs: 3000 }, async (ticket) => {
@@ -321,43 +219,33 @@ test("one leader", async () => {
   await assert.rejects(vain, HandshakeError); // waiting does not cure it
 });
 
-/** Return the next connection of a core without I/O. It has sent what was queued. */
-function connect(core: Core, now: number): Session {
-  core.advance(now);
-  const session = core.changed.pop()!;
-  session.handleConnected(now);
-  session.handleData("none 12345678\n", now);
-  session.handleData(`N${session.takeOutput().slice(1)}`, now); // the hello
-  core.advance(now);
-  return session;
-}
-
 test("a lead that is extended ends before the lease", () => {
-  const core = new Core(["a:1"], new Secrets(), false, newHello());
+  const core = newCore("a:1");
   const lease = new Lease("k", encodeToken(7n), 10, 0);
   core.applyExpiryMargin(lease);
   assert.equal(lease.expiry, 9500);
   core.startRenewing(lease, 3600);
   const session = connect(core, 4000);
-  assert.equal(session.takeOutput()?.[0], "K");
+  assert.equal(session.takeOutput(), extendFrame(encodeToken(7n), 10, 1, RENEW, "k"));
   session.handleData(`K${encodeToken(7n)}k\n`, 5000);
   assert.equal(lease.expiry, 13_500);
 });
 
-test("an old extension does not undo keep", () => {
-  const core = new Core(["a:1"], new Secrets(), false, newHello());
+test("an unanswered renewal is not resent behind a keep", () => {
+  const core = newCore("a:1");
   const token = encodeToken(7n);
   const lease = new Lease("k", token, 30, 0);
   core.startRenewing(lease, 3600);
-  assert.equal(connect(core, 10_000).takeOutput(), extendFrame(token, 30, "k"));
-  core.forget(lease);
+  const silent = connect(core, 10_000);
+  assert.equal(silent.takeOutput(), extendFrame(token, 30, 1, RENEW, "k"));
+  core.pauseRenewals(lease);
   core.extend(lease, 600, 11_000);
-  core.advance(11_000); // the first connection does not answer
-  assert.equal(connect(core, 12_000).takeOutput(), extendFrame(token, 600, "k"));
+  silent.handleClosed(undefined, 11_000);
+  assert.equal(connect(core, 12_000).takeOutput(), extendFrame(token, 600, 1, KEEP, "k"));
 });
 
 test("the late answer to an extension is not taken for that to the release", () => {
-  const core = new Core(["a:1"], new Secrets(), false, newHello());
+  const core = newCore("a:1");
   const token = encodeToken(7n);
   const lease = new Lease("k", token, 30, 0);
   core.startRenewing(lease, 3600);
@@ -365,7 +253,7 @@ test("the late answer to an extension is not taken for that to the release", () 
   core.forget(lease);
   const release = core.release("k", token, 30_000, false, 10_500);
   core.advance(10_500);
-  core.advance(11_000); // the extension is overdue
+  core.advance(11_000); // the ping behind the extension is unanswered, so that is overdue
   session.handleData(`K${token}k\n`, 11_200);
   assert.ok(!release.completed);
   session.handleData(`R${token}k\n`, 11_300);
@@ -374,16 +262,20 @@ test("the late answer to an extension is not taken for that to the release", () 
 
 test("keep: a late host finds the key locked, up to MAX_HOLD", async (t) => {
   const asked: number[] = [];
+  const answerKeep = (header: string) => {
+    const token = header.slice(0, 8);
+    const seconds = Buffer.from(header, "latin1").readUInt32BE(8);
+    if (!asked.includes(seconds)) asked.push(seconds);
+    const isTooLate = seconds === asked[0];
+    return isTooLate ? `F${token}K${String.fromCharCode(ABOVE_MAX_HOLD)}k\n` : `K${token}k\n`;
+  };
   const scripted = createServer((socket) => {
     socket.on("error", () => {}).write("none 12345678\n");
     socket.on("data", (bytes) => {
-      const data = bytes.subarray(bytes.findIndex((byte) => byte !== 10)); // a slow greeting is asked for with newlines
-      if (bytes.every((byte) => byte === 10)) return;
-      if (data[1] === 0xff) return void socket.write(`N${data.toString("latin1", 1)}`, "latin1"); // the hello
-      const [token, seconds, key] = [data.toString("latin1", 1, 9), data.readUInt32BE(9), data.toString("latin1", 13)];
-      if (seconds > 0 && !asked.includes(seconds)) asked.push(seconds);
-      const op = seconds === asked[0] ? "N" : "K"; // the first one has come too late
-      socket.write(seconds > 0 ? `${op}${token}${key}` : `K${encodeToken(100n)}${key}`, "latin1");
+      // The frames here are a hello, a keep, and the newlines that ask for a slow greeting.
+      for (const [, level, keep] of bytes.toString("latin1").matchAll(/R\xffTCKEXT([12]).*?\n|X(.{15})k\n/gs)) {
+        socket.write(keep ? answerKeep(keep) : `H${encodeToken(100n)}${level}\n`, "latin1");
+      }
     });
   });
   await once(scripted.listen(0, "127.0.0.1"), "listening");
@@ -403,32 +295,8 @@ test("keep: a late host finds the key locked, up to MAX_HOLD", async (t) => {
   assert.equal(asked.length, 2);
 });
 
-test("the question for MAX_HOLD begins at the server that the client uses", async (t) => {
-  let connections = 0;
-  const away = createServer((socket) => {
-    connections++;
-    socket.destroy();
-  });
-  await once(away.listen(0, "127.0.0.1"), "listening");
-  t.after(() => away.close());
-  await using other = new Client([`127.0.0.1:${(away.address() as AddressInfo).port}`, server.address]);
-  await other.acquire("question", { budgetMs: 0 });
-  for (let before = -1, tries = 0; connections !== before; tries++) {
-    assert.ok(tries < 5, "each question went to the other server"); // a query does if its reply takes a second
-    before = connections;
-    assert.equal(await other.maxHoldMs(), 0);
-  }
-});
-
-test("a slot may be granted: the error says so, whatever the answers for the other slots were", async (t) => {
-  const errors = [new WaitTimeoutError(), new WaitTimeoutError(), new BusyError(), new IndeterminateError()];
-  await using other = new Client(server.address);
-  t.mock.method(Steps.prototype, "waitFor", () => Promise.reject(errors.shift()!));
-  await assert.rejects(other.acquire("unclear", { budgetMs: 0, slots: 2 }), IndeterminateError);
-});
-
 test("an earlier copy may have released the key, also if a later one was not executed", () => {
-  const core = new Core(["a:1"], new Secrets(), false, newHello());
+  const core = newCore("a:1");
   const release = core.release("k", encodeToken(7n), 30_000, false, 0);
   connect(core, 0).handleClosed(undefined, 0);
   connect(core, 1000).handleData("Enot_active\n", 1000);
@@ -437,7 +305,7 @@ test("an earlier copy may have released the key, also if a later one was not exe
 });
 
 test("late grants are released for ever: the limit is for those that are on their way", () => {
-  const core = new Core(["a:1"], new Secrets(), false, newHello());
+  const core = newCore("a:1");
   let session: Session | undefined;
   for (let i = 1n; i < 1100n; i++) {
     core.compensate("k", encodeToken(i), 0);
@@ -449,15 +317,17 @@ test("late grants are released for ever: the limit is for those that are on thei
 });
 
 test("an attempt with wait 0 has 5 s for its answer", () => {
-  const core = new Core(["a:1"], new Secrets(), false, newHello());
-  const call = core.acquire("k/1", true, 30, 200_000); // the deadline of a long wait for slots
+  const core = newCore("a:1");
+  const call = core.acquire("k", true, 30, IMMEDIATE_TIMEOUT);
   connect(core, 0);
+  core.advance(4999);
+  assert.ok(!call.completed);
   core.advance(5000);
   assert.ok(call.error instanceof IndeterminateError);
 });
 
 test("a lease counts from before the grant, also when the answer to a later probe is read with it", () => {
-  const core = new Core(["a:1"], new Secrets(), false, newHello());
+  const core = newCore("a:1");
   const call = core.acquire("k", false, 10, 60_000);
   const session = connect(core, 0);
   core.advance(1000);
@@ -466,19 +336,22 @@ test("a lease counts from before the grant, also when the answer to a later prob
   assert.equal(core.acceptGrant(call, 0, 1500).expiry, 10_000);
 });
 
-test("an abandoned attempt is taken back when the last caller on its connection has its answer", () => {
-  const core = new Core(["a:1"], new Secrets(), false, newHello());
+test("an abandoned attempt is cancelled on the connection where another caller waits", () => {
+  const core = newCore("a:1");
   const abandoned = core.acquire("a", false, 10, 60_000);
   const other = core.acquire("b", false, 10, 60_000);
   const session = connect(core, 0);
-  core.abandon(abandoned, 1000);
-  assert.ok(!session.halfClose);
-  session.handleData(`A${encodeToken(7n)}${other.id}b\n`, 2000);
-  assert.ok(session.halfClose); // the half-close makes the server drop the session's waiters
+  session.takeOutput();
+  core.abandon(abandoned, 100);
+  core.advance(100);
+  assert.equal(session.takeOutput(), cancelFrame(abandoned.id, "a"));
+  session.handleData(`T${abandoned.id}a\nC${abandoned.id}a\nA${encodeToken(7n)}${other.id}b\n`, 200);
+  assert.equal(other.token, encodeToken(7n));
+  assert.ok(!session.halfClose && !session.closed);
 });
 
 test("a client that is being closed extends no lease", () => {
-  const core = new Core(["a:1"], new Secrets(), false, newHello());
+  const core = newCore("a:1");
   core.close(0);
   core.startRenewing(new Lease("k", encodeToken(7n), 30, 0), 3600);
   core.advance(10_000);

@@ -6,16 +6,14 @@ import { test } from "node:test";
 import * as codec from "../src/codec.js";
 import { InvalidInputError } from "../src/errors.js";
 import { checkKey, parseAddress } from "../src/inputs.js";
+import { type KeyInfo, parseInfo } from "../src/inspect.js";
 import { root } from "./server.js";
 
-type Vector = Record<string, string> & {
-  wait: number;
-  seconds: number;
-  lease: number;
-  secret: unknown;
-  malformed: boolean;
-  valid: boolean;
-};
+type NumberField =
+  "wait" | "wait_ms" | "waited_ms" | "clock_ms" | "seconds" | "lease" | "limit" | "generation" | "reason";
+type Vector = Record<string, string> &
+  Record<NumberField, number> &
+  Record<"malformed" | "valid" | "mix", boolean> & { secret: unknown };
 
 const vectors = JSON.parse(readFileSync(new URL("clients/vectors.json", root), "utf8")) as Record<string, Vector[]>;
 const bytes = (hex: string) => Buffer.from(hex, "hex").toString("latin1");
@@ -34,37 +32,60 @@ test("greetings", () => {
   }
 });
 
+function encode(vector: Vector): string {
+  const { op, lease, limit, seconds } = vector;
+  const keys = codec.encodeText(vector.key ?? vector.keys ?? "");
+  const [owner, token] = [number(vector.owner), number(vector.token)];
+  if (op === "hello" && vector.id) return codec.helloFrame(Buffer.from(vector.id, "hex"), vector.name!);
+  if (op === "hello") return codec.channelFrame(Number(vector.channel), vector.generation);
+  if (op === "acquire" && vector.key) return codec.acquireFrame(owner, vector.wait, lease, keys);
+  if (op === "acquire") {
+    return codec.waitFrame(owner, vector.wait_ms, lease, limit, vector.mix, vector.waited_ms, vector.clock_ms, keys);
+  }
+  if (op === "extend") return codec.extendFrame(token, seconds, limit, codec.KEEP, keys);
+  if (op === "renew") return codec.extendFrame(token, seconds, limit, codec.RENEW, keys);
+  if (op === "cancel") return codec.cancelFrame(owner, keys);
+  if (op === "inspect") return codec.inspectFrame(owner, keys);
+  return codec.releaseFrame(token, keys);
+}
+
 test("requests", () => {
-  for (const { op, wait, lease, owner, token, seconds, key, bytes: want } of vectors.requests!) {
-    const text = codec.encodeText(key!);
-    const frame =
-      op === "acquire"
-        ? codec.acquireFrame(number(owner), wait, lease, text)
-        : op === "extend"
-          ? codec.extendFrame(number(token), seconds, text)
-          : codec.releaseFrame(number(token), text);
-    assert.equal(Buffer.from(frame, "latin1").toString("hex"), want);
+  for (const vector of [...vectors.requests!, ...vectors.extension_requests!, ...vectors.level2_requests!]) {
+    if (/^[KQ]/.test(bytes(vector.bytes!))) continue; // the client sends X and W instead
+    assert.equal(Buffer.from(encode(vector), "latin1").toString("hex"), vector.bytes);
   }
 });
 
+function assertInfo(info: KeyInfo, vector: Vector): void {
+  for (const name of ["holders", "waiters", "limit", "kept", "reserved", "own", "paused", "names"] as const) {
+    assert.deepEqual(info[name], vector[name], name);
+  }
+  assert.equal(info.largestLimit, vector.largest);
+  assert.equal(info.remainingMs, vector.left_ms);
+}
+
 test("replies", () => {
-  for (const { op, owner, token, text, bytes: hex } of vectors.replies!) {
-    const frame = bytes(hex!);
-    const want = {
-      op,
-      token: number(token),
-      owner: number(owner),
-      text: codec.encodeText(text!),
-      end: frame.length + 1,
-    };
-    assert.deepEqual(codec.parseReply(`\n${frame}${frame}`, 1), want);
-    if (token) assert.equal(codec.decodeToken(want.token), BigInt(token));
+  for (const vector of [...vectors.replies!, ...vectors.extension_replies!, ...vectors.level2_replies!]) {
+    const { op, owner, token } = vector;
+    const frame = bytes(vector.bytes!);
+    const { text, ...head } = codec.parseReply(`\n${frame}${frame}`, 1)!;
+    assert.deepEqual(head, { op, token: number(token), owner: number(owner), end: frame.length + 1 });
+    if (op === "I") assertInfo(parseInfo("k", text), vector);
+    else if (op === "F") assert.equal(text, vector.request + String.fromCharCode(vector.reason) + vector.text);
+    else assert.equal(text, codec.encodeText(vector.text!));
+    if (token) assert.equal(codec.decodeToken(head.token), BigInt(token));
     for (let size = 1; size < frame.length; size++) assert.equal(codec.parseReply(frame.slice(0, size), 0), undefined);
   }
 });
 
+test("the longest reply", () => {
+  assert.equal(codec.parseReply("E".repeat(2080), 0), undefined);
+  assert.throws(() => codec.parseReply("E".repeat(2081), 0), codec.MalformedError);
+});
+
 test("malformed replies", () => {
-  for (const { why, bytes: hex } of vectors.malformed_replies!) {
+  for (const { why, bytes: hex, plain_only: plainOnly } of vectors.malformed_replies!) {
+    if (plainOnly) continue;
     assert.throws(() => codec.parseReply(bytes(hex!), 0), codec.MalformedError, why);
   }
 });

@@ -65,12 +65,10 @@ interface Report {
   token?: string;
   message?: string;
   jobs?: boolean;
-  hold_names?: boolean;
   candidates?: boolean;
   certificates?: boolean;
   certificate_fallback?: boolean;
   first_dial?: boolean;
-  max_hold_advice?: boolean;
   differences?: string[];
   run?: number;
   held?: boolean;
@@ -142,12 +140,10 @@ async function control(request: Request): Promise<Report> {
     extensions: true,
     level: 2,
     jobs: true,
-    hold_names: true,
     candidates: true,
     certificates: true,
     certificate_fallback: true,
     first_dial: true,
-    max_hold_advice: true,
     differences: ["repeats_released_lead", "cancel_ends_held"],
   };
 }
@@ -252,7 +248,7 @@ async function call(request: Request): Promise<Report> {
     case "acquire": {
       const cancel = new AbortController();
       cancels.set(request.id, cancel);
-      const options = { ...terms(request), signal: cancel.signal };
+      const { keepMs: _, ...options } = { ...terms(request), name: request.name, signal: cancel.signal };
       const granted = await (request.keys
         ? client.acquireSet(request.keys, options)
         : client.acquire(request.key, options));
@@ -260,7 +256,7 @@ async function call(request: Request): Promise<Report> {
       return { result: "granted", token: String(granted.token) };
     }
     case "run":
-      return client.lockAll(request.keys!, terms(request), () => ({ result: "ok" }));
+      return client.lockSet(request.keys!, terms(request), () => ({ result: "ok" }));
     case "job":
       return job(request);
     case "status": {

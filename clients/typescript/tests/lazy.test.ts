@@ -36,7 +36,6 @@ const calls = {
   hold: `await client.hold("k", rows)`,
   lead: `await client.lead("k", {}, rows)`,
   lock: `await client.lock("k", { budgetMs: 0 }, rows)`,
-  lockAll: `await client.lockAll(["k", "l"], { budgetMs: 0 }, rows)`,
   lockSet: `await client.lockSet(["k", "l"], { budgetMs: 0 }, rows)`,
   candidate: `const one = client.candidate("k", () => { one.stop(); return rows(); }); await one.wait()`,
 };

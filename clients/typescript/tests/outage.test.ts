@@ -138,9 +138,9 @@ describe("outage", { concurrency: true, timeout: 120_000 }, () => {
     await (await other.acquire("kept-away", { budgetMs: 0, waitMs: 20_000 })).release();
   });
 
-  test("close while keys are released behind work that failed: all are released", async () => {
+  test("close during the release behind work that failed: the keys are released", async () => {
     const client = new Client(plain.address);
-    const work = client.lockAll(["failed-1", "failed-2"], { budgetMs: 0, leaseMs: 100_000 }, () => {
+    const work = client.lockSet(["failed-1", "failed-2"], { budgetMs: 0, leaseMs: 100_000 }, () => {
       setImmediate(() => void client.close());
       throw new RangeError("mine");
     });

@@ -12,7 +12,7 @@ import { createServer, TLSSocket } from "node:tls";
 
 import { Client } from "../src/index.js";
 import { newHello, readSecret } from "../src/settings.js";
-import { program, root, startServer } from "./server.js";
+import { root, startServer } from "./server.js";
 
 const server = await startServer({ MAX_HOLD: "1h" });
 const client = new Client(server.address);
@@ -20,24 +20,6 @@ const client = new Client(server.address);
 after(async () => {
   await client.close();
   await server.stop();
-});
-
-test("work that blocks the event loop has one slot", async () => {
-  const other = new Client(server.address);
-  const held = await Promise.all([1, 2, 3, 4].map((i) => other.acquire(`pool/${i}`, { budgetMs: 0 })));
-  // Another call waits, so the connection cannot be closed to cancel the spare attempts.
-  const taken = await other.acquire("taken", { budgetMs: 0 });
-  const waiting = client.acquire("taken", { budgetMs: 0 });
-  const working = client.lock("pool", { budgetMs: 0, slots: 4 }, (ticket) => {
-    const free = held.filter(({ key }) => key !== ticket.key);
-    for (const { key } of free) execFileSync(program, ["acquire", key, "--wait=10s", `--addr=${server.address}`]);
-    return free.length;
-  });
-  for (const { key } of held) while ((await other.inspect(key)).waiters === 0) await sleep(10);
-  await Promise.allSettled(held.map((ticket) => ticket.release()));
-  assert.equal(await working, 3);
-  await Promise.all([taken.release(), waiting]);
-  await other.close();
 });
 
 test("the id is read from the kernel at the first connection, so no snapshot contains it", async (t) => {
@@ -122,15 +104,40 @@ test("wrong options are named", async () => {
     { keep: 10 },
     { wait_ms: 0 },
     { laeseMs: 1 },
-    { slot: 2 },
+    { name: 2 },
     { extend: "no" },
     { signal: {} },
   ] as object[]) {
     await assert.rejects(client.acquire("k", { budgetMs: 0, ...wrong }), new RegExp(Object.keys(wrong)[0]!));
   }
-  const warning = once(process, "warning");
-  await client.lock("k", { budgetMs: 0, ...{ ttl: 5 } }, () => {});
-  assert.match(String(await warning), /unknown option ttl/);
+});
+
+test("every call refuses an unknown option, and takes no lock", async () => {
+  const begun = () => assert.fail("the work has begun");
+  const wrong = { slots: 4 } as object;
+  const calls = [
+    () => client.hold("k", wrong, begun),
+    () => client.tryHold("k", wrong, begun),
+    () => client.lead("k", wrong, begun),
+    () => client.candidate("k", wrong, begun),
+    () => client.acquire("k", { budgetMs: 0, ...wrong }),
+    () => client.acquireSet(["k"], { budgetMs: 0, ...wrong }),
+    () => client.lock("k", { budgetMs: 0, ...wrong }, begun),
+    () => client.lockSet(["k"], { budgetMs: 0, ...wrong }, begun),
+    () => new Client(server.address, wrong),
+  ];
+  for (const call of calls) {
+    await assert.rejects(async () => call(), /InvalidInputError: unknown option slots: the options are \w+/, `${call}`);
+  }
+  await assert.rejects(client.hold("k", { limt: 4 } as object, begun), /unknown option limt/);
+  await assert.rejects(client.hold("k", { limits: 4 } as object, begun), /did you mean limit\?/);
+  await assert.rejects(client.acquire("k", { budgetMs: 0, ...{ keepMs: 1 } }), /unknown option keepMs/);
+  assert.equal((await client.inspect("k")).holders, 0);
+});
+
+test("lock names its holder", async () => {
+  const names = await client.lock("k", { budgetMs: 0, name: "job 7" }, async () => (await client.inspect("k")).names);
+  assert.deepEqual(names, ["job 7"]);
 });
 
 test("a set has one ticket", async () => {
@@ -139,17 +146,11 @@ test("a set has one ticket", async () => {
   await client.release(["to", "from"], set.token);
 });
 
-test("tickets by key", () =>
-  client.lockAll(["to", "from"], { budgetMs: 0 }, (tickets) => {
-    assert.deepEqual(tickets, [tickets.get("from"), tickets.get("to")]);
-    assert.throws(() => tickets.get("other"), RangeError);
-  }));
-
 test("a secret file in any encoding", () => {
   for (const mark of ["", "\ufeff"]) {
     const text = `${mark}#\r\n# production\r\nhush\r\nold`;
     for (const file of [text, Buffer.from(text, "utf16le"), Buffer.from(text, "utf16le").swap16()]) {
-      assert.deepEqual(readSecret(file), [Buffer.from("hush")]);
+      assert.deepEqual(readSecret(file), Buffer.from("hush"));
     }
   }
   assert.throws(() => readSecret("#\n# production\n"), /comments/);

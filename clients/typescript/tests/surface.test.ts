@@ -11,8 +11,8 @@ type ClientOptions = Optional<SecretOptions & { tls: boolean | ConnectionOptions
 type FromEnvOptions = Optional<{ env: Readonly<Record<string, string | undefined>>; name: string }>;
 type LeadOptions = Optional<{ leaseMs: number; signal: AbortSignal }>;
 type NamedOptions = LeadOptions & Optional<{ name: string }>;
-type Terms = { waitMs: number; extend: boolean; slots: number; longWaitMs: number; limit: number; shared: boolean };
-type LockOptions = LeadOptions & { budgetMs: number } & Optional<Terms>;
+type Terms = { waitMs: number; extend: boolean; longWaitMs: number; limit: number; shared: boolean };
+type LockOptions = NamedOptions & { budgetMs: number } & Optional<Terms>;
 type WorkOptions = LockOptions & Optional<{ keepMs: number }>;
 type HoldTerms = Optional<{ waitMs: number; limit: number; shared: boolean; keepMs: number }>;
 type HoldOptions = NamedOptions & HoldTerms;
@@ -29,10 +29,6 @@ interface Ticket extends AsyncDisposable {
   readonly signal: AbortSignal;
   release: () => Promise<void>;
   keep: (ms: number) => Promise<void>;
-}
-
-interface Tickets extends ReadonlyArray<Ticket> {
-  get: (key: string) => Ticket;
 }
 
 interface KeyInfo
@@ -61,7 +57,6 @@ interface Client extends AsyncDisposable {
   inspect: (key: string) => Promise<KeyInfo>;
   acquire: (key: string, options: LockOptions) => Promise<Ticket>;
   lock: <T>(key: string, options: WorkOptions, work: Work<Ticket, T>) => Promise<T>;
-  lockAll: <T>(keys: readonly string[], options: WorkOptions, work: Work<Tickets, T>) => Promise<T>;
   acquireSet: (keys: readonly string[], options: LockOptions) => Promise<Ticket>;
   lockSet: <T>(keys: readonly string[], options: WorkOptions, work: Work<Ticket, T>) => Promise<T>;
   candidate: {
@@ -93,7 +88,6 @@ export type OptionNames = [
   Pick<api.KeyInfo, keyof KeyInfo>,
   Pick<api.LeadOptions, keyof NamedOptions>,
   Pick<api.LockOptions, keyof LockOptions>,
-  Pick<api.Tickets, "get">,
   Pick<api.WorkOptions, keyof WorkOptions>,
 ];
 

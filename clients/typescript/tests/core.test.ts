@@ -1,40 +1,80 @@
-/** The core without I/O, at level 2: time is an argument. */
+/** The core without I/O: time is an argument. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 
 import * as codec from "../src/codec.js";
 import { Core } from "../src/core.js";
+import { HandshakeError, UnavailableError } from "../src/errors.js";
 import { Secrets } from "../src/secrets.js";
 import type { Session } from "../src/session.js";
 import { newHello } from "../src/settings.js";
 import { type Call, Lease } from "../src/state.js";
+import { connect, greet, newCore } from "./sans-io.js";
 
 const TOKEN = codec.encodeToken(7n);
-const WELCOME = `H${codec.encodeToken(3600n)}1\nH${codec.encodeToken(3600n)}2\n`;
-
-const newCore = (...addresses: string[]) => new Core(addresses, new Secrets(), false, newHello());
-
-/** Return the newest connection, which has been answered up to its hellos and has taken what was queued. */
-function connect(core: Core, now: number): Session {
-  core.advance(now);
-  const session = core.changed.findLast((one) => !one.connected && !one.closed)!;
-  session.handleConnected(now);
-  session.handleData("none 12345678\n", now);
-  session.takeOutput();
-  session.handleData(WELCOME, now);
-  core.advance(now);
-  return session;
-}
 
 /** Begin an attempt of a wait that retries. */
 function wait(core: Core, key: string, immediate = false): Call {
   return Object.assign(core.acquire(key, immediate, 30, 3_600_000), { retriesIndeterminate: true });
 }
 
+test("a plain call waits for both hellos", () => {
+  const core = newCore("a:1");
+  const call = core.acquire("k", false, 30, 60_000);
+  const session = greet(core, 0);
+  for (const level of [1, 2]) {
+    assert.equal(session.takeOutput(), "");
+    session.handleData(`H${codec.encodeToken(3600n)}${level}\n`, 0);
+    core.advance(0);
+  }
+  assert.equal(session.takeOutput(), codec.acquireFrame(call.id, 60, 30, "k"));
+});
+
+test("a server without both levels is refused", () => {
+  const second = `N${codec.HELLO_2}k\n`;
+  for (const answer of [`N${codec.HELLO}k\n`, second, `H${codec.encodeToken(3600n)}1\n${second}`]) {
+    const core = newCore("a:1");
+    const call = core.acquire("k", false, 30, 60_000);
+    // Each step is longer than the backoff.
+    for (let now = 0; !call.completed; now += 500) {
+      const session = greet(core, now);
+      session.handleData(answer, now);
+      assert.equal(session.takeOutput(), "");
+    }
+    assert.ok(call.error instanceof HandshakeError, String(call.error));
+    assert.match(call.error.message, /a:1: the server lacks the protocol extensions/);
+  }
+});
+
+test("an unanswered hello leaves a call unexecuted", () => {
+  const core = newCore("a:1");
+  const call = core.acquire("k", false, 30, 2000);
+  greet(core, 0);
+  core.advance(2000);
+  assert.ok(call.error instanceof UnavailableError, String(call.error));
+  assert.match(call.error.message, /has not answered the hello/);
+});
+
+test("a release moves on from an unanswered hello", () => {
+  const core = newCore("a:1");
+  core.release("k", TOKEN, 30_000, false, 0);
+  const silent = greet(core, 0);
+  core.advance(3000);
+  assert.ok(silent.closed);
+  assert.equal(connect(core, 4000).takeOutput(), codec.releaseFrame(TOKEN, "k"));
+});
+
+test("close waits for the hellos of a queued release", () => {
+  const core = newCore("a:1");
+  core.release("k", TOKEN, 30_000, false, 0);
+  const session = greet(core, 0);
+  core.close(0);
+  assert.ok(!session.closed);
+});
+
 test("a renewal that waits for a connection is not sent after the release has failed", () => {
   const core = newCore("a:1");
   const lease = new Lease("k", TOKEN, 30, 0);
-  core.level = 2;
   core.startRenewing(lease, 3600);
   core.advance(10_000);
   core.forget(lease);
@@ -150,7 +190,7 @@ test("a leader poll follows a redirect to a leader that is not among the address
   poll.handleData("none 12345678\nMc:1\n", 2000);
   assert.equal(connect(core, 2000).address, "c:1");
   assert.match(String(call.error), /another one leads/);
-  assert.equal(core.connector.addresses[0], "c:1");
+  assert.equal(core.connector.current?.address, "c:1");
 });
 
 test("a connect for which no caller waits gets no more time in a reconnect storm", () => {
