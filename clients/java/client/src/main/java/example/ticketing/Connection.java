@@ -34,8 +34,7 @@ final class Connection {
 
   final String address;
   final InetSocketAddress remote;
-  int level; // the level of protocol extensions that the server supports: 0, 1 or 2
-  long maxHoldNanos; // the server's MAX_HOLD, its limit on a lock's total duration; 0 if unset or unknown
+  long maxHoldNanos; // the server's MAX_HOLD, its limit on a lock's total duration; 0 if unset
   String user = "";
   boolean isFirstDial; // the client has several addresses, and has dialled none before
 
@@ -44,7 +43,7 @@ final class Connection {
   private InputStream in;
   private OutputStream out;
 
-  /** The handshake failed because the secret or TLS settings of client and server differ. */
+  /** The handshake failed because the secret or TLS settings differ, or the server lacks the extensions. */
   static final class Mismatch extends IOException {
     private static final long serialVersionUID = 1;
     final boolean mayBeRotation; // a secret or certificate may be in rotation, so a retry may succeed
@@ -120,7 +119,7 @@ final class Connection {
   }
 
   /**
-   * Sends both hello frames, which ask for protocol levels 1 and 2. The server accepts each (H) or not (N). The
+   * Sends both hello frames, which ask for the two levels of the protocol extensions. The client needs both. The
    * generation numbers the client's connections. Returns null on success, or the server's redirect (M) or error (E).
    */
   Reply negotiate(byte[] hello, int generation) throws IOException {
@@ -132,12 +131,12 @@ final class Connection {
       switch (reply.op()) {
         case 'H' -> {
           answers++;
-          level++;
           maxHoldNanos = Math.min(reply.id(), 0xffffffffL) * SECOND; // an H carries MAX_HOLD in place of an ID
           // The text of the second H is "2", or "2=" followed by the name of the user that the secret identifies.
           user = reply.text().startsWith("2=") ? reply.text().substring(2) : "";
         }
-        case 'N' -> answers++;
+        case 'N' ->
+            throw new Mismatch("the server lacks the protocol extensions, which this client needs: upgrade it", false);
         case 'L' -> { } // names the leader; a follower's M comes next
         case 'M', 'E' -> {
           return reply;

@@ -52,7 +52,7 @@ final class Extension extends Call {
     boolean renews = mode == Wire.Mode.RENEW;
     // MAX_HOLD counts from the grant, which lies between grantedAfter and arrivedAt. A renewal assumes the earlier
     // time, to stay within the server's limit. Other modes assume the later one, from which Options.keep counts too.
-    // They may thus ask for slightly too much, and are then retried with fewer seconds (mayExceedMaxHold).
+    // They may thus ask for slightly too much, and are then retried with fewer seconds.
     long maxExpiry = (renews ? lease.grantedAfter : lease.arrivedAt) + server.maxHoldNanos;
     long wanted = renews ? maxSeconds : Math.max(1, Clock.ceilDiv(until - now, SECOND));
     seconds = Math.min(Math.min(wanted, maxSeconds), (maxExpiry - now) / SECOND);
@@ -65,23 +65,11 @@ final class Extension extends Call {
       throw aboveMaxHold(keys, server.maxHoldNanos);
     }
     promisedUntil = Math.min(promisedUntil, end);
-    return Wire.extend(id, seconds, lease.options.limit, renews && server.level < 2 ? Wire.Mode.SET : mode, keys);
+    return Wire.extend(id, seconds, lease.options.limit, mode, keys);
   }
 
   @Override
   String name() {
     return lease.options.name;
-  }
-
-  @Override
-  long resendTimeout() {
-    return seconds > Wire.MAX_LEASE_SECONDS ? TIMEOUT : SECOND; // the server writes a longer lease to disk first
-  }
-
-  /** Whether a retry with fewer seconds may succeed. Below protocol level 2, N (not held) may also mean MAX_HOLD. */
-  boolean mayExceedMaxHold() {
-    Connection server = session.connection;
-    return reply.refuses(Reply.ABOVE_MAX_HOLD) || reply.op() == 'N' && server.level < 2
-        && Clock.now() + seconds * SECOND > lease.grantedAfter + server.maxHoldNanos;
   }
 }

@@ -11,7 +11,6 @@ import java.io.InputStream;
 import java.nio.charset.Charset;
 import java.nio.file.Files;
 import java.nio.file.Path;
-import java.util.ArrayList;
 import java.util.Arrays;
 import java.util.List;
 import java.util.function.Consumer;
@@ -19,8 +18,7 @@ import java.util.function.Supplier;
 
 /**
  * Chooses the secret for each connection, so that it can be rotated (§4.1). The source is read again before each
- * dial. After a rejection, the next candidate is tried: the secret, its variant with a byte order mark, then the
- * secret that was last accepted.
+ * dial. After a rejection, the other of two is tried: the current secret, and the one that was last accepted.
  *
  * <p>Only the connector's thread uses this class. A secret need not be UTF-8, so the strings hold one char per byte.
  */
@@ -28,30 +26,29 @@ final class Secrets {
   static final int MAX_FILE_BYTES = 64 << 10; // the server's limit too
   private static final String BYTE_ORDER_MARK = "\u00ef\u00bb\u00bf";
 
-  private final Source<List<String>> source; // null if the secret never changes
-  private List<String> variants; // empty if the client has no secret
+  private final Source<String> source; // null if the secret never changes
+  private String secret; // null if the client has no secret
   private String accepted; // the last secret that a server accepted, or null
-  private int firstVariant; // index of the variant to try first
   private int rejections; // rejections since the secret changed or was accepted
 
-  private Secrets(List<String> variants, Supplier<List<String>> source) {
-    this.variants = variants;
+  private Secrets(String secret, Supplier<String> source) {
+    this.secret = secret;
     this.source = source == null ? null : new Source<>("secret", source::get, this::store);
   }
 
   /** Null or empty means none. */
   static Secrets of(String secret) {
-    return new Secrets(secret == null || secret.isEmpty() ? List.of() : parse(secret), null);
+    return new Secrets(secret == null || secret.isEmpty() ? null : parse(secret), null);
   }
 
   static Secrets from(Supplier<String> supplier) {
-    Supplier<List<String>> source = () -> parse(supplier.get());
+    Supplier<String> source = () -> parse(supplier.get());
     return new Secrets(source.get(), source);
   }
 
   /** The supplier gives the bytes of a secret file. */
   static Secrets fromContents(Supplier<byte[]> contents) {
-    Supplier<List<String>> source = () -> parse(contents.get());
+    Supplier<String> source = () -> parse(contents.get());
     return new Secrets(source.get(), source);
   }
 
@@ -73,15 +70,12 @@ final class Secrets {
   }
 
   byte[] pick() {
-    return variants.isEmpty() ? null : current().getBytes(ISO_8859_1);
+    return secret == null ? null : current().getBytes(ISO_8859_1);
   }
 
   void handleAccepted() {
-    if (!variants.isEmpty()) {
-      accepted = current();
-      firstVariant = Math.max(0, variants.indexOf(accepted));
-      rejections = 0;
-    }
+    accepted = current();
+    rejections = 0;
   }
 
   void handleRejected() {
@@ -89,22 +83,17 @@ final class Secrets {
   }
 
   private String current() {
-    List<String> all = new ArrayList<>(variants);
-    if (accepted != null && !all.contains(accepted)) {
-      all.add(accepted);
-    }
-    return all.get((firstVariant + rejections) % all.size());
+    return rejections % 2 == 1 && accepted != null ? accepted : secret;
   }
 
-  private void store(List<String> found) {
-    if (!found.get(0).equals(variants.get(0))) {
-      firstVariant = 0;
+  private void store(String found) {
+    if (!found.equals(secret)) {
       rejections = 0;
     }
-    variants = found;
+    secret = found;
   }
 
-  private static List<String> read(Path file) {
+  private static String read(Path file) {
     try (InputStream in = Files.newInputStream(file)) {
       byte[] data = new byte[MAX_FILE_BYTES + 1];
       int size = in.readNBytes(data, 0, data.length);
@@ -117,35 +106,33 @@ final class Secrets {
     }
   }
 
-  private static List<String> parse(String text) {
+  private static String parse(String text) {
     if (text == null) {
       throw new IllegalArgumentException("secret is null");
     }
-    return variants(bytesOf(text));
+    return firstSecret(bytesOf(text));
   }
 
   /** Decodes UTF-16 if the file has a NUL byte, and either a byte order mark or only Latin-1 characters. */
-  private static List<String> parse(byte[] file) {
+  private static String parse(byte[] file) {
     String raw = new String(file, ISO_8859_1);
     if (file.length < 4 || file.length % 2 != 0 || raw.indexOf(0) < 0) {
-      return variants(raw);
+      return firstSecret(raw);
     }
     if (raw.startsWith("\u00ff\u00fe") || raw.startsWith("\u00fe\u00ff")) {
-      return variants(bytesOf(new String(file, UTF_16)));
+      return firstSecret(bytesOf(new String(file, UTF_16)));
     }
     Charset order = file[0] == 0 ? UTF_16BE : UTF_16LE;
     String wide = new String(file, order);
-    return variants(wide.chars().allMatch(c -> c > 0 && c < 0x100) ? bytesOf(wide) : raw);
+    return firstSecret(wide.chars().allMatch(c -> c > 0 && c < 0x100) ? bytesOf(wide) : raw);
   }
 
   /** The secret is the first line that is not blank or a comment. A file's only line is never a comment. */
-  private static List<String> variants(String file) {
+  private static String firstSecret(String file) {
     List<String> lines = Arrays.stream(file.replaceFirst("^" + BYTE_ORDER_MARK, "").split("\r*(\n|\\z)"))
         .filter(line -> !line.matches("[ \t\r]*")).toList();
-    String secret = lines.stream().filter(line -> lines.size() == 1 || !line.matches("(?s)[ \t]*#.*")).findFirst()
+    return lines.stream().filter(line -> lines.size() == 1 || !line.matches("(?s)[ \t]*#.*")).findFirst()
         .orElseThrow(() -> new IllegalArgumentException("secret has only blank lines and comments"));
-    String marked = BYTE_ORDER_MARK + secret; // older servers keep the mark as part of the secret
-    return file.startsWith(marked) ? List.of(secret, marked) : List.of(secret);
   }
 
   private static String bytesOf(String text) {

@@ -10,17 +10,16 @@ import java.util.Base64;
 import java.util.HexFormat;
 
 /**
- * Encodes requests: an op byte, a fixed binary header, and text up to a newline. A hello negotiates a protocol level,
- * 0 to 2. It is a release request with a reserved token, so an older server answers it harmlessly. An owner is the id
- * of one acquire attempt, a limit is the most holders that a key may have, and a lease is in seconds. See
- * docs/reference/protocol-extensions.md.
+ * Encodes requests: an op byte, a fixed binary header, and text up to a newline. A hello asks for the protocol
+ * extensions, and is a release request with a reserved token. An owner is the id of one acquire attempt, a limit is the
+ * most holders that a key may have, and a lease is in seconds. See docs/reference/protocol-extensions.md.
  */
 final class Wire {
   static final long HELLO = 0xff54434b45585431L;
   static final long SECOND_HELLO = 0xff54434b45585432L;
   static final int SHARED = 65535; // the limit that means a read lock
   static final int MAX_LEASE_SECONDS = 250;
-  static final int MAX_PLAIN_WAIT_SECONDS = 255; // for a plain acquire, and for any wait at level 0
+  static final int MAX_PLAIN_WAIT_SECONDS = 255; // for a plain acquire
   static final int MAX_WAIT_SECONDS = 86_400;
 
   private Wire() {}
@@ -57,20 +56,11 @@ final class Wire {
     return frame(op, 8, keys).putLong(id).array();
   }
 
-  static byte[] acquireLevel0(long waitSeconds, int lease, long owner, String key) {
-    return frame('A', 10, key).put((byte) waitSeconds).put((byte) lease).putLong(owner).array();
-  }
-
-  static byte[] acquireLevel1(long waitSeconds, int lease, int limit, long owner, String keys) {
-    return frame('Q', 15, keys).putInt((int) waitSeconds).put((byte) lease).putShort((short) limit).putLong(owner)
-        .array();
-  }
-
   /**
    * mixLimits tolerates holders with other limits. waitedMillis, the time already waited, keeps a retry's place in the
    * queue. clock is the client's monotonic time in ms when waitedMillis was measured.
    */
-  static byte[] acquireLevel2(long waitMillis, int lease, int limit, long owner, boolean mixLimits,
+  static byte[] acquire(long waitMillis, int lease, int limit, long owner, boolean mixLimits,
       long waitedMillis, long clock, String keys) {
     return frame('W', 24, keys).putInt((int) waitMillis).put((byte) lease).putShort((short) limit).putLong(owner)
         .put((byte) (mixLimits ? 1 : 0)).putInt((int) waitedMillis).putInt((int) clock).array();

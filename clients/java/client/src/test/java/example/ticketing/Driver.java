@@ -82,10 +82,9 @@ public final class Driver {
     switch (text(q, "do")) {
       case "open" -> {
         open(q);
-        return Map.ofEntries(entry("extensions", true), entry("level", 2), entry("min_level", 1), entry("jobs", true),
-            entry("hold_names", true), entry("candidates", true), entry("certificates", true),
-            entry("certificate_fallback", true), entry("first_dial", true), entry("max_hold_advice", true),
-            entry("differences", DIFFERENCES));
+        return Map.ofEntries(entry("extensions", true), entry("level", 2), entry("jobs", true),
+            entry("candidates", true), entry("certificates", true), entry("certificate_fallback", true),
+            entry("first_dial", true), entry("differences", DIFFERENCES));
       }
       case "acquire" -> {
         return granted(id, client.acquire(keys, time(q, "budget"), options(q)));
@@ -118,12 +117,7 @@ public final class Driver {
         Inspection found = client.inspect(keys.get(0));
         return Map.of("holders", found.holders(), "waiters", found.waiters(), "names", found.names());
       }
-      case "run" -> {
-        if (keys.size() > 1) { // one by one, as only servers without sets need
-          return Map.of("result", "unsupported");
-        }
-        client.acquire(keys, time(q, "budget"), options(q)).close();
-      }
+      case "run" -> client.acquire(keys, time(q, "budget"), options(q)).close();
       case "cancel" -> cancel(q);
       case "close" -> Optional.ofNullable(client).ifPresent(TicketingClient::close);
       default -> {

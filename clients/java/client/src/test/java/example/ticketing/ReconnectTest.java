@@ -1,6 +1,7 @@
 package example.ticketing;
 
 import static example.ticketing.Rig.assertSays;
+import static java.nio.charset.StandardCharsets.UTF_8;
 import static java.time.Duration.ZERO;
 import static org.junit.jupiter.api.Assertions.assertArrayEquals;
 import static org.junit.jupiter.api.Assertions.assertEquals;
@@ -8,6 +9,8 @@ import static org.junit.jupiter.api.Assertions.assertThrows;
 
 import java.io.IOException;
 import java.net.InetAddress;
+import java.net.ServerSocket;
+import java.net.Socket;
 import java.net.UnknownHostException;
 import java.util.ArrayList;
 import java.util.List;
@@ -17,7 +20,7 @@ import java.util.concurrent.atomic.AtomicReference;
 import java.util.function.Supplier;
 import org.junit.jupiter.api.Test;
 
-/** What a new connection asks for: the secret from a supplier, and the address. The kit tests secret files. */
+/** What a new connection asks for: the secret from a supplier, the address, and the extensions. */
 class ReconnectTest {
   @Test
   void supplierMayCallTheClient() throws Exception {
@@ -27,6 +30,24 @@ class ReconnectTest {
         var client = TicketingClient.builder(server.address).secretFrom(supplier).build()) {
       self.set(client);
       client.acquire("other", ZERO, Rig.LONG).close();
+    }
+  }
+
+  @Test
+  void serverWithoutBothLevelsIsRefused() throws Exception {
+    byte[] accepted = Wire.request('H', 3600, "1");
+    for (byte[] firstAnswer : List.of(Wire.request('N', Wire.HELLO, "k"), accepted)) {
+      try (var listener = new ServerSocket(0, 1, InetAddress.getLoopbackAddress());
+          var client = TicketingClient.create("127.0.0.1:" + listener.getLocalPort())) {
+        var refusal = CompletableFuture.supplyAsync(
+            () -> assertThrows(NotExecutedException.class, () -> client.acquire("k", ZERO, Rig.LONG)));
+        try (Socket peer = listener.accept()) {
+          peer.getOutputStream().write("none 12345678\n".getBytes(UTF_8));
+          peer.getOutputStream().write(firstAnswer);
+          peer.getOutputStream().write(Wire.request('N', Wire.SECOND_HELLO, "k"));
+          assertSays("the server lacks the protocol extensions", refusal.join());
+        }
+      }
     }
   }
 

@@ -14,6 +14,7 @@ import java.net.ProtocolException;
 import java.nio.ByteBuffer;
 import java.nio.file.Files;
 import java.nio.file.Path;
+import java.time.Duration;
 import java.util.Arrays;
 import java.util.HexFormat;
 import java.util.List;
@@ -36,6 +37,13 @@ class VectorsTest {
 
   private static ByteBuffer bytes(JsonObject v) {
     return ByteBuffer.wrap(HexFormat.of().parseHex(text(v, "bytes")));
+  }
+
+  private static Inspection inspection(JsonObject v) {
+    return new Inspection(Driver.texts(v, "names"), v.get("holders").getAsInt(), v.get("waiters").getAsInt(),
+        v.get("limit").getAsInt(), v.get("largest").getAsInt(), Duration.ofMillis(number(v, "left_ms")),
+        v.get("kept").getAsBoolean(), v.get("reserved").getAsBoolean(), v.get("own").getAsBoolean(),
+        v.get("paused").getAsBoolean());
   }
 
   @Test
@@ -72,21 +80,23 @@ class VectorsTest {
 
   @Test
   void requests() throws IOException {
-    for (JsonObject v : vectors("requests", "extension_requests")) {
-      if (text(v, "op").equals("extend") && v.has("key")) {
-        continue; // K, which only servers without extensions need
+    for (JsonObject v : vectors("requests", "extension_requests", "level2_requests")) {
+      if ("AKQ".indexOf(bytes(v).get()) >= 0 || v.has("channel") && number(v, "channel") != 0) {
+        continue; // the client sends W and X instead, and has only channel 0
       }
       String keys = text(v, v.has("key") ? "key" : "keys");
       int limit = v.has("limit") ? v.get("limit").getAsInt() : 0;
       byte[] frame = switch (text(v, "op")) {
-        case "hello" -> Wire.hello(text(v, "id"), text(v, "name"));
+        case "hello" ->
+            v.has("id") ? Wire.hello(text(v, "id"), text(v, "name")) : Wire.secondHello(v.get("generation").getAsInt());
         case "release" -> Wire.request('R', number(v, "token"), keys);
         case "cancel" -> Wire.request('C', number(v, "owner"), keys);
         case "extend" -> Wire.extend(number(v, "token"), number(v, "seconds"), limit,
             "true".equals(text(v, "keep")) ? Wire.Mode.KEEP : Wire.Mode.SET, keys);
-        default -> v.has("key")
-            ? Wire.acquireLevel0(number(v, "wait"), v.get("lease").getAsInt(), number(v, "owner"), keys)
-            : Wire.acquireLevel1(number(v, "wait"), v.get("lease").getAsInt(), limit, number(v, "owner"), keys);
+        case "renew" -> Wire.extend(number(v, "token"), number(v, "seconds"), limit, Wire.Mode.RENEW, keys);
+        case "inspect" -> Wire.request('I', number(v, "owner"), keys);
+        default -> Wire.acquire(number(v, "wait_ms"), v.get("lease").getAsInt(), limit, number(v, "owner"),
+            v.get("mix").getAsBoolean(), number(v, "waited_ms"), number(v, "clock_ms"), keys);
       };
       assertEquals(text(v, "bytes"), HexFormat.of().formatHex(frame));
     }
@@ -94,12 +104,21 @@ class VectorsTest {
 
   @Test
   void replies() throws IOException {
-    for (JsonObject v : vectors("replies", "extension_replies")) {
+    for (JsonObject v : vectors("replies", "extension_replies", "level2_replies")) {
       for (int size = 0; size < bytes(v).limit(); size++) {
         assertNull(Reply.parse(bytes(v).limit(size)));
       }
       Reply reply = Reply.parse(bytes(v));
-      assertEquals(text(v, "op") + text(v, "text"), reply.op() + reply.text());
+      assertEquals(text(v, "op").charAt(0), reply.op());
+      if (reply.op() == 'I') {
+        assertEquals(inspection(v), Inspection.of(reply));
+      } else {
+        assertEquals(text(v, "text"), reply.text());
+      }
+      if (reply.op() == 'F') {
+        assertEquals(number(v, "reason"), reply.reason());
+        assertTrue(reply.answers(text(v, "request").charAt(0)), v.toString());
+      }
       assertTrue(!v.has("token") || reply.token() == number(v, "token"), v.toString());
       assertTrue(!v.has("owner") || reply.id() == number(v, "owner"), v.toString());
     }
