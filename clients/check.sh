@@ -123,6 +123,7 @@ typescript)
 		fi
 	done
 	run build npm run build
+	rm -rf build # tsc would leave the output of a test that was renamed
 	run types npx tsc
 	lint lint_typescript
 	if [ "$only" = mild-faults ]; then
