@@ -39,7 +39,7 @@ type request struct {
 	Extend bool     `json:"extend,omitempty"`
 
 	// Protocol extensions. An acquire with Keys locks them together.
-	Name     string  `json:"name,omitempty"` // open, hold, job
+	Name     string  `json:"name,omitempty"` // open, acquire, hold, job
 	Limit    *int    `json:"limit,omitempty"`
 	Shared   bool    `json:"shared,omitempty"`
 	LongWait seconds `json:"long_wait,omitempty"`

@@ -22,6 +22,16 @@ func (j *job) awaitFree(key string) {
 	j.r.until(j.what+": the key is released in the background", func() bool { return j.server.Held(key) == 0 })
 }
 
+// wantNoReleaseAfterExpiry waits for a short lease to expire, and requires that its release is no longer resent.
+func (j *job) wantNoReleaseAfterExpiry() {
+	time.Sleep(shortLease.duration())
+	j.takeSent()
+	time.Sleep(resendPause)
+	if slices.Contains(j.takeSent(), stepRelease) {
+		j.r.fail("a release has arrived after the lease of %v", shortLease.duration())
+	}
+}
+
 // resendCases test the final release of a job. If it gets no answer, the client must retry it in the background
 // until the lease expires (§9.3).
 var resendCases = []Case{
@@ -68,12 +78,7 @@ var resendCases = []Case{
 		Why:  "In a new cluster, the token may be another holder's.",
 		run: withShortLease(func(j *job) {
 			j.endUnanswered(noLeader)
-			time.Sleep(shortLease.duration())
-			j.takeSent()
-			time.Sleep(resendPause)
-			if slices.Contains(j.takeSent(), stepRelease) {
-				j.r.fail("a release has arrived after the lease of %v", shortLease.duration())
-			}
+			j.wantNoReleaseAfterExpiry()
 		}, formHold),
 	},
 	{
@@ -82,7 +87,11 @@ var resendCases = []Case{
 		Why:  "Work that is done once in total would run again.",
 		run: func(r *run) {
 			var jobs []*job
-			for _, f := range []form{formHold, formLead} {
+			forms := []form{formHold, formLead}
+			if !r.newJob(formLock).has(noLockForm) {
+				forms = append(forms, formLock)
+			}
+			for _, f := range forms {
 				for _, events := range [][]event{{keepConfirmed}, {keepUnanswered}, {keepConfirmed, releaseUnanswered}, {keepUnanswered, releaseUnanswered}} {
 					j := r.startJob(f, 30)
 					for _, e := range events {
@@ -99,17 +108,15 @@ var resendCases = []Case{
 		},
 	},
 	{
-		Name: "the release of a plain ticket is not resent in the background",
+		Name: "the release of a ticket that does not renew is not resent in the background",
 		Rule: "client-rules.md §3.1",
 		Why:  "It has 5 s in total.",
 		run: func(r *run) {
-			j := r.newJob(formHold)
-			ticket := r.lock("plain", defaultParams)
-			j.setAnswers(stepRelease, append(slices.Clone(unanswered), scripted.Honest())...)
-			r.release(ticket).want(indeterminate)
+			j := r.newTicketJob()
+			j.releaseUnanswered(r.lock("k", defaultParams), scripted.Honest())
 			time.Sleep(resendPause)
-			if j.server.Held("plain") == 0 {
-				r.fail("a key was released after its caller had the error")
+			if j.server.Held("k") == 0 {
+				r.fail("the key was released after its caller had the error")
 			}
 		},
 	},
