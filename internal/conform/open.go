@@ -22,7 +22,7 @@ func (r *run) openReporting(q request) report {
 	return r.dispatch(q, "open").wantWithin(openTimeout, done)
 }
 
-// openIfJobsDeclared opens a client for a case that runs no job, but must skip older drivers. Secret files and the
+// openIfJobsDeclared opens a client for a case that runs no job, but must skip simpler drivers. Secret files and the
 // rules for refused connections (§4) have no flag of their own: a driver that declares jobs has them too.
 func (r *run) openIfJobsDeclared(q request) { r.openJobs(q) }
 
