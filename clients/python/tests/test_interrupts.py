@@ -69,6 +69,8 @@ class InterruptTest(unittest.TestCase):
             threads.shutdown()
             self.assertEqual(self.client._runner.core._scheduled_leases, {ticket._lease for ticket in other}, place)
         self.assertGreater(at, 50)
+        for ticket in other:  # otherwise its loss would be logged during a later test
+            ticket.release()
         self.client.close()
 
     def test_hold(self) -> None:
