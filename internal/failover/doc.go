@@ -5,6 +5,6 @@
 // A holder is one client, which keeps one key. A probe is one short lock that a holder takes on a new key, to see
 // whether it is served. The monitor is a goroutine that looks at the probes and the leases at each tick.
 //
-// Reading path: rehearsal.go (start and stop), holder.go, probe.go, verify.go, outage.go, monitor.go; then the
+// Reading path: rehearsal.go (start and stop), holder.go, probe.go, verify.go, outage.go, margin.go, monitor.go; then the
 // output: result.go, advice.go, timeline.go, table.go, page.go, display.go.
 package failover

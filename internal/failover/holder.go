@@ -19,6 +19,8 @@ type holder struct {
 	probe    *probe // the probe that waits for its grant, or nil
 	connects uint64 // how many connections the client had opened at its last probe's grant
 
+	extending bool // tryExtension is running
+
 	probing atomic.Bool // a probe waits or is about to begin; it is read without the lock
 }
 
@@ -161,10 +163,9 @@ func (r *Rehearsal) countLoss(lost *hold, cause error) {
 }
 
 // spreadRenewals has each holder but the first take its key again, at even steps within one renewal interval.
-// Clients that start together, or come out of a long outage, also renew together. An outage just after their renewals
-// would then look harmless, although it costs the lock of a job that was about to renew.
+// Clients that start together, or come out of a long outage, also renew together. An outage would then cost all of them
+// their leases or none, unlike real jobs.
 func (r *Rehearsal) spreadRenewals(now time.Time) {
-	r.spreadUntil = now.Add(r.renewalInterval())
 	step := r.renewalInterval() / time.Duration(len(r.holders))
 	for i := 1; i < len(r.holders); i++ {
 		r.holders[i].hold.retakeAt = now.Add(time.Duration(i) * step)

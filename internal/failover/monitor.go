@@ -10,9 +10,8 @@ const (
 	tick = 100 * time.Millisecond
 	// lagTolerance is how late a tick may be on a host that has enough CPU.
 	lagTolerance = 50 * time.Millisecond
-	// renewalGrace is how long a renewal may take before it is overdue. It includes the margin of up to 0.5 s by which
-	// a ticket's deadline is early.
-	renewalGrace = 500*time.Millisecond + minSlowAfter
+	// renewalGrace is how long a renewal may take before it is overdue.
+	renewalGrace = maxEarlyExpiry + minSlowAfter
 )
 
 // lag measures for how long this process has not run when it wanted to, because it was short of CPU or paused.
@@ -57,14 +56,18 @@ func (r *Rehearsal) inspect(now time.Time) {
 			r.markUnserved(h)
 		}
 	}
-	left := r.inspectHolds(now)
+	leftOfHolders := r.inspectHolds(now)
+	left := leftOfHolders
+	if r.open != nil {
+		left = min(left, r.inspectUnserved(now))
+	}
 	r.result.LeastLeaseLeft = min(r.result.LeastLeaseLeft, left.Seconds())
 	r.timeline.addTick(now.Sub(r.began), r.unserved(), left)
 	if r.open == nil {
 		return
 	}
 	r.open.LeastLeaseLeft = min(r.open.LeastLeaseLeft, left.Seconds())
-	renewalOverdue := left < r.cfg.Lease-r.renewalInterval()-renewalGrace
+	renewalOverdue := leftOfHolders < r.cfg.Lease-r.renewalInterval()-renewalGrace
 	if r.unserved() == 0 && (!renewalOverdue || now.Sub(r.open.ended) > faultGap) {
 		r.closeOutage(now)
 	}
@@ -88,8 +91,7 @@ func (r *Rehearsal) inspectHolds(now time.Time) (least time.Duration) {
 			justRenewed := current.confirmed == now
 			expiresAtMaxHold = !justRenewed && current.ticket.AtMaxHold()
 		}
-		// A hold at MAX_HOLD runs down without any fault, so it counts only during an outage.
-		if !expiresAtMaxHold || r.unserved() > 0 {
+		if !expiresAtMaxHold { // such a hold runs down without any fault
 			least = min(least, left)
 		}
 		r.maybeRetake(current, now, healthy, expiresAtMaxHold)

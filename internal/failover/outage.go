@@ -17,8 +17,10 @@ const minOutageToSpread = time.Second
 type outage struct {
 	Outage
 	first    *probe
-	unserved map[*holder]struct{}
-	ended    time.Time // valid once unserved is empty
+	unserved map[*holder]time.Time // since when each is not known to have been able to renew
+	ended    time.Time             // valid once unserved is empty
+
+	lastExtension time.Time // when tryExtension last succeeded; zero if it has not
 }
 
 // unserved returns how many holders the open outage waits for.
@@ -32,18 +34,19 @@ func (r *Rehearsal) unserved() int {
 // markUnserved adds a holder with a troubled probe to the open outage, or opens one.
 func (r *Rehearsal) markUnserved(h *holder) {
 	if r.open != nil {
-		r.open.unserved[h] = struct{}{}
+		if _, known := r.open.unserved[h]; !known {
+			r.open.unserved[h] = h.probe.began
+		}
 		return
 	}
-	o := &outage{first: r.oldestProbe(), unserved: make(map[*holder]struct{}, len(r.holders))}
+	o := &outage{first: r.oldestProbe(), unserved: make(map[*holder]time.Time, len(r.holders))}
 	o.Began = o.first.began
 	o.From = o.Began.Sub(r.began).Seconds()
 	o.LeastLeaseLeft = r.cfg.Lease.Seconds()
-	o.Early = o.Began.Before(r.spreadUntil)
 	r.open, r.outages = o, append(r.outages, o)
 	r.timeline.current.Unserved = len(r.holders) // the outage may be over before the next tick
 	for _, each := range r.holders {
-		o.unserved[each] = struct{}{}
+		o.unserved[each] = o.Began
 		r.maybeProbe(each, onlyProbe)
 	}
 }

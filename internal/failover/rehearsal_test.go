@@ -3,6 +3,7 @@ package failover
 import (
 	"context"
 	"errors"
+	"fmt"
 	"math/rand/v2"
 	"net"
 	"strings"
@@ -39,24 +40,65 @@ func TestPauseOfKnownLength(t *testing.T) {
 			rehearsal := r.start()
 			r.pause(inSeconds(seconds))
 			r.pause(inSeconds(seconds))
-			for _, o := range r.stop(rehearsal, 2, allHeld, verified, "!real jobs").Outages {
+			for _, o := range r.stop(rehearsal, 2, allHeld, verified).Outages {
 				r.near("the time to the first grant", *o.FirstGrant, seconds, seconds/10)
 				r.near("the time until all are served", o.Seconds, seconds, seconds/10)
-				r.near("the least lease left", o.LeastLeaseLeft, 20.2-seconds, 1) // ten clients renew a second apart
+				r.near("the least lease left", o.LeastLeaseLeft, 19.5-seconds, 0.2+seconds/10)
 			}
 		})
 	}
 }
 
-func TestFaultBeforeTheRenewalsAreSpread(t *testing.T) {
-	simulate(t, func(r *rig) {
-		rehearsal, err := Start(r.Context(), r.cfg)
-		if err != nil {
-			r.Fatal(err)
+// The fault comes right after the grants, so that each holder has nearly its whole lease left.
+func TestMarginIsThatOfAJobAboutToRenew(t *testing.T) {
+	for _, clients := range []int{1, 2, 40} {
+		for _, c := range []struct {
+			outage  time.Duration
+			left    float64
+			verdict string
+		}{
+			{8 * time.Second, 11.5, "PASSED"},
+			{19 * time.Second, 0.5, "PASSED"},
+			{20 * time.Second, 0, "FAILED"},
+			{22 * time.Second, 0, "FAILED"},
+		} {
+			t.Run(fmt.Sprint(clients, " clients, ", c.outage), func(t *testing.T) {
+				simulate(t, func(r *rig) {
+					r.cfg.Clients = clients
+					rehearsal, err := Start(r.Context(), r.cfg)
+					if err != nil {
+						r.Fatal(err)
+					}
+					r.pause(c.outage)
+					result := r.stop(rehearsal, 1, c.verdict)
+					r.near("the least lease left", result.LeastLeaseLeft, c.left, 0.4)
+				})
+			})
 		}
-		r.pause(time.Second)
-		r.stop(rehearsal, 1, allHeld, "real jobs may have had less lease left")
-	})
+	}
+}
+
+// In the pause after a crash, a server grants nothing for longer than a lease, but accepts renewals.
+func TestOutageOfGrantsAloneCostsNoLease(t *testing.T) {
+	for _, clients := range []int{1, 40} {
+		simulate(t, func(r *rig) {
+			var paused atomic.Bool
+			r.server.Otherwise(scripted.Choose(func(f scripted.Frame) scripted.Order {
+				if f.Op == codec.OpAcquire && paused.Load() {
+					return scripted.Busy()
+				}
+				return scripted.Honest()
+			}))
+			r.cfg.Clients = clients
+			rehearsal := r.start()
+			paused.Store(true)
+			r.net.Unplug(serverHost, 3*time.Second)
+			time.Sleep(35 * time.Second)
+			paused.Store(false)
+			time.Sleep(5 * time.Second)
+			r.near("the least lease left", r.stop(rehearsal, 1, "PASSED", "!"+advice).LeastLeaseLeft, 16.5, 0.4)
+		})
+	}
 }
 
 // Virtual time cannot pause the test itself.

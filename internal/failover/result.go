@@ -3,6 +3,7 @@ package failover
 import (
 	"encoding/json"
 	"io"
+	"slices"
 	"time"
 
 	"ticketing.example/internal/ping"
@@ -60,7 +61,6 @@ type Outage struct {
 	LeasesLost     int       `json:"leases_lost"`
 	LeastLeaseLeft float64   `json:"least_lease_left_seconds"`
 	Lag            float64   `json:"lag_seconds"`                // the part of Result.Lag within this outage
-	Early          bool      `json:"early,omitempty"`            // renewals were not yet spread, so LeastLeaseLeft may be too high
 	Unserved       int       `json:"clients_unserved,omitempty"` // above 0 if the run ended in this outage
 	Reason         string    `json:"reason,omitempty"`           // why one of these clients was not served
 }
@@ -92,6 +92,11 @@ func (r *Result) Violated() (n int) {
 		n += count
 	}
 	return n
+}
+
+// OutlastedLease reports whether an outage was long enough to cost a job its lease, even if the test's clients were lucky.
+func (r *Result) OutlastedLease() bool {
+	return slices.ContainsFunc(r.Outages, func(o Outage) bool { return o.LeastLeaseLeft == 0 })
 }
 
 // Write writes the result as JSON.

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"fmt"
 	"io"
-	"slices"
 	"strings"
 	"text/tabwriter"
 	"time"
@@ -47,6 +46,8 @@ func (r *Result) verdict() (text string, good bool) {
 		return "FAILED: the server broke its guarantees", false
 	case r.LeasesLost > 0:
 		return "FAILED: " + count(r.LeasesLost, "lease") + " lost", false
+	case r.OutlastedLease():
+		return "FAILED: a job that was about to renew would have lost its lease", false
 	case !r.InService:
 		return "FAILED: the test ended during an outage", false
 	case len(r.UnusableAddrs) > 0:
@@ -110,6 +111,7 @@ func (r *Result) method() []string {
 	return []string{
 		fmt.Sprintf("An outage is a reconnect, or a wait of %s for a free key. Resolution: %s for its start, %s for leases.",
 			secondsText(r.SlowAfter), secondsText(1/r.Setup.Rate), secondsText(tick.Seconds())),
+		"The lease left is that of a job that was about to renew when the outage began.",
 		fmt.Sprintf("An idle application notices a frozen leader later: at its next renewal, after up to %s.", secondsText(r.Setup.Lease/3)),
 	}
 }
@@ -124,9 +126,6 @@ func (r *Result) findings() (lines []string) {
 		add("LEASES LOST: %d; the first: %s", r.LeasesLost, printable.Line(r.FirstLoss))
 	} else {
 		add("no lease was lost; least lease left: %s", leaseText(r.LeastLeaseLeft, r.Setup.Lease))
-	}
-	if r.LeasesLost == 0 && slices.ContainsFunc(r.Outages, func(o Outage) bool { return o.Early }) {
-		add("real jobs may have had less lease left: wait %s before each fault, so that the clients renew at different times", secondsText(r.Setup.Lease/3))
 	}
 	if !r.InService {
 		last := r.Outages[len(r.Outages)-1]
