@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"testing"
 	"time"
 
@@ -308,4 +309,44 @@ func TestConnectionListIsCompleteAcrossBatches(t *testing.T) {
 		all, err := srv.Connections(t.Context())
 		return err == nil && len(all) == connectionsPerTurn+1
 	})
+}
+
+func TestScanGoesOnAtItsCursor(t *testing.T) {
+	const keys = 3 * shard.ListPiece
+	srv := startServer(t, func(c *Config) { c.Loops, c.MaxKeys = 2, 2*keys })
+	c := dial(t, srv)
+	for i := range keys {
+		c.mustAcquire(0, 250, fmt.Sprint("key-", i))
+	}
+	scan := func(from Cursor, most int) (next Cursor, seen map[string]bool) {
+		seen = map[string]bool{}
+		next, err := srv.LocksFrom(t.Context(), from, func(hold *Lock) bool {
+			if len(seen) == most {
+				return false
+			}
+			seen[string(hold.Key)] = true
+			return true
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+		return next, seen
+	}
+	cursor, first := scan(Cursor{}, keys-10)
+	_, rest := scan(cursor, keys)
+	if len(rest) > 10+shard.ListPiece {
+		t.Errorf("the scan of the last 10 holds reports %d, want at most %d", len(rest), 10+shard.ListPiece)
+	}
+	maps.Copy(first, rest)
+	if len(first) != keys {
+		t.Errorf("both scans together report %d keys, want %d", len(first), keys)
+	}
+	ofOtherProcess, ofOtherEpoch := cursor, cursor
+	ofOtherProcess.Started++
+	ofOtherEpoch.Epoch++
+	for _, foreign := range []Cursor{ofOtherProcess, ofOtherEpoch} {
+		if _, seen := scan(foreign, keys); len(seen) != keys {
+			t.Errorf("a scan from %+v reports %d keys, want all %d", foreign, len(seen), keys)
+		}
+	}
 }

@@ -1,11 +1,16 @@
 package admin
 
 import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"fmt"
 	"net/http/httptest"
 	"strings"
 	"testing"
 	"time"
 
+	"ticketing.example/internal/admin/api"
 	"ticketing.example/loop"
 )
 
@@ -30,6 +35,7 @@ func TestFreeMatching(t *testing.T) {
 		{local, `{"prefix": "b/", "up_to_token": "2"}`, 200, "b/1 b/10"},
 		{local, `{"prefix": "b/1", "holder": "cro", "up_to_token": "9"}`, 200, "b/1"},
 		{local, `{"key": "b/1", "up_to_token": "9"}`, 200, "b/1"},
+		{local, `{"prefix": "b/", "up_to_token": "9", "cursor": "next"}`, 400, ""},
 		{local, `{"up_to_token": "9"}`, 400, ""},
 		{"10.0.0.9:9", `{"prefix": "b/", "up_to_token": "9"}`, 403, ""},
 	} {
@@ -41,5 +47,51 @@ func TestFreeMatching(t *testing.T) {
 		if newServer(t, source).Handler().ServeHTTP(w, r); w.Code != c.code || strings.Join(source.freed, " ") != c.freed {
 			t.Errorf("%s from %s: %d, freed %q", c.body, c.remote, w.Code, source.freed)
 		}
+	}
+}
+
+// countingSource counts the holds that scans report.
+type countingSource struct {
+	*fakeSource
+	scanned *int
+}
+
+func (c countingSource) Locks(ctx context.Context, f func(*loop.Lock)) error {
+	*c.scanned += len(c.locks)
+	return c.fakeSource.Locks(ctx, f)
+}
+
+func (c countingSource) LocksFrom(ctx context.Context, at loop.Cursor, f func(*loop.Lock) bool) (loop.Cursor, error) {
+	return c.fakeSource.LocksFrom(ctx, at, func(hold *loop.Lock) bool {
+		*c.scanned++
+		return f(hold)
+	})
+}
+
+func TestAllBatchesTogetherScanTheKeysOnce(t *testing.T) {
+	const matching, batches = 6 * freedPerCursor, 6
+	source := countingSource{newFake(), new(0)}
+	for i := range 2 * matching {
+		source.locks = append(source.locks, loop.Lock{Key: fmt.Append(nil, i%2, "/", i), Token: uint64(i + 1), Granted: started})
+	}
+	s := newServer(t, source)
+	want := api.FreeMatching{Prefix: "1/"}
+	for range 1 + batches {
+		body, _ := json.Marshal(want)
+		r, w := httptest.NewRequest("POST", "/keys/free-matching", bytes.NewReader(body)), httptest.NewRecorder()
+		r.RemoteAddr = "127.0.0.1:9"
+		r.Header.Set("Content-Type", "application/json")
+		s.Handler().ServeHTTP(w, r)
+		var answer api.Matching
+		if err := json.Unmarshal(w.Body.Bytes(), &answer); err != nil {
+			t.Fatal(err)
+		}
+		want.UpToToken, want.Cursor = answer.LastToken, answer.Cursor
+	}
+	if len(source.freed) != matching {
+		t.Errorf("%d holds were freed, want %d", len(source.freed), matching)
+	}
+	if most := 2*len(source.locks) + batches; *source.scanned > most {
+		t.Errorf("the preview and the batches scanned %d holds, want at most %d", *source.scanned, most)
 	}
 }

@@ -4,11 +4,13 @@ import (
 	"context"
 	"fmt"
 	"net/netip"
+	"slices"
 	"strings"
 	"testing"
 	"time"
 
 	"ticketing.example/cluster/replica"
+	"ticketing.example/internal/admin/api"
 	"ticketing.example/loop"
 )
 
@@ -122,6 +124,25 @@ func TestChainIsFollowedOnlyWhereItIsClear(t *testing.T) {
 		if strings.Join(got, " ") != c.want {
 			t.Errorf("%s: got %q, want %q", name, got, c.want)
 		}
+		problems := readKeys(t, newServerWithWaits(t, c.first, c.waits...), "/keys?overview=true").Overview.Problems
+		listed := slices.ContainsFunc(problems, func(p api.Problem) bool { return p.Kind == api.ProblemDeadlock })
+		if want := strings.HasSuffix(c.want, "cycle"); listed != want {
+			t.Errorf("%s: the overview lists a deadlock: %t, want %t", name, listed, want)
+		}
+	}
+}
+
+// The key a waits for the first cycle, and is not a part of it.
+func TestOverviewListsEachDeadlockOnce(t *testing.T) {
+	const long = time.Minute
+	s := newServerWithWaits(t, loop.Lock{Connection: 1}, chainWait{10, "a", long}, chainWait{1, "3", long},
+		chainWait{2, "3", long}, chainWait{3, "2", long}, chainWait{4, "6", long}, chainWait{6, "5", long}, chainWait{5, "4", long})
+	var got []string
+	for _, p := range readKeys(t, s, "/keys?overview=true").Overview.Problems {
+		got = append(got, fmt.Sprint(p.Kind, " of ", p.Count, ": ", p.Key, " ", p.Cycle))
+	}
+	if want := []string{"deadlock of 2: 2 [3]", "deadlock of 3: 4 [6 5]"}; !slices.Equal(got, want) {
+		t.Errorf("the problems are %q, want %q", got, want)
 	}
 }
 

@@ -80,8 +80,7 @@ func (s *Server) historyQuery(w http.ResponseWriter, r *http.Request, allowed ..
 		return q, false
 	}
 	if !isFromNode(r) && s.waitsToJoin() { // it knows no member to ask, so its empty history would look complete
-		code, refusal := s.responseFor(replica.ErrNotLeader)
-		writeJSON(w, code, refusal)
+		s.writeRead(w, nil, replica.ErrNotLeader)
 		return q, false
 	}
 	return q, true

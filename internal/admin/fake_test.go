@@ -47,6 +47,13 @@ func (f *fakeSource) Locks(_ context.Context, each func(*loop.Lock)) error {
 	return f.err
 }
 
+func (f *fakeSource) LocksFrom(_ context.Context, at loop.Cursor, each func(*loop.Lock) bool) (loop.Cursor, error) {
+	for int(at.Entry) < len(f.locks) && each(new(f.locks[at.Entry])) {
+		at.Entry++
+	}
+	return at, f.err
+}
+
 func (f *fakeSource) Lock(_ context.Context, key string, waiters int) (loop.Lock, []loop.Waiting, bool, error) {
 	for _, one := range f.locks {
 		if string(one.Key) == key && f.err == nil {

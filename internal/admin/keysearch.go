@@ -69,6 +69,9 @@ func (s *Server) parseSearch(query url.Values) (k keySearch, err error) {
 	if order == "wait" && s.groups != nil {
 		k.order = s.withElectionsLast(k.order)
 	}
+	if k.search != "" {
+		k.order = withKeyFirst(query.Get("search"), k.order)
+	}
 	if k.offset, err = intParam(query, "offset", 0, 0, maxOffset); err == nil {
 		k.limit, err = intParam(query, "limit", defaultPageSize, 1, maxPageSize)
 	}
@@ -91,6 +94,13 @@ func (s *Server) parseOverdue(query url.Values) (time.Time, error) {
 func (s *Server) withElectionsLast(order func(a, b *loop.Lock) int) func(a, b *loop.Lock) int {
 	return func(a, b *loop.Lock) int {
 		return cmp.Or(cmp.Compare(oneIf(s.groupOf(a).Leader), oneIf(s.groupOf(b).Leader)), order(a, b))
+	}
+}
+
+// withKeyFirst changes an order so that one key comes before all others.
+func withKeyFirst(key string, order func(a, b *loop.Lock) int) func(a, b *loop.Lock) int {
+	return func(a, b *loop.Lock) int {
+		return cmp.Or(cmp.Compare(oneIf(string(b.Key) == key), oneIf(string(a.Key) == key)), order(a, b))
 	}
 }
 

@@ -25,7 +25,7 @@ const (
 	minTimeoutSpan = 5 * time.Second
 )
 
-var problemKinds = []string{api.ProblemOverdue, api.ProblemNoLeader, api.ProblemLocksLost, api.ProblemWaitsFail, api.ProblemBlocked}
+var problemKinds = []string{api.ProblemDeadlock, api.ProblemOverdue, api.ProblemNoLeader, api.ProblemLocksLost, api.ProblemWaitsFail, api.ProblemBlocked}
 
 // overview collects the first screen of the dashboard. It sees each hold during the scan that lists the keys, so it
 // needs no scan of its own. Only the leader makes it, so it is the same on every node.
@@ -37,6 +37,7 @@ type overview struct {
 	groups   []api.Group                 // in the order of Table.All
 	census   *census                     // nil without groups
 	failures map[string]history.Failures // by key
+	waits    *waitGraph
 
 	shared   map[string]*problem // the problems of keys with several holders, until all holds have been seen
 	worst    map[problemClass][]problem
@@ -47,7 +48,7 @@ type problemClass struct{ kind, group string }
 
 type problem struct {
 	api.Problem
-	hold loop.Lock // only for overdue and blocked keys
+	hold loop.Lock // only for overdue, blocked and deadlocked keys
 }
 
 // compareProblems puts the worse one first: by kind, and then the older hold or the higher count.
@@ -58,13 +59,17 @@ func compareProblems(a, b problem) int {
 	return cmp.Or(a.hold.Granted.Compare(b.hold.Granted), b.Count-a.Count, strings.Compare(a.Key, b.Key), strings.Compare(a.Group, b.Group))
 }
 
-func (s *Server) newOverview(ctx context.Context, now time.Time) *overview {
+func (s *Server) newOverview(ctx context.Context, now time.Time) (*overview, error) {
+	waits, err := s.newWaitGraph(ctx, now)
+	if err != nil {
+		return nil, err
+	}
 	snap := s.snapshot(ctx, 0)
 	current := s.sampleGroups(&snap, now)
 	first, hourAgo := s.groupSamples.before(current, overviewPeriod), s.groupSamples.before(current, time.Hour)
 	o := &overview{
 		server: s, now: now, since: first.at, paused: !snap.PausedUntil.IsZero(),
-		shared: map[string]*problem{}, worst: map[problemClass][]problem{},
+		waits: waits, shared: map[string]*problem{}, worst: map[problemClass][]problem{},
 	}
 	for i, g := range s.groups.All() {
 		row := describeGroup(g, &first.counters[i], &current.counters[i])
@@ -78,7 +83,7 @@ func (s *Server) newOverview(ctx context.Context, now time.Time) *overview {
 	if s.history != nil {
 		o.failures = s.history.Failures(o.since)
 	}
-	return o
+	return o, nil
 }
 
 // describeGroup returns a group's rule, and its totals between two samples.
@@ -98,6 +103,7 @@ func describeGroup(g keygroup.Group, from, to *keygroup.Counters) api.Group {
 }
 
 func (o *overview) addHold(hold *loop.Lock) {
+	o.waits.addHold(hold)
 	counts := isCountedInGroup(hold)
 	if o.census != nil && counts {
 		o.census.add(hold)
@@ -140,6 +146,16 @@ func (o *overview) addLongHold(kind string, group keygroup.Group, hold *loop.Loc
 	}
 }
 
+// addDeadlock adds one problem for the holds of a cycle.
+func (o *overview) addDeadlock(cycle []loop.Lock) {
+	first := &cycle[0]
+	p := api.Problem{Kind: api.ProblemDeadlock, Group: o.server.groupOf(first).Prefix, Key: string(first.Key), Count: len(cycle)}
+	for _, hold := range cycle[1:min(len(cycle), maxChainLength)] {
+		p.Cycle = append(p.Cycle, string(hold.Key))
+	}
+	o.add(problem{p, *first})
+}
+
 // add keeps a problem if it is among the worst of its class.
 func (o *overview) add(p problem) {
 	o.problems++
@@ -175,6 +191,9 @@ func (o *overview) addFailures(key string, f history.Failures) {
 func (o *overview) finish() *api.Overview {
 	for _, p := range o.shared {
 		o.add(*p)
+	}
+	for _, cycle := range o.waits.cycles() {
+		o.addDeadlock(cycle)
 	}
 	for key, f := range o.failures {
 		o.addFailures(key, f)

@@ -113,7 +113,11 @@ func TestGroupTotalsCoverTenMinutesOfThisLeadership(t *testing.T) {
 			counters[1].Add(&keygroup.Counters{Released: 1, TimedOut: 1, WaitNanos: 2e9, HoldNanos: 4e9})
 			s.scanKeys(t.Context(), now)
 		}
-		o := s.newOverview(t.Context(), now).finish()
+		summary, err := s.newOverview(t.Context(), now)
+		if err != nil {
+			t.Fatal(err)
+		}
+		o := summary.finish()
 		g := o.Groups[0]
 		if o.PeriodSeconds != float64(60*period) || g.Timeouts != period || g.TimesOutOnPurpose != onPurpose {
 			t.Errorf("in %v s: %+v", o.PeriodSeconds, g)

@@ -65,7 +65,31 @@ func readChange(r *http.Request, into any) error {
 	return nil
 }
 
-// responseFor maps the result of a change, or of a leader-only query, to an HTTP status and body.
+// writeRead answers a request that has changed nothing, whatever its error.
+func (s *Server) writeRead(w http.ResponseWriter, answer any, err error) {
+	if isCutShort(err) {
+		writeError(w, http.StatusGatewayTimeout, "the node ran out of time, or is stopping")
+		return
+	}
+	s.writeChange(w, answer, err)
+}
+
+// writeChange answers a change that has a body of its own after a success.
+func (s *Server) writeChange(w http.ResponseWriter, answer any, err error) {
+	if err != nil {
+		code, refusal := s.responseFor(err)
+		writeJSON(w, code, refusal)
+		return
+	}
+	writeJSON(w, http.StatusOK, answer)
+}
+
+// isCutShort reports whether a call has ended without waiting for its result.
+func isCutShort(err error) bool {
+	return errors.Is(err, context.DeadlineExceeded) || errors.Is(err, context.Canceled) || errors.Is(err, loop.ErrStopped)
+}
+
+// responseFor maps the result of a change to an HTTP status and body.
 func (s *Server) responseFor(err error) (int, api.Answer) {
 	switch {
 	case err == nil:
@@ -80,7 +104,7 @@ func (s *Server) responseFor(err error) (int, api.Answer) {
 		}
 	case errors.Is(err, loop.ErrUnknown):
 		return http.StatusGatewayTimeout, api.Answer{Error: err.Error(), Unknown: true}
-	case errors.Is(err, context.DeadlineExceeded) || errors.Is(err, context.Canceled):
+	case isCutShort(err):
 		return http.StatusGatewayTimeout, api.Answer{
 			Error: "the change may have been made, or may still be made: look at the status", Unknown: true,
 		}

@@ -14,6 +14,7 @@ type Overview struct {
 
 // The kinds of Problem, worst first.
 const (
+	ProblemDeadlock  = "deadlock"
 	ProblemOverdue   = "overdue"
 	ProblemNoLeader  = "no_leader"
 	ProblemLocksLost = "locks_lost"
@@ -26,9 +27,11 @@ type Problem struct {
 	Kind  string `json:"kind"`
 	Group string `json:"group,omitempty"` // the prefix; empty for a key without a group
 	Key   string `json:"key,omitempty"`   // empty for no_leader
-	Hold  *Key   `json:"hold,omitempty"`  // the oldest overdue or blocking hold
-	Count int    `json:"count,omitempty"` // the key's overdue or blocking holders, its lost locks, or its timeouts
+	Hold  *Key   `json:"hold,omitempty"`  // the oldest hold that is overdue, blocking or in the cycle
+	Count int    `json:"count,omitempty"` // the key's overdue or blocking holders, its lost locks, its timeouts, or the keys of its cycle
 	Name  string `json:"name,omitempty"`  // the client that was the last to lose the lock, or to time out
+
+	Cycle []string `json:"cycle,omitempty"` // only for deadlock: the first keys that follow Key, as in a Chain
 }
 
 // Group has a key group's rule, its current holders, and its totals of the overview's period.

@@ -59,6 +59,6 @@ func TestFreedKeyOfUnknownHoldersIsRecorded(t *testing.T) {
 	s = s.Restart()
 	locks, _ := newOddlyNamedClient(t, s.Client)
 	go locks.Acquire(t.Context(), "k", 0, client.Wait(250*time.Second))
-	awaitCommandOutput(t, s, "keys free k", "k is free.* an unknown client")
+	awaitCommandOutput(t, s, "keys free k", "freed k; .* an unknown client")
 	awaitCommandOutput(t, s, "history k", `freed +exclusive +unknown\n`)
 }

@@ -3,6 +3,7 @@ package clustertest
 import (
 	"net/http"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -32,6 +33,13 @@ func TestViewsShowTheUser(t *testing.T) {
 	awaitCommandOutput(t, s, "keys billing/a", `\nuser: billing\n`)
 	awaitCommandOutput(t, s, "keys billing/a --json", `"user": "billing"`)
 	awaitCommandOutput(t, s, "history billing/a", `USER +CLIENT\n.* holding +exclusive +billing +job`)
+
+	// Over TCP too, the server names the user of a waiter, and of a holder that has disconnected.
+	servertest.Run(t, 0, "acquire", "billing/tcp", "--lease=250s", "--addr="+s.Client, "--secret-file="+secret)
+	waiter := exec.Command(servertest.Program(t), "acquire", "billing/tcp", "--wait=250s", "--lease=250s", "--addr="+s.Client, "--secret-file="+secret)
+	waiter.Env = servertest.Environ()
+	servertest.StartJob(t, waiter)
+	awaitCommandOutput(t, s, "keys billing/tcp", `(?s)\nuser: billing\n.*\n1 +billing `)
 
 	// The command has exited before its timeout is recorded.
 	servertest.Run(t, 10, "acquire", "billing/a", "--wait=1s", "--name=late", "--addr="+s.Client, "--secret-file="+secret)

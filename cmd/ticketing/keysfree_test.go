@@ -1,0 +1,183 @@
+package main
+
+import (
+	"context"
+	"io"
+	"log/slog"
+	"net/http"
+	"net/http/httptest"
+	"os/exec"
+	"regexp"
+	"strings"
+	"testing"
+	"time"
+
+	"ticketing.example/client"
+	"ticketing.example/cluster/replica"
+	"ticketing.example/internal/admin"
+	"ticketing.example/internal/test/servertest"
+	"ticketing.example/loop"
+)
+
+func wantMatch(t *testing.T, out, pattern string) {
+	t.Helper()
+	if !regexp.MustCompile(pattern).MatchString(out) {
+		t.Errorf("the output is\n%s\nwant a match of %s", out, pattern)
+	}
+}
+
+// The holder of k has renewed since the crash, so no other client can hold it.
+func TestFreeInThePauseNamesTheNewHolder(t *testing.T) {
+	t.Parallel()
+	s := start(t, []string{"STATE_DIR=" + servertest.StateDir(t), "MAX_HOLD=24h"})
+	holder, err := client.New(client.Config{Addrs: []string{s.Client}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer holder.Close()
+	ticket, err := holder.Acquire(t.Context(), "k", 0, client.Lease(250*time.Second))
+	if err != nil {
+		t.Fatal(err)
+	}
+	s.Kill()
+	s = s.Restart()
+	renew := func() bool {
+		return holder.ExtendWith(t.Context(), []string{"k"}, ticket.Token(), 250*time.Second, client.Limit(1)) == nil
+	}
+	if !servertest.Until(renew) {
+		t.Fatal("the holder cannot renew in the pause")
+	}
+	waiter := servertest.StartJob(t, servertest.ClientCommand(s, nil, "acquire", "k", "--wait=200s", "--lease=250s", "--name=next"))
+	s.AwaitMetric("ticketing_waiters", 1)
+	out := servertest.Run(t, exitOK, "keys", "free", "k", "--admin-addr="+s.Admin)
+	token, _ := waiter.Exits(exitOK)
+	wantMatch(t, out, `^freed k; it was held by .*\nk is now held by next, with the token `+strings.TrimSpace(token)+`\n$`)
+}
+
+// The holder has not renewed since the crash, so the keys may have a later one that the server has forgotten.
+func TestFreeInThePausePrintsTheCommandForTheUnknownHolder(t *testing.T) {
+	t.Parallel()
+	const key = "-it's"
+	s := start(t, []string{"STATE_DIR=" + servertest.StateDir(t), "MAX_HOLD=24h"})
+	servertest.Run(t, exitOK, "acquire", "forgotten", "--lease=250s", "--addr="+s.Client)
+	holder, err := client.New(client.Config{Addrs: []string{s.Client}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer holder.Close()
+	ticket, err := holder.AcquireSet(t.Context(), []string{key, "other"}, 0)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := ticket.Keep(t.Context(), time.Hour); err != nil {
+		t.Fatal(err)
+	}
+	s.Kill()
+	s = s.Restart()
+	waiter := servertest.StartJob(t, servertest.ClientCommand(s, nil, "acquire", "--wait=200s", "--lease=250s", "--name=next", "--", key))
+	s.AwaitMetric("ticketing_waiters", 1)
+	out := servertest.Run(t, exitOK, "keys", "free", "other", "--admin-addr="+s.Admin)
+	wantMatch(t, out, `(?m)^-it's stays locked: .* its first waiter then gets it$`)
+	wantMatch(t, out, `(?m)^other stays locked: .* only while a client waits`)
+
+	command := regexp.MustCompile(`ticketing (keys free .*)`).FindStringSubmatch(out)
+	if command == nil {
+		t.Fatalf("the output has no command:\n%s", out)
+	}
+	paste := func(code int) string {
+		shell := exec.Command("sh", "-c", `"$0" `+command[1], servertest.Program(t))
+		shell.Env = servertest.Environ()
+		stdout, stderr := servertest.StartJob(t, shell).Exits(code)
+		return stdout + stderr
+	}
+	wantMatch(t, paste(exitOK), `is now held by next`)
+	waiter.Exits(exitOK)
+	wantMatch(t, paste(exitFailure), `nothing is freed`)
+}
+
+func TestTextThatCannotBeAKeyIsRefused(t *testing.T) {
+	for _, command := range []string{"keys", "keys free", "history"} {
+		for _, text := range []string{"deploy ", "a\nb", strings.Repeat("k", 129)} {
+			_, stderr, code := runCommand(t, nil, append(strings.Fields(command), text, "--admin-addr="+down)...)
+			if code != exitSetting {
+				t.Errorf("%s %q exits %d, want %d", command, text, code, exitSetting)
+			}
+			wantMatch(t, stderr, `a key has at most 128 bytes`)
+		}
+	}
+}
+
+// serveAdmin has a handler stand in for an admin endpoint, and returns its address.
+func serveAdmin(t *testing.T, handler http.HandlerFunc) string {
+	server := httptest.NewServer(handler)
+	t.Cleanup(server.Close)
+	return server.Listener.Addr().String()
+}
+
+// timedOut is a node whose event loops do not answer in time.
+type timedOut struct{ member }
+
+func (*timedOut) Locks(context.Context, func(*loop.Lock)) error { return context.DeadlineExceeded }
+
+func (*timedOut) Lock(context.Context, string, int) (loop.Lock, []loop.Waiting, bool, error) {
+	return loop.Lock{}, nil, false, context.DeadlineExceeded
+}
+
+func (*timedOut) Connections(context.Context) ([]loop.LiveConnection, error) {
+	return nil, context.DeadlineExceeded
+}
+
+// cutOff is a follower that loses each answer of its leader.
+type cutOff struct{ member }
+
+func (*cutOff) AskLeader(context.Context, string, string, []byte) (int, []byte, error) {
+	return 0, nil, io.EOF
+}
+
+func serveNode(t *testing.T, source admin.Source, cluster admin.Cluster) string {
+	s, err := admin.New(admin.Config{Source: source, Cluster: cluster, Logger: slog.New(slog.DiscardHandler)})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return serveAdmin(t, s.Handler().ServeHTTP)
+}
+
+// answerLosers returns admin endpoints that lose each answer, by the way in which they do.
+func answerLosers(t *testing.T) map[string]string {
+	follower := &cutOff{member{status: replica.Status{Node: "n2", Leader: "n1"}}}
+	return map[string]string{
+		"a closed connection": serveAdmin(t, func(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) }),
+		"a proxy":             serveAdmin(t, func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusBadGateway) }),
+		"a follower":          serveNode(t, follower, follower),
+	}
+}
+
+func TestReadWithoutAnAnswerChangesNothing(t *testing.T) {
+	nodes := answerLosers(t)
+	nodes["a timeout"] = serveNode(t, &timedOut{}, nil)
+	for name, addr := range nodes {
+		for _, command := range []string{"keys", "keys k", "keys free k", "keys free --prefix=k", "keys free --prefix=k --yes", "connections"} {
+			t.Run(name+": "+command, func(t *testing.T) {
+				_, stderr, code := runCommand(t, nil, append(strings.Fields(command), "--admin-addr="+addr)...)
+				if code != exitNoSession {
+					t.Errorf("the exit code is %d, want %d", code, exitNoSession)
+				}
+				wantMatch(t, stderr, `; nothing was changed\n$`)
+			})
+		}
+	}
+}
+
+func TestEachLostAnswerToAChangeIsTold(t *testing.T) {
+	for name, addr := range answerLosers(t) {
+		for _, command := range []string{"resume", "cluster remove n3", "cluster transfer n3"} {
+			t.Run(name+": "+command, func(t *testing.T) {
+				_, stderr, code := runCommand(t, nil, append(strings.Fields(command), "--admin-addr="+addr)...)
+				if code != exitIndeterminate {
+					t.Errorf("the exit code is %d, want %d", code, exitIndeterminate)
+				}
+				wantMatch(t, stderr, `the change may have been made`)
+			})
+		}
+	}
+}
