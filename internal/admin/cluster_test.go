@@ -415,7 +415,7 @@ func TestPageOfAClusterInABrowser(t *testing.T) {
 		"the node":     `ticketing · this is n1`,
 		"the leader":   `<td class="key">n1</td><td data-label="">leader</td><td class="ill" data-label="">confirms nothing</td>`,
 		"its disk":     `data-label="disk write">0.7 ms</td><td class="number" data-label="disk free">7.5 GB \(75 %\)</td>`,
-		"a follower":   `<td class="key">n2</td><td data-label="">unknown</td><td class="ill" data-label="">unreachable</td><td class="number" data-label="entries behind">1,002</td>`,
+		"a follower":   `<td class="key">n2</td><td data-label="">unknown</td><td class="ill" data-label="">unreachable, silent for 1 min 1 s</td><td class="number" data-label="entries behind">–</td>`,
 		"a learner":    `<td class="key">n3</td><td data-label="">learner</td><td class="ill" data-label="">unreachable</td>`,
 		"the next one": `<p id="transfer" class="tools" hidden="">`,
 		"that it goes": `class="state refusing" role="status">limit reached<`,

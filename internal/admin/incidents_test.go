@@ -52,7 +52,7 @@ func (leakingSource) Connections(context.Context) (all []loop.LiveConnection, er
 func TestConnectionLeakInABrowser(t *testing.T) {
 	url, _ := listen(t, newServer(t, leakingSource{sourceWith(loop.Gauge{Name: "connections", Used: 1024, Limit: 1024})}))
 	pageShows(t, url, `>limit reached<`, `level-warning">this node refuses new clients at MAX_CONNECTIONS`, `<div id="most" class="most">`,
-		`id="top-names"><tr><td>&lt;b&gt;leak<.*>824<.*>\(no name\)<.*>200<`, `id="top-hosts".*"><tr><td>10\.0\.0\.200</td><td class="number">824<`)
+		`id="top-names"><tr><td>&lt;b&gt;leak<.*>824<.*>\(no name\)<.*>200<`, `id="top-hosts"><tr><td>10\.0\.0\.200</td><td class="number">824<`)
 }
 
 func TestOnlyRecentRefusalsAreInTheBannerInABrowser(t *testing.T) {
@@ -77,7 +77,7 @@ func TestPageUnderAPrefixInABrowser(t *testing.T) {
 	}
 	proxy := httptest.NewServer(http.StripPrefix("/locks", httputil.NewSingleHostReverseProxy(node)))
 	defer proxy.Close()
-	shown := pageShows(t, proxy.URL+"/locks/#deploy", `class="state ready" role="status">ready<`, `>OK: the node serves<`, `<title>Ticketing<`, `No key is held`, `is free now`)
+	shown := pageShows(t, proxy.URL+"/locks/#deploy", `class="state ready" role="status">ready<`, `>OK: the node serves<`, `<title>Ticketing<`, `No key is held`, `Nobody holds this key`)
 	if strings.Contains(shown, `href="/`) {
 		t.Error("a link leaves the prefix")
 	}

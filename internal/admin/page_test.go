@@ -111,7 +111,7 @@ func movingSource() *fakeSource {
 	return source
 }
 
-// After Esc, the key's row has the focus, which each poll must restore without scrolling.
+// After Esc, the key's row has the focus, which each poll must leave there without scrolling.
 func TestPollsDoNotScrollThePage(t *testing.T) {
 	path := chromium(t)
 	url := serveWithScript(t, newServer(t, movingSource()), `
@@ -122,7 +122,7 @@ func TestPollsDoNotScrollThePage(t *testing.T) {
 	  await new Promise((r) => setTimeout(r, 6000));
 	  document.body.dataset.result = [row.isConnected, document.activeElement.matches("#keys button"), scrollY];`)
 	got := regexp.MustCompile(`data-result="[^"]*"`).FindString(browse(t, path, url, "--dump-dom", "--window-size=500,300"))
-	if want := `data-result="false,true,0"`; got != want {
+	if want := `data-result="true,true,0"`; got != want {
 		t.Errorf("the old row is shown, a row has the focus, scroll position: %s, want %s", got, want)
 	}
 }
@@ -283,7 +283,7 @@ func TestCertificateWarningInABrowser(t *testing.T) {
 }
 
 // claims matches what the page may say only once it has loaded it.
-var claims = regexp.MustCompile(`No trouble|No key is held|No contention|no client waits|is free now|peak [0-9]|<button id="one-free"[^>]*"danger">`)
+var claims = regexp.MustCompile(`No trouble|No key is held|No contention|no client waits|Nobody holds|peak [0-9]|<button id="one-free"[^>]*"danger">`)
 
 func TestPageClaimsNothingBeforeItHasLoaded(t *testing.T) {
 	_, body, _ := request(t, newServer(t, newFake()), "GET", "/")

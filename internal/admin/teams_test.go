@@ -68,6 +68,7 @@ func TestPrivatePageOfTeamsInABrowser(t *testing.T) {
 	    return location.reload();
 	  }
 	  byId("search").value = "REPORTS at 10.0.0.7:1";
+	  byId("search").dispatchEvent(new Event("input"));
 	  document.body.dataset.elsewhere = window.name + localStorage.length + document.cookie;`
 	dom := browse(t, path, serveWithScript(t, s, signIn)+"/#billing/a", "--dump-dom")
 	for _, pattern := range []string{

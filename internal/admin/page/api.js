@@ -38,6 +38,10 @@ export const request = (path, options, token = adminToken) =>
     },
   });
 
+/** @param {{leader?: string}} refusal one with not_leader */
+export const noLeaderText = ({ leader }) =>
+  leader ? `the leader ${leader} does not serve yet` : "this node knows no leader";
+
 /**
  * Returns the body of an answer. After any failure it has `error`, which a section shows in place of its content.
  * @param {string} path
@@ -47,12 +51,20 @@ export async function load(path) {
     const answer = await request(path);
     if (answer.ok) return await answer.json();
     const body = await answer.json().catch(() => ({}));
-    return {
-      ...body,
-      code: answer.status,
-      error: `Not loaded: ${body.error ?? `the answer has status ${answer.status}`}`,
-    };
+    if (body.not_leader) return { error: `Not known: ${noLeaderText(body)}.` };
+    if (body.leader) return { error: `Not known: the leader ${body.leader} does not answer.` };
+    return { error: `Not loaded: ${body.error ?? `the answer has status ${answer.status}`}` };
   } catch {
     return { error: "Not loaded: no answer" };
   }
+}
+
+/** Returns a load for one section. It returns null after a later call, so that a slow answer replaces no newer one. */
+export function newLoader() {
+  let latest = 0;
+  return async (/** @type {string} */ path) => {
+    const call = ++latest;
+    const body = await load(path);
+    return call === latest ? body : null;
+  };
 }

@@ -5,7 +5,6 @@ import { byId, duration, setText } from "./text.js";
 export function setState(name, text) {
   setText(byId("state"), text || name);
   byId("state").className = `state ${name}`;
-  document.body.classList.toggle("stale", name === "unreachable");
   const title = name === "leaderless" ? text : name;
   const cluster = byId("cluster-name").textContent;
   document.title = [cluster, name !== "ready" && title, "Ticketing"].filter(Boolean).join(" – ");

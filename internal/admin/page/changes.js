@@ -1,17 +1,18 @@
 // The dialog that confirms a change and sends it. After a success, the document gets a "serverchange" event.
 
-import { adminToken, request } from "./api.js";
-import { byId, setText, showUser } from "./text.js";
+import { adminToken, noLeaderText, request } from "./api.js";
+import { setContent } from "./redraw.js";
+import { byId, make, setText, showUser } from "./text.js";
 
 let change = null;
 let changeToken = ""; // a token that is given for a change is never stored
 
 // propose opens the confirmation dialog for a change. If the server answers 401 or 403, the dialog asks for
 // the admin token. text is the question, and yes the label of its button. body is posted to path, and done is shown
-// after a success. user, if given, is the affected user of ACCESS_FILE.
-export function propose({ text, yes, path, body, done, user }) {
+// after a success, followed by the lines that describe returns for the answer. user, if given, is the affected user of ACCESS_FILE.
+export function propose({ text, yes, path, body, done, describe = () => [], user }) {
   showUser("ask-user", user);
-  change = { path, body, done };
+  change = { path, body, done, describe };
   setText(byId("ask-text"), text);
   setText(byId("ask-yes"), yes);
   setText(byId("ask-error"), "");
@@ -30,13 +31,14 @@ byId("ask-form").addEventListener("submit", async (e) => {
       { method: "POST", headers, body: JSON.stringify(change.body) },
       changeToken || adminToken,
     );
+    const body = await answer.json();
     if (answer.ok) {
       byId("ask").close();
-      notify(change.done);
+      notify(change.done, ...change.describe(body));
       document.dispatchEvent(new Event("serverchange"));
       return;
     }
-    setText(byId("ask-error"), (await answer.json()).error);
+    setText(byId("ask-error"), body.not_leader ? `Nothing was changed: ${noLeaderText(body)}.` : body.error);
     if (answer.status === 401 || answer.status === 403) {
       changeToken = "";
       byId("ask-token").value = "";
@@ -50,7 +52,9 @@ byId("ask-form").addEventListener("submit", async (e) => {
   }
 });
 
-export function notify(text) {
-  setText(byId("notice"), text);
-  byId("notice").hidden = !text;
+/** Shows a message at the bottom of the window, wherever the page is scrolled to. @param {...string} lines none hides it */
+export function notify(...lines) {
+  setContent(byId("notice-text"), ...lines.map((line) => make("p", "", line)));
+  byId("notice").hidden = lines.length === 0;
 }
+byId("notice-close").addEventListener("click", () => notify());

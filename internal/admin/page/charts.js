@@ -147,8 +147,6 @@ function drawCharts() {
   }
 }
 
-export const hasSamples = () => recentPolls.length > 0;
-
 /** @param {object} status */
 export function showCharts(status) {
   remember(status);

@@ -1,6 +1,7 @@
 // The members of the cluster, their health, and the transfer of leadership.
 
 import { propose } from "./changes.js";
+import { replaceRows } from "./redraw.js";
 import { byId, cells, duration, integer, make, millis, oneDecimal, setText } from "./text.js";
 
 // diskFaults describes each value of disk_fault: the field with its age, and the table's cell.
@@ -9,6 +10,8 @@ const diskFaults = {
   slow: { age: "stall_seconds", cell: "slow" },
   snapshot_hung: { age: "snapshot_seconds", cell: "snapshot hung" },
 };
+
+const silentSeconds = 2; // as in internal/health: after this, a member's last figures are not shown
 
 // diskWrite returns the median time of a write, unless a fault makes that misleading.
 function diskWrite(h) {
@@ -24,19 +27,22 @@ export function showCluster(c, judged) {
 
   const commit = c.members.find((m) => m.name === c.leader)?.health?.commit_seconds;
   setText(byId("cluster-about"), `${c.cluster} · this is ${c.node}${commit ? ` · commit time ${millis(commit)}` : ""}`);
-  byId("members").replaceChildren(
-    ...c.members.map((m) => {
+  replaceRows(
+    "members",
+    c.members.map((m) => {
       const { role = "unknown", state = "unknown", severity } = judged.find((j) => j.name === m.name) ?? {};
       const ill = severity === "warning" || severity === "critical";
-      const h = m.health || {};
+      const isSilent = m.health?.silent_seconds >= silentSeconds;
+      const silence = isSilent ? `, silent for ${duration(m.health.silent_seconds)}` : "";
+      const h = isSilent ? {} : (m.health ?? {});
       return make(
         "tr",
         "",
         make("td", "key", m.name),
         ...cells([
           ["", role, ""],
-          ["", state, ill ? "ill" : ""],
-          ["entries behind", m.health ? integer.format(h.behind) : "–", "number"],
+          ["", state + silence, ill ? "ill" : ""],
+          ["entries behind", h.behind === undefined ? "–" : integer.format(h.behind), "number"],
           ["disk write", diskWrite(h), "number"],
           [
             "disk free",

@@ -1,9 +1,11 @@
 // The list of connections, and the names and hosts that have most.
 
-import { load } from "./api.js";
+import { newLoader } from "./api.js";
 import { propose } from "./changes.js";
+import { replaceRows } from "./redraw.js";
 import { sourceSuffix } from "./source.js";
 import {
+  button,
   byId,
   cells,
   clientName,
@@ -13,14 +15,18 @@ import {
   keyText,
   make,
   printable,
-  replaceRows,
   setText,
+  showLeftOut,
   userCell,
 } from "./text.js";
 
+const loadConnections = newLoader();
+
 export async function showConnections() {
   if (!byId("connections-details").open) return;
-  const all = await load("/connections?limit=50");
+  const all = await loadConnections("/connections?limit=50");
+  if (!all) return;
+  showLeftOut("more-connections", all.error ? 0 : all.open - all.connections.length, "connection");
   byId("most").hidden = !all.top_names;
   replaceRows(
     "top-names",
@@ -50,15 +56,11 @@ export async function showConnections() {
       (all.open > 1 ? "; those that wait come first" : "") +
       (all.old_secret ? `; ${integer.format(all.old_secret)} with an old secret` : ""),
   );
-  const focused = document.activeElement?.dataset.connection;
-  byId("connections").replaceChildren(
-    ...all.connections.map((c) => {
-      const end = make("button", "", "Close…");
+  replaceRows(
+    "connections",
+    all.connections.map((c) => {
       const more = c.awaits - c.awaited.length;
-      end.type = "button";
-      end.dataset.connection = c.number;
-      end.setAttribute("aria-label", `Close the connection of ${clientName(c.client_name, c)}`);
-      end.addEventListener("click", () =>
+      const end = button("", "Close…", `${c.number} ${c.address}`, () =>
         propose({
           text: `Close the connection of ${clientName(c.client_name, c)}? It leaves all queues. The locks that it holds stay until their leases expire.`,
           yes: "Close it",
@@ -68,6 +70,7 @@ export async function showConnections() {
           user: c.user,
         }),
       );
+      end.setAttribute("aria-label", `Close the connection of ${clientName(c.client_name, c)}`);
       return make(
         "tr",
         "",
@@ -86,7 +89,6 @@ export async function showConnections() {
       );
     }),
   );
-  if (focused) byId("connections").querySelector(`[data-connection="${focused}"]`)?.focus();
 }
 
 // The list opens by itself when the limit is first reached, and stays closed if the user closes it.

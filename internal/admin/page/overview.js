@@ -2,6 +2,7 @@
 // the problems.
 
 import { openKey } from "./detail.js";
+import { replaceRows } from "./redraw.js";
 import {
   button,
   byId,
@@ -16,12 +17,12 @@ import {
   oneDecimal,
   pausedSuffix,
   printable,
-  replaceRows,
   setText,
 } from "./text.js";
 
 /**
- * @typedef {{kind: string, group?: string, key?: string, hold?: object, count?: number, name?: string}} Problem
+ * @typedef {{kind: string, group?: string, key?: string, hold?: object, count?: number, name?: string,
+ *   cycle?: string[]}} Problem
  * @typedef {{problems: Problem[], more_problems?: number, groups: object[], period_seconds: number, paused?: boolean,
  *   no_history?: boolean}} Overview
  * @typedef {(prefix: string, leaderless: boolean) => void} OpenGroup
@@ -32,6 +33,7 @@ const foldedRows = { problems: 12, groups: 8 };
 const expanded = { problems: false, groups: false };
 
 const problemNames = {
+  deadlock: "possible deadlock",
   overdue: "overdue",
   no_leader: "no leader",
   locks_lost: "locks lost",
@@ -52,12 +54,19 @@ function meanText(seconds) {
   return seconds < 60 ? `${oneDecimal.format(seconds)} s` : duration(seconds);
 }
 
+/** @param {Problem} p a deadlock */
+function cycleText({ key, cycle = [], count }) {
+  const leftOut = count > cycle.length + 1 ? ["…"] : [];
+  return `each holder waits for the next key: ${[key, ...cycle, ...leftOut, key].map(printable).join(" → ")}`;
+}
+
 /** Returns what has happened, and who is involved. @param {Problem} p @returns {[string, string]} */
 function describeProblem(p) {
   const client = clientName(p.name, undefined);
   if (p.kind === "no_leader") return ["no key of this group is held", ""];
   if (p.kind === "locks_lost") return [`${counted(p.count, "lease")} expired`, `last lost by ${client}`];
   if (p.kind === "waits_fail") return [`${counted(p.count, "wait")} timed out`, `last to time out: ${client}`];
+  if (p.kind === "deadlock") return [cycleText(p), p.hold ? `held by ${clientName(p.hold.name, p.hold.holder)}` : ""];
   if (!p.hold) return ["", ""]; // a kind of a newer leader
   const k = p.hold;
   const who = clientName(k.name, k.holder);
@@ -119,7 +128,7 @@ function showProblems(overview, openGroup) {
       p.key ? openKey(p.key) : openGroup(p.group, true),
     );
     const [what, who] = describeProblem(p);
-    const severity = p.kind === "overdue" || p.kind === "no_leader" ? "ill" : "trouble";
+    const severity = ["deadlock", "overdue", "no_leader"].includes(p.kind) ? "ill" : "trouble";
     return make(
       "tr",
       "",
@@ -188,7 +197,7 @@ function showGroups(overview, openGroup) {
   );
 }
 
-/** @param {Overview | undefined} overview @param {string} whyNone @param {OpenGroup} openGroup */
+/** @param {Overview | undefined} overview @param {string} whyNone @param {OpenGroup} [openGroup] */
 export function showOverview(overview, whyNone, openGroup) {
   byId("groups-section").hidden = !overview?.groups.length;
   byId("no-groups").hidden = overview?.groups.length !== 0;

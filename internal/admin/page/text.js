@@ -1,6 +1,8 @@
 // DOM and formatting helpers of the admin dashboard. Keys and names come from clients, so they are
 // only ever inserted as text, never as HTML.
 
+import { replaceRows, setContent } from "./redraw.js";
+
 export const byId = (id) => document.getElementById(id);
 export const integer = new Intl.NumberFormat("en-US", { maximumFractionDigits: 0 });
 export const oneDecimal = new Intl.NumberFormat("en-US", { maximumFractionDigits: 1 });
@@ -28,9 +30,15 @@ export const cells = (all) =>
     cell.dataset.label = label;
     return cell;
   });
-export const setText = (e, text) => {
-  if (e.textContent !== text) e.textContent = text;
-};
+
+/** @param {HTMLElement} e @param {string} text */
+export const setText = (e, text) => setContent(e, text);
+
+/** Says that a list is cut. @param {string} id @param {number} left how many are left out @param {string} noun in the singular */
+export function showLeftOut(id, left, noun) {
+  byId(id).hidden = left <= 0;
+  setText(byId(id), left > 0 ? `Not shown: ${counted(left, `more ${noun}`)}.` : "");
+}
 
 /** @param {number} seconds */
 export const millis = (seconds) => `${oneDecimal.format(seconds * 1000)} ms`;
@@ -98,30 +106,21 @@ export function tags(k) {
     .join("");
 }
 
-/** Replaces rows, and keeps the focus on the button with the same value. @param {string} id @param {HTMLElement[]} rows */
-export function replaceRows(id, rows) {
-  const focused = byId(id).contains(document.activeElement) ? document.activeElement.value : null;
-  byId(id).replaceChildren(...rows);
-  [...byId(id).querySelectorAll("button")].find((b) => b.value === focused)?.focus({ preventScroll: true });
-}
-
 /** @param {string} className @param {string} label @param {string} value @param {() => void} onclick */
 export const button = (className, label, value, onclick) =>
   Object.assign(make("button", className, label), { type: "button", value, onclick });
 
 export function fillTable(id, rows) {
-  const text = JSON.stringify(rows);
-  if (byId(id).dataset.rows === text) return;
-  byId(id).dataset.rows = text;
-  byId(id).replaceChildren(
-    ...rows.map((row) => make("tr", "", ...row.map((cell, i) => make("td", i ? "number" : "", cell)))),
+  replaceRows(
+    id,
+    rows.map((row) => make("tr", "", ...row.map((cell, i) => make("td", i ? "number" : "", cell)))),
   );
 }
 
 /** @param {string} id @param {string | undefined} user */
 export function showUser(id, user) {
   byId(id).hidden = !user;
-  byId(id).replaceChildren("User ", userBadge(user));
+  setContent(byId(id), "User ", userBadge(user));
 }
 
 export const holders = (k) =>
