@@ -20,6 +20,8 @@ import (
 
 	"ticketing.example/cluster/replica"
 	"ticketing.example/internal/admin/api"
+	"ticketing.example/internal/health"
+	"ticketing.example/internal/health/vitals"
 	"ticketing.example/internal/histogram"
 )
 
@@ -77,6 +79,28 @@ func busyCluster() replica.Status {
 	}
 	s.Fsync.Buckets[2], s.Fsync.Buckets[histogram.Buckets-1], s.Fsync.SumNanos = 8, 1, 2_500_000_000
 	s.Commits.Buckets[12], s.Commits.SumNanos = 6, 1_500_000_000
+	return s
+}
+
+// withReports adds the report of each member that answers, as that member would send it.
+func withReports(s replica.Status) replica.Status {
+	for i := range s.Members {
+		m := &s.Members[i]
+		if !health.Answers(m) {
+			continue
+		}
+		m.Vitals = &vitals.Report{Term: s.Term, Leader: s.Leader, Serving: s.Serving && m.Name == s.Leader, Links: map[string]vitals.Link{}}
+		for _, other := range s.Members {
+			switch h := other.Health; {
+			case other.Name == m.Name:
+			case h == nil:
+				m.Vitals.Links[other.Name] = vitals.Link{NeverAnswered: true, Fault: vitals.Refused}
+			default:
+				roundTrip := max(h.RoundTripSeconds, m.Health.RoundTripSeconds)
+				m.Vitals.Links[other.Name] = vitals.Link{SilentSeconds: h.SilentSeconds, RoundTripSeconds: roundTrip, SendsRaft: health.Answers(&other)}
+			}
+		}
+	}
 	return s
 }
 
@@ -408,6 +432,8 @@ func TestPageOfAClusterInABrowser(t *testing.T) {
 	path := chromium(t)
 	f := &fakeCluster{status: busyCluster()}
 	f.status.Members[1].Active = new(false)
+	f.status = withReports(f.status)
+	f.status.Members[0].Vitals.Closed = []string{"waiters"}
 	url, _ := listen(t, newClusterServer(t, f))
 	dom := browse(t, path, url, "--dump-dom")
 	for what, pattern := range map[string]string{

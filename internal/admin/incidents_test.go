@@ -88,7 +88,7 @@ func TestSlowClusterInABrowser(t *testing.T) {
 	status.Members[0].Health.CommitSeconds = 0.252
 	status.Members[1].Health = &replica.Health{RoundTripSeconds: 0.15}
 	status.Members[2].Health = &replica.Health{WriteSeconds: 0.2, CPUWaitSeconds: new(0.07)}
-	url, _ := listen(t, newClusterServer(t, &fakeCluster{status: status}))
+	url, _ := listen(t, newClusterServer(t, &fakeCluster{status: withReports(status)}))
 	pageShows(t, url, `commit time 252 ms`, `level-notice">slow commits`,
 		`>n2<.*>slow network<.*"round trip">150 ms<.*>n3<.*>short of CPU<.*"CPU wait">70 ms<`)
 }
@@ -99,8 +99,8 @@ func TestBadDisksInABrowser(t *testing.T) {
 	status.Members[0].Health = &replica.Health{WriteSeconds: 0.0005, DiskFault: "hung", WritingSeconds: new(61.0)}
 	status.Members[1].Health = &replica.Health{DiskFault: "snapshot_hung", WritingSeconds: new(0.0), SnapshotSeconds: new(62.0)}
 	status.Members[2].Health = &replica.Health{}
-	url, _ := listen(t, newClusterServer(t, &fakeCluster{status: status}))
-	pageShows(t, url, `>not ready<`, `>the disk of n1 hangs.*>a snapshot of n2 hangs`, `level-notice">unknown whether [^<]*: n3<`,
+	url, _ := listen(t, newClusterServer(t, &fakeCluster{status: withReports(status)}))
+	pageShows(t, url, `>not ready<`, `>the disk of n1 hangs.*>a snapshot of n2 hangs`,
 		`>n1<.*>disk hangs<.*"disk write">hung for 1 min 1 s<.*>n2<.*"disk write">snapshot hung for 1 min 2 s<`)
 }
 

@@ -90,6 +90,7 @@ func TestMemberWithoutItsLeaderInABrowser(t *testing.T) {
 		f := &fakeCluster{status: busyCluster()}
 		f.status.Leader, f.status.Serving = leader, false
 		f.status.Members[1].Health = &replica.Health{SilentSeconds: 61, Behind: 3, WriteSeconds: 0.001, DiskFree: 1e9, DiskSize: 2e9}
+		f.status = withReports(f.status)
 		s := newClusterServer(t, f)
 		s.cluster, s.source.(*fakeSource).err = silentLeader{f}, replica.ErrNotLeader
 		wantReading(t, s, "/#a", `
