@@ -1,6 +1,6 @@
 /**
  * Emits a warning when lead(), the leader election, reaches no server. lead() retries forever, so without the warning
- * it would look like a healthy standby (client-rules.md §6.3).
+ * it would look like a healthy standby (client-rules.md §6.2).
  */
 import { SECOND } from "./state.js";
 

@@ -31,6 +31,10 @@ const (
 	longJob   = "ticketing lock k --lease=2s -- sleep 30"
 	withPeers = "CLUSTER_NODE_ID=n1 CLUSTER_DATA_DIR=$DIR/data CLUSTER_PEERS=n1=$PEER,n2=127.0.0.2:5290,n3=127.0.0.3:5290"
 
+	// greetsOnly starts a server that greets one client and answers nothing. It opens a group, which has its address in $addr.
+	greetsOnly = `python3 -c 'import socket; s = socket.create_server(("127.0.0.1", 0)); print("%s:%d" % s.getsockname(), flush=True); ` +
+		`s.settimeout(30); c = s.accept()[0]; c.send(b"none no_nonce\n"); c.makefile("rb").read()' | { read addr; `
+
 	// dropped is an address whose packets the firewall of the test's network drops.
 	dropped  = "127.0.0.9:5225"
 	firewall = "add table inet test; add chain inet test in { type filter hook input priority 0; }; add rule inet test in ip daddr 127.0.0.9 drop"
@@ -57,7 +61,7 @@ var mistakes = map[string]mistake{
 
 	"timed out waiting for the lock":   {"", held + tryLock},
 	"no_leader":                        {withPeers, untilItSays("no_leader", tryLock)},
-	"it was never sent":                {withPeers, untilItSays("it was never sent", tryLock)},
+	"has sent its greeting":            {"", greetsOnly + `TICKETING_ADDR=$addr ` + tryLock + "; }"},
 	"paused after a crash or recovery": {"STATE_DIR=$DIR/state", held + stopped + restarted + tryLock},
 	"a limit of the server is reached": {"MAX_KEYS=1", "ticketing acquire other; " + tryLock},
 	"access denied":                    {"ACCESS_FILE=$DIR/access.toml", "AUTH_SECRET_FILE=$DIR/secret " + tryLock},

@@ -5,7 +5,7 @@ import static example.ticketing.Clock.SECOND;
 import java.time.Duration;
 
 /**
- * Implements {@link TicketingClient#lead}, the leader election (client-rules.md §6.3). An instance is one term: it wins
+ * Implements {@link TicketingClient#lead}, the leader election (client-rules.md §6). An instance is one term: it wins
  * the key, then runs the work. The work has its own thread, so the interrupt for a lost term cannot be confused with an
  * interrupt of the caller.
  */

@@ -8,7 +8,7 @@ import java.util.function.Consumer;
 
 /**
  * Logs one warning per outage while {@link TicketingClient#lead} cannot reach any server. That call retries forever,
- * so it would otherwise look like a healthy standby (§6.3). Guarded by the engine's lock.
+ * so it would otherwise look like a healthy standby (§6.2). Guarded by the engine's lock.
  */
 final class Outage {
   /** Longer than a failover takes. */
