@@ -461,6 +461,7 @@ func TestPageWithoutALeaderInABrowser(t *testing.T) {
 	f := &fakeCluster{status: busyCluster()}
 	f.status.Leader, f.status.Serving = "", false
 	f.status.Members[1].Active = nil
+	f.status = withReports(f.status)
 	url, _ := listen(t, newClusterServer(t, f))
 	dom := browse(t, path, url, "--dump-dom")
 	for _, want := range []string{

@@ -17,12 +17,14 @@ import (
 
 // These tests act as the dashboard's reader, in a browser.
 
-// readerTools are what a script of wantReading can use. The page's time is virtual, so a sleep costs nothing.
+// readerTools are what a script of wantReading can use. The page's time is virtual: a sleep costs nothing, but it can
+// overtake an answer, so wait for an answer's effect.
 const readerTools = `
   const byId = (id) => document.getElementById(id);
   const sleep = (millis) => new Promise((r) => setTimeout(r, millis));
   const until = async (ok) => { while (!ok()) await sleep(50); };
   const seen = (id) => (byId(id)?.checkVisibility() ? byId(id).innerText : "");
+  const loaded = (...ids) => until(() => ids.every((id) => !["", "Not loaded yet."].includes(seen(id))));
   const note = (...values) => (document.body.dataset.notes = (document.body.dataset.notes ?? "") + values.join(" | ") + "\n");
   const type = (text) => { byId("search").value = text; byId("search").dispatchEvent(new Event("input")); };
   const enter = () => byId("search").dispatchEvent(new KeyboardEvent("keydown", { key: "Enter" }));
@@ -32,7 +34,7 @@ const readerTools = `
 // wantReading runs a script on the page at path, and compares what it notes with one pattern for each note.
 func wantReading(t *testing.T, s *Server, path, script string, patterns ...string) {
 	t.Helper()
-	dom := browse(t, chromium(t), serveWithScript(t, s, readerTools+script)+path, "--dump-dom", "--window-size=500,600", "--virtual-time-budget=30000")
+	dom := browse(t, chromium(t), serveWithScript(t, s, readerTools+script)+path, "--dump-dom", "--window-size=500,600", "--virtual-time-budget=40000")
 	_, notes, _ := strings.Cut(dom, `data-notes="`)
 	notes, _, _ = strings.Cut(notes, `"`)
 	notes = html.UnescapeString(notes)
@@ -54,19 +56,18 @@ func soundSource(keys ...string) *fakeSource {
 func TestNoVerdictStaysWithoutAnAnswerInABrowser(t *testing.T) {
 	for name, fault := range map[string]string{
 		"stopped": `() => Promise.reject(new TypeError())`,
-		"frozen":  `(...request) => sleep(9000).then(() => realFetch(...request))`,
+		"frozen":  `(...request) => sleep(9500).then(() => realFetch(...request))`,
 	} {
 		t.Run(name, func(t *testing.T) {
 			wantReading(t, newServer(t, soundSource("a")), "", `
 			  const look = () => note(seen("state"), seen("verdict"), seen("no-problems"), seen("old-figures"));
 			  await shown("#keys button");
-			  await sleep(500);
 			  look();
 			  window.fetch = `+fault+`;
-			  await sleep(7000);
+			  await sleep(8500);
 			  look();
 			  window.fetch = realFetch;
-			  await sleep(7000);
+			  await until(() => !seen("old-figures"));
 			  look();`,
 				`ready \| OK: the node serves \| No trouble with locks was found. \| `,
 				`unreachable \| UNKNOWN: this node does not answer \| Not known.* \| This node does not answer, so the figures below are old: they are from \d.*`,
@@ -94,7 +95,7 @@ func TestMemberWithoutItsLeaderInABrowser(t *testing.T) {
 		s := newClusterServer(t, f)
 		s.cluster, s.source.(*fakeSource).err = silentLeader{f}, replica.ErrNotLeader
 		wantReading(t, s, "/#a", `
-		  await sleep(3000);
+		  await loaded("own-figures", "no-keys", "one-holder");
 		  note(seen("own-figures"));
 		  note(seen("no-keys"), seen("no-problems"), seen("one-holder"));
 		  note(seen("limits-title"), seen("refusals-title"));
@@ -114,10 +115,10 @@ func TestFiguresOfAHungLeaderAreMarkedInABrowser(t *testing.T) {
 	s := newClusterServer(t, f)
 	s.cluster = forwardingCluster{fakeCluster: f, leader: newClusterServer(t, leader).Handler()}
 	wantReading(t, s, "", `
-	  await sleep(1000);
+	  await loaded("no-keys", "no-problems");
 	  note(seen("limits-title"), seen("old-figures"));
 	  window.fetch = (path, options) => (path === "./status" ? realFetch(path, options) : new Promise(() => {}));
-	  await sleep(8000);
+	  await loaded("old-figures");
 	  note(seen("old-figures"), seen("verdict").includes("does not answer"));`,
 		`Limits on the leader n2 \| `, `The leader n2 has not answered yet, so the figures below are old: .* \| false`)
 }
@@ -125,7 +126,7 @@ func TestFiguresOfAHungLeaderAreMarkedInABrowser(t *testing.T) {
 func TestDeadlockNeedsAttentionInABrowser(t *testing.T) {
 	s := newServerWithWaits(t, loop.Lock{Connection: 1}, chainWait{1, "2", time.Second}, chainWait{2, "a", time.Second})
 	wantReading(t, s, "", `
-	  await sleep(1000);
+	  await shown("#problems tr");
 	  note(...[...byId("problems").rows[0].cells].map((cell) => cell.textContent));`,
 		`possible deadlock \| 2 \| each holder waits for the next key: 2 → a → 2 \| held by worker.*`)
 }
@@ -135,8 +136,9 @@ func TestEnterOpensTheKeyThatWasMeantInABrowser(t *testing.T) {
 	  for (const text of ["order/12", "order/1", "order/12 ", "never", "order 12", "é".repeat(65)]) {
 	    type(text);
 	    enter();
-	    await sleep(500);
+	    await loaded("one-holder");
 	    note(seen("one-key"), seen("one-holder"));
+	    byId("one-close").click();
 	  }`,
 		`order/12 \| Held by .*`, `order/121 \| Held by .*`, `order/12 \| Held by .*`, `never \| Nobody holds this key.`,
 		`order 12 \| This text cannot be a key.*`, `é+ \| This text cannot be a key.*`)
@@ -147,7 +149,7 @@ func TestCutListsSaySoInABrowser(t *testing.T) {
 	source.locks[0].Waiters, source.queue = 1500, make([]loop.Waiting, 1500)
 	wantReading(t, newServer(t, leakingSource{source}), "/#busy%20", `
 	  byId("connections-details").open = true;
-	  await sleep(1000);
+	  await loaded("one-holder", "connections-about");
 	  note(byId("queue").rows.length, seen("more-waiters"), seen("more-connections"));`,
 		`100 \| Not shown: 1,400 more waiters. \| Not shown: 974 more connections.`)
 }
@@ -160,8 +162,7 @@ func TestViewIsKeptInTheURLInABrowser(t *testing.T) {
 	  for (const text of ["o", "or"]) type(text);
 	  byId("sort").value = "age";
 	  byId("sort").dispatchEvent(new Event("change"));
-	  await sleep(500);
-	  document.querySelector("#keys button").click();
+	  (await shown("#keys button[value^='order/']")).click();
 	  for (let i = 0; i < 5; i++) {
 	    if (i > 0) await new Promise((r) => { addEventListener("popstate", r, { once: true }); history.back(); });
 	    look();
@@ -171,7 +172,7 @@ func TestViewIsKeptInTheURLInABrowser(t *testing.T) {
 		`\?search=or&group=order%2F \| or \| wait \| Group order/ × \| `,
 		`\?group=order%2F \|  \| wait \| Group order/ × \| `,
 		` \|  \| wait \|  \| `)
-	wantReading(t, s, "/?search=rep&group=report&sort=left#report", look+`await sleep(500); look(); note(seen("keys-about"));`,
+	wantReading(t, s, "/?search=rep&group=report&sort=left#report", look+`await loaded("keys-about"); look(); note(seen("keys-about"));`,
 		`\S+ \| rep \| left \| Group report × \| report`, `1 of \d+`)
 }
 
@@ -189,7 +190,7 @@ func TestFooterWorksWithATokenInABrowser(t *testing.T) {
 	      continue;
 	    }
 	    e.click();
-	    await sleep(500);
+	    await loaded("raw-text");
 	    note(e.textContent, seen("raw-text").replaceAll("\n", " ").slice(0, 150));
 	    byId("raw-close").click();
 	  }`,
@@ -221,7 +222,7 @@ func TestRefreshKeepsSelectionAndFocusInABrowser(t *testing.T) {
 	s := newServer(t, shiftingSource{soundSource("a", "b"), new(atomic.Int64)})
 	wantReading(t, s, "/?sort=waiters#a", `
 	  byId("connections-details").open = true;
-	  await sleep(500);
+	  await loaded("one-numbers", "keys-about", "connections-about");
 	  const order = () => [...byId("keys").querySelectorAll("button")].map((b) => b.value).join("");
 	  for (const [selector, text] of [["#one-numbers", "7001"], ["#keys td:last-child", "10.0.0.7:1"], ["#connections td", "10.0.0.7:5"]]) {
 	    const node = document.querySelector(selector).firstChild;
@@ -270,7 +271,7 @@ func TestConfirmationOfFreeIsInViewInABrowser(t *testing.T) {
 	  (await shown("#one-free:not([hidden])")).click();
 	  note(inView("ask"));
 	  byId("ask-yes").click();
-	  await sleep(500);
+	  await loaded("notice");
 	  note(seen("notice").replaceAll(/\n+/g, " "));
 	  for (const y of [0, 900, 100000]) {
 	    scrollTo(0, y);
@@ -284,7 +285,7 @@ func TestTargetsFitAFingerInABrowser(t *testing.T) {
 	s, _ := newServerWithIncidents(t)
 	wantReading(t, s, "/#report", fmt.Sprintf(`
 	  byId("connections-details").open = true;
-	  await sleep(1000);
+	  await loaded("one-holder", "keys-about", "connections-about");
 	  const targets = [...document.querySelectorAll("a, button, summary, input, select")].filter((e) => e.checkVisibility());
 	  note(targets.length > 20, targets.filter((e) => e.offsetHeight < %d).map((e) => e.textContent + ": " + e.offsetHeight + " px"));`, leastPixels),
 		`true \| `)
