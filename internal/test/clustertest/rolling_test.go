@@ -86,7 +86,7 @@ func TestUpgradeAndBack(t *testing.T) {
 	}
 	for i, nodes := range [][]*servertest.Node{c.Nodes[:2], c.Nodes} {
 		for k, program := range []string{present, previous} {
-			acquireSpecialHolds(t, c.AwaitLeader().Server, fmt.Sprint(i, k))
+			acquireSpecialHolds(t, c.AwaitLeader().Server, fmt.Sprint(i, "-", k))
 			want := listSpecialHolds(t, c.AwaitLeader().Server)
 			rollTo(program, nodes...)
 			if got := listSpecialHolds(t, c.AwaitLeader().Server); got != want {
