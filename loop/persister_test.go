@@ -16,6 +16,7 @@ import (
 
 	"ticketing.example/codec"
 	"ticketing.example/internal/statedir"
+	"ticketing.example/internal/test/need"
 	"ticketing.example/lease"
 	"ticketing.example/shard"
 )
@@ -320,6 +321,34 @@ func TestNoLocksAreSavedAfterAPanic(t *testing.T) {
 	if want := 60 * time.Second; plan.Pause != want {
 		t.Errorf("the next start pauses grants for %v, want the held lock's lease of %v", plan.Pause, want)
 	}
+}
+
+// A panic may have damaged a shard, so that it only seems idle.
+func TestPanicVoidsTheIdlePage(t *testing.T) {
+	runtimeDir, err := os.MkdirTemp("/dev/shm", "ticketing-test-")
+	need.Require(t, err)
+	defer os.RemoveAll(runtimeDir)
+	path := newStateDir(t)
+	dir := mustOpenState(t, path)
+	dir.RuntimeDir = runtimeDir
+	cfg := Defaults()
+	cfg.State = dir
+	srv, err := New(cfg)
+	if err != nil {
+		t.Fatal(err)
+	}
+	ctx, stop := context.WithCancel(t.Context())
+	served := make(chan error, 1)
+	go func() { served <- srv.Serve(ctx) }()
+	defer func() { stop(); <-served }()
+	awaitTrue(t, "the server is ready", srv.Ready)
+	plan, _, err := mustOpenState(t, copyAsIfCrashed(t, path)).Read(func(statedir.Lock) {})
+	if err != nil {
+		t.Fatal(err)
+	}
+	awaitTrue(t, "the page says idle", func() bool { return dir.WasIdle(plan) })
+	srv.loops[0].do(func() { panic("of a command") })
+	awaitTrue(t, "the page is void", func() bool { return !dir.WasIdle(plan) })
 }
 
 // A loop that does not end may still change its locks.

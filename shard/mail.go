@@ -145,7 +145,7 @@ func (s *Shard) dropPart(now lease.Instant, p *part) {
 				s.releaseQuotaHolds(e, 1)
 			}
 			e.flags |= unclaimed
-			s.maybeForget(p.entry, e)
+			s.maybeForget(now, p.entry, e)
 		}
 	}
 	s.parts.remove(p.ref)
