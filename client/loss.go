@@ -6,7 +6,7 @@ import (
 )
 
 var (
-	errFreed     = errors.New("the server no longer has the lock; an operator may have freed it")
+	errFreed     = errors.New("the server no longer has the lock; an operator may have freed it, or the server has restarted without its state")
 	errNoRenewal = errors.New("no renewal was confirmed: the server was silent, or this process was paused")
 )
 

@@ -59,7 +59,7 @@ type Observer interface {
 func Defaults() Config {
 	return Config{
 		ListenAddr: "127.0.0.1:0", Loops: 1, MaxConnections: 1024, MaxWaiters: 2048, MaxTotalWaiters: 16384, MaxKeys: 1 << 20,
-		DrainTimeout: 10 * time.Second,
+		MaxHold: 24 * time.Hour, DrainTimeout: 10 * time.Second,
 	}
 }
 

@@ -9,9 +9,9 @@ import (
 	"ticketing.example/codec"
 )
 
-// Without MAX_HOLD the byte K is an unknown op, also before the rest of its frame is there.
+// With MAX_HOLD=0s the byte K is an unknown op, also before the rest of its frame is there.
 func TestNoExtensionsUnlessAllowed(t *testing.T) {
-	srv := startServer(t, nil)
+	srv := startServer(t, func(c *Config) { c.MaxHold = 0 })
 	p := dial(t, srv)
 	p.sendAcquire(1, 0, 30, "k")
 	p.wantReply(codec.OpGranted)

@@ -53,6 +53,30 @@ func TestKubernetesSchemas(t *testing.T) {
 	}
 }
 
+// A second pod of single.yaml would be an independent server, which grants the same keys.
+func TestServicesOfASingleServerSelectOnePod(t *testing.T) {
+	services := 0
+	for document := range strings.SplitSeq(source(t, "", "deploy/kubernetes/single.yaml"), "\n---\n") {
+		var object struct {
+			Kind string
+			Spec struct{ Selector map[string]any }
+		}
+		if err := yaml.Unmarshal([]byte(document), &object); err != nil {
+			t.Fatal(err)
+		}
+		if object.Kind != "Service" {
+			continue
+		}
+		services++
+		if got := object.Spec.Selector["statefulset.kubernetes.io/pod-name"]; got != "ticketing-0" {
+			t.Errorf("service %d selects the pod %v, want ticketing-0", services, got)
+		}
+	}
+	if services != 2 {
+		t.Errorf("the manifest has %d services, want 2", services)
+	}
+}
+
 // fits checks each document of a manifest. Unlike the schemas, it allows no field
 // that they do not know: most often, that is a misspelt one.
 func fits(dir, manifest string) error {

@@ -123,7 +123,7 @@ func TestFailoverEndsWithoutService(t *testing.T) {
 
 func TestFailoverNeedsMaxHold(t *testing.T) {
 	t.Parallel()
-	exitsSaying(t, rehearse(t, start(t, nil)), exitNoSession, "cannot start: ", "MAX_HOLD=24h")
+	exitsSaying(t, rehearse(t, start(t, nil, "--max-hold=0s")), exitNoSession, "cannot start: ", "MAX_HOLD=24h")
 }
 
 func TestFailoverAsAUser(t *testing.T) {

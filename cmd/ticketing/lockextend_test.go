@@ -99,7 +99,7 @@ func TestLockWhenExtensionsEnd(t *testing.T) {
 func TestLockSaysHowLongACommandMayTake(t *testing.T) {
 	t.Parallel()
 	const warning = "ticketing: the server's MAX_HOLD is 0: this command will be terminated after 250 s\n"
-	s := start(t, nil)
+	s := start(t, nil, "--max-hold=0s")
 	run := func(args ...string) *servertest.Job {
 		cmd := servertest.ClientCommand(s, nil, append([]string{"lock"}, args...)...)
 		cmd.Env = slices.DeleteFunc(cmd.Env, func(entry string) bool { return entry == servertest.GivenLease })

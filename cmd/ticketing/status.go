@@ -56,6 +56,9 @@ func writeStatus(out io.Writer, s *api.Status) error {
 	for _, f := range s.Health.Findings {
 		fmt.Fprintln(&text, oneLine(f.Text))
 	}
+	if s.StateDir != "" {
+		fmt.Fprintln(&text, oneLine("locks are kept in "+s.StateDir))
+	}
 	if s.V3 != nil {
 		fmt.Fprintln(&text, oneLine(fmt.Sprintf("protocol 3 on %s: slot %d, fingerprint %s", s.V3.Addr, s.V3.Slot, s.V3.Fingerprint)))
 	}

@@ -7,7 +7,6 @@ import (
 	"log/slog"
 	"os"
 	"slices"
-	"time"
 
 	"github.com/alecthomas/kong"
 
@@ -37,7 +36,6 @@ func (c *serveCmd) makeThrowaway(command *kong.Context) error {
 	c.HTTPAddr = freePort
 	c.V3Addr = freePort
 	for name, set := range map[string]func(){
-		"max-hold":      func() { c.MaxHold = setting.Span(24 * time.Hour) },
 		"drain-timeout": func() { c.DrainTimeout = 0 },
 		"log-level":     func() { c.LogLevel = "error" },
 		"loops":         func() { c.Loops = 1 }, // a test suite may run one server per CPU

@@ -29,7 +29,6 @@ settings() {
 		LISTEN_ADDR=$(client "$1")
 		HTTP_ADDR=$(http "$1")
 		ADMIN_ADDR=$(admin "$1")
-		MAX_HOLD=${MAX_HOLD:-24h}
 		CLUSTER_NODE_ID=$1
 		CLUSTER_NAME=local
 		CLUSTER_PEERS=n1=$host:5290,n2=$host:5291,n3=$host:5292

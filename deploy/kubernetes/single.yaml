@@ -5,7 +5,7 @@ metadata:
   name: ticketing
   labels: {app: ticketing}
 spec:
-  selector: {app: ticketing}
+  selector: {app: ticketing, statefulset.kubernetes.io/pod-name: ticketing-0}
   ports:
     - {name: client, port: 5225}
 ---
@@ -15,7 +15,7 @@ metadata:
   name: ticketing-http # answers once settings.yaml is applied
   labels: {app: ticketing}
 spec:
-  selector: {app: ticketing}
+  selector: {app: ticketing, statefulset.kubernetes.io/pod-name: ticketing-0}
   ports:
     - {name: http, port: 5270, appProtocol: tcp} # by its name, Istio would read TLS as plain HTTP
 ---
@@ -26,7 +26,7 @@ metadata:
   labels: {app: ticketing}
 spec:
   serviceName: ticketing
-  replicas: 1 # more would be servers that know nothing of each other
+  replicas: 1 # more would be servers that know nothing of each other, so the Services select only the first
   selector:
     matchLabels: {app: ticketing}
   template:

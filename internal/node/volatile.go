@@ -11,17 +11,11 @@ import (
 
 // WarnIfVolatile logs and returns why a node that serves other hosts could start again without its locks.
 func (c *Config) WarnIfVolatile() vitals.Volatility {
-	if !c.servesOtherHosts() {
-		return ""
-	}
-	name, dir := "STATE_DIR", c.State
-	if c.Cluster != nil {
-		name, dir = "CLUSTER_DATA_DIR", c.Cluster.Dir
-	}
-	volatility := volatilityOf(dir)
+	name, _ := c.directory()
+	volatility := c.volatility()
 	if volatility != "" {
 		c.Logger.Warn("this node can forget its locks, and a key can then get two holders: "+vitals.VolatileCure,
-			"reason", volatility.Describe(name))
+			"reason", name+" "+volatility.Predicate())
 	}
 	return volatility
 }
@@ -48,7 +42,12 @@ func isLoopback(addr string) bool {
 	return host == "localhost" || net.ParseIP(host).IsLoopback()
 }
 
-func volatilityOf(dir string) vitals.Volatility {
+// volatility is empty for a node that serves only its own host.
+func (c *Config) volatility() vitals.Volatility {
+	if !c.servesOtherHosts() {
+		return ""
+	}
+	_, dir := c.directory()
 	if dir == "" {
 		return vitals.NoDirectory
 	}

@@ -41,6 +41,25 @@ func wantVolatile(t *testing.T, reason string, settings ...string) {
 	}
 }
 
+// mount returns a new file system. The test must be isolated.
+func mount(t *testing.T, kind, options string) string {
+	dir := t.TempDir()
+	need.Require(t, unix.Mount(kind, dir, kind, 0, options))
+	t.Cleanup(func() { unix.Unmount(dir, unix.MNT_DETACH) })
+	return dir
+}
+
+// wantVolatileStateDir checks that a server for other hosts refuses a new directory, and only warns of one with state.
+func wantVolatileStateDir(t *testing.T, reason, parent string) {
+	t.Helper()
+	const open = "LISTEN_ADDR=0.0.0.0:0"
+	dir := "STATE_DIR=" + parent + "/new"
+	wantRefusal(t, 2, servertest.Command(servertest.Program(t), open, dir, "ALLOW_INSECURE=true"), reason, "a volume", "STATE_DIR= ")
+	wantEmpty(t, parent)
+	wantVolatile(t, "", dir)
+	wantVolatile(t, "STATE_DIR "+reason, open, dir)
+}
+
 func TestVolatileNode(t *testing.T) {
 	if !servertest.Isolate(t) {
 		return
@@ -52,26 +71,25 @@ func TestVolatileNode(t *testing.T) {
 	wantVolatile(t, "STATE_DIR is not set", "HTTP_ADDR=0.0.0.0:0")
 	wantVolatile(t, "STATE_DIR is not set", "V3_ADDR=0.0.0.0:0")
 
-	mount := func(kind, options string) string {
-		dir := t.TempDir()
-		need.Require(t, unix.Mount(kind, dir, kind, 0, options))
-		t.Cleanup(func() { unix.Unmount(dir, unix.MNT_DETACH) })
-		return dir
-	}
-	memory, link := mount("tmpfs", ""), t.TempDir()+"/link"
+	memory, link := mount(t, "tmpfs", ""), t.TempDir()+"/link"
 	if err := os.Symlink(memory, link); err != nil {
 		t.Fatal(err)
 	}
-	wantVolatile(t, "", "STATE_DIR="+memory+"/local")
-	wantVolatile(t, "STATE_DIR is in memory", open, "STATE_DIR="+link+"/new")
+	wantVolatileStateDir(t, "is in memory", link)
 
 	for _, name := range []string{"/lower", "/upper", "/work"} {
 		if err := os.Mkdir(memory+name, 0o700); err != nil {
 			t.Fatal(err)
 		}
 	}
-	overlay := mount("overlay", strings.ReplaceAll("lowerdir=@/lower,upperdir=@/upper,workdir=@/work", "@", memory))
-	wantVolatile(t, "STATE_DIR is on an overlay", open, "STATE_DIR="+overlay)
+	overlay := mount(t, "overlay", strings.ReplaceAll("lowerdir=@/lower,upperdir=@/upper,workdir=@/work", "@", memory))
+	wantVolatileStateDir(t, "is on an overlay", overlay)
+
+	member := []string{"LISTEN_ADDR=0.0.0.0:5225", "CLUSTER_ADVERTISE_CLIENT=127.0.0.1:5225", "AUTH_SECRET=s3cret",
+		"CLUSTER_NODE_ID=n1", "CLUSTER_PEERS=n1=127.0.0.1:5290", "CLUSTER_DATA_DIR=" + overlay + "/member"}
+	wantRefusal(t, 2, servertest.Command(servertest.Program(t), member...), "CLUSTER_DATA_DIR", "is on an overlay", "ALLOW_INSECURE")
+	servertest.Start(t, append(member, "ALLOW_INSECURE=true")...).Kill()
+	servertest.Start(t, member...).Kill() // it has data now
 
 	// A member is judged by CLUSTER_DATA_DIR alone. /proc stands for a disk, which a test machine may lack.
 	for _, c := range []struct {

@@ -1,11 +1,13 @@
 package statedir
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
 	"os"
 	"path/filepath"
+	"strings"
 	"syscall"
 
 	"ticketing.example/internal/files"
@@ -63,12 +65,40 @@ func refuseCluster(path string) error {
 	name, err := firstExisting(path, "wal", "staged.tmp", importedFile, importingFile)
 	switch name {
 	case "":
-		return err
+		return cmp.Or(err, refuseFormerMember(path))
 	case importedFile, importingFile:
 		return errImported(path, name)
 	default: // a member's files
 		return explain(path, errCluster)
 	}
+}
+
+// memberDepth is how many levels beneath STATE_DIR are searched for a member's data.
+const memberDepth = 3
+
+// refuseFormerMember refuses to start without state on a volume that a cluster's member has left. The server would
+// grant the keys that the cluster holds or keeps.
+func refuseFormerMember(path string) error {
+	used, _, err := Used(path)
+	if used || err != nil {
+		return err
+	}
+	var logs []string
+	for depth := 1; depth <= memberDepth; depth++ {
+		found, _ := fs.Glob(os.DirFS(path), strings.Repeat("*/", depth)+"wal/*.wal") // fails only for a bad pattern
+		logs = append(logs, found...)
+	}
+	if filepath.Base(path) == "state" { // single.yaml has /data/state, and cluster.yaml /data/node
+		if found, _ := files.Exists(filepath.Join(path, "../node/wal")); found {
+			logs = append(logs, "../node/wal/")
+		}
+	}
+	if len(logs) == 0 {
+		return nil
+	}
+	member := filepath.Join(path, filepath.Dir(logs[0]), "..")
+	return fmt.Errorf("STATE_DIR %s: %s has the data of a cluster's node, whose locks this server would grant again: start that node instead; "+
+		"or, once the cluster has stopped for good and its leases have expired, move that directory off this volume", path, member)
 }
 
 func errImported(path, mark string) error {

@@ -38,7 +38,7 @@ var config = v1.Config{
 	// The server listens on all of the container's addresses, which needs a secret or ALLOW_INSECURE=true. The
 	// admin endpoint stays on loopback, where the health check reaches it; expose it only to monitoring. Held
 	// locks outlive the container if a volume is mounted at /data.
-	Env:          []string{"LISTEN_ADDR=0.0.0.0:5225", "ADMIN_ADDR=127.0.0.1:5280", "LOG_FORMAT=json", "STATE_DIR=/data", "MAX_HOLD=24h"},
+	Env:          []string{"LISTEN_ADDR=0.0.0.0:5225", "ADMIN_ADDR=127.0.0.1:5280", "LOG_FORMAT=json", "STATE_DIR=/data"},
 	ExposedPorts: map[string]struct{}{"5225/tcp": {}, "5290/tcp": {}}, // the client port and the peer port
 	Healthcheck: &v1.HealthConfig{
 		Test:     []string{"CMD", "/ticketing", "status", "--json"},

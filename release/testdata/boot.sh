@@ -53,6 +53,18 @@ mkdir "$dir/upper" "$dir/work" "$dir/root"
 mount -t overlay overlay -o "lowerdir=/,upperdir=$dir/upper,workdir=$dir/work" "$dir/root"
 cd "$dir/root"
 
+# A server refuses to keep its locks on an overlay, so /var/lib is a small disk, with the copy's directories mounted in it.
+truncate -s 16G "$dir/disk"
+mkfs.ext4 -q -O ^has_journal -E nodiscard -N 8192 "$dir/disk"
+mkdir "$dir/lib"
+mount -o loop,noinit_itable "$dir/disk" "$dir/lib"
+for old in var/lib/*/; do
+	[ "$old" != var/lib/ticketing/ ] || continue
+	mkdir "$dir/${old#var/}"
+	mount --bind "$old" "$dir/${old#var/}"
+done
+mount --move "$dir/lib" var/lib
+
 for new in tmp run var/tmp dev; do mount -t tmpfs -o mode=755 tmpfs "$new"; done
 chmod 1777 tmp var/tmp
 mkdir dev/pts dev/shm run/old

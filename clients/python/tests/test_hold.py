@@ -26,7 +26,7 @@ extending: Server  # this server has MAX_HOLD set
 
 def setUpModule() -> None:
     global server, extending
-    server, extending = Server(), Server(MAX_HOLD="1h")
+    server, extending = Server(MAX_HOLD="0s"), Server(MAX_HOLD="1h")
 
 
 def tearDownModule() -> None:

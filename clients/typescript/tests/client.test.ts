@@ -44,7 +44,7 @@ let server: Awaited<ReturnType<typeof startServer>>;
 let client: Client;
 
 before(async () => {
-  server = await startServer();
+  server = await startServer({ MAX_HOLD: "0s" });
   client = new Client(server.address);
 });
 

@@ -21,7 +21,7 @@ describe("outage", { concurrency: true, timeout: 120_000 }, () => {
 
   before(async () => {
     extending = await startServer({ MAX_HOLD: "1h" });
-    plain = await startServer();
+    plain = await startServer({ MAX_HOLD: "0s" });
   });
 
   after(() => Promise.all([extending.stop(), plain.stop()]));

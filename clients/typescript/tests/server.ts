@@ -17,6 +17,7 @@ export async function startServer(more = {}) {
   const env = {
     LISTEN_ADDR: "127.0.0.1:0",
     ADMIN_ADDR: "",
+    STATE_DIR: "",
     LOG_LEVEL: "error",
     DRAIN_TIMEOUT: "0s",
     MAX_CONNECTIONS: "100", // the default needs more open files than some machines allow

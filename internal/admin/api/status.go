@@ -24,6 +24,7 @@ type Status struct {
 	Ready         bool      `json:"ready"`
 	Draining      bool      `json:"draining"`
 	PausedUntil   time.Time `json:"paused_until,omitzero"`  // no key is granted before this time, because the last server crashed
+	StateDir      string    `json:"state_dir,omitempty"`    // where a single node keeps its locks
 	StateError    string    `json:"state_error,omitempty"`  // why STATE_DIR cannot be written
 	ReloadError   string    `json:"reload_error,omitempty"` // why the last reload failed
 	// CertificateWarnings name this node's certificates that are due for renewal, expired or not accepted, with the cure.

@@ -35,7 +35,7 @@ type edit struct {
 func FindMistakes(ctx context.Context, cfg Config, named string, out io.Writer) error {
 	var missed []string
 	for _, m := range mistakes {
-		if m.Single != cfg.Single || !strings.Contains(m.Name, named) {
+		if cfg.Single && !m.Single || !strings.Contains(m.Name, named) {
 			continue
 		}
 		fmt.Fprintf(out, "--- %s\n", m.Name)
@@ -65,6 +65,7 @@ func (m *mistake) find(ctx context.Context, cfg Config, out io.Writer) (bool, er
 	}
 	defer os.RemoveAll(dir)
 	cfg.Dir, cfg.Only, cfg.Quiet, cfg.Binary = dir, m.Only, m.Quiet, filepath.Join(dir, "ticketing")
+	cfg.Single = m.Single
 	if err := m.build(ctx, cfg.Binary, dir); err != nil {
 		return false, err
 	}

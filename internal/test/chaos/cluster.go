@@ -51,6 +51,7 @@ func newCluster(binary, dir string, disk diskKind, single bool) *cluster {
 			"LISTEN_ADDR=" + n.ClientAddr(), "ADMIN_ADDR=" + n.AdminAddr(),
 		}
 		if single {
+			n.settings = append(n.settings, "STATE_DIR="+n.Data)
 			continue
 		}
 		known := first

@@ -3,6 +3,11 @@ package chaos
 // mistakes lists the planted bugs that a chaos run must detect (broken.go).
 var mistakes = []mistake{
 	{
+		Name:   "a shard with a hold calls itself idle",
+		Edits:  []edit{{"shard/entry.go", "s.markBusy()", ""}},
+		Single: true, Quiet: true,
+	},
+	{
 		Name: "answers before the log has committed what they tell",
 		Edits: []edit{{"loop/member.go",
 			"l.srv.cfg.Replica.Submit(",

@@ -25,7 +25,7 @@ type Config struct {
 	Single   bool          // run a single node instead of a cluster
 	Only     []string      // names of the faults to inject; empty means all
 	Workers  int           // 0 means 48
-	Quiet    bool          // run no workers at all
+	Quiet    bool          // run no workers at all; a single node then gets the idleFaults
 	Clients  int           // 0 means 6
 	Busy     bool          // the machine has other work, so timeouts are generous
 }
@@ -134,6 +134,9 @@ func (r *run) prepare(ctx context.Context) error {
 		return err
 	}
 	r.nemesis = newNemesis(r.cluster, r.watch, r.cfg.Seed, r.cfg.Clients, r.cfg.Only, r.say)
+	if r.cfg.Single && r.cfg.Quiet {
+		r.nemesis.deck = idleFaults
+	}
 	r.nemesis.busy, r.nemesis.grants = r.cfg.Busy, r.grants
 	if r.probe, err = r.load.newProbe(r.cluster.clientAddrs()); err != nil {
 		return err

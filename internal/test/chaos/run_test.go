@@ -84,6 +84,19 @@ func TestCluster(t *testing.T) {
 	}
 }
 
+// A single node that is killed while it is nearly idle gives no key a second holder.
+func TestIdleKills(t *testing.T) {
+	needSpace(t)
+	t.Parallel()
+	r, err := runIn(t, Config{Binary: servertest.Program(t), Duration: briefly, Single: true, Quiet: true, Busy: true, Seed: seed.All(t, 1)[0]})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if r.Faults["idle kill"] == 0 {
+		t.Errorf("the faults are %v, want kills of an idle node", r.Faults)
+	}
+}
+
 // A server that does not start again after a fault is a violation: the run is judged, and its log is kept.
 func TestServerThatDoesNotStartAgain(t *testing.T) {
 	needSpace(t)

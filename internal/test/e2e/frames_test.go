@@ -112,7 +112,7 @@ func badFrames() []badFrame {
 func TestBadOp(t *testing.T) {
 	onLoops(t, func(t *testing.T, s *server) {
 		for op := range 256 {
-			if op == 'A' || op == 'R' || op == '\n' {
+			if op == 'A' || op == 'R' || op == 'K' || op == '\n' {
 				continue
 			}
 			p := s.dial(t)

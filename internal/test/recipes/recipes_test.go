@@ -167,6 +167,7 @@ func testRecipes(t *testing.T, way string) {
 		t.Run(title, func(t *testing.T) {
 			cmd := exec.Command("sh", "-c", server)
 			cmd.Env = append(os.Environ(), "MAX_CONNECTIONS=100") // for a machine that permits few files
+			cmd.Env = append(cmd.Env, "XDG_STATE_HOME="+servertest.StateDir(t), "RUNTIME_DIRECTORY="+servertest.StateDir(t))
 			cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 			serving := servertest.StartJob(t, cmd)
 			defer syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL)

@@ -65,7 +65,7 @@ var mistakes = map[string]mistake{
 	"paused after a crash or recovery": {"STATE_DIR=$DIR/state", held + stopped + restarted + tryLock},
 	"a limit of the server is reached": {"MAX_KEYS=1", "ticketing acquire other; " + tryLock},
 	"access denied":                    {"ACCESS_FILE=$DIR/access.toml", "AUTH_SECRET_FILE=$DIR/secret " + tryLock},
-	"MAX_HOLD is 0":                    {"", python(`with client.hold("k"): pass`)},
+	"MAX_HOLD is 0":                    {"MAX_HOLD=0s", python(`with client.hold("k"): pass`)},
 	"locks are not reentrant":          {"MAX_HOLD=1h", python(`with client.hold("k"), client.hold("k"): pass`)},
 	"contains a space":                 {"", "ticketing lock 'nightly report' -- true"},
 	"indeterminate":                    {"", held + "(" + untilQueued + stopped + ") & ticketing acquire k --wait=5s"},

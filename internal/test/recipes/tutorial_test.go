@@ -5,6 +5,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 
@@ -23,7 +24,8 @@ var (
 
 const prompt = "<prompt>"
 
-// The tutorial's commands print what it shows, when they are typed into two terminals.
+// The tutorial's commands print what it shows, when they are typed into two terminals. That also holds on a second
+// try, after the first one's server was killed.
 func TestTutorial(t *testing.T) {
 	t.Parallel()
 	page := manual.Page(t, "tutorial.md")
@@ -37,8 +39,16 @@ func TestTutorial(t *testing.T) {
 		t.Fatalf("%d of the page's blocks of commands were found", len(steps))
 	}
 	servers, commands := openTerminal(t, clone), openTerminal(t, clone)
-	for _, step := range steps {
+	singleNode := steps[:slices.IndexFunc(steps, func(step []string) bool { return step[1] == "make cluster\n" })]
+	crash := []string{"", "kill -9 SERVER\n", ""}
+	for _, step := range slices.Concat(singleNode, [][]string{crash}, steps) {
 		command, output := step[1], step[2]
+		if before, after, found := strings.Cut(command, "SERVER"); found {
+			pids := regexp.MustCompile(` pid=(\d+)`).FindStringSubmatch(servers.shell.Out.String())
+			commands.run(before + pids[1] + after)
+			awaitExit(t, pids[1])
+			continue
+		}
 		if strings.HasPrefix(command, "make ") {
 			servers.interrupt()
 			servers.start(command)
@@ -105,7 +115,7 @@ type terminal struct {
 
 // openTerminal starts a shell in dir. Its make does not build the program again.
 func openTerminal(t *testing.T, dir string) *terminal {
-	const script = `cd "$0" && stty -echo && unset TICKETING_LEASE &&
+	const script = `cd "$0" && stty -echo && unset TICKETING_LEASE STATE_DIR &&
 		MAX_CONNECTIONS=100 PS1="$1" exec bash --norc --noediting +o history -i`
 	term := &terminal{t: t}
 	term.shell, term.keyboard = servertest.StartOnTerminal(t, nil, script, dir, prompt)

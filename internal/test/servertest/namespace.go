@@ -93,7 +93,7 @@ func Isolate(t *testing.T) (inside bool) {
 	need.Require(t, CanIsolate())
 	trackSources() // the go command does not see what the test does inside
 	cmd := exec.Command("/proc/self/exe", "-test.run=^"+t.Name()+"$", "-test.v")
-	cmd.Env = append(os.Environ(), insideVariable+"=1")
+	cmd.Env = append(os.Environ(), insideVariable+"=1", "XDG_STATE_HOME="+StateDir(t)) // a server on its usual port has a default STATE_DIR
 	cmd.SysProcAttr = Isolated()
 	out, err := cmd.CombinedOutput()
 	if err != nil {

@@ -2,7 +2,9 @@ package servertest
 
 import (
 	"errors"
+	"os"
 	"os/exec"
+	"path/filepath"
 	"strings"
 	"syscall"
 	"testing"
@@ -45,9 +47,26 @@ func StartCommand(t testing.TB, cmd *exec.Cmd) *Server {
 	s := &Server{p, t}
 	t.Cleanup(func() {
 		s.Kill()
+		removeIdlePage(cmd)
 		s.checkLog()
 	})
 	return s
+}
+
+// removeIdlePage removes the file that a killed single node leaves in memory for its next start.
+func removeIdlePage(cmd *exec.Cmd) {
+	for _, variable := range cmd.Env {
+		dir, isState := strings.CutPrefix(variable, "STATE_DIR=")
+		if !isState || dir == "" {
+			continue
+		}
+		if id, _ := os.ReadFile(filepath.Join(dir, "run")); len(id) > 0 {
+			pages, _ := filepath.Glob(tmpfsPath + "/ticketing-" + string(id) + "-*")
+			for _, page := range pages {
+				os.Remove(page)
+			}
+		}
+	}
 }
 
 // checkLog fails the test if the log shows a panic or a data race. It prints the log of a failed test.

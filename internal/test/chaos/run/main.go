@@ -36,6 +36,7 @@ func run(ctx context.Context, args []string) error {
 	dir := flags.String("dir", "", "output directory; empty: the temporary directory")
 	only := flags.String("only", "", "faults, separated by commas; empty: all of "+strings.Join(chaos.Faults(), ", "))
 	single := flags.Bool("single", false, "one server and no cluster")
+	quiet := flags.Bool("quiet", false, "no load; with -single, kill the server while it is nearly idle")
 	broken := flags.Bool("broken", false, "plant each known bug and require that it is detected")
 	mistake := flags.String("mistake", "", "only planted bugs whose name contains this")
 	keep := flags.Bool("keep", false, "keep history and logs when nothing was found, too")
@@ -56,7 +57,7 @@ func run(ctx context.Context, args []string) error {
 	if *only != "" {
 		names = strings.Split(*only, ",")
 	}
-	cfg := chaos.Config{Binary: *binary, Dir: made, Duration: *duration, Seed: *seed, Single: *single, Only: names}
+	cfg := chaos.Config{Binary: *binary, Dir: made, Duration: *duration, Seed: *seed, Single: *single, Quiet: *quiet, Only: names}
 	if *broken {
 		return errors.Join(chaos.FindMistakes(ctx, cfg, *mistake, os.Stdout), os.RemoveAll(made))
 	}

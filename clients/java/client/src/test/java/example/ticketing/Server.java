@@ -35,6 +35,7 @@ public final class Server implements AutoCloseable {
   public String start() {
     var builder = new ProcessBuilder(PROGRAM, "serve");
     builder.environment().clear();
+    builder.environment().put("STATE_DIR", "");
     settings.forEach(each -> builder.environment().put(each.split("=")[0], each.split("=", 2)[1]));
     try {
       process = builder.redirectError(ProcessBuilder.Redirect.INHERIT).start();

@@ -118,7 +118,7 @@ class TicketingLockProviderTest extends AbstractExtensibleLockProviderIntegratio
 
   @Test
   void missingMaxHoldOrServerIsAnError() {
-    try (Server plain = new Server("LISTEN_ADDR=127.0.0.45:0")) { // where no other test reuses the port
+    try (Server plain = new Server("MAX_HOLD=0s", "LISTEN_ADDR=127.0.0.45:0")) { // no other test reuses a port there
       var own = new TicketingLockProvider(plain.client());
       var failure = assertThrows(UnsupportedException.class, () -> own.lock(lockConfig("k", ofSeconds(1), ZERO)));
       assertTrue(failure.getMessage().contains("MAX_HOLD"));

@@ -1,0 +1,57 @@
+package main
+
+import (
+	"cmp"
+	"net"
+	"path/filepath"
+	"strconv"
+	"strings"
+
+	"ticketing.example/internal/node"
+	"ticketing.example/internal/setting"
+	"ticketing.example/internal/socket"
+)
+
+// addStateDir tells cfg where a single node keeps its locks: in STATE_DIR, or else in the default directory.
+func (c *serveCmd) addStateDir(cfg *node.Config, environ []string) error {
+	cfg.RuntimeDir = cmp.Or(firstDirectory(environ, "RUNTIME_DIRECTORY"), "/dev/shm")
+	_, cfg.InSystemd = lookupEnv(environ, "INVOCATION_ID")
+	_, text, _ := net.SplitHostPort(string(c.ListenAddr))
+	port, _ := strconv.Atoi(text) // the setting is validated, and --throwaway has port 0
+	hasDefault := port != 0 && cfg.Cluster == nil && !socket.Portable
+	if c.StateDir.Given || !hasDefault {
+		return nil
+	}
+	base := stateHome(environ)
+	if base == "" {
+		return &setting.Error{Name: "STATE_DIR (--state-dir)", Problem: "is missing, and has no default, because neither XDG_STATE_HOME nor HOME " +
+			"is an absolute path: " + node.StateDirAdvice}
+	}
+	cfg.State, cfg.StateIsDefault = filepath.Join(base, "ticketing", strconv.Itoa(port)), true
+	return nil
+}
+
+// stateHome returns the directory for the state of this service or user, or "". A relative path is ignored, as the XDG
+// specification asks: a start in another directory would forget the locks.
+func stateHome(environ []string) string {
+	if dir := firstDirectory(environ, "STATE_DIRECTORY"); dir != "" {
+		return dir
+	}
+	if dir, _ := lookupEnv(environ, "XDG_STATE_HOME"); filepath.IsAbs(dir) {
+		return dir
+	}
+	if home, _ := lookupEnv(environ, "HOME"); filepath.IsAbs(home) {
+		return filepath.Join(home, ".local", "state")
+	}
+	return ""
+}
+
+// firstDirectory returns the first path in one of systemd's lists of directories, or "".
+func firstDirectory(environ []string, variable string) string {
+	list, _ := lookupEnv(environ, variable)
+	first, _, _ := strings.Cut(list, ":")
+	if !filepath.IsAbs(first) {
+		return ""
+	}
+	return first
+}

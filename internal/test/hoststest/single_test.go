@@ -1,0 +1,38 @@
+package hoststest
+
+import (
+	"strings"
+	"testing"
+)
+
+// The packaged single node keeps its locks wherever it starts, and the manual's check tells where it will.
+func TestStateDirOfThePackage(t *testing.T) {
+	s := newSite(t, 1)
+	host, check := s.hosts[1], strings.TrimSpace(blocks(t, "install.md", "Package")[1])
+	host.run("systemctl start ticketing; ticketing lock k -- true")
+
+	host.run("sleep 1; systemctl kill --signal=KILL ticketing")
+	host.eventually("journalctl -u ticketing | grep 'unclean shutdown'")
+	host.run("journalctl -u ticketing", "no key was held")
+	host.run("ticketing lock k -- true")
+
+	const unitsLimit = "may write only to /var/lib/ticketing"
+	use := func(dir string) string { return "echo STATE_DIR=" + dir + " >/etc/ticketing/ticketing.env; " }
+	host.run("install -d -o ticketing /srv/locks")
+	before := host.run(invocation)
+	for _, dir := range []string{"/srv/locks", "/var/tmp/locks", "/tmp/locks", "/dev/shm/locks"} {
+		host.fails(use(dir)+check, unitsLimit)
+	}
+	if host.run(invocation) != before {
+		t.Fatal("the service has restarted after a failed check")
+	}
+	host.fails(use("/var/tmp/locks") + "systemctl restart ticketing")
+	host.eventually("journalctl -u ticketing | grep '" + unitsLimit + "'")
+
+	host.run(`mkdir /etc/systemd/system/ticketing.service.d
+		printf '[Service]\nReadWritePaths=/srv/locks\n' >/etc/systemd/system/ticketing.service.d/override.conf
+		systemctl daemon-reload`)
+	host.run(use("/srv/locks")+check, "^ok: ")
+	host.run("ticketing lock k --keep=1h -- true; systemctl restart ticketing")
+	host.fails("ticketing lock k --wait=0s -- true", "timed out")
+}
