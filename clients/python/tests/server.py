@@ -13,7 +13,8 @@ PROGRAM = os.environ.get("TICKETING", str(ROOT / "bin" / "ticketing"))
 class Server:
     def __init__(self, **more: str) -> None:
         settings = {"LISTEN_ADDR": "127.0.0.1:0", "ADMIN_ADDR": "", "LOG_LEVEL": "error", "DRAIN_TIMEOUT": "0s"}
-        settings |= {"STATE_DIR": "", "MAX_CONNECTIONS": "100", **more}  # so that it starts under a low limit of open files
+        settings |= {"MAX_CONNECTIONS": "100"}  # so that it starts under a low limit of open files
+        settings |= {"STATE_DIR": "", **more}
         self.process = subprocess.Popen([PROGRAM, "serve"], env=settings, stdout=subprocess.PIPE, text=True)
         assert self.process.stdout is not None
         self.address = self.process.stdout.readline().split()[1]  # client 127.0.0.1:41234

@@ -39,7 +39,12 @@ export function completeAcquire(core: Completer, call: Call, reply: codec.Reply)
   } else if (reply.op === "T") {
     core.complete(call, new WaitTimeoutError("timed out waiting for the lock: another program has the key"));
   } else if (reply.op === "U") {
-    core.complete(call, new PausedError("the server is unavailable: paused after a crash or recovery; `ticketing status` on its host shows the time left"));
+    core.complete(
+      call,
+      new PausedError(
+        "the server is unavailable: paused after a crash or recovery; `ticketing status` on its host shows the time left",
+      ),
+    );
   } else if (reply.op === "V") {
     core.complete(call, new UnsupportedError("the server does not support this until every member is upgraded"));
   } else {
