@@ -72,7 +72,7 @@ const long = 250 * time.Second
 // session of its own nor one whose parent has ended.
 func TestNothingOutlivesTheLock(t *testing.T) {
 	t.Parallel()
-	s := servertest.Start(t)
+	s := servertest.Start(t, noRenewals)
 	const short = 20 * time.Second
 	for _, c := range []struct {
 		name    string
@@ -184,7 +184,7 @@ const forkLoop = `
 func TestLockEndsWhatForksAndExits(t *testing.T) {
 	t.Parallel()
 	need.Tool(t, "perl") // a shell is too slow for this
-	s := servertest.Start(t)
+	s := servertest.Start(t, noRenewals)
 	mark := fmt.Sprintf("MARK=%d/forks", os.Getpid())
 	t.Cleanup(func() {
 		for i := 0; t.Failed() && i < 100; i++ {
@@ -333,7 +333,7 @@ func TestSignalsHeldByTheGuard(t *testing.T) {
 // before: the release finds the key held.
 func TestExitCodeAtTheEndOfTheLease(t *testing.T) {
 	t.Parallel()
-	s := servertest.Start(t)
+	s := servertest.Start(t, noRenewals)
 	var wrong []string
 	begun := time.Now()
 	for try := 0; time.Since(begun) < waitTimeout; try++ { // the machine may stall when a command exits or its lease expires

@@ -17,12 +17,15 @@ import (
 // then wait.
 const shortLease = "--lease=20s"
 
+// noRenewals makes a server refuse every extension, so that a first lease ends.
+const noRenewals = "MAX_HOLD=0s"
+
 // The command ends before its lease does, and so does everything that it has
 // started: exits waits for all that have its stdout. SIGCONT follows SIGTERM, and
 // two signals may arrive in either order: the probes look at SIGTERM alone.
 func TestLeaseEndsTheCommand(t *testing.T) {
 	t.Parallel()
-	s := servertest.Start(t)
+	s := servertest.Start(t, noRenewals)
 	const long, short = "5m0s", "5s"
 	cases := []struct {
 		name    string
@@ -64,7 +67,7 @@ const guardIsLate = guardName + " does not answer: it is killed, and CMD with it
 func TestLeaseWithoutAGraceTime(t *testing.T) {
 	need.Slow(t)
 	t.Parallel()
-	s := servertest.Start(t)
+	s := servertest.Start(t, noRenewals)
 	begun := time.Now()
 	r := servertest.StartJob(t, servertest.ClientCommand(s, nil, "lock", "k", "--lease=5s", "--grace=0s", "--", "probe", "stubborn"))
 	_, stderr := r.Exits(exitLeaseExpired)
@@ -80,7 +83,7 @@ func TestLeaseWithoutAGraceTime(t *testing.T) {
 func TestTheGuardKillsWithoutAGraceTime(t *testing.T) {
 	need.Slow(t)
 	t.Parallel()
-	s := servertest.Start(t)
+	s := servertest.Start(t, noRenewals)
 	r := servertest.StartJob(t, servertest.ClientCommand(s, nil, "lock", "k", shortLease, "--grace=0s", "--",
 		"sh", "-c", `trap "" TERM; echo ready; exec sleep 600`))
 	r.AwaitStdout(0, "ready\n")
@@ -114,7 +117,7 @@ func TestExpiryReachesWorkersWhoseParentsExit(t *testing.T) {
 	t.Parallel()
 	const workers = 40
 	const worker = `trap "echo SIGTERM; exit" TERM; sleep 60 & echo ready; wait; sleep 60 & wait`
-	r := lockUp(t, servertest.Start(t), []string{shortLease}, "sh", "-c",
+	r := lockUp(t, servertest.Start(t, noRenewals), []string{shortLease}, "sh", "-c",
 		`trap wait TERM; for i in $(seq $1); do (trap "sleep 0.00$((i % 10)); exit" TERM; setsid sh -c "$0" & wait) & done; wait`, worker, strconv.Itoa(workers))
 	stdout, _ := r.Exits(exitLeaseExpired)
 	if got := strings.Count(stdout, "SIGTERM\n"); got != workers {

@@ -15,7 +15,7 @@ const saysOverran = "CMD still runs after --max-runtime"
 
 func TestTimeLimitReachesEachDescendantOnce(t *testing.T) {
 	t.Parallel()
-	s := servertest.Start(t)
+	s := servertest.Start(t, noRenewals)
 	// The limit leaves the job as much time to get ready as shortLease does.
 	d := startDeployment(t, s, "trap 'exit 0' TERM; ", "--max-runtime=10s", "--grace=1m", "--linger=0s", "--keep=200s", "-E0")
 	d.allSay("SIGTERM")
@@ -88,7 +88,7 @@ func TestTimeLimitAndALostLock(t *testing.T) {
 	t.Parallel()
 	t.Run("before the limit", func(t *testing.T) {
 		t.Parallel()
-		r := lockUp(t, servertest.Start(t), []string{"--max-runtime=1h", shortLease}, "probe", "stays")
+		r := lockUp(t, servertest.Start(t, noRenewals), []string{"--max-runtime=1h", shortLease}, "probe", "stays")
 		r.Exits(exitLeaseExpired)
 	})
 	t.Run("during the cleanup", func(t *testing.T) {
