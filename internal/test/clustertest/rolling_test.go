@@ -71,7 +71,7 @@ func TestUpgradeAndBack(t *testing.T) {
 	if previous == "" {
 		t.Skip("no previous release was built; run: make upgrade")
 	}
-	c := servertest.NewCluster(t, 3)
+	c := servertest.NewCluster(t, 3, "MAX_HOLD=24h") // the releases differ in its default
 	for _, n := range c.Nodes {
 		startWithProgram(t, n, previous)
 	}
