@@ -96,7 +96,7 @@ class LongHoldTest(unittest.TestCase):
         with Client(before.address) as client:
             self.assertEqual(client.max_hold(), 3600)
             before.stop()
-            self.addCleanup(Server(LISTEN_ADDR=before.address).stop)
+            self.addCleanup(Server(LISTEN_ADDR=before.address, MAX_HOLD="0s").stop)
             client.inspect("another")  # reconnects
             with self.assertRaises(NoExtensionsError):
                 client.acquire("another", budget=0, extend=True)
