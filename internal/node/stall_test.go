@@ -87,7 +87,7 @@ func hangingLog(resume <-chan struct{}) *slog.Logger {
 func runHere(t *testing.T, c *servertest.Cluster, n *servertest.Node, loopLog *slog.Logger) (stop func() error) {
 	log := slog.New(slog.DiscardHandler)
 	cfg := Config{
-		Server: loop.Defaults(), Client: &Address{}, Admin: &Address{Bind: n.AdminAddr(), Loopback: true},
+		Server: loop.Defaults(), Client: &Address{Loopback: true}, Admin: &Address{Bind: n.AdminAddr(), Loopback: true},
 		Secrets: &credentials.Secrets{}, TLS: &credentials.ServerTLS{}, Stdout: io.Discard, Logger: log,
 		Cluster: &cluster.Config{Node: n.Name, Cluster: "ticketing", Client: n.ClientAddr(), Dir: n.Data, Loops: 2, Logger: log},
 	}
@@ -95,7 +95,7 @@ func runHere(t *testing.T, c *servertest.Cluster, n *servertest.Node, loopLog *s
 		cfg.Cluster.Peers = append(cfg.Cluster.Peers, cluster.Peer{Name: peer.Name, Addr: peer.PeerAddr()})
 	}
 	cfg.Server.ListenAddr, cfg.Server.Loops, cfg.Server.MaxKeys, cfg.Server.DrainTimeout = n.ClientAddr(), 2, loop.ClusterMaxKeys, 0
-	cfg.Server.Logger = loopLog
+	cfg.Server.Logger, cfg.Cluster.MaxHold = loopLog, cfg.Server.MaxHold
 	ctx, cancel := context.WithCancel(context.Background())
 	exited := make(chan error, 1)
 	go func() { exited <- Run(ctx, cfg) }()
