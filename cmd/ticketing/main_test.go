@@ -35,6 +35,7 @@ func TestScripts(t *testing.T) {
 		Setup: func(env *testscript.Env) error {
 			env.Setenv("GORACE", "atexit_sleep_ms=0")
 			env.Setenv(servertest.HostDirVariable, "")
+			env.Setenv("STATE_DIR", "") // the default would be in /no-home
 			return nil
 		},
 		Cmds: map[string]func(*testscript.TestScript, bool, []string){
