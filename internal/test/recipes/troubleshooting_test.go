@@ -70,7 +70,7 @@ var mistakes = map[string]mistake{
 	"contains a space":                 {"", "ticketing lock 'nightly report' -- true"},
 	"indeterminate":                    {"", held + "(" + untilQueued + stopped + ") & ticketing acquire k --wait=5s"},
 
-	"is expiring and CMD still runs":              {"", longJob},
+	"is expiring and CMD still runs":              {"MAX_HOLD=0s", longJob},
 	"CMD still runs after --max-runtime":          {"", "ticketing lock k --max-runtime=1s -- sleep 30"},
 	"MAX_HOLD has ended the lock":                 {"MAX_HOLD=3s", longJob},
 	"an operator may have freed it":               {"MAX_HOLD=1h", "ticketing lock k --lease=3s -- sh -c 'ticketing keys free k; sleep 30'"},
