@@ -10,7 +10,8 @@ import (
 // limits, and lets it answer to the name docker.
 const podmanSetup = `
 mount --bind /proc/sys/net /proc/sys/net && mount -o remount,bind,rw /proc/sys/net # of the machine's own network
-mkdir -p /etc/containers /tmp/storage /tmp/compose
+mkdir -p /etc/containers /tmp/storage/volumes /tmp/compose /var/lib/volumes
+mount --bind /var/lib/volumes /tmp/storage/volumes # a server refuses a volume in memory
 cat >/etc/containers/containers.conf <<END
 [containers]
 pids_limit = 0

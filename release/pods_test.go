@@ -43,6 +43,9 @@ func newPods(t *testing.T) *pods {
 	return p
 }
 
+// volumes is where the pods' volumes are. A server refuses a new one in /tmp, which is in memory.
+const volumes = "/var/lib/volumes/"
+
 // command returns the command that starts the container of a pod.
 func (p *pods) command(o *object, i int, flag string) []string {
 	p.t.Helper()
@@ -50,10 +53,10 @@ func (p *pods) command(o *object, i int, flag string) []string {
 	args := []string{"systemd-run", "--quiet", "--collect", flag,
 		fmt.Sprint("--uid=", spec.SecurityContext.RunAsUser), fmt.Sprint("--gid=", spec.SecurityContext.RunAsGroup)}
 	for _, mount := range o.container().VolumeMounts {
-		from, optional := "/tmp/"+mount.Name+"-"+pod, "" // the default is a volume from the claim template
+		from, optional := volumes+mount.Name+"-"+pod, "" // the default is a volume from the claim template
 		for _, v := range spec.Volumes {
 			if v.Name == mount.Name && v.Secret.SecretName == "" {
-				from = "/tmp/" + v.PersistentVolumeClaim.ClaimName
+				from = volumes + v.PersistentVolumeClaim.ClaimName
 			} else if v.Name == mount.Name {
 				from, optional = "/tmp/secret/"+v.Secret.SecretName, map[bool]string{true: "-"}[v.Secret.Optional]
 			}
@@ -156,7 +159,7 @@ func TestKubernetesManifestsRun(t *testing.T) {
 
 	p.run("systemctl", "stop", "ticketing-0", "ticketing-1", "ticketing-2")
 	p.job("recover.yaml")
-	p.run("rm", "-r", "/tmp/data-ticketing-1", "/tmp/data-ticketing-2")
+	p.run("rm", "-r", volumes+"data-ticketing-1", volumes+"data-ticketing-2")
 	p.start(cluster, 0, 1, 2)
 	p.run("ticketing", "resume", "--admin-addr=127.0.1.1:5280")
 	stillHeld()
