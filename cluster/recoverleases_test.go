@@ -83,16 +83,18 @@ func TestRecoveryPausesForAnotherMembersMaxHold(t *testing.T) {
 	}
 }
 
-// The leader confirms a grant before its followers hear of the commit.
+// The leader confirms a grant before its followers hear of the commit. A running node would apply nothing behind
+// a change of the members until its disk has that commit.
 func TestRecoveryKeepsAGrantBeyondTheCommitIndex(t *testing.T) {
 	n := newSteppedNode(t)
 	n.mustBootstrap(t, state.Member{Name: "n2", ID: 2})
 	c := n.driver().core
 	index, term := c.Machine().Index(), c.Machine().Term()
 	grant := replica.AppendRecord(nil, &replica.Record{Kind: replica.RecordGrant, Token: 1, Lease: 10, Key: []byte("k")})
-	entry := &raftpb.Entry{Index: new(index + 1), Term: new(term + 1), Data: state.EncodeBatch(nil, state.Header{}, grant)}
+	change := &raftpb.Entry{Index: new(index + 1), Term: new(term + 1), Data: state.EncodeMember(nil, state.Header{}, state.Member{Name: "n3"})}
+	entry := &raftpb.Entry{Index: new(index + 2), Term: new(term + 1), Data: state.EncodeBatch(nil, state.Header{}, grant)}
 	err := c.Step(&raftpb.Message{Type: raftpb.MsgApp.Enum(), From: new(uint64(2)), To: &n.id, Term: entry.Term,
-		Index: &index, LogTerm: &term, Commit: &index, Entries: []*raftpb.Entry{entry}})
+		Index: &index, LogTerm: &term, Commit: &index, Entries: []*raftpb.Entry{change, entry}})
 	if err != nil {
 		t.Fatal(err)
 	}
