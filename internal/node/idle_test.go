@@ -154,6 +154,7 @@ func TestPauseAfterACrashIfAKeyMayBeHeld(t *testing.T) {
 			}
 		},
 		"a page that others can write": func(r *crashRig) { need.Require(r.t, os.Chmod(r.pages()[0], 0o620)) },
+		"a page of another user":       func(r *crashRig) { need.Require(r.t, os.Chown(r.pages()[0], os.Geteuid()+1, -1)) },
 		"a page that is lost":          func(r *crashRig) { need.Require(r.t, os.Remove(r.pages()[0])) },
 		"a page that is cut short":     func(r *crashRig) { r.Kill(); need.Require(r.t, os.Truncate(r.pages()[0], 64)) },
 		"a copy of the directory": func(r *crashRig) {
