@@ -66,10 +66,9 @@ func TestVolatileNode(t *testing.T) {
 	}
 	const open = "LISTEN_ADDR=0.0.0.0:0"
 	wantVolatile(t, "")
-	wantVolatile(t, "STATE_DIR is not set", open)
-	wantVolatile(t, "STATE_DIR is not set", open, "STATE_DIR=")
-	wantVolatile(t, "STATE_DIR is not set", "HTTP_ADDR=0.0.0.0:0")
-	wantVolatile(t, "STATE_DIR is not set", "V3_ADDR=0.0.0.0:0")
+	wantVolatile(t, "STATE_DIR is empty", open)
+	wantVolatile(t, "STATE_DIR is empty", "HTTP_ADDR=0.0.0.0:0")
+	wantVolatile(t, "STATE_DIR is empty", "V3_ADDR=0.0.0.0:0")
 
 	memory, link := mount(t, "tmpfs", ""), t.TempDir()+"/link"
 	if err := os.Symlink(memory, link); err != nil {
