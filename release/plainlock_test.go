@@ -17,7 +17,7 @@ func TestLockOfOtherSystems(t *testing.T) {
 	if out, err := exec.Command("go", "-C", "..", "build", "-tags=plainlock", "-o", program, "./cmd/ticketing").CombinedOutput(); err != nil {
 		t.Fatalf("%v: %s", err, out)
 	}
-	server := exec.Command(program, "serve", "--listen-addr=127.0.0.1:0", "--admin-addr=")
+	server := exec.Command(program, "serve", "--listen-addr=127.0.0.1:0", "--admin-addr=", "--max-hold=0s")
 	server.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 	out, err := server.StdoutPipe()
 	if err != nil {
