@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"fmt"
 	"io"
 	"log/slog"
 	"net/http"
@@ -93,6 +94,39 @@ func TestFreeInThePausePrintsTheCommandForTheUnknownHolder(t *testing.T) {
 	wantMatch(t, paste(exitOK), `is now held by next`)
 	waiter.Exits(exitOK)
 	wantMatch(t, paste(exitFailure), `nothing is freed`)
+}
+
+// The keys of a set are on several loops, which hear of the free one after another.
+func TestFreeOfASetInThePausePrintsACommandForEachKey(t *testing.T) {
+	t.Parallel()
+	const sets, keysPerSet = 30, 8
+	s := start(t, []string{"STATE_DIR=" + servertest.StateDir(t), "LOOPS=8"})
+	holder, err := client.New(client.Config{Addrs: []string{s.Client}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer holder.Close()
+	for set := range sets {
+		var keys []string
+		for i := range keysPerSet {
+			keys = append(keys, fmt.Sprint(set, "/", i))
+		}
+		ticket, err := holder.AcquireSet(t.Context(), keys, 0)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if err := ticket.Keep(t.Context(), time.Hour); err != nil {
+			t.Fatal(err)
+		}
+	}
+	s.Kill()
+	s = s.Restart()
+	for set := range sets {
+		out := servertest.Run(t, exitOK, "keys", "free", fmt.Sprint(set, "/0"), "--admin-addr="+s.Admin)
+		if commands := strings.Count(out, "ticketing keys free"); commands != keysPerSet {
+			t.Fatalf("the output has %d commands, want %d:\n%s", commands, keysPerSet, out)
+		}
+	}
 }
 
 func TestTextThatCannotBeAKeyIsRefused(t *testing.T) {

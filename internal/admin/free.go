@@ -8,9 +8,15 @@ import (
 	"net/http"
 	"slices"
 	"strings"
+	"time"
 
 	"ticketing.example/internal/admin/api"
 	"ticketing.example/loop"
+)
+
+const (
+	lookTimeout  = 3 * time.Second // for learning what has become of the keys of a freed hold
+	lookInterval = 5 * time.Millisecond
 )
 
 // handleFree frees a key, if the fencing token that the operator has seen still holds it.
@@ -44,6 +50,8 @@ func (s *Server) handleFree(w http.ResponseWriter, r *http.Request) {
 	}
 	var answer api.Freed
 	if err == nil && !s.source.PausedUntil().IsZero() {
+		ctx, cancel := context.WithTimeout(ctx, lookTimeout)
+		defer cancel()
 		keys := lock.Set
 		if keys == nil {
 			keys = []string{body.Key}
@@ -59,14 +67,13 @@ func (s *Server) handleFree(w http.ResponseWriter, r *http.Request) {
 // to its next waiter, or stays locked (shard.Free). An operator who mistakes the first for the second frees it again,
 // and takes it from a live holder.
 func (s *Server) describeFreedKey(ctx context.Context, key string, freed *loop.Lock) api.FreedKey {
-	now, _, held, err := s.source.Lock(ctx, key, 0)
-	isLeftOver := now.Reserved && slices.Equal(now.Set, freed.Set) // the key's loop has yet to hear that the set is freed
+	now, held, err := s.lookAfterFree(ctx, key, freed)
 	result := api.FreedKey{Key: key}
 	holder := cmp.Or(s.holderName(now.Name, now.Connection), "a client")
 	switch {
 	case err != nil:
 		result.Outcome = "may have a new holder, or stay locked: look it up before you free it again"
-	case !held || isLeftOver:
+	case !held:
 		result.Outcome = "has no known holder now, but " + api.ForgottenHolders
 	case now.Reserved:
 		result.Outcome = fmt.Sprintf("is now reserved by %s, which waits for another key of its set", escapeLabel(holder))
@@ -84,4 +91,17 @@ func (s *Server) describeFreedKey(ctx context.Context, key string, freed *loop.L
 			api.ForgottenHolders, now.Token, when)
 	}
 	return result
+}
+
+// lookAfterFree returns the state of a key once its loop has heard of the free. Until then, a key of a set is reserved.
+func (s *Server) lookAfterFree(ctx context.Context, key string, freed *loop.Lock) (loop.Lock, bool, error) {
+	for ctx.Err() == nil {
+		now, _, held, err := s.source.Lock(ctx, key, 0)
+		isLeftOver := now.Reserved && slices.Equal(now.Set, freed.Set)
+		if !isLeftOver {
+			return now, held, err
+		}
+		time.Sleep(lookInterval)
+	}
+	return loop.Lock{}, false, ctx.Err()
 }
