@@ -228,7 +228,10 @@ func TestRefreshKeepsSelectionAndFocusInABrowser(t *testing.T) {
 	    const node = document.querySelector(selector).firstChild;
 	    const at = node.data.indexOf(text);
 	    getSelection().setBaseAndExtent(node, at, node, at + text.length);
-	    await sleep(4000);
+	    for (let swaps = 0; swaps < 2; swaps++) {
+	      const before = order();
+	      await until(() => order() !== before);
+	    }
 	    note(String(getSelection()));
 	  }
 	  getSelection().empty();
