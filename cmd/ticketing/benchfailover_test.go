@@ -2,6 +2,7 @@ package main
 
 import (
 	"encoding/json"
+	"errors"
 	"os"
 	"strings"
 	"syscall"
@@ -166,4 +167,12 @@ func TestFailoverChecksEachAddress(t *testing.T) {
 		"FAILED: the servers are independent", `"independent servers": 1`)
 	exitsSaying(t, rehearse(t, nil, "--addr="+down+","+one, "--duration=1ms", "--json=-"), 0,
 		"cannot use 1 of 2 addresses", "WARNING: all locks held", down+" was unusable at the start", `"unusable_addrs"`)
+}
+
+func TestFailoverFailsEvenIfItsOwnClientsWereLucky(t *testing.T) {
+	result := failover.Result{InService: true, Outages: []failover.Outage{{Seconds: 22, LeastLeaseLeft: 0}}}
+	err := judgeRehearsal(&result)
+	if exit, isExit := errors.AsType[*exitError](err); !isExit || exit.code != exitLeaseExpired {
+		t.Errorf("the verdict is %#v, want the exit code %d", err, exitLeaseExpired)
+	}
 }

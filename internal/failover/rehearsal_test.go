@@ -80,25 +80,56 @@ func TestMarginIsThatOfAJobAboutToRenew(t *testing.T) {
 
 // In the pause after a crash, a server grants nothing for longer than a lease, but accepts renewals.
 func TestOutageOfGrantsAloneCostsNoLease(t *testing.T) {
-	for _, clients := range []int{1, 40} {
-		simulate(t, func(r *rig) {
-			var paused atomic.Bool
-			r.server.Otherwise(scripted.Choose(func(f scripted.Frame) scripted.Order {
-				if f.Op == codec.OpAcquire && paused.Load() {
-					return scripted.Busy()
+	for name, c := range map[string]struct {
+		clients          int
+		maxHold, crashAt time.Duration
+		left             float64
+	}{
+		"one client":                  {1, time.Hour, 11 * time.Second, 16.5},
+		"many clients":                {40, time.Hour, 11 * time.Second, 16.5},
+		"a client is between holds":   {100, time.Hour, time.Second, 16.5},
+		"older holds are at MAX_HOLD": {40, 51 * time.Second, 11 * time.Second, 3.3},
+	} {
+		t.Run(name, func(t *testing.T) {
+			simulate(t, func(r *rig) {
+				var paused atomic.Bool
+				r.server.Otherwise(scripted.Choose(func(f scripted.Frame) scripted.Order {
+					if f.Op == codec.OpAcquire && paused.Load() {
+						return scripted.Busy()
+					}
+					return scripted.Honest()
+				}))
+				r.server.MaxHold(c.maxHold)
+				r.cfg.Clients = c.clients
+				rehearsal, err := Start(r.Context(), r.cfg)
+				if err != nil {
+					r.Fatal(err)
 				}
-				return scripted.Honest()
-			}))
-			r.cfg.Clients = clients
-			rehearsal := r.start()
-			paused.Store(true)
-			r.net.Unplug(serverHost, 3*time.Second)
-			time.Sleep(35 * time.Second)
-			paused.Store(false)
-			time.Sleep(5 * time.Second)
-			r.near("the least lease left", r.stop(rehearsal, 1, "PASSED", "!"+advice).LeastLeaseLeft, 16.5, 0.4)
+				time.Sleep(c.crashAt)
+				paused.Store(true)
+				r.net.Unplug(serverHost, 3*time.Second)
+				time.Sleep(35 * time.Second)
+				paused.Store(false)
+				time.Sleep(5 * time.Second)
+				result := r.stop(rehearsal, 1, "PASSED")
+				r.near("the least lease left", result.LeastLeaseLeft, c.left, 0.6)
+				if result.AdvisedLease > 0 && c.maxHold == time.Hour {
+					r.Errorf("the advised lease is %v s, want no advice", result.AdvisedLease)
+				}
+			})
 		})
 	}
+}
+
+// An outage can begin just after a short lock, and then shows only at the next one.
+func TestResolutionOfTheMarginFollowsTheRate(t *testing.T) {
+	simulate(t, func(r *rig) {
+		r.cfg.Clients, r.cfg.Rate = 1, 0.2
+		rehearsal := r.start()
+		r.pause(8 * time.Second)
+		result := r.stop(rehearsal, 1, "5.0 s for its start, 5.1 s for the lease left")
+		r.near("the least lease left", result.LeastLeaseLeft, 11.5, 5.1)
+	})
 }
 
 // Virtual time cannot pause the test itself.

@@ -109,8 +109,8 @@ func (o *Outage) cells(lease float64) []string {
 // method says how to read the figures.
 func (r *Result) method() []string {
 	return []string{
-		fmt.Sprintf("An outage is a reconnect, or a wait of %s for a free key. Resolution: %s for its start, %s for leases.",
-			secondsText(r.SlowAfter), secondsText(1/r.Setup.Rate), secondsText(tick.Seconds())),
+		fmt.Sprintf("An outage is a reconnect, or a wait of %s for a free key. Resolution: %s for its start, %s for the lease left.",
+			secondsText(r.SlowAfter), secondsText(1/r.Setup.Rate), secondsText(1/r.Setup.Rate+tick.Seconds())),
 		"The lease left is that of a job that was about to renew when the outage began.",
 		fmt.Sprintf("An idle application notices a frozen leader later: at its next renewal, after up to %s.", secondsText(r.Setup.Lease/3)),
 	}
