@@ -28,8 +28,10 @@ func DecodeText(file []byte) []byte {
 			break
 		}
 	}
-	return bytes.TrimPrefix(file, []byte(byteOrderMark))
+	return withoutMark(file)
 }
+
+func withoutMark(text []byte) []byte { return bytes.TrimPrefix(text, []byte(byteOrderMark)) }
 
 // ParseSecrets reads the contents of a secret file: one secret per line. It ignores blank
 // lines, and comments, which start with '#'. The only line of a file is never a comment.
@@ -38,12 +40,12 @@ func DecodeText(file []byte) []byte {
 func ParseSecrets(file []byte) (*Secrets, error) {
 	var lines [][]byte
 	for line := range bytes.SplitSeq(DecodeText(file), []byte{'\n'}) {
-		if len(bytes.Trim(line, " \t\r")) > 0 {
+		if len(bytes.Trim(withoutMark(line), " \t\r")) > 0 {
 			lines = append(lines, bytes.TrimRight(line, "\r"))
 		}
 	}
 	if len(lines) > 1 {
-		lines = slices.DeleteFunc(lines, func(line []byte) bool { return bytes.TrimLeft(line, " \t")[0] == '#' })
+		lines = slices.DeleteFunc(lines, func(line []byte) bool { return bytes.TrimLeft(withoutMark(line), " \t")[0] == '#' })
 		if len(lines) == 0 {
 			return nil, errors.New("auth: no secret: every line starts with # and is a comment")
 		}
@@ -52,8 +54,13 @@ func ParseSecrets(file []byte) (*Secrets, error) {
 	if err != nil {
 		return nil, err
 	}
-	if withBOM := append([]byte(byteOrderMark), lines[0]...); bytes.HasPrefix(file, withBOM) {
-		s.withBOM = withBOM
+	for i, secret := range s.all {
+		if bare := withoutMark(secret); len(bare) < len(secret) { // joining two files leaves a mark on a later line
+			s.aliases[i] = bare
+		}
+	}
+	if marked := append([]byte(byteOrderMark), lines[0]...); bytes.HasPrefix(file, marked) { // for a caller that reads the file verbatim
+		s.aliases[0] = marked
 	}
 	return s, nil
 }

@@ -12,7 +12,7 @@ import (
 // *Secrets accepts no digest.
 type Secrets struct {
 	all     []Secret // at least one; none is empty
-	withBOM Secret   // all[0] with its file's byte order mark, as a caller sends it that reads the file verbatim, or nil; also accepted, except in protocol 3
+	aliases []Secret // for each secret, its spelling with or without a byte order mark, or nil; also accepted, except in protocol 3
 }
 
 // NewSecrets returns a Secrets with verbatim copies of the arguments. It fails if there are none, or if one is
@@ -21,7 +21,7 @@ func NewSecrets(secrets ...[]byte) (*Secrets, error) {
 	if len(secrets) == 0 {
 		return nil, errors.New("auth: no secret")
 	}
-	s := &Secrets{all: make([]Secret, 0, len(secrets))}
+	s := &Secrets{all: make([]Secret, 0, len(secrets)), aliases: make([]Secret, len(secrets))}
 	for i, secret := range secrets {
 		if len(secret) == 0 {
 			return nil, fmt.Errorf("auth: secret %d is empty", i+1)
@@ -42,10 +42,7 @@ func (s *Secrets) Len() int {
 // Split returns a separate Secrets for each secret.
 func (s *Secrets) Split() (each []*Secrets) {
 	for i := range s.Len() {
-		each = append(each, &Secrets{all: s.all[i : i+1]})
-	}
-	if len(each) > 0 {
-		each[0].withBOM = s.withBOM
+		each = append(each, &Secrets{all: s.all[i : i+1], aliases: s.aliases[i : i+1]})
 	}
 	return each
 }
@@ -67,9 +64,11 @@ func (s *Secrets) accept(text []byte, nonce [NonceSize]byte) bool {
 		want := digest(secret, nonce)
 		matched |= subtle.ConstantTimeCompare(text, want[:])
 	}
-	if s.withBOM != nil {
-		want := digest(s.withBOM, nonce)
-		matched |= subtle.ConstantTimeCompare(text, want[:])
+	for _, alias := range s.aliases {
+		if alias != nil {
+			want := digest(alias, nonce)
+			matched |= subtle.ConstantTimeCompare(text, want[:])
+		}
 	}
 	return matched == 1
 }

@@ -103,6 +103,11 @@ func TestParseSecrets(t *testing.T) {
 		{"byte order mark", "\ufeffhush\n", []string{"hush"}},
 		{"byte order mark, which an older client takes for part of the secret", "\ufeffhush\n", []string{"\ufeffhush"}},
 		{"byte order mark and comment", "\ufeff#\nhush\n", []string{"hush"}},
+		{"two files joined, with their marks", "\ufeffhush\n\ufeffquiet\n", []string{"hush", "quiet"}},
+		{"two files joined, and a client that sends the marks", "\ufeffhush\n\ufeffquiet\n", []string{"\ufeffhush", "\ufeffquiet"}},
+		{"a comment, then a file with a mark", "#\n\ufeffhush\n", []string{"hush"}},
+		{"two files joined, the second begins with a comment", "hush\n\ufeff#\nquiet\n", []string{"hush", "quiet"}},
+		{"two files joined, the second begins with a blank line", "hush\n\ufeff\r\nquiet\n", []string{"hush", "quiet"}},
 		{"UTF-16LE", "\xff\xfeh\x00i\x00\r\x00\n\x00", []string{"hi"}},
 		{"UTF-16BE", "\xfe\xff\x00h\x00i", []string{"hi"}},
 		{"UTF-16 without a mark", "h\x00i\x00\n\x00", []string{"hi"}},
@@ -119,7 +124,7 @@ func TestParseSecrets(t *testing.T) {
 			for _, secret := range c.secrets {
 				checkVerdict(t, secrets, secret, Accepted)
 			}
-			for _, blankOrComment := range []string{"", "#", "\ufeff#"} {
+			for _, blankOrComment := range []string{"", "#", "\ufeff", "\ufeff#"} {
 				checkVerdict(t, secrets, blankOrComment, Denied)
 			}
 			if len(c.secrets) > 1 {
