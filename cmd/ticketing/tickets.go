@@ -21,9 +21,10 @@ func (f *attemptFlags) acquireInTurn(ctx context.Context, cl *client.Client, key
 		return nil, err
 	}
 	budget := time.Duration(f.MinWorkBudget)
+	wait, begun := waitUntil(deadline), time.Now()
 	var all tickets
 	for i, key := range keys {
-		t, err := cl.Acquire(ctx, key, budget, append(opts, waitUntil(deadline))...)
+		t, err := cl.Acquire(ctx, key, budget, append(opts, wait, client.Elapsed(time.Since(begun)))...)
 		if err != nil {
 			all.startRelease()
 			return nil, err

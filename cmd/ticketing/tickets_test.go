@@ -84,6 +84,37 @@ func TestKeysShareOneWaitAndAreReleasedAfterATimeout(t *testing.T) {
 	})
 }
 
+// What is left of the wait is not rounded up for a later key.
+func TestKeysAreNotTakenAfterTheWait(t *testing.T) {
+	inVirtualTime(t, func(t *testing.T, srv *scripted.Server, cl *client.Client) {
+		srv.Hold("a", 900*time.Millisecond)
+		srv.Hold("b", 10500*time.Millisecond)
+		if all, err := takeKeys(t, cl, "a,b", 10*time.Second, 30*time.Second, 0); err == nil {
+			t.Errorf("%d keys are held, want a failure: b was free only 0.5s after the wait", len(all))
+		}
+		wantFree(t, srv, "a", "b")
+	})
+}
+
+// With --wait 0, all keys together have the 5 s of a try-lock.
+func TestKeysOfATryLockShareOneTimeout(t *testing.T) {
+	inVirtualTime(t, func(t *testing.T, srv *scripted.Server, cl *client.Client) {
+		srv.Otherwise(scripted.Choose(func(f scripted.Frame) scripted.Order {
+			if f.Op == codec.OpAcquire {
+				return scripted.After(2*time.Second, scripted.Honest())
+			}
+			return scripted.Honest()
+		}))
+		begun := time.Now()
+		_, err := takeKeys(t, cl, "a,b,c,d,e", 0, 30*time.Second, 0)
+		if took := time.Since(begun); err == nil || took > 6*time.Second {
+			t.Errorf("the error is %v after %v, want a failure within 5s and the grace for a reply", err, took)
+		}
+		time.Sleep(5 * time.Second)
+		wantFree(t, srv, "a", "b", "c", "d", "e")
+	})
+}
+
 func TestEveryKeyHasItsBudgetLeftInTheEnd(t *testing.T) {
 	inVirtualTime(t, func(t *testing.T, srv *scripted.Server, cl *client.Client) {
 		srv.Hold("b", 9*time.Second)
