@@ -137,6 +137,20 @@ var level1Cases = []Case{
 		},
 	},
 	{
+		Name: "a release that a server without the extensions never gets is not executed",
+		Rule: "client-rules.md §7.1",
+		Why:  "The caller must learn that the key is still locked, and why.",
+		run: func(r *run) {
+			s := r.serverWithMaxHold()
+			s.NoExtensions()
+			r.openLevel1(s, "")
+			release := r.dispatch(request{Do: "release", Key: new("k"), Token: "7"}, "release by token")
+			if release.want(notExecuted, notGranted).Result == notExecuted { // a client may fall back to protocol 1
+				r.wantNothingSent(s)
+			}
+		},
+	},
+	{
 		Name: "the holder has a name",
 		Rule: "client-rules.md §7.1",
 		Why:  "Operators free locks whose holder they cannot identify.",
