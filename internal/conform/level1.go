@@ -151,6 +151,19 @@ var level1Cases = []Case{
 		},
 	},
 	{
+		Name: "a release that was sent before the server lost its extensions stays indeterminate",
+		Rule: "client-rules.md §3.2, §7.1",
+		Why:  "Its first copy may have freed the key.",
+		run: func(r *run) {
+			s := r.serveLevel1()
+			s.Script(scripted.Honest(), scripted.Func(func(c *scripted.Conn, _ scripted.Frame) {
+				s.NoExtensions()
+				c.Cut()
+			}))
+			r.release(r.lock("k", defaultParams)).want(indeterminate, released) // a client may fall back to protocol 1
+		},
+	},
+	{
 		Name: "the holder has a name",
 		Rule: "client-rules.md §7.1",
 		Why:  "Operators free locks whose holder they cannot identify.",
