@@ -6,6 +6,7 @@ import (
 	"errors"
 	"slices"
 	"unicode/utf16"
+	"unicode/utf8"
 )
 
 const byteOrderMark = "\ufeff"
@@ -38,12 +39,7 @@ func withoutMark(text []byte) []byte { return bytes.TrimPrefix(text, []byte(byte
 // Spaces are part of a secret; CRLF and a byte order mark are not. A file without a secret
 // is an error. Errors never quote the file.
 func ParseSecrets(file []byte) (*Secrets, error) {
-	var lines [][]byte
-	for line := range bytes.SplitSeq(DecodeText(file), []byte{'\n'}) {
-		if len(bytes.Trim(withoutMark(line), " \t\r")) > 0 {
-			lines = append(lines, bytes.TrimRight(line, "\r"))
-		}
-	}
+	lines := linesOf(DecodeText(file))
 	if len(lines) > 1 {
 		lines = slices.DeleteFunc(lines, func(line []byte) bool { return bytes.TrimLeft(withoutMark(line), " \t")[0] == '#' })
 		if len(lines) == 0 {
@@ -63,6 +59,23 @@ func ParseSecrets(file []byte) (*Secrets, error) {
 		s.aliases[0] = marked
 	}
 	return s, nil
+}
+
+// linesOf returns the lines of text that are not blank.
+func linesOf(text []byte) (lines [][]byte) {
+	for line := range bytes.SplitSeq(text, []byte{'\n'}) {
+		if len(bytes.Trim(withoutMark(line), " \t\r")) > 0 {
+			lines = append(lines, bytes.TrimRight(line, "\r"))
+		}
+	}
+	return lines
+}
+
+// IsSplitByChance reports whether a secret file has several lines and is not text. Random bytes may include a
+// newline, and ParseSecrets would then take each part for a secret, however short.
+func IsSplitByChance(file []byte) bool {
+	text := DecodeText(file)
+	return len(linesOf(text)) > 1 && (slices.Contains(text, 0) || !utf8.Valid(text))
 }
 
 // First returns the first secret, which is the one that a client uses, or nil if there is none.

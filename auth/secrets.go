@@ -5,6 +5,7 @@ import (
 	"crypto/subtle"
 	"errors"
 	"fmt"
+	"slices"
 )
 
 // Secrets is the set of secrets that a server accepts. Several can be valid at once, so that a secret can be
@@ -45,6 +46,11 @@ func (s *Secrets) Split() (each []*Secrets) {
 		each = append(each, &Secrets{all: s.all[i : i+1], aliases: s.aliases[i : i+1]})
 	}
 	return each
+}
+
+// Has reports whether secret is one of the secrets. Its time depends on the secret, so it is not for a client's input.
+func (s *Secrets) Has(secret Secret) bool {
+	return s != nil && slices.ContainsFunc(s.all, func(one Secret) bool { return bytes.Equal(withoutMark(one), withoutMark(secret)) })
 }
 
 // Format prints how many secrets there are, whatever the verb, and never a

@@ -70,8 +70,33 @@ func (r *rules) tenantOf(name string, loops int) *tenant {
 	return t
 }
 
+// SetSecrets replaces the accepted secrets of a server without ACCESS_FILE (§8.8). It closes the connections whose
+// secret is not among them; their locks stay held.
+func (srv *Server) SetSecrets(secrets *auth.Secrets) error {
+	if err := srv.replaceSecrets(secrets); err != nil {
+		return err
+	}
+	return srv.onEveryLoop(func(l *loop) {
+		for _, slot := range l.slots {
+			if s := slot.session; s != nil {
+				if c, _ := srv.connections.find(s.number); c.secret != nil && !secrets.Has(c.secret.First()) {
+					l.revoke(s)
+				}
+			}
+		}
+	})
+}
+
+func (srv *Server) replaceSecrets(secrets *auth.Secrets) error {
+	if (secrets == nil) != (srv.secrets.Load() == nil) {
+		return errors.New("authentication cannot be switched on or off while serving")
+	}
+	srv.secrets.Store(secrets)
+	return nil
+}
+
 // SetAccess replaces the rules and the accepted secrets of a server that was started with ACCESS_FILE. It
-// closes a user's connection if its secret is revoked or now allows fewer keys; the locks stay held. After an
+// closes a connection if its secret is revoked or now allows fewer keys; the locks stay held. After an
 // error nothing has changed, unless the server has stopped.
 func (srv *Server) SetAccess(p *access.Policy) error {
 	srv.access.reloading.Lock()
@@ -79,7 +104,7 @@ func (srv *Server) SetAccess(p *access.Policy) error {
 	if srv.access.rules.Load() == nil {
 		return errors.New("ACCESS_FILE cannot be switched on while serving")
 	}
-	if err := srv.SetSecrets(p.Secrets); err != nil {
+	if err := srv.replaceSecrets(p.Secrets); err != nil {
 		return err
 	}
 	r := srv.newRules(p)
@@ -96,14 +121,18 @@ func (srv *Server) SetAccess(p *access.Policy) error {
 
 // rebind updates the login of s after a reload, or closes s if it has lost access.
 func (l *loop) rebind(s *session, r *rules) {
-	switch current := r.Current(s.identity.Login); {
-	case current == nil && s.user == nil: // a session of AUTH_SECRET stays open, as without ACCESS_FILE
-	case current == nil || !current.User.Covers(s.user):
-		l.srv.logLimited(&l.srv.access.revokedLog, slog.LevelWarn, "closing a connection: the reload has revoked its secret or some of its prefixes", "client", s.addr.String())
-		l.endSession(s, EndOperator)
-	default:
-		s.identity.Login, s.user = current, current.User
+	current := r.Current(s.identity.Login)
+	if current == nil || !current.User.Covers(s.user) {
+		l.revoke(s)
+		return
 	}
+	s.identity.Login, s.user = current, current.User
+}
+
+// revoke closes a session that a reload has shut out.
+func (l *loop) revoke(s *session) {
+	l.srv.logLimited(&l.srv.access.revokedLog, slog.LevelWarn, "closing a connection: the reload has revoked its secret or some of its prefixes", "client", s.addr.String())
+	l.endSession(s, EndOperator)
 }
 
 // Quotas returns the quotas with their live counts; nil if there are none. In a cluster, only the leader

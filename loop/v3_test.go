@@ -63,7 +63,7 @@ func TestV3LongestFramesInPieces(t *testing.T) {
 	p.exchange(frame[len(frame)-1:], "G 2 0")
 }
 
-// After a rotation, a login with the former secret is refused, and connections that used it stay open.
+// After a rotation, a login with the former secret is refused, and connections that used it are closed.
 func TestV3SecretRotation(t *testing.T) {
 	first, _ := auth.NewSecrets([]byte("the first secret"))
 	next, _ := auth.NewSecrets([]byte("the second secret"))
@@ -78,7 +78,7 @@ func TestV3SecretRotation(t *testing.T) {
 	}
 	refused.exchange(acquireFrameV3(1, 0, "k"))
 	refused.wantEOF()
-	p.exchange(acquireFrameV3(1, 0, "k"), "A 1 0")
+	p.wantEOF()
 }
 
 func TestV3ShutdownAnswersEachWaiter(t *testing.T) {

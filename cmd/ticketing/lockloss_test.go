@@ -40,6 +40,32 @@ func TestLockNamesARevokedSecret(t *testing.T) {
 	}
 }
 
+func TestLockSurvivesARotation(t *testing.T) {
+	t.Parallel()
+	file := filepath.Join(t.TempDir(), "secrets")
+	write := func(text string) {
+		if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	write("old\n")
+	s := start(t, []string{"AUTH_SECRET_FILE=" + file})
+	lock := func(script string) *servertest.Job {
+		return servertest.StartJob(t, servertest.ClientCommand(s, []string{"AUTH_SECRET_FILE=" + file},
+			"lock", "k", "--lease=10s", "--wait=10m", "--", "sh", "-c", script))
+	}
+	holder := lock("echo ready; sleep 15")
+	holder.AwaitStdout(0, "ready\n")
+	waiter := lock("true")
+	for _, step := range []string{"old\nnew\n", "new\nold\n", "new\n"} {
+		write(step)
+		servertest.StartJob(t, servertest.ClientCommand(s, nil, "reload")).Exits(0)
+	}
+	s.Logs(0, "the reload has revoked its secret")
+	holder.Exits(0)
+	waiter.Exits(0)
+}
+
 // A running job does not follow a raise of MAX_HOLD. Its error must not blame the server, which answers.
 func TestLockNamesTheMaxHoldFromBeforeARaise(t *testing.T) {
 	checkErrorAfterNewMaxHold(t, time.Hour, "raise it for longer commands; the limit for this job was 20s, and a raise helps only later jobs")

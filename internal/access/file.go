@@ -130,7 +130,7 @@ func (f *File) readSecrets(path string) (*auth.Secrets, error) {
 		f.secrets = map[string]*credentials.Secrets{}
 	}
 	if f.secrets[path] == nil {
-		f.secrets[path] = &credentials.Secrets{File: setting.Text{Given: true, Value: path}, FileName: "secret_file", RefuseTruncated: true}
+		f.secrets[path] = &credentials.Secrets{File: setting.Text{Given: true, Value: path}, FileName: "secret_file", ForServer: true}
 	}
 	return f.secrets[path].Load()
 }

@@ -51,7 +51,7 @@ type Response struct {
 	Warnings    []string     `json:"warnings,omitempty"`
 	Report      *plan.Report `json:"report,omitempty"` // nil: the node cannot be observed
 
-	OldConnections int `json:"old_connections,omitempty"` // connections that still use an old or removed secret after a reload
+	OldConnections int `json:"old_connections,omitempty"` // connections that still use an old secret after a reload
 }
 
 const (

@@ -294,9 +294,8 @@ func (r *run) execute(steps []plan.Step) {
 			state.ReloadError, state.OldConnections = responses[i].ReloadError, responses[i].OldConnections
 		}
 		if open := responses[i].OldConnections; open > 0 {
-			r.printf("warning of %s: open connections with an old or removed secret: %d. They work until they close; "+
-				"ticketing connections --old-secret on a node lists them, and the dashboard closes them. "+
-				"The list lacks idle connections to a follower, so if a secret has leaked, restart every node", step.On, open)
+			r.printf("warning of %s: open connections with an old secret: %d. Removing that secret closes them; "+
+				"ticketing connections --old-secret on a node lists them", step.On, open)
 		}
 		if problem := responses[i].Error + responses[i].ReloadError; problem != "" {
 			r.printf("%s: %s", step.On, problem)
@@ -374,7 +373,7 @@ func (r *run) summarize(outcomes []plan.Outcome) error {
 		r.printf("not known to be up to date, so any secret that was removed may still work on: %s", strings.Join(mayAcceptOldSecret, ", "))
 	}
 	if connected != nil {
-		r.printf("open connections use an old secret, which is no longer first in its file or was removed, on: %s", strings.Join(connected, ", "))
+		r.printf("open connections use an old secret, which is no longer first in its file, on: %s", strings.Join(connected, ", "))
 	}
 	if failed != nil {
 		return fmt.Errorf("not as wanted: %s. Remove the cause, and run this again", strings.Join(failed, ", "))

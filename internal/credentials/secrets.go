@@ -27,7 +27,7 @@ type Secrets struct {
 	Value               setting.Secret
 	File                setting.Text
 	ValueName, FileName string // the settings' names in errors
-	RefuseTruncated     bool   // a reload refuses a file that has lost its final newline
+	ForServer           bool   // refuse what may let a part of a secret in: raw bytes with a newline, or a file that has lost its final one
 
 	endedWithNewline bool // the file ended with a newline when it was last read
 }
@@ -59,7 +59,7 @@ func (s *Secrets) fromValue() (*auth.Secrets, error) {
 	if strings.Trim(s.Value.Value, " \t\r\n") == "" {
 		return nil, &setting.Error{Name: s.ValueName, Problem: "is empty: set a secret, or leave it unset"}
 	}
-	secrets, err := auth.ParseSecrets([]byte(s.Value.Value))
+	secrets, err := s.parse([]byte(s.Value.Value))
 	if err != nil {
 		return nil, &setting.Error{Name: s.ValueName, Problem: "is invalid: " + err.Error()}
 	}
@@ -69,17 +69,33 @@ func (s *Secrets) fromValue() (*auth.Secrets, error) {
 func (s *Secrets) fromFile() (secrets *auth.Secrets, err error) {
 	data, err := readSmall(s.File.Value, MaxSecretFile)
 	terminated := strings.HasSuffix(string(auth.DecodeText(data)), "\n")
-	if err == nil && s.RefuseTruncated && s.endedWithNewline && !terminated {
+	if err == nil && s.ForServer && s.endedWithNewline && !terminated {
 		err = errors.New("it no longer ends with a newline, so it may be incomplete")
 	}
 	if err == nil {
-		secrets, err = auth.ParseSecrets(data)
+		secrets, err = s.parse(data)
 	}
 	if err != nil {
 		return nil, setting.Refuse(s.FileName, s.File.Value, err.Error()+"; must be a file of secrets, one per line")
 	}
 	s.endedWithNewline = terminated
 	return secrets, nil
+}
+
+func (s *Secrets) parse(data []byte) (*auth.Secrets, error) {
+	if s.ForServer {
+		return ParseForServer(data)
+	}
+	return auth.ParseSecrets(data)
+}
+
+// ParseForServer is [auth.ParseSecrets] for the secrets that a server is to accept.
+func ParseForServer(data []byte) (*auth.Secrets, error) {
+	if auth.IsSplitByChance(data) {
+		return nil, errors.New("it has several lines and is not text in UTF-8 or UTF-16, so each part of it would be a secret: " +
+			"make one with `head -c 24 /dev/urandom | base64`")
+	}
+	return auth.ParseSecrets(data)
 }
 
 // ReadableByAll reports whether every user of the machine can read the file of secrets.
@@ -98,14 +114,14 @@ func IsLikelyComment(path string) bool {
 
 // AdminToken loads the token of ADMIN_TOKEN_FILE. Without a file it returns nil, nil.
 func AdminToken(file setting.Text) (auth.Secret, error) {
-	source := Secrets{File: file, FileName: "ADMIN_TOKEN_FILE (--admin-token-file)"}
+	source := Secrets{File: file, FileName: "ADMIN_TOKEN_FILE (--admin-token-file)", ForServer: true}
 	return source.First()
 }
 
 // ReadToken loads the read-only token of ADMIN_READ_TOKEN_FILE, which must differ from the admin token.
 // Without a file it returns nil, nil.
 func ReadToken(file setting.Text, admin auth.Secret) (auth.Secret, error) {
-	source := Secrets{File: file, FileName: "ADMIN_READ_TOKEN_FILE (--admin-read-token-file)"}
+	source := Secrets{File: file, FileName: "ADMIN_READ_TOKEN_FILE (--admin-read-token-file)", ForServer: true}
 	token, err := source.First()
 	if token != nil && bytes.Equal(bytes.TrimSpace(token), bytes.TrimSpace(admin)) {
 		return nil, setting.Refuse(source.FileName, file.Value, "the same token as in ADMIN_TOKEN_FILE; must be a token of its own")

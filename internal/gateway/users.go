@@ -8,28 +8,35 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"ticketing.example/auth"
 	"ticketing.example/internal/access"
 )
 
-// users enforces ACCESS_FILE, which gives each user its secrets and the lock key prefixes that it may use. The
+// users enforces the secrets and ACCESS_FILE, which gives each user its secrets and the lock key prefixes that it may use. The
 // gateway forwards HTTP requests over a connection that the leader trusts, so the prefixes must be checked here.
 type users struct {
-	policy atomic.Pointer[access.Policy] // nil without the file; replaced under mu
+	secrets atomic.Pointer[auth.Secrets]  // nil without authentication; replaced under mu
+	policy  atomic.Pointer[access.Policy] // nil without the file; replaced under mu
 
 	mu       sync.Mutex
-	acquires map[string]map[*request]context.CancelCauseFunc // acquires in progress, by user name
+	acquires map[string]map[*request]context.CancelCauseFunc // acquires in progress, by user name; "" for those of AUTH_SECRET
 }
 
 var errRevoked = forbidden.because("a reload has revoked the secret, or its access to these keys")
 
-// SetAccess replaces the rules and the secrets, and cancels the acquires that they no longer allow.
-func (g *Gateway) SetAccess(p *access.Policy) {
+// SetAccess replaces the secrets and the rules, and cancels the acquires that they no longer allow. Without
+// ACCESS_FILE, p is nil. Otherwise its secrets count.
+func (g *Gateway) SetAccess(secrets *auth.Secrets, p *access.Policy) {
+	if p != nil {
+		secrets = p.Secrets
+	}
 	g.users.mu.Lock()
 	defer g.users.mu.Unlock()
 	g.users.policy.Store(p)
+	g.users.secrets.Store(secrets)
 	for _, acquires := range g.users.acquires {
 		for req, cancel := range acquires {
-			if req.isRevoked(p) {
+			if g.users.hasRevoked(req) {
 				cancel(errRevoked)
 			}
 		}
@@ -44,8 +51,13 @@ func (req *request) user() string {
 	return req.login.User.Name
 }
 
-func (req *request) isRevoked(p *access.Policy) bool {
-	current := p.Current(req.login)
+// hasRevoked reports whether a reload has shut out a request that was authenticated. The caller holds u.mu.
+func (u *users) hasRevoked(req *request) bool {
+	secrets, policy := u.secrets.Load(), u.policy.Load()
+	if policy == nil {
+		return secrets != req.acceptedBy && !secrets.AcceptsBearer(req.bearer)
+	}
+	current := policy.Bearer(req.bearer)
 	return current == nil || req.deniedKey(current.User) != ""
 }
 
@@ -61,18 +73,17 @@ func (req *request) deniedKey(u *access.User) string {
 // authenticate checks the bearer token, and sets req.login if the token belongs to a user. It reports the use of
 // an old secret, one that is being rotated out, to Config.OldSecret.
 func (g *Gateway) authenticate(r *http.Request, req *request) bool {
-	secrets, policy := g.secrets.Load(), g.users.policy.Load()
-	if policy != nil {
-		secrets = policy.Secrets
-	}
+	secrets, policy := g.users.secrets.Load(), g.users.policy.Load()
 	scheme, token, _ := strings.Cut(r.Header.Get("Authorization"), " ")
+	token = strings.TrimLeft(token, " \t")
+	req.bearer, req.acceptedBy = token, secrets
 	switch {
 	case secrets == nil:
 		return true
 	case !strings.EqualFold(scheme, "Bearer"):
 		return false
 	case policy == nil: // no ACCESS_FILE; IsOld accepts a nil policy
-		accepted := secrets.AcceptsBearer(strings.TrimLeft(token, " \t"))
+		accepted := secrets.AcceptsBearer(token)
 		if accepted && secrets.Len() > 1 && policy.IsOld([]byte(token), secrets) {
 			g.noteOldSecret(r, nil)
 		}
@@ -106,29 +117,29 @@ func (g *Gateway) authorize(r *http.Request, req *request) error {
 }
 
 // beginAcquire counts an acquire against its user's max_connections until done is called. The returned context is
-// canceled if a reload revokes the user's access. Other requests are not counted: they are short, and a
+// canceled if a reload revokes the caller's access. Other requests are not counted: they are short, and a
 // holder must always be able to extend and release.
 func (u *users) beginAcquire(ctx context.Context, req *request) (_ context.Context, done func(), err error) {
-	if req.login == nil {
+	if req.acceptedBy == nil {
 		return ctx, func() {}, nil
 	}
-	user := req.login.User
+	user := req.user()
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	switch {
-	case req.isRevoked(u.policy.Load()):
+	case u.hasRevoked(req):
 		return nil, nil, errRevoked
-	case len(u.acquires[user.Name]) >= user.MaxConnections:
-		return nil, nil, busy.because("user %s already has max_connections (%d) acquires in progress on this node", user.Name, user.MaxConnections)
-	case u.acquires[user.Name] == nil:
-		u.acquires[user.Name] = map[*request]context.CancelCauseFunc{}
+	case req.login != nil && len(u.acquires[user]) >= req.login.User.MaxConnections:
+		return nil, nil, busy.because("user %s already has max_connections (%d) acquires in progress on this node", user, req.login.User.MaxConnections)
+	case u.acquires[user] == nil:
+		u.acquires[user] = map[*request]context.CancelCauseFunc{}
 	}
 	ctx, cancel := context.WithCancelCause(ctx)
-	u.acquires[user.Name][req] = cancel
+	u.acquires[user][req] = cancel
 	return ctx, func() {
 		cancel(nil)
 		u.mu.Lock()
 		defer u.mu.Unlock()
-		delete(u.acquires[user.Name], req)
+		delete(u.acquires[user], req)
 	}, nil
 }

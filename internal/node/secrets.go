@@ -70,8 +70,7 @@ func (n *node) reloadSecrets() error {
 		return err
 	}
 	if n.gateway != nil {
-		n.gateway.SetAccess(policy)
-		n.gateway.SetSecrets(secrets)
+		n.gateway.SetAccess(secrets, policy)
 	}
 	n.compareWithMembers(secrets, policy)
 	n.setHistoryQuotas()

@@ -16,7 +16,6 @@ import (
 	"strings"
 	"time"
 
-	"ticketing.example/auth"
 	"ticketing.example/internal/access"
 	"ticketing.example/internal/certs"
 	"ticketing.example/internal/credentials"
@@ -232,7 +231,7 @@ func (p *preparation) collect(f *Folder, namedBy, name string) error {
 
 // collectUsers checks the secrets, and adds the secret files that the access rules name.
 func (p *preparation) collectUsers(f *Folder) error {
-	secrets, err := auth.ParseSecrets(f.files[SecretsFile])
+	secrets, err := credentials.ParseForServer(f.files[SecretsFile])
 	if err != nil {
 		return fmt.Errorf("%s: %w; must be a file of secrets, one per line", p.path(SecretsFile), err)
 	}

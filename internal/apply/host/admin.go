@@ -71,7 +71,7 @@ func (a adminClient) status() (ready bool, cluster *replica.Status) {
 	return err == nil, nil
 }
 
-// oldConnections counts the connections whose secret is being rotated out or was removed. A reload leaves them open.
+// oldConnections counts the connections whose secret is being rotated out.
 func (a adminClient) oldConnections() int {
 	var all api.Connections
 	body, err := api.Do(context.Background(), a.addr, a.token, http.MethodGet, "/connections?limit=1", nil)

@@ -89,7 +89,7 @@ type State struct {
 	Failed      string // why a step failed
 	ReloadError string // why the reload failed
 
-	OldConnections int // connections that still use an old or removed secret after the reload
+	OldConnections int // connections that still use an old secret after the reload
 
 	Installed         bool // this run has installed the secrets, access rules and certificates
 	SettingsInstalled bool // this run has installed the settings too, without a restart

@@ -31,12 +31,14 @@ const (
 	onlyNode      = " --addr=10.0.0.1:5225 --tls-ca=prod/clients-ca.crt"
 )
 
-// A reload does not close the connections of AUTH_SECRET_FILE.
+// apply names the connections with an old secret, and closes them once that secret is removed.
 func (s *site) keepOldConnection() {
 	s.run("cp prod/secrets job.secret; systemd-run --unit=job --same-dir ticketing lock job --lease=200s --secret-file=job.secret" + onlyNode +
 		" -- sh -c 'touch began; sleep infinity'")
 	s.eventually("[ -e began ]")
-	s.run(replaceSecret+apply, "^warning of n1: open connections with an old or removed secret: 1.*restart every node", "^open connections use an old secret, .* on: n1$", "!may still work")
+	s.run("sed -i '1i next' prod/secrets; "+apply, "^warning of n1: open connections with an old secret: 1", "^open connections use an old secret, .* on: n1$")
+	s.run("cp job.secret prod/secrets; "+replaceSecret+apply, "!may still work|open connections")
+	s.run("ticketing connections", "!old secret\\)")
 	s.fails("ticketing lock x --secret-file=leaked"+onlyNode+" -- true", "secret")
 	s.run("echo MAX_WAITERS=5 >>prod/common.env; "+apply+" --allow-outage", "!may still work|open connections use")
 	s.run("systemctl kill --signal=KILL job")
