@@ -3,8 +3,7 @@
 //
 // It owns the admin listener's connections and the names of all ticketing_* metrics. It reads the state of
 // the event loops through a Source, and never blocks a loop. Operators can also make changes: free keys,
-// close connections, and change the cluster's membership. By default reads need no authentication, so the
-// endpoint belongs on a loopback or private address. Changes from other machines need the admin token.
+// close connections, and change the cluster's membership. guard.go decides who may do what.
 //
 // Read admin.go (the routes) first, then guard.go (access checks), leader.go (forwarding), keys.go, status.go and
 // metrics.go. The background work is in samples.go and scan.go. "History" has two meanings: /history has the samples

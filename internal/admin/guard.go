@@ -3,6 +3,7 @@ package admin
 import (
 	"cmp"
 	"crypto/subtle"
+	"fmt"
 	"mime"
 	"net"
 	"net/http"
@@ -147,18 +148,34 @@ func refuseHost(w http.ResponseWriter, r *http.Request) {
 // publicPaths need no token: health probes have none, and the dashboard's page contains no data.
 var publicPaths = []string{"/healthz", "/readyz", "/"}
 
-// refuseAnonymous returns why ADMIN_REQUIRE_TOKEN forbids a request, or "" if the request is allowed.
+// refuseAnonymous returns why a request needs a token that it lacks, or "" if the request is allowed.
 func (s *Server) refuseAnonymous(r *http.Request) (why string) {
-	switch {
-	case !s.tokenForReads || isFromNode(r) || slices.Contains(publicPaths, r.URL.Path):
+	var rule string
+	switch origin := remoteOrigin(r); {
+	case isFromNode(r) || slices.Contains(publicPaths, r.URL.Path):
 		return ""
-	case hasBearerToken(r, s.readToken): // the read-only token; Server.guard has already refused changes with it
+	case s.tokenForReads:
+		rule = "this node requires the admin token"
+	case s.hasSecret && origin != "" && r.URL.Path != "/metrics":
+		rule = "this node has a secret, so requests " + origin + " need the admin token"
+	default:
 		return ""
-	case !hasAnyBearerToken(r):
-		return "this node requires the admin token: pass a readable --admin-token-file, or send Authorization: Bearer TOKEN"
 	}
-	_, why = s.refuseWrongToken(r)
-	return why
+	switch {
+	case hasBearerToken(r, s.token), hasBearerToken(r, s.readToken): // Server.guard has refused changes with the read token
+		return ""
+	case hasAnyBearerToken(r) && len(s.token)+len(s.readToken) > 0:
+		return "the admin token is wrong"
+	}
+	return rule + s.tokenAdvice()
+}
+
+// tokenAdvice ends a sentence that asks for the admin token.
+func (s *Server) tokenAdvice() string {
+	if len(s.token) == 0 {
+		return ", and the node has none: set ADMIN_TOKEN_FILE there, or ask on its own host"
+	}
+	return ": pass a readable --admin-token-file, or send Authorization: Bearer TOKEN"
 }
 
 // refuseChange returns the status and reason for refusing a change, or code 0 if it is allowed. With the
@@ -168,14 +185,7 @@ func (s *Server) refuseChange(r *http.Request) (code int, why string) {
 	case isFromNode(r): // forwarded and authorized by another node
 		return 0, ""
 	case !hasAnyBearerToken(r):
-		return refuseTokenlessChange(r)
-	}
-	return s.refuseWrongToken(r)
-}
-
-// refuseWrongToken returns the status and reason for refusing r's bearer token, or code 0 if it is the admin token.
-func (s *Server) refuseWrongToken(r *http.Request) (code int, why string) {
-	switch {
+		return s.refuseTokenlessChange(r)
 	case len(s.token) == 0:
 		return http.StatusForbidden, "this node has no admin token: set ADMIN_TOKEN_FILE"
 	case !hasBearerToken(r, s.token):
@@ -198,17 +208,10 @@ func hasBearerToken(r *http.Request, token []byte) bool {
 
 // refuseTokenlessChange is refuseChange for a request without the admin token. The request must come from
 // this machine, not through a proxy, and from no web page but the dashboard at a local address.
-func refuseTokenlessChange(r *http.Request) (code int, why string) {
-	for _, name := range []string{"Forwarded", "X-Forwarded-For", "Via"} {
-		if r.Header.Get(name) != "" {
-			return http.StatusForbidden, "changes through a proxy need the admin token"
-		}
-	}
-	if !r.ProtoAtLeast(1, 1) { // nginx proxies with HTTP/1.0 by default, and adds none of these headers
-		return http.StatusForbidden, "changes over HTTP/1.0 need the admin token: they may come through a proxy"
-	}
-	if !fromThisMachine(r) {
-		return http.StatusForbidden, "changes from other machines need the admin token"
+// If the server has a secret, it must also come from root or the server's user, who could read that secret.
+func (s *Server) refuseTokenlessChange(r *http.Request) (code int, why string) {
+	if origin := remoteOrigin(r); origin != "" {
+		return http.StatusForbidden, "changes " + origin + " need the admin token" + s.tokenAdvice()
 	}
 	isBrowser := r.Header.Get("Origin") != "" || r.Header.Get("Sec-Fetch-Site") != ""
 	if isBrowser && !isLocalDashboard(r) {
@@ -217,7 +220,26 @@ func refuseTokenlessChange(r *http.Request) (code int, why string) {
 	if kind, _, err := mime.ParseMediaType(r.Header.Get("Content-Type")); err != nil || kind != "application/json" {
 		return http.StatusUnsupportedMediaType, "Content-Type must be application/json"
 	}
-	return 0, ""
+	if !s.hasSecret {
+		return 0, ""
+	}
+	return s.refuseOrdinaryUser(r)
+}
+
+func (s *Server) refuseOrdinaryUser(r *http.Request) (code int, why string) {
+	isOperator, err := isFromOperator(r)
+	switch {
+	case isOperator:
+		return 0, ""
+	case err != nil:
+		why = fmt.Sprintf("the node cannot tell which user is calling (%v), so this change needs the admin token", err)
+	default:
+		why = "this node has a secret, so a change needs root or the server's own user (use sudo), or else the admin token"
+	}
+	if len(s.token) == 0 {
+		return http.StatusForbidden, why + "; the node has none until you set ADMIN_TOKEN_FILE"
+	}
+	return http.StatusForbidden, why + s.tokenAdvice()
 }
 
 // isLocalDashboard reports whether a browser's request comes from this endpoint's own page, opened at a loopback
@@ -230,22 +252,4 @@ func isLocalDashboard(r *http.Request) bool {
 		return false
 	}
 	return isLocal(hostOf(r.Host))
-}
-
-// fromThisMachine reports whether both ends of the connection have the same
-// address, or are loopback.
-func fromThisMachine(r *http.Request) bool {
-	remote, err := netip.ParseAddrPort(r.RemoteAddr)
-	if err != nil {
-		return false
-	}
-	if remote.Addr().Unmap().IsLoopback() {
-		return true
-	}
-	local, ok := r.Context().Value(http.LocalAddrContextKey).(net.Addr)
-	if !ok {
-		return false
-	}
-	at, err := netip.ParseAddrPort(local.String())
-	return err == nil && at.Addr().Unmap() == remote.Addr().Unmap()
 }

@@ -32,7 +32,7 @@ func TestSandbox(t *testing.T) {
 		h.run(`printf '%s\n' ` + mode.settings + " >>/etc/ticketing/ticketing.env; " + wipe + "; systemctl start ticketing")
 		token := h.run("ticketing acquire key --lease=250s 2>/dev/null" + flags)
 		h.run("curl -sf 127.0.0.1:5280/metrics", "^ticketing_ready 1", "^process_open_fds", "^process_max_fds",
-			"^process_resident_memory_bytes", "^go_goroutines", "!process_start_time_seconds")
+			"^process_resident_memory_bytes", "^go_goroutines", "^process_start_time_seconds")
 		h.run("curl -sf -o /dev/null 127.0.0.1:5280/debug/pprof/profile?seconds=1")
 		h.run("cat /proc/$(systemctl show -P MainPID ticketing)/status", `!^Uid:\t0`, `^CapBnd:\t0+$`, `^NoNewPrivs:\t1`, `^Seccomp:\t2`)
 		backlog := h.run("cat /proc/sys/net/core/somaxconn")

@@ -1,0 +1,70 @@
+package admin
+
+import (
+	"net"
+	"net/http/httptest"
+	"net/netip"
+	"os"
+	"strings"
+	"testing"
+)
+
+func TestASecretProtectsReadsFromOtherHosts(t *testing.T) {
+	const here, there = "127.0.0.1:5000", "192.0.2.7:5000"
+	for _, c := range []struct {
+		path, from, header, token string // token is that of the server
+		status                    int
+		advice                    string
+	}{
+		{"/keys", here, "", "admin", 200, ""},
+		{"/keys", "[::1]:5000", "", "", 200, ""},
+		{"/keys", there, "", "admin", 401, "from other machines need the admin token: pass a readable --admin-token-file"},
+		{"/status", there, "", "", 401, "the node has none: set ADMIN_TOKEN_FILE"},
+		{"/debug/pprof/heap", there, "", "admin", 401, ""},
+		{"/keys", here, "X-Forwarded-For: 192.0.2.7", "admin", 401, "through a proxy"},
+		{"/keys", here, "X-Real-IP: 192.0.2.7", "admin", 401, "through a proxy"},
+		{"/keys", there, "Authorization: Bearer admin", "admin", 200, ""},
+		{"/keys", there, "Authorization: Bearer read", "", 200, ""},
+		{"/keys", there, "Authorization: Bearer guess", "admin", 401, "the admin token is wrong"},
+		{"/keys", there, "Authorization: Bearer ", "", 401, ""},
+		{"/metrics", there, "", "admin", 200, ""},
+		{"/healthz", there, "", "admin", 200, ""},
+		{"/readyz", there, "", "admin", 200, ""},
+		{"/", there, "", "admin", 200, ""},
+	} {
+		s := newServer(t, newFake())
+		s.hasSecret, s.token, s.readToken = true, []byte(c.token), []byte("read")
+		r, w := httptest.NewRequest("GET", c.path, nil), httptest.NewRecorder()
+		r.RemoteAddr, r.Host = c.from, "127.0.0.1"
+		if name, value, ok := strings.Cut(c.header, ": "); ok {
+			r.Header.Set(name, value)
+		}
+		s.Handler().ServeHTTP(w, r)
+		if w.Code != c.status || !strings.Contains(w.Body.String(), c.advice) {
+			t.Errorf("%+v: got %d, %.200s", c, w.Code, w.Body)
+		}
+	}
+}
+
+// The kernel lists a closed socket as root's, so a caller could send a change and hang up.
+func TestOnlyAnOpenSocketHasAnOwner(t *testing.T) {
+	for _, addr := range []string{"127.0.0.1:0", "[::1]:0"} {
+		ln, err := net.Listen("tcp", addr)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer ln.Close()
+		conn, err := net.Dial("tcp", ln.Addr().String())
+		if err != nil {
+			t.Fatal(err)
+		}
+		from, to := netip.MustParseAddrPort(conn.LocalAddr().String()), netip.MustParseAddrPort(ln.Addr().String())
+		if user, err := ownerOfSocket(from, to); err != nil || user != uint64(os.Geteuid()) {
+			t.Errorf("the open socket at %v belongs to %d, %v; want %d", from, user, err, os.Geteuid())
+		}
+		conn.Close()
+		if user, err := ownerOfSocket(from, to); err == nil {
+			t.Errorf("the closed socket at %v belongs to %d, want an error", from, user)
+		}
+	}
+}
