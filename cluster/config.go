@@ -4,8 +4,6 @@ import (
 	"cmp"
 	"fmt"
 	"log/slog"
-	"net"
-	"net/netip"
 	"slices"
 	"strings"
 	"time"
@@ -63,12 +61,7 @@ type Peer struct {
 	Addr string // host:port
 }
 
-const (
-	maxName = 64  // bytes of a node's or a cluster's name
-	maxAddr = 255 // bytes of an address
-
-	maxClientAddr = 191 // bytes of the address in a redirect to a client (§1.2)
-)
+const maxName = 64 // bytes of a node's or a cluster's name
 
 // ParsePeers parses CLUSTER_PEERS, a comma-separated list of name=host:port.
 func ParsePeers(text string) ([]Peer, error) {
@@ -97,7 +90,10 @@ func (c *Config) Validate() error {
 	if err := checkClientAddr("CLUSTER_ADVERTISE_CLIENT", c.Client); err != nil {
 		return err
 	}
-	if err := checkAddr("CLUSTER_LISTEN", c.listenAddr()); err != nil {
+	if err := checkReachable("CLUSTER_ADVERTISE_CLIENT", c.Client, c.PeerAddrs()); err != nil {
+		return err
+	}
+	if err := checkListenAddr("CLUSTER_LISTEN", c.ListenAddr()); err != nil {
 		return err
 	}
 	switch {
@@ -106,9 +102,9 @@ func (c *Config) Validate() error {
 	case (c.CertFile == "") != (c.KeyFile == "") || (c.CertFile == "") != (c.CAFile == ""):
 		return fmt.Errorf("CLUSTER_TLS_CERT_FILE=%q, CLUSTER_TLS_KEY_FILE=%q, CLUSTER_TLS_CA_FILE=%q: set all three or none",
 			c.CertFile, c.KeyFile, c.CAFile)
-	case c.CertFile == "" && !c.AllowInsecure && !isLoopback(c.listenAddr()):
+	case c.CertFile == "" && !c.AllowInsecure && !isLoopback(c.ListenAddr()):
 		return fmt.Errorf("CLUSTER_LISTEN=%q is not a loopback address: set CLUSTER_TLS_CERT_FILE, _KEY_FILE and _CA_FILE"+
-			" (`ticketing certs` generates them), or ALLOW_INSECURE=true", c.listenAddr())
+			" (`ticketing certs` generates them), or ALLOW_INSECURE=true", c.ListenAddr())
 	case c.Slot != nil && *c.Slot > MaxSlot:
 		return fmt.Errorf("V3_SLOT=%d: must be 0..%d", *c.Slot, MaxSlot)
 	case c.Loops < 1:
@@ -146,8 +142,27 @@ func (c *Config) checkPeers() error {
 	if c.Join && isUnspecified(c.peerAddr()) {
 		return fmt.Errorf("CLUSTER_LISTEN=%q: other nodes cannot connect to this address; add %s=host:port to CLUSTER_PEERS", c.Listen, c.Node)
 	}
-	return nil
+	for _, p := range c.Peers {
+		if err := checkReachable("CLUSTER_PEERS: "+p.Name, p.Addr, c.PeerAddrs()); err != nil {
+			return err
+		}
+	}
+	return checkReachable("CLUSTER_LISTEN", c.peerAddr(), c.PeerAddrs())
 }
+
+// PeerAddrs returns the peer addresses that the settings name, this node's included.
+func (c *Config) PeerAddrs() (addrs []string) {
+	for _, p := range c.Peers {
+		addrs = append(addrs, p.Addr)
+	}
+	if !slices.Contains(addrs, c.peerAddr()) {
+		addrs = append(addrs, c.peerAddr())
+	}
+	return addrs
+}
+
+// SpansHosts reports whether the settings name members on several hosts.
+func (c *Config) SpansHosts() bool { return spanHosts(c.PeerAddrs()) }
 
 func sortedByName(peers []Peer) []Peer {
 	return slices.SortedFunc(slices.Values(peers), func(a, b Peer) int { return cmp.Compare(a.Name, b.Name) })
@@ -171,7 +186,8 @@ func (c *Config) peerAddr() string {
 	return c.Listen
 }
 
-func (c *Config) listenAddr() string { return cmp.Or(c.Listen, c.peerAddr()) }
+// ListenAddr returns the address that the peer port binds.
+func (c *Config) ListenAddr() string { return cmp.Or(c.Listen, c.peerAddr()) }
 
 func checkName(setting, name string) error {
 	if name == "" || len(name) > maxName || strings.ContainsFunc(name, func(r rune) bool {
@@ -180,34 +196,6 @@ func checkName(setting, name string) error {
 		return fmt.Errorf("%s: name %q: must be 1 to %d letters, digits, '-', '_' and '.'", setting, name, maxName)
 	}
 	return nil
-}
-
-func checkClientAddr(setting, addr string) error {
-	if len(addr) > maxClientAddr {
-		return fmt.Errorf("%s=%q: must be at most %d bytes", setting, addr, maxClientAddr)
-	}
-	return checkAddr(setting, addr)
-}
-
-func checkAddr(setting, addr string) error {
-	host, port, err := net.SplitHostPort(addr)
-	if err != nil || host == "" || port == "" || len(addr) > maxAddr || strings.ContainsAny(addr, " \n/?#") {
-		return fmt.Errorf("%s=%q: must be host:port", setting, addr)
-	}
-	return nil
-}
-
-// isUnspecified reports whether addr stands for all interfaces of a host.
-func isUnspecified(addr string) bool {
-	host, _, _ := net.SplitHostPort(addr)
-	ip, err := netip.ParseAddr(host)
-	return err == nil && ip.IsUnspecified()
-}
-
-func isLoopback(addr string) bool {
-	host, _, _ := net.SplitHostPort(addr)
-	ip, err := netip.ParseAddr(host)
-	return host == "localhost" || err == nil && ip.IsLoopback()
 }
 
 // Processors is how many CPUs (GOMAXPROCS) a node needs in addition to those of its event loops: one for the

@@ -57,7 +57,7 @@ func TestConcurrentAdminRequestsAreLimited(t *testing.T) {
 	answer := make(chan struct{})
 	n.AnswerOperators(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { <-answer }))
 	ask := func() int {
-		resp, err := http.Get("http://" + n.cfg.listenAddr() + operatorsPath + "/keys")
+		resp, err := http.Get("http://" + n.cfg.ListenAddr() + operatorsPath + "/keys")
 		if err != nil {
 			t.Error(err)
 			return 0

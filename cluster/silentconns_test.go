@@ -30,8 +30,8 @@ func TestSilentConnectionsAreLimited(t *testing.T) {
 			n := startCluster(t, 1, change...).awaitLeader()
 			client := &http.Client{Transport: n.links.client.Transport}
 			client.Timeout = 20 * time.Second
-			conns := openSilentConns(t, n.cfg.listenAddr(), with)
-			if _, err := sendHello(t.Context(), client, n.cfg.scheme()+"://"+n.cfg.listenAddr(), n.hello()); err != nil {
+			conns := openSilentConns(t, n.cfg.ListenAddr(), with)
+			if _, err := sendHello(t.Context(), client, n.cfg.scheme()+"://"+n.cfg.ListenAddr(), n.hello()); err != nil {
 				t.Errorf("beside them: %v", err)
 			}
 			for end := time.Now().Add(servertest.Timeout); len(conns) > MaxSilentConns && time.Now().Before(end); {
@@ -90,7 +90,7 @@ func TestIncompleteRequestsTimeOut(t *testing.T) {
 	for _, path := range []string{helloPath, "/raft", operatorsPath + "/keys/free", "/nothing"} {
 		t.Run(path, func(t *testing.T) {
 			t.Parallel()
-			c, err := net.Dial("tcp", n.cfg.listenAddr())
+			c, err := net.Dial("tcp", n.cfg.ListenAddr())
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -118,7 +118,7 @@ func TestLongRequestsAreRefused(t *testing.T) {
 		t.Errorf("%d bytes are read: %v", read, err)
 	}
 	n := startCluster(t, 1).awaitLeader()
-	resp, err := http.Post("http://"+n.cfg.listenAddr()+"/raft/snapshot", "", nil)
+	resp, err := http.Post("http://"+n.cfg.ListenAddr()+"/raft/snapshot", "", nil)
 	if err != nil {
 		t.Fatal(err)
 	}

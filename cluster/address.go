@@ -1,0 +1,90 @@
+package cluster
+
+import (
+	"fmt"
+	"net"
+	"net/netip"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+)
+
+// An address that others dial is judged by its text alone, so that no error depends on DNS.
+
+const (
+	maxAddr       = 255 // bytes of an address
+	maxClientAddr = 191 // bytes of the address in a redirect to a client (§1.2)
+)
+
+var hostName = regexp.MustCompile(`^[\pL\pN_][\pL\pN_.-]*$`)
+
+// checkListenAddr checks an address that this node binds.
+func checkListenAddr(setting, addr string) error {
+	host, port, err := net.SplitHostPort(addr)
+	if err != nil || host == "" || port == "" || len(addr) > maxAddr {
+		return fmt.Errorf("%s=%q: must be host:port", setting, addr)
+	}
+	if _, err := netip.ParseAddr(host); err != nil && !hostName.MatchString(host) {
+		return fmt.Errorf("%s=%q: must be host:port, with an IP address or a host name; a variable in it is not expanded", setting, addr)
+	}
+	return nil
+}
+
+// checkAddr checks an address that others dial.
+func checkAddr(setting, addr string) error {
+	if err := checkListenAddr(setting, addr); err != nil {
+		return err
+	}
+	_, port, _ := net.SplitHostPort(addr)
+	if _, err := strconv.ParseUint(port, 10, 16); err != nil {
+		return fmt.Errorf("%s=%q: must be host:port, with a port up to 65535", setting, addr)
+	}
+	return nil
+}
+
+func checkClientAddr(setting, addr string) error {
+	if len(addr) > maxClientAddr {
+		return fmt.Errorf("%s=%q: must be at most %d bytes", setting, addr, maxClientAddr)
+	}
+	return checkAddr(setting, addr)
+}
+
+// checkReachable refuses a loopback address of a member, if the peer addresses are those of several hosts. Whoever
+// dialed it would reach a server on its own host, and a client could become a second holder there.
+func checkReachable(setting, addr string, peerAddrs []string) error {
+	if isLoopback(addr) && spanHosts(peerAddrs) {
+		return fmt.Errorf("%s=%q leads every host to itself, and the members are on several hosts: "+
+			"must be an address that other hosts can dial; behind tunnels, use another name", setting, addr)
+	}
+	return nil
+}
+
+// spanHosts reports whether addrs name more than one host. All loopback addresses count as one.
+func spanHosts(addrs []string) bool {
+	return slices.ContainsFunc(addrs, func(addr string) bool {
+		bothLoopback := isLoopback(addr) && isLoopback(addrs[0])
+		return !bothLoopback && hostOf(addr) != hostOf(addrs[0])
+	})
+}
+
+// hostOf returns the host of an address, in lower case and without a final dot.
+func hostOf(addr string) string {
+	host, _, _ := net.SplitHostPort(addr)
+	return strings.ToLower(strings.TrimSuffix(host, "."))
+}
+
+// isUnspecified reports whether addr stands for all interfaces of a host.
+func isUnspecified(addr string) bool {
+	ip, err := netip.ParseAddr(hostOf(addr))
+	return err == nil && ip.IsUnspecified()
+}
+
+// localNames are the names that hosts files give to the loopback interface.
+var localNames = []string{"localhost", "localhost.localdomain", "localhost4", "localhost6", "ip6-localhost", "ip6-loopback"}
+
+func isLoopback(addr string) bool {
+	host := hostOf(addr)
+	ip, err := netip.ParseAddr(host)
+	return slices.Contains(localNames, host) || err == nil && ip.IsLoopback()
+}
