@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net"
 	"slices"
+	"strconv"
 	"strings"
 
 	"ticketing.example/internal/printable"
@@ -44,6 +45,19 @@ func hasExactName(cert *x509.Certificate, name string) bool {
 		return slices.ContainsFunc(cert.IPAddresses, ip.Equal)
 	}
 	return slices.ContainsFunc(cert.DNSNames, func(own string) bool { return strings.EqualFold(own, name) })
+}
+
+// NodesCAName is the common name of the members' CA that "ticketing certs" creates. It signs nothing else.
+const NodesCAName = "Ticketing nodes authority"
+
+// ForeignCA returns the subject of a CA in the file that may also sign for others than members, or "" if there is none.
+func ForeignCA(peerCAFile string) string {
+	for _, ca := range ReadCertificates(peerCAFile) {
+		if ca.Subject.CommonName != NodesCAName {
+			return strconv.Quote(ca.Subject.String())
+		}
+	}
+	return ""
 }
 
 // AcceptsClients reports whether the members' CAs accept what one of the clients' CAs issues: that CA has the key of

@@ -5,10 +5,12 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"strings"
 	"testing"
 	"time"
 
 	"ticketing.example/internal/test/need"
+	"ticketing.example/internal/test/servertest"
 )
 
 // Helpers for the files that tests read and write, and for external tools.
@@ -20,8 +22,15 @@ const day = 24 * time.Hour
 const billingAccessFile = "[users.billing]\nsecret_file = \"billing.secret\"\nprefixes = [\"billing/\"]\n"
 
 // peerTLSSettings returns the settings for the peer certificate, key and CA that Issuer.Publish has put into dir.
-func peerTLSSettings(dir string) []string {
-	return []string{"CLUSTER_TLS_CERT_FILE=" + dir + "/tls.crt", "CLUSTER_TLS_KEY_FILE=" + dir + "/tls.key", "CLUSTER_TLS_CA_FILE=" + dir + "/ca.crt"}
+func peerTLSSettings(c *servertest.Cluster, dir string) []string {
+	var hosts []string
+	for _, n := range c.Nodes {
+		hosts = append(hosts, n.Host)
+	}
+	return []string{
+		"CLUSTER_TLS_PEER_NAMES=" + strings.Join(hosts, ","),
+		"CLUSTER_TLS_CERT_FILE=" + dir + "/tls.crt", "CLUSTER_TLS_KEY_FILE=" + dir + "/tls.key", "CLUSTER_TLS_CA_FILE=" + dir + "/ca.crt",
+	}
 }
 
 // readFile returns a file's text. An error marks the test as failed but does not stop it, so any goroutine may call it.

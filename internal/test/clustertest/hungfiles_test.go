@@ -26,7 +26,7 @@ func TestHungPeerCertificates(t *testing.T) {
 		ca.Publish(dir, n.Host, now.Add(-day), now.Add(90*day))
 		link, listen := startBreakableLink(t, n)
 		links, files = append(links, link), append(files, dir+"/tls.crt")
-		n.Start(append(peerTLSSettings(dir), listen)...)
+		n.Start(append(peerTLSSettings(c, dir), listen)...)
 	}
 	c.AwaitLeader()
 

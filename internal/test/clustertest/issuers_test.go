@@ -30,7 +30,7 @@ func TestACAThatRenewsItself(t *testing.T) {
 	for _, n := range c.Nodes {
 		link, listen := startBreakableLink(t, n)
 		links, dirs[n.Name] = append(links, link), t.TempDir()
-		settings[n.Name] = append(peerTLSSettings(dirs[n.Name]), listen)
+		settings[n.Name] = append(peerTLSSettings(c, dirs[n.Name]), listen)
 	}
 	publish(now.Add(-60*day), oldEnd)
 	for _, n := range c.Nodes {
@@ -91,20 +91,20 @@ func TestAMemberThatTrustsOnlyTheNewCA(t *testing.T) {
 	}
 	servertest.NewRoot(t, "one", from, until).Publish(dirOne, one.Host, from, until)
 	servertest.NewRoot(t, "two", from, until).Publish(dirTwo, two.Host, from, until)
-	one.Start(append(peerTLSSettings(dirOne), trustBoth())...)
+	one.Start(append(peerTLSSettings(c, dirOne), trustBoth())...)
 	trustOld := trustBoth()
-	two.Start(append(peerTLSSettings(dirTwo), trustOld)...)
+	two.Start(append(peerTLSSettings(c, dirTwo), trustOld)...)
 	c.AwaitLeader()
 
 	servertest.NewRoot(t, "one", from, until).Publish(dirOne, one.Host, from, until)
 	two.Kill()
-	two.Start(append(peerTLSSettings(dirTwo), trustBoth())...)
+	two.Start(append(peerTLSSettings(c, dirTwo), trustBoth())...)
 	c.AwaitLeader()
 	mustAcquire(t, newClient(t, c), "k")
 
 	// That refusal is not final: n1 returns to its kept certificate for a member that trusts only the old CA.
 	two.Kill()
-	two.Start(append(peerTLSSettings(dirTwo), trustOld)...)
+	two.Start(append(peerTLSSettings(c, dirTwo), trustOld)...)
 	c.AwaitLeader()
 	mustAcquire(t, newClient(t, c), "again")
 }

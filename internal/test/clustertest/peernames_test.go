@@ -16,6 +16,29 @@ import (
 	"ticketing.example/internal/test/servertest"
 )
 
+// The line in the refusal of a company's CA is enough to start the cluster, and keeps other certificates out.
+func TestAForeignCANeedsPeerNames(t *testing.T) {
+	t.Parallel()
+	from, until := time.Now().Add(-day), time.Now().Add(90*day)
+	company, c := servertest.NewRoot(t, "company", from, until), servertest.NewCluster(t, 3)
+	for _, n := range c.Nodes {
+		dir := t.TempDir()
+		company.Publish(dir, n.Host, from, until)
+		settings := peerTLSSettings(c, dir)
+		line, files := settings[0], settings[1:]
+		if _, stderr := servertest.StartJob(t, n.Command(files...)).Exits(2); !strings.Contains(stderr, " "+line+" ") {
+			t.Fatalf("the refusal is %q, want it to have %s", stderr, line)
+		}
+		n.Start(settings...)
+	}
+	app := company.Publish(t.TempDir(), "192.0.2.1", from, until)
+	dialer := &http.Transport{TLSClientConfig: &tls.Config{InsecureSkipVerify: true, Certificates: []tls.Certificate{app.Certificate}}}
+	if response, err := (&http.Client{Transport: dialer}).Get("https://" + c.AwaitLeader().PeerAddr()); err == nil {
+		response.Body.Close()
+		t.Errorf("the peer port answers an application with %s, want it refused", response.Status)
+	}
+}
+
 // With one CA for both, CLUSTER_TLS_PEER_NAMES keeps clients' certificates off the peer port. Rolling it out loses no
 // lease, and a member's certificate that lacks the name is reported.
 func TestOneCAForMembersAndClients(t *testing.T) {

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"ticketing.example/internal/certs"
+	"ticketing.example/internal/credentials"
 )
 
 // CA is a test's CA. It issues certificates and writes them to files.
@@ -29,12 +30,12 @@ type Certificate struct {
 	CertFile, KeyFile string
 }
 
-// NewCA creates a CA whose files are removed when the test finishes.
+// NewCA creates a CA whose files are removed when the test finishes. Its name lets it sign for members.
 func NewCA(t testing.TB) *CA {
 	t.Helper()
 	a := &CA{t: t, dir: t.TempDir(), Pool: x509.NewCertPool()}
 	var err error
-	if a.issuer, err = certs.NewCA("authority", time.Now(), time.Hour); err != nil {
+	if a.issuer, err = certs.NewCA(credentials.NodesCAName, time.Now(), time.Hour); err != nil {
 		t.Fatal(err)
 	}
 	a.Pool.AddCert(a.issuer.Leaf)
