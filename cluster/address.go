@@ -53,7 +53,7 @@ func checkClientAddr(setting, addr string) error {
 // checkReachable refuses a loopback address of a member, if the peer addresses are those of several hosts. Whoever
 // dialed it would reach a server on its own host, and a client could become a second holder there.
 func checkReachable(setting, addr string, peerAddrs []string) error {
-	if isLoopback(addr) && spanHosts(peerAddrs) {
+	if leadsToItself(addr) && spanHosts(peerAddrs) {
 		return fmt.Errorf("%s=%q leads every host to itself, and the members are on several hosts: "+
 			"must be an address that other hosts can dial; behind tunnels, use another name", setting, addr)
 	}
@@ -63,7 +63,7 @@ func checkReachable(setting, addr string, peerAddrs []string) error {
 // spanHosts reports whether addrs name more than one host. All loopback addresses count as one.
 func spanHosts(addrs []string) bool {
 	return slices.ContainsFunc(addrs, func(addr string) bool {
-		bothLoopback := isLoopback(addr) && isLoopback(addrs[0])
+		bothLoopback := leadsToItself(addr) && leadsToItself(addrs[0])
 		return !bothLoopback && hostOf(addr) != hostOf(addrs[0])
 	})
 }
@@ -80,11 +80,16 @@ func isUnspecified(addr string) bool {
 	return err == nil && ip.IsUnspecified()
 }
 
-// localNames are the names that hosts files give to the loopback interface.
-var localNames = []string{"localhost", "localhost.localdomain", "localhost4", "localhost6", "ip6-localhost", "ip6-loopback"}
+// IsLoopback reports whether addr is written as localhost or a loopback IP address.
+func IsLoopback(addr string) bool {
+	ip, err := netip.ParseAddr(hostOf(addr))
+	return hostOf(addr) == "localhost" || err == nil && ip.IsLoopback()
+}
 
-func isLoopback(addr string) bool {
-	host := hostOf(addr)
-	ip, err := netip.ParseAddr(host)
-	return slices.Contains(localNames, host) || err == nil && ip.IsLoopback()
+// loopbackAliases are the other names that hosts files give to the loopback interface.
+var loopbackAliases = []string{"localhost.localdomain", "localhost4", "localhost6", "ip6-localhost", "ip6-loopback"}
+
+// leadsToItself reports whether a host that dials addr would reach itself.
+func leadsToItself(addr string) bool {
+	return IsLoopback(addr) || slices.Contains(loopbackAliases, hostOf(addr))
 }

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"ticketing.example/cluster/internal/transport"
 	"ticketing.example/internal/credentials"
 	"ticketing.example/internal/health/vitals"
 	"ticketing.example/internal/stranded"
@@ -22,15 +23,15 @@ type Config struct {
 	Client  string // CLUSTER_ADVERTISE_CLIENT: host:port that clients are redirected to
 	Dir     string // CLUSTER_DATA_DIR: created if missing
 	Join    bool   // CLUSTER_JOIN: a node without data waits to be added to a running cluster
-	Found   bool   // CLUSTER_FORCE_BOOTSTRAP: bootstrap even if a minority of Peers is unreachable
+
+	ServesOtherHosts bool // a listener for clients is not written as a loopback address, so a new cluster needs Init
 
 	StateDir string // STATE_DIR: the node refuses to bootstrap if a single-node server left state there or in Dir
 
 	CertFile, KeyFile, CAFile string // CLUSTER_TLS_*: all or none
 	AllowInsecure             bool   // ALLOW_INSECURE: permits peer traffic without TLS on non-loopback addresses
 
-	FirstToken       uint64 // FIRST_TOKEN: a new cluster's fencing tokens start at the highest value among its nodes; 0 means 1
-	RandomFirstToken bool   // RANDOM_FIRST_TOKEN: if any of those nodes sets it, a random number is added
+	FirstToken uint64 // FIRST_TOKEN: a new cluster's fencing tokens start at the highest value among its nodes; 0 means the clock
 	// Slot (V3_SLOT) is the node's index in the address list of a client of the older protocol 3. By default an
 	// initial member takes its index in Peers, and any other node a vacant one.
 	Slot    *uint8
@@ -48,6 +49,7 @@ type Config struct {
 	Logger        *slog.Logger // nil disables logging
 
 	requestTimeout, diskCheckTimeout time.Duration // test overrides; 0 means the constant of the same name
+	randomOffsets                    uint64        // likewise
 
 	Stranded *stranded.Detector // shared with this node's server; may be nil
 
@@ -90,7 +92,7 @@ func (c *Config) Validate() error {
 	if err := checkClientAddr("CLUSTER_ADVERTISE_CLIENT", c.Client); err != nil {
 		return err
 	}
-	if err := checkReachable("CLUSTER_ADVERTISE_CLIENT", c.Client, c.PeerAddrs()); err != nil {
+	if err := checkReachable("CLUSTER_ADVERTISE_CLIENT", c.Client, c.PeerAddrs()); err != nil && !c.mayBeOneHost() {
 		return err
 	}
 	if err := checkListenAddr("CLUSTER_LISTEN", c.ListenAddr()); err != nil {
@@ -102,7 +104,7 @@ func (c *Config) Validate() error {
 	case (c.CertFile == "") != (c.KeyFile == "") || (c.CertFile == "") != (c.CAFile == ""):
 		return fmt.Errorf("CLUSTER_TLS_CERT_FILE=%q, CLUSTER_TLS_KEY_FILE=%q, CLUSTER_TLS_CA_FILE=%q: set all three or none",
 			c.CertFile, c.KeyFile, c.CAFile)
-	case c.CertFile == "" && !c.AllowInsecure && !isLoopback(c.ListenAddr()):
+	case c.CertFile == "" && !c.AllowInsecure && !IsLoopback(c.ListenAddr()):
 		return fmt.Errorf("CLUSTER_LISTEN=%q is not a loopback address: set CLUSTER_TLS_CERT_FILE, _KEY_FILE and _CA_FILE"+
 			" (`ticketing certs` generates them), or ALLOW_INSECURE=true", c.ListenAddr())
 	case c.Slot != nil && *c.Slot > MaxSlot:
@@ -159,6 +161,11 @@ func (c *Config) PeerAddrs() (addrs []string) {
 		addrs = append(addrs, c.peerAddr())
 	}
 	return addrs
+}
+
+// mayBeOneHost reports whether the peers' names may all stand for this host, because only it can reach the peer port.
+func (c *Config) mayBeOneHost() bool {
+	return IsLoopback(c.ListenAddr()) && !slices.ContainsFunc(c.PeerAddrs(), transport.IsLiteral)
 }
 
 // SpansHosts reports whether the settings name members on several hosts.

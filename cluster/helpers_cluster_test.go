@@ -41,7 +41,7 @@ func startCluster(t *testing.T, n int, change ...func(*Config)) *testCluster {
 	}
 	for _, p := range peers {
 		cfg := Config{Node: p.Name, Cluster: "test", Peers: peers, Client: "client-" + p.Name + ":1",
-			Dir: servertest.DataDir(t), Loops: 1, Logger: newTestLogger(t).With("me", p.Name)}
+			Dir: servertest.DataDir(t), Loops: 1, Logger: newTestLogger(t).With("me", p.Name), FirstToken: 1, randomOffsets: 1}
 		for _, f := range change {
 			f(&cfg)
 		}

@@ -9,6 +9,9 @@ import (
 // ErrNotLeader is wrapped by the error of an operation that only the leader can perform.
 var ErrNotLeader = errors.New("this node is not the leader")
 
+// ErrWaiting means that a new cluster does not serve yet, and that the order to bootstrap it may be repeated.
+var ErrWaiting = errors.New("waiting")
+
 // Log replicates a server's decisions, and reports the outcome by calling the Server. *cluster.Node implements it.
 type Log interface {
 	// Submit queues a turn. It is called on a loop's goroutine and never blocks. Each loop submits its turns

@@ -53,7 +53,9 @@ func checkVariables(app *kong.Node, environ []string) error {
 // removedSettings says what replaces each setting that no longer exists. Hosts and prepared directories may still
 // have these variables, so they are ignored with a warning.
 var removedSettings = map[string]string{
-	"CLUSTER_FOUND": "use CLUSTER_FORCE_BOOTSTRAP",
+	"CLUSTER_FOUND":           "use ticketing cluster init --force",
+	"CLUSTER_FORCE_BOOTSTRAP": "use ticketing cluster init --force",
+	"RANDOM_FIRST_TOKEN":      "a new cluster always adds the random number",
 }
 
 // removedIn returns the names of the removedSettings in an environment.

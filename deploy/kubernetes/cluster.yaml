@@ -81,9 +81,6 @@ spec:
             - {name: AUTH_SECRET_FILE, value: /secrets/secrets}
             - name: CLUSTER_PEERS
               value: ticketing-0=ticketing-0.ticketing-nodes:5290,ticketing-1=ticketing-1.ticketing-nodes:5290,ticketing-2=ticketing-2.ticketing-nodes:5290
-            # Turn this on after the first start, or pods without their volumes bootstrap a second cluster.
-            # - {name: CLUSTER_JOIN, value: "true"}
-            - {name: RANDOM_FIRST_TOKEN, value: "true"}
             - {name: CLUSTER_LISTEN, value: "0.0.0.0:5290"}
             - {name: CLUSTER_ADVERTISE_CLIENT, value: "$(CLUSTER_NODE_ID).ticketing-nodes.$(POD_NAMESPACE).svc:5225"}
             - {name: CLUSTER_DATA_DIR, value: /data/node}

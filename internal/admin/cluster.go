@@ -12,6 +12,8 @@ import (
 // Transfer block until the change succeeds or fails. If they return ctx's error, the outcome is unknown.
 type Cluster interface {
 	Status() replica.Status
+	// Init bootstraps a new cluster, and waits until it serves. The error wraps replica.ErrWaiting if it may yet do so.
+	Init(ctx context.Context, force bool) error
 	// AddMember adds a node as a learner, which gets a vote once it has caught up.
 	AddMember(ctx context.Context, name, peer, client string) error
 	// RemoveMember removes a member permanently.
@@ -27,6 +29,7 @@ type Cluster interface {
 
 func (s *Server) addClusterRoutes(mux *http.ServeMux) {
 	mux.HandleFunc("GET /cluster", s.handleCluster)
+	mux.HandleFunc("POST /cluster/init", s.handleInit)
 	for path, change := range map[string]func(context.Context, *api.ClusterChange) error{
 		"add": func(ctx context.Context, c *api.ClusterChange) error {
 			if s.cluster.Status().Leader == "" { // AddMember would refuse by a list of members that may be outdated

@@ -51,6 +51,8 @@ func (f *fakeCluster) AskLeader(context.Context, string, string, []byte) (int, [
 	return 0, nil, replica.ErrNotLeader
 }
 
+func (f *fakeCluster) Init(context.Context, bool) error { return nil }
+
 func (f *fakeCluster) AskMember(context.Context, string, string) (int, []byte, error) {
 	f.memberQueries.Add(1)
 	return 0, nil, context.DeadlineExceeded
@@ -417,7 +419,7 @@ func TestChangesComeFromThisMachine(t *testing.T) {
 		}
 		r.RemoteAddr = c.remote
 		r.Header.Set("Content-Type", "application/json")
-		if code, why := refuseTokenlessChange(r); (code == 0) != c.may {
+		if code, why := new(Server).refuseTokenlessChange(r); (code == 0) != c.may {
 			t.Errorf("from %s at %s: %d %s", c.remote, c.local, code, why)
 		}
 	}

@@ -170,13 +170,11 @@ func (r *run) forEachAgent(f func(node string, agent Agent)) {
 }
 
 // checkNode sends a node its files to validate. Once the cluster exists they include CLUSTER_JOIN, so that
-// the node cannot bootstrap a second cluster.
+// the node refuses a mistaken "cluster init" after it has lost its data.
 func (r *run) checkNode(node string) (warnings []string) {
 	bundle := r.Bundles[node]
 	if r.Wanted.Bootstrapped {
 		bundle = bundle.Joining()
-	} else {
-		bundle = bundle.Bootstrapping()
 	}
 	response := r.call(node, Request{Check: bundle})
 	r.actual.Nodes[node].RecordCheck(response.Error, r.Wanted.LocalOnly)
@@ -321,6 +319,8 @@ func (r *run) describe(step plan.Step) string {
 		if text == "" {
 			text = "no file to install"
 		}
+	case plan.Init:
+		text = "bootstrap the cluster"
 	case plan.Restart:
 		text += " for " + strings.Join(state.Outdated, ", ")
 		if step.Why != "" {
@@ -349,7 +349,7 @@ func (r *run) preview() error {
 }
 
 func (r *run) summarize(outcomes []plan.Outcome) error {
-	var failed, mayAcceptOldSecret, connected, mayBootstrap []string
+	var failed, mayAcceptOldSecret, connected []string
 	r.printf("")
 	for _, o := range outcomes {
 		r.printf("%s: %s", o.Name, o.Text)
@@ -362,12 +362,6 @@ func (r *run) summarize(outcomes []plan.Outcome) error {
 		if o.OldConnections {
 			connected = append(connected, o.Name)
 		}
-		if o.MayBootstrap {
-			mayBootstrap = append(mayBootstrap, o.Name)
-		}
-	}
-	if mayBootstrap != nil {
-		r.printf("not known to have CLUSTER_JOIN=true, so a start without data may bootstrap a second cluster on: %s", strings.Join(mayBootstrap, ", "))
 	}
 	if mayAcceptOldSecret != nil {
 		r.printf("not known to be up to date, so any secret that was removed may still work on: %s", strings.Join(mayAcceptOldSecret, ", "))

@@ -1,9 +1,9 @@
 package node
 
 import (
-	"net"
 	"slices"
 
+	"ticketing.example/cluster"
 	"ticketing.example/internal/health/vitals"
 	"ticketing.example/internal/inflight"
 	"ticketing.example/internal/sys"
@@ -30,16 +30,11 @@ func (c *Config) servesOtherHosts() bool {
 		return false
 	}
 	for _, peer := range c.Cluster.Peers {
-		if !isLoopback(peer.Addr) {
+		if !cluster.IsLoopback(peer.Addr) {
 			return true
 		}
 	}
-	return c.Cluster.Listen != "" && !isLoopback(c.Cluster.Listen)
-}
-
-func isLoopback(addr string) bool {
-	host, _, _ := net.SplitHostPort(addr)
-	return host == "localhost" || net.ParseIP(host).IsLoopback()
+	return c.Cluster.Listen != "" && !cluster.IsLoopback(c.Cluster.Listen)
 }
 
 // volatility is empty for a node that serves only its own host.

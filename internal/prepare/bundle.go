@@ -78,19 +78,6 @@ func (b *Bundle) Joining() *Bundle {
 	return &Bundle{b.Manifest, files}
 }
 
-// RandomFirstToken is the setting that keeps a new cluster from repeating the tokens of a lost one. It stays out of
-// the directory, where release 0.7.0 would refuse it.
-const RandomFirstToken = "RANDOM_FIRST_TOKEN"
-
-// Bootstrapping returns a copy with RandomFirstToken, unless the operator has set that.
-func (b *Bundle) Bootstrapping() *Bundle {
-	files := maps.Clone(b.Files)
-	if _, given := b.Settings()[RandomFirstToken]; !given && b.Settings().Bootstraps() {
-		files[EnvFile] = fmt.Appendf(nil, "%s\n%s=true\n", files[EnvFile], RandomFirstToken)
-	}
-	return &Bundle{b.Manifest, files}
-}
-
 // WithJoin adds CLUSTER_JOIN to an environment file that could bootstrap a cluster.
 func WithJoin(text []byte) []byte {
 	if !ParseSettings(text).Bootstraps() {

@@ -25,7 +25,9 @@ export function showBanner(status, health) {
     setState("draining");
   } else if (has("quorum_lost")) {
     setState("leaderless", "quorum lost");
-  } else if (has("no_leader") || has("no_cluster")) {
+  } else if (has("no_cluster")) {
+    setState("leaderless", "no cluster yet");
+  } else if (has("no_leader")) {
     setState("leaderless", "no leader");
   } else if (!status.ready) {
     setState("unready", "not ready");

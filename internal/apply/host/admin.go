@@ -92,6 +92,16 @@ func (a adminClient) post(path string, request any) error {
 	return err
 }
 
+// initCluster orders the node to bootstrap a new cluster, until that serves.
+func (h *Host) initCluster(obs *observation) error {
+	h.activity.Store("waiting until the new cluster serves")
+	return pollUntil(h.Timeout, func() (done bool, err error) {
+		err = newAdminClient(obs).post("/cluster/init", api.Init{})
+		refused, ok := errors.AsType[*api.Refusal](err)
+		return !ok || !refused.Waiting, err
+	})
+}
+
 // changeMember adds or removes a member, and retries until this node sees the change. It rereads the
 // membership before each attempt, so that it never removes a replacement with the same name.
 func (h *Host) changeMember(obs *observation, step plan.Step) error {

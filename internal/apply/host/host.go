@@ -119,6 +119,8 @@ func (h *Host) execute(step plan.Step) (reloadError string, err error) {
 		err = h.restart(obs, step)
 	case plan.Stop:
 		err = h.stopAfterFailure(errors.New(exitReason(h.lastStart, "it has exited")))
+	case plan.Init:
+		err = h.initCluster(obs)
 	case plan.Add, plan.Remove:
 		err = h.changeMember(obs, step)
 	default:

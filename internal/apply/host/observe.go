@@ -136,8 +136,6 @@ func (h *Host) findOutdated(obs *observation) {
 		switch {
 		case !h.isSetting(name), name == plan.Join && obs.HasData: // a node with data ignores CLUSTER_JOIN
 			continue
-		case name == prepare.RandomFirstToken: // it matters only at the bootstrap, and is worth no restart
-			continue
 		case running != wanted || isSet != isWanted:
 			obs.Outdated, obs.settingsDiffer = append(obs.Outdated, name), true
 		case slices.Contains(startupFiles, name) && obs.loaded.Files[name] != digest(h.wantedFile(wanted)):

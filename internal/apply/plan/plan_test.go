@@ -493,20 +493,6 @@ func TestNoFlagInstallsAnotherCABesideRunningNodes(t *testing.T) {
 	}
 }
 
-// n1 is a member. n2 waits without data, and n3 has the setting already.
-func TestNodesWithoutJoinAreNamed(t *testing.T) {
-	w := healthy(4)
-	w.node("n1").Observe(Report{HasData: true, Running: true}, true)
-	w.node("n2").Observe(Report{Running: true, Outdated: []string{Join}}, false)
-	w.node("n3").Observe(Report{HasData: true, Joins: true}, true)
-	w.cutOff("n4")
-	for _, o := range Outcomes(w.Wanted, w.Actual) {
-		if want := o.Name != "n3"; o.MayBootstrap != want {
-			t.Errorf("%s: MayBootstrap is %t, want %t", o.Name, o.MayBootstrap, want)
-		}
-	}
-}
-
 func TestARemovalIsKeptUntilItIsDone(t *testing.T) {
 	w := healthy(3)
 	w.replace("new:1", "disk-n3")

@@ -96,6 +96,7 @@ type State struct {
 	LacksJoin         bool // the cluster exists, and the node is not known to have CLUSTER_JOIN
 	Started           bool // this run has started the node, as opposed to restarting a member
 	Restarted         bool
+	Initialized       bool // this run has ordered the node to bootstrap the cluster
 	TimedOut          bool // a wait for the node has timed out
 }
 

@@ -89,7 +89,10 @@ func (c *cluster) start(ctx context.Context) error {
 			return err
 		}
 	}
-	return c.startMembers(ctx)
+	if err := c.startMembers(ctx); err != nil || c.dns == nil {
+		return err
+	}
+	return c.control(ctx, c.nodes[0], "init") // names may stand for other hosts
 }
 
 // startMembers starts every member that does not run, all at once.

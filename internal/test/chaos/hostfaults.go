@@ -28,7 +28,7 @@ func (c *cluster) useDNS() (err error) {
 	}
 	for i, n := range c.nodes {
 		n.settings = append(n.settings, "CLUSTER_LISTEN="+n.PeerAddr(), "CLUSTER_PEERS="+servertest.NamedPeers(members[:max(voters, i+1)]...),
-			"HTTP_PROXY=http://127.0.0.1:9", "HTTPS_PROXY=http://127.0.0.1:9")
+			"HTTP_PROXY=http://127.0.0.1:9", "HTTPS_PROXY=http://127.0.0.1:9", "ALLOW_INSECURE=true") // for data in memory
 	}
 	return nil
 }

@@ -120,7 +120,7 @@ func TestStopWithAHungDisk(t *testing.T) {
 // The record of another member's MAX_HOLD holds up the log of this node, but not its hellos.
 func TestHungRecordOfMaxHold(t *testing.T) {
 	t.Parallel()
-	c := startCluster(t, 3)
+	c := startCluster(t, 3, "MAX_HOLD=1h")
 	leader := c.AwaitLeader()
 	hung := c.Follower(leader)
 	var raised *servertest.Node

@@ -52,7 +52,7 @@ func TestTwoDisksAreLostAtOnce(t *testing.T) {
 		n.Start()
 	}
 	for _, n := range c.Nodes[:2] {
-		c.Until(n.Name+" says what it waits for", func() bool { return strings.Contains(n.Log.String(), "CLUSTER_FORCE_BOOTSTRAP=true") })
+		c.Until(n.Name+" says what it waits for", func() bool { return strings.Contains(n.Log.String(), "cluster init --force") })
 	}
 	c.Nodes[2].Start()
 	for _, n := range c.Nodes[:2] {

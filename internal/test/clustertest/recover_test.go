@@ -158,7 +158,7 @@ func TestFirstToken(t *testing.T) {
 	}
 }
 
-// RANDOM_FIRST_TOKEN on any initial member adds a random offset below 2^24 to FIRST_TOKEN, up to the highest allowed value.
+// A new cluster adds a random offset below 2^24 to the FIRST_TOKEN of any initial member, up to the highest allowed value.
 func TestRandomFirstToken(t *testing.T) {
 	t.Parallel()
 	const highest = 9_000_000_000_000_000_000
@@ -166,7 +166,7 @@ func TestRandomFirstToken(t *testing.T) {
 	for _, first := range []uint64{1 << 30, 1 << 30, highest - 1} {
 		c := servertest.NewCluster(t, 3)
 		c.Nodes[0].Start() // bootstraps, with the settings of the others
-		c.Nodes[1].Start("RANDOM_FIRST_TOKEN=true")
+		c.Nodes[1].Start()
 		c.Nodes[2].Start(fmt.Sprint("FIRST_TOKEN=", first))
 		c.AwaitLeader()
 		token := mustAcquireByCLI(t, joinClientAddrs(c), "k")

@@ -35,11 +35,11 @@ func TestTLSBetweenNodes(t *testing.T) {
 	other := filepath.Join(t.TempDir(), "other")
 	servertest.Run(t, 0, "certs", "--dir="+other, "n3="+c.Nodes[2].Host)
 	for _, n := range c.Nodes[:2] {
-		n.Start(append(settings(n, dir), "CLUSTER_FORCE_BOOTSTRAP=true")...)
+		n.Start(settings(n, dir)...)
 	}
 	third := c.Nodes[2].Start(settings(c.Nodes[2], other)...)
 	one := c.Nodes[0]
-	c.Until("two nodes of three find each other", func() bool { return one.Status().Leader != "" })
+	servertest.Run(t, 0, "cluster", "init", "--force", "--admin-addr="+one.AdminAddr())
 	if s := third.Status(); s.Leader != "" {
 		t.Errorf("a node with certificates of another authority follows %s", s.Leader)
 	}

@@ -13,7 +13,6 @@ const (
 	client    = " --addr=10.0.0.1:5225,10.0.0.2:5225,10.0.0.3:5225,10.0.0.5:5225 --tls-ca=prod/clients-ca.crt"
 	allServe  = `(?s)^n1: serves with the wanted files.*^n2: serves with the wanted files.*^n3: serves with the wanted files`
 	noRestart = "!: restart"
-	allJoin   = "!not known to have CLUSTER_JOIN"
 	whoLeads  = `as (leader|follower)|through n\d`
 	joins     = "grep -x CLUSTER_JOIN=true /etc/ticketing/ticketing.env"
 )
@@ -22,7 +21,7 @@ const (
 func TestManual(t *testing.T) {
 	s := newSite(t, 1, 2, 3, 5)
 	setUp := blocks(t, "cluster.md", "Three hosts with TLS")
-	manual.Compare(t, setUp[1], s.run(setUp[0], allServe, "!may still work", noRestart, allJoin), whoLeads)
+	manual.Compare(t, setUp[1], s.run(setUp[0], allServe, "!may still work", noRestart), whoLeads)
 	s.each(first, "systemctl is-enabled ticketing; "+joins)
 	s.run(`cp prod/secrets job.secret; systemd-run --unit=job --remain-after-exit --same-dir ticketing lock job --lease=90s --secret-file=job.secret` + client +
 		` -- sh -c 'echo $TICKETING_TOKEN >token; until [ -e finish ]; do sleep 1; done'`)

@@ -16,7 +16,7 @@ const (
 // The cluster begins with n1 alone, whose CLUSTER_PEERS never lists another node.
 func TestOneClusterKeepsItsVotes(t *testing.T) {
 	s := newSite(t, 1, 2, 3, 5)
-	s.run(prepare+" n1=10.0.0.1; "+apply, "^n1: serves", noRestart, allJoin)
+	s.run(prepare+" n1=10.0.0.1; "+apply, "^n1: serves", noRestart)
 	s.hosts[1].run(joins)
 	s.run(prepare+three+"; "+apply, allServe, noRestart)
 	for _, stage := range []func(*site){
@@ -112,7 +112,7 @@ func (s *site) bootstrapAgain(refusal string) {
 	}
 	s.fails(apply, "^n1: not ready; .*"+refusal+".*recover.md")
 	s.each(first, "rm /etc/ticketing/installed.json")
-	s.run("rm -r prod/prepared.json prod/n? prod/client; "+prepare+three+"; "+apply, allServe, allJoin)
+	s.run("rm -r prod/prepared.json prod/n? prod/client; "+prepare+three+"; "+apply, allServe)
 	s.each(first, joins)
 }
 

@@ -58,7 +58,6 @@ func TestFirstStartAndLostData(t *testing.T) {
 	s.run("rm -r prod/prepared.json prod/n? prod/client; echo FIRST_TOKEN=100000000 >>prod/common.env; "+prepare+three+"; "+apply, allServe)
 	s.eventually("ticketing acquire k --secret-file=prod/secrets" + client + " >granted")
 	s.run(`read -r token _ <granted; [ "$token" -gt 100000000 ]; [ "$token" -lt $((100000000 + (1 << 24))) ]`)
-	s.run("grep -rc RANDOM_FIRST_TOKEN prod || true", "!:[1-9]") // it stays out of the directory
 	s.run(apply, allServe, noRestart)
 }
 
@@ -90,7 +89,7 @@ func TestTakeOver(t *testing.T) {
 	s.hosts[1].eventually("ticketing cluster add n3 --peer=10.0.0.3:5290 --client=10.0.0.3:5225 || true; ticketing cluster status | grep ^n3")
 	s.run("tar -C prod/n3 -cf - . | ssh root@10.0.0.3 'tar -C /etc/ticketing -xof - && chgrp -R ticketing /etc/ticketing && systemctl start ticketing'")
 	s.hosts[3].eventually("ticketing status | grep ', serving,'")
-	s.run(apply, allServe, noRestart, allJoin, "!remove the member")
+	s.run(apply, allServe, noRestart, "!remove the member")
 	s.each(first, joins)
 	s.checkModes()
 	s.run(apply, allServe, noRestart)
@@ -110,7 +109,7 @@ func TestInterruptedRestarts(t *testing.T) {
 	s.applyUntilHeld()
 	s.run("systemctl kill --signal=KILL apply")
 	s.each(first, "rm /run/hold")
-	s.run(apply, allServe, noRestart, allJoin)
+	s.run(apply, allServe, noRestart)
 	s.each(first, joins)
 
 	// The network fails, so that neither end sees the connection close.
@@ -160,9 +159,8 @@ func TestImportAndInstallHostByHost(t *testing.T) {
 	s.hosts[1].run(blocks(t, "cluster.md", "From a single server")[0])
 	s.run(prepare + "; tar -C prod -c n1 n2 | tee folders | ssh root@10.0.0.1 tar -x; ssh root@10.0.0.2 tar -x <folders")
 	s.hosts[1].run("ticketing cluster install --dir=n1", "^n1: serves")
-	s.hosts[2].run("ticketing cluster install --dir=n2", "^n2: serves")                                       // n2 is empty, and the cluster waits for it
-	s.run(apply, allServe, allJoin, "^warning of n1, n2, n3: this node can forget its locks.* on an overlay") // as all of a test's host is
-	s.hosts[1].eventually("ticketing health | grep 'note: n3 can forget its locks.*CLUSTER_DATA_DIR is on an overlay'")
+	s.hosts[2].run("ticketing cluster install --dir=n2", "^n2: serves") // n2 is empty, and the cluster waits for it
+	s.run(apply, allServe)
 	s.each(first, joins)
 	s.hosts[2].eventually("ticketing keys held | grep -w " + token)
 

@@ -90,6 +90,7 @@ type Cluster struct {
 	t            testing.TB
 	network, dir string
 	peers        string
+	hasServed    bool
 }
 
 // Node is one member, across its restarts.
@@ -175,7 +176,8 @@ func (c *Cluster) Until(what string, ok func() bool) {
 	c.t.Fatalf("not after %v: %s", Timeout, what)
 }
 
-// AwaitLeader waits until a leader serves and all running nodes know it, and returns the leader.
+// AwaitLeader waits until a leader serves and all running nodes know it, and returns the leader. The first
+// call runs `cluster init` if the nodes wait for that.
 func (c *Cluster) AwaitLeader() (leader *Node) {
 	c.t.Helper()
 	c.Until("one leader that all follow", func() bool {
@@ -186,6 +188,9 @@ func (c *Cluster) AwaitLeader() (leader *Node) {
 				continue
 			}
 			s := n.Status()
+			if s.ReadyForInit && !c.hasServed {
+				Run(c.t, 0, "cluster", "init", "--admin-addr="+n.AdminAddr())
+			}
 			if first.Leader == "" {
 				first = s
 			}
@@ -198,6 +203,7 @@ func (c *Cluster) AwaitLeader() (leader *Node) {
 		}
 		return leader != nil
 	})
+	c.hasServed = true
 	return leader
 }
 

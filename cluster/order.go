@@ -1,0 +1,169 @@
+package cluster
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"ticketing.example/cluster/internal/storage"
+	"ticketing.example/cluster/replica"
+)
+
+// Empty nodes cannot know whether they are new or have lost their data, so they wait for an operator's order to
+// bootstrap. Several nodes may get that order at once, and must not write different first snapshots. So a node bids
+// first, with a random number in its hellos, and writes only once every node that is to vote backs that bid. A node
+// backs one bid at a time, until the bidder itself withdraws it.
+
+// orderPollInterval is how often Init looks whether the cluster serves.
+const orderPollInterval = 50 * time.Millisecond
+
+// bootstrapState is what a node without data knows on its way to a cluster. Nothing of it is stored.
+type bootstrapState struct {
+	mu             sync.Mutex
+	orders, forced int             // calls of Init in progress, and those among them with force
+	bid, backs     uint64          // this node's bid, and the bid that it backs, which may be its own; 0 for none
+	withData       map[string]bool // the names of the nodes whose last hello said that they have data
+	wait           bootstrapWait
+}
+
+// bootstrapWait says why there is no cluster yet.
+type bootstrapWait struct {
+	reason       string // empty while the node is still finding out
+	refuses      bool   // waiting does not help: an order is refused
+	readyForInit bool   // only the order is missing
+}
+
+// Init orders this node to bootstrap a cluster, and waits until that serves. With force, a quorum of CLUSTER_PEERS is
+// enough. The order lapses with ctx. The error then says why there is no cluster, and wraps replica.ErrWaiting unless
+// the order is refused.
+func (n *Node) Init(ctx context.Context, force bool) error {
+	hadData := len(n.view.Load().Members) != 0
+	if !hadData {
+		n.bootstrap.addOrder(1, force)
+		defer n.bootstrap.addOrder(-1, force)
+	}
+	for !n.Ready() {
+		select {
+		case <-time.After(orderPollInterval):
+		case <-ctx.Done():
+			return n.whyNotInitialized(hadData)
+		}
+	}
+	return nil
+}
+
+func (n *Node) whyNotInitialized(hadData bool) error {
+	switch wait := n.bootstrap.currentWait(); {
+	case hadData:
+		return fmt.Errorf("node %s has the data of a cluster, which does not serve (%s): start its other members, "+
+			"or see docs/operating/recover.md", n.cfg.Node, n.whyNotReady())
+	case len(n.view.Load().Members) != 0:
+		return fmt.Errorf("%w: %s", replica.ErrWaiting, n.whyNotReady())
+	case wait.refuses:
+		return errors.New(wait.reason)
+	default:
+		return fmt.Errorf("%w: %s", replica.ErrWaiting, cmp.Or(wait.reason, "the nodes are finding each other"))
+	}
+}
+
+func (b *bootstrapState) addOrder(count int, force bool) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.orders += count
+	if force {
+		b.forced += count
+	}
+}
+
+func (b *bootstrapState) currentOrder() (ordered, forced bool) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.orders > 0, b.forced > 0
+}
+
+func (b *bootstrapState) currentWait() bootstrapWait {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.wait
+}
+
+// setWait reports whether the reason is new.
+func (b *bootstrapState) setWait(wait bootstrapWait) (isNew bool) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	isNew = wait.reason != "" && wait.reason != b.wait.reason
+	b.wait = wait
+	return isNew
+}
+
+func (b *bootstrapState) currentBids() (bid, backs uint64) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.bid, b.backs
+}
+
+func (b *bootstrapState) setBids(bid, backs uint64) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.bid, b.backs = bid, backs
+}
+
+// noteHello records whether the sender of a hello has data. It may be a member that CLUSTER_PEERS does not name.
+func (b *bootstrapState) noteHello(h *hello) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	switch {
+	case h.Empty:
+		delete(b.withData, h.Node)
+	case b.withData == nil:
+		b.withData = map[string]bool{h.Node: true}
+	default:
+		b.withData[h.Node] = true
+	}
+}
+
+// nodeWithData returns the name of a node that has told this one of its data, or "".
+func (b *bootstrapState) nodeWithData() string {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if len(b.withData) == 0 {
+		return ""
+	}
+	return slices.Min(slices.Collect(maps.Keys(b.withData)))
+}
+
+// updateBids places or withdraws this node's bid, and chooses the bid to back. Of several bidders, the first by name
+// wins. It returns this node's bid, or 0.
+func (l *links) updateBids(wantsToBid bool) uint64 {
+	state := &l.node.bootstrap
+	bid, backs := state.currentBids()
+	var rival *peerInfo
+	for _, name := range slices.Sorted(maps.Keys(l.known)) {
+		p := l.known[name]
+		switch info := l.infoOf(p); {
+		case backs != 0 && info.ID != 0 && !info.Empty: // the bid may have succeeded
+			return 0
+		case info.Bid == 0:
+		case info.Bid == backs: // also if the bidder is unreachable, because it may have written its snapshot
+			return 0
+		case rival == nil && p.failures == 0:
+			rival = info
+		}
+	}
+	switch {
+	case wantsToBid && (rival == nil || l.node.cfg.Node < rival.Node):
+		bid = cmp.Or(bid, storage.UniqueNumber())
+		backs = bid
+	case rival != nil:
+		bid, backs = 0, rival.Bid
+	default:
+		bid, backs = 0, 0
+	}
+	state.setBids(bid, backs)
+	return bid
+}

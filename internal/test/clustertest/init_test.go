@@ -1,0 +1,122 @@
+package clustertest
+
+import (
+	"os"
+	"os/exec"
+	"slices"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"ticketing.example/internal/test/servertest"
+)
+
+// forOtherHosts makes a cluster on loopback wait for its order, as one does that other hosts can use.
+var forOtherHosts = []string{"ALLOW_INSECURE=true", "HTTP_ADDR=0.0.0.0:0"}
+
+func startInit(t *testing.T, n *servertest.Node, flags ...string) *servertest.Job {
+	args := slices.Concat([]string{"cluster", "init", "--admin-addr=" + n.AdminAddr()}, flags)
+	return servertest.StartJob(t, exec.Command(servertest.Program(t), args...))
+}
+
+func awaitReadyForInit(c *servertest.Cluster) {
+	for _, n := range c.Nodes {
+		c.Until(n.Name+" waits for init", func() bool { return n.Status().ReadyForInit })
+	}
+}
+
+// Nodes that have lost their data wait. The next cluster needs an order, and does not repeat the tokens.
+func TestEmptyNodesWaitForInit(t *testing.T) {
+	t.Parallel()
+	c := servertest.NewCluster(t, 3, forOtherHosts...)
+	var last uint64
+	for range 2 {
+		for _, n := range c.Nodes {
+			n.Start()
+		}
+		awaitReadyForInit(c)
+		out, _ := servertest.Output(t, "health", "--admin-addr="+c.Nodes[1].AdminAddr())
+		wantContains(t, out, "waits for `ticketing cluster init`. That is only for a new cluster")
+		c.Nodes[2].Logs(0, "docs/operating/recover.md")
+
+		startInit(t, c.Nodes[2]).Exits(0)
+		token := mustAcquireByCLI(t, joinClientAddrs(c), "k")
+		if token <= max(last, 1<<40) || token >= 1<<53 {
+			t.Errorf("the first token is %d, want one from the clock, above %d and below 2^53", token, last)
+		}
+		last = token
+		startInit(t, c.Nodes[0], "--force").Exits(0)
+		for _, n := range c.Nodes {
+			n.Kill()
+			if err := os.RemoveAll(n.Data); err != nil {
+				t.Fatal(err)
+			}
+		}
+		time.Sleep(5 * time.Second) // the random offset is worth 4.2 s of the clock
+	}
+}
+
+func TestSimultaneousOrdersBootstrapOnce(t *testing.T) {
+	t.Parallel()
+	for _, round := range []struct {
+		running int
+		flags   []string
+	}{{3, nil}, {3, []string{"--force"}}, {2, []string{"--force"}}} {
+		c := servertest.NewCluster(t, 3, forOtherHosts...)
+		running := c.Nodes[3-round.running:]
+		for _, n := range running {
+			n.Start()
+		}
+		var orders []*servertest.Job
+		for _, n := range running {
+			orders = append(orders, startInit(t, n, round.flags...))
+		}
+		snapshots := 0
+		for _, order := range orders {
+			order.Exits(0)
+		}
+		for _, n := range running {
+			snapshots += strings.Count(n.Log.String(), "bootstrapping a new cluster")
+			n.Kill()
+		}
+		if snapshots != 1 {
+			t.Errorf("%+v: %d nodes have written a first snapshot, want 1", round, snapshots)
+		}
+	}
+}
+
+func TestAnOrderLapsesWithItsCommand(t *testing.T) {
+	t.Parallel()
+	c := servertest.NewCluster(t, 3, forOtherHosts...)
+	one := c.Nodes[0].Start()
+	c.Nodes[1].Start()
+	order := startInit(t, one)
+	order.AwaitStderr("n3 cannot be reached")
+	order.Signal(syscall.SIGKILL)
+	order.Exits(-1)
+	c.Until("the order has lapsed", func() bool { return strings.HasPrefix(one.Status().WaitsFor, "this node has no data") })
+	c.Nodes[2].Start()
+	awaitReadyForInit(c)
+}
+
+// n3 has the locks, so no order may replace them, even after n3 has fallen silent.
+func TestInitIsRefusedBesideData(t *testing.T) {
+	t.Parallel()
+	c := startCluster(t, 3, forOtherHosts...)
+	for _, n := range c.Nodes {
+		n.Kill()
+	}
+	survivor := c.Nodes[2].Start()
+	for _, n := range c.Nodes[:2] {
+		if err := os.RemoveAll(n.Data); err != nil {
+			t.Fatal(err)
+		}
+		n.Start().Logs(0, "n3 has the data of a cluster")
+	}
+	_, stderr := startInit(t, survivor, "--force").Exits(1)
+	wantContains(t, stderr, "n3 has the data of a cluster, which does not serve")
+	survivor.Kill()
+	_, stderr = startInit(t, c.Nodes[0], "--force").Exits(1)
+	wantContains(t, stderr, "n3 has the data of a cluster")
+}
