@@ -47,13 +47,13 @@ func hasExactName(cert *x509.Certificate, name string) bool {
 	return slices.ContainsFunc(cert.DNSNames, func(own string) bool { return strings.EqualFold(own, name) })
 }
 
-// NodesCAName is the common name of the members' CA that "ticketing certs" creates. It signs nothing else.
-const NodesCAName = "Ticketing nodes authority"
+// nodesCAName is the common name of the members' CA that "ticketing certs" creates. It signs nothing else.
+const nodesCAName = "Ticketing nodes authority"
 
 // ForeignCA returns the subject of a CA in the file that may also sign for others than members, or "" if there is none.
 func ForeignCA(peerCAFile string) string {
 	for _, ca := range ReadCertificates(peerCAFile) {
-		if ca.Subject.CommonName != NodesCAName {
+		if ca.Subject.CommonName != nodesCAName {
 			return strconv.Quote(ca.Subject.String())
 		}
 	}

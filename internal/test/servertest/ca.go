@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"ticketing.example/internal/certs"
-	"ticketing.example/internal/credentials"
 )
 
 // CA is a test's CA. It issues certificates and writes them to files.
@@ -35,7 +34,7 @@ func NewCA(t testing.TB) *CA {
 	t.Helper()
 	a := &CA{t: t, dir: t.TempDir(), Pool: x509.NewCertPool()}
 	var err error
-	if a.issuer, err = certs.NewCA(credentials.NodesCAName, time.Now(), time.Hour); err != nil {
+	if a.issuer, err = certs.NewCA("Ticketing nodes authority", time.Now(), time.Hour); err != nil {
 		t.Fatal(err)
 	}
 	a.Pool.AddCert(a.issuer.Leaf)
