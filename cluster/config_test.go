@@ -43,7 +43,7 @@ func TestValidate(t *testing.T) {
 		{"all three or none", func(c *Config) { c.CertFile, c.KeyFile = "a", "b" }},
 		{`"10.0.0.1:1" is not a loopback address`, func(c *Config) { c.Listen = "10.0.0.1:1" }},
 		{"is not a loopback address", func(c *Config) { c.Listen = "0.0.0.0:1" }},
-		{"is not a loopback address", func(c *Config) { c.Peers[0].Addr = "localhost.example:1" }},
+		{"is not a loopback address", func(c *Config) { c.Listen = "localhost.example:1" }},
 		{"", func(c *Config) { c.Listen, c.AllowInsecure = "10.0.0.1:1", true }},
 		{"", func(c *Config) { c.Listen, c.CertFile, c.KeyFile, c.CAFile = "10.0.0.1:1", "a", "b", "c" }},
 		{"0 loops", func(c *Config) { c.Loops = 0 }},

@@ -103,7 +103,7 @@ func TestPodmanComposeUpdate(t *testing.T) {
 	steps, _, _ := strings.Cut(composeSteps(t, released), "docker compose exec")
 	const client = "docker compose exec n1 /ticketing "
 	const nodes = " --addr=n1:5225,n2:5225,n3:5225"
-	m.run("sh", "-ec", steps+client+"lock nightly --keep=1h --name=keeper"+nodes+" -- /ticketing version")
+	m.run("sh", "-ec", steps+client+"cluster init\n"+client+"lock nightly --keep=1h --name=keeper"+nodes+" -- /ticketing version")
 	m.put("../deploy/cluster/compose.yaml", "/tmp/compose/compose.yaml")
 	out := m.run("sh", "-ec", "cd /tmp/compose; docker compose down; docker compose up -d\n"+
 		client+"lock other"+nodes+" -- /ticketing version\n"+client+"inspect nightly"+nodes)

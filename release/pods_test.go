@@ -12,6 +12,7 @@ import (
 // pods runs the containers of the manifests on one machine. Each pod is a service with an address
 // of its own, with the settings, the volumes and the user that Kubernetes would give it.
 type pods struct {
+	isNewCluster bool // the next start needs "cluster init"
 	*machine
 	settings map[string]string // the ConfigMap's data; nil without one
 }
@@ -79,11 +80,17 @@ func (p *pods) start(set *object, ordinals ...int) {
 		p.try("systemctl", "stop", fmt.Sprint("ticketing-", i))
 		p.run(append(p.command(set, i, fmt.Sprint("--unit=ticketing-", i)), "serve")...)
 	}
-	for _, i := range ordinals {
-		for _, path := range []string{set.container().LivenessProbe.HTTPGet.Path, set.container().ReadinessProbe.HTTPGet.Path} {
+	probe := func(path string) {
+		for _, i := range ordinals {
 			p.run("curl", "--silent", "--show-error", "--fail", "--retry", "90", "--retry-delay", "1", "--retry-all-errors", fmt.Sprintf("http://127.0.1.%d:5280%s", i+1, path))
 		}
 	}
+	probe(set.container().LivenessProbe.HTTPGet.Path)
+	if p.isNewCluster {
+		p.run("ticketing", "cluster", "init", "--admin-addr=127.0.1.1:5280")
+		p.isNewCluster = false
+	}
+	probe(set.container().ReadinessProbe.HTTPGet.Path)
 }
 
 func (p *pods) job(file string) {
@@ -165,7 +172,7 @@ func TestKubernetesManifestsRun(t *testing.T) {
 	stillHeld()
 }
 
-// An installation of the last release has neither settings nor server certificates. It keeps its
+// An installation of the last release without settings and server certificates keeps its
 // clients and its locks with today's manifests, and can then turn on TLS pod by pod.
 func TestKubernetesManifestsUpdate(t *testing.T) {
 	for file, addresses := range map[string]string{"single.yaml": "ticketing:5225", "cluster.yaml": nodes} {
@@ -174,6 +181,7 @@ func TestKubernetesManifestsUpdate(t *testing.T) {
 			p.run("mv", "/tmp/secret/ticketing-server-certs", "/tmp")
 			set := readObject(t, "", file)
 			all := []int{2, 1, 0}[3-set.Spec.Replicas:]
+			p.isNewCluster = len(all) > 1
 			p.start(readObject(t, released, file), all...)
 			p.client(addresses, "lock", "nightly", "--keep=1h", "--name=keeper", "--", "true")
 			rollOut := func() {

@@ -22,5 +22,5 @@ func TestASecretProtectsTheAdminPort(t *testing.T) {
 		h.run("cd /; runuser -u ticketing -- ticketing reload" + at + "; ticketing reload" + at)
 	}
 	h.run("systemctl reload ticketing; install -o deploy /etc/ticketing/admin-token /token")
-	h.run("cd /; runuser -u deploy -- ticketing keys free job --admin-token-file=/token; ticketing keys", "^freed")
+	h.run("cd /; runuser -u deploy -- ticketing keys free job --admin-token-file=/token; ticketing keys", "^job is free")
 }
