@@ -68,11 +68,8 @@ func TestOperatorSeesWhoUsesTheOldSecret(t *testing.T) {
 			callAndWantOldCount("one", 1)
 			s.Logs(0, "an HTTP caller uses an old secret")
 
-			if reload("two\n"); setting == "ACCESS_FILE" {
-				awaitListed("0 with an old secret")
-			} else {
-				awaitListed(oldJob)
-			}
+			reload("two\n")
+			awaitListed("0 with an old secret")
 		})
 	}
 }

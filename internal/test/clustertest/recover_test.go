@@ -139,16 +139,22 @@ func TestFirstToken(t *testing.T) {
 	t.Parallel()
 	c := servertest.NewCluster(t, 3)
 	dir := servertest.DataDir(t)
+	var last [2]uint64
 	for round, first := range []string{"FIRST_TOKEN=5000", "FIRST_TOKEN=7"} {
 		c.Nodes[0].Start()
 		c.Nodes[1].Start()
 		c.Nodes[2].Start(first) // not the node that bootstraps
 		c.AwaitLeader()
 		s := servertest.Start(t, "STATE_DIR="+dir, first)
-		for _, addr := range []string{joinClientAddrs(c), s.Client} {
-			if token := mustAcquireByCLI(t, addr, first); round == 0 && token != 5000 || round == 1 && (token <= 5000 || token >= 1<<53) {
-				t.Errorf("%s at %s: token %d", first, addr, token)
+		for i, addr := range []string{joinClientAddrs(c), s.Client} {
+			token, highestFirst := mustAcquireByCLI(t, addr, first), uint64(5000+1<<24)
+			if addr == s.Client { // only a cluster adds a random offset
+				highestFirst = 5000
 			}
+			if round == 0 && (token < 5000 || token > highestFirst) || token <= last[i] || token >= 1<<53 {
+				t.Errorf("%s at %s: token %d, after %d", first, addr, token, last[i])
+			}
+			last[i] = token
 		}
 		s.Signal(syscall.SIGTERM)
 		s.Exits(0)

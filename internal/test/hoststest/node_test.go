@@ -38,7 +38,7 @@ func (s *site) keepOldConnection() {
 	s.eventually("[ -e began ]")
 	s.run("sed -i '1i next' prod/secrets; "+apply, "^warning of n1: open connections with an old secret: 1", "^open connections use an old secret, .* on: n1$")
 	s.run("cp job.secret prod/secrets; "+replaceSecret+apply, "!may still work|open connections")
-	s.run("ticketing connections", "!old secret\\)")
+	s.hosts[1].run("ticketing connections", " 0 with an old secret")
 	s.fails("ticketing lock x --secret-file=leaked"+onlyNode+" -- true", "secret")
 	s.run("echo MAX_WAITERS=5 >>prod/common.env; "+apply+" --allow-outage", "!may still work|open connections use")
 	s.run("systemctl kill --signal=KILL job")
