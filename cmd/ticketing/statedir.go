@@ -3,6 +3,7 @@ package main
 import (
 	"cmp"
 	"net"
+	"os"
 	"path/filepath"
 	"strconv"
 	"strings"
@@ -18,16 +19,23 @@ func (c *serveCmd) addStateDir(cfg *node.Config, environ []string) error {
 	_, cfg.InSystemd = lookupEnv(environ, "INVOCATION_ID")
 	_, text, _ := net.SplitHostPort(string(c.ListenAddr))
 	port, _ := strconv.Atoi(text) // the setting is validated, and --throwaway has port 0
-	hasDefault := port != 0 && cfg.Cluster == nil && !socket.Portable
-	if c.StateDir.Given || !hasDefault {
+	if c.StateDir.Given || port == 0 || socket.Portable {
 		return nil
 	}
 	base := stateHome(environ)
+	dir := filepath.Join(base, "ticketing", strconv.Itoa(port))
+	if cfg.Cluster != nil {
+		// A member stores nothing there, but must not grant the keys of a single node that it replaces.
+		if _, err := os.Stat(dir); err == nil && base != "" && cfg.Cluster.ServesOtherHosts {
+			cfg.Cluster.StateDir = dir
+		}
+		return nil
+	}
 	if base == "" {
 		return &setting.Error{Name: "STATE_DIR (--state-dir)", Problem: "is missing, and has no default, because neither XDG_STATE_HOME nor HOME " +
 			"is an absolute path: " + node.StateDirAdvice}
 	}
-	cfg.State, cfg.StateIsDefault = filepath.Join(base, "ticketing", strconv.Itoa(port)), true
+	cfg.State, cfg.StateIsDefault = dir, true
 	return nil
 }
 

@@ -96,6 +96,18 @@ func TestMemberHasNoDefaultStateDir(t *testing.T) {
 	start(t, plainServe(t, "", "CLUSTER_NODE_ID=n1", "CLUSTER_PEERS=n1="+servertest.FreeAddr(), "CLUSTER_DATA_DIR="+servertest.DataDir(t)))
 }
 
+// A cluster on loopback, as in the tutorial, replaces no server.
+func TestNewClusterIsRefusedBesideTheDefaultStateDir(t *testing.T) {
+	t.Parallel()
+	home := servertest.StateDir(t)
+	s := start(t, plainServe(t, home))
+	mustKeep(t, s.client(), "nightly")
+	s.stop()
+	member := []string{"LISTEN_ADDR=" + s.Client, "CLUSTER_NODE_ID=n1", "CLUSTER_PEERS=n1=" + servertest.FreeAddr(), "CLUSTER_DATA_DIR=" + servertest.DataDir(t)}
+	wantRefusal(t, 1, plainServe(t, home, append(member, "HTTP_ADDR=0.0.0.0:0", "ALLOW_INSECURE=true")...), "cluster import --state-dir="+home)
+	start(t, plainServe(t, home, member...))
+}
+
 func TestUnusableDefaultStateDir(t *testing.T) {
 	t.Parallel()
 	wantRefusal(t, 2, plainServe(t, ""), "HOME", StateDirAdvice)
