@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"fmt"
 	"net"
 	"net/netip"
@@ -8,6 +9,12 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	"google.golang.org/protobuf/proto"
+
+	"ticketing.example/cluster/internal/storage"
+	"ticketing.example/cluster/internal/transport"
+	"ticketing.example/cluster/state"
 )
 
 // An address that others dial is judged by its text alone, so that no error depends on DNS.
@@ -60,6 +67,44 @@ func checkReachable(setting, addr string, peerAddrs []string) error {
 	return nil
 }
 
+// checkNewMember refuses a member if the cluster would then span hosts, and have an address that only one host can use.
+func (c *Config) checkNewMember(added state.Member, members []state.Member) error {
+	if c.mayBeOneHost() && !transport.IsLiteral(added.Peer) {
+		return nil
+	}
+	peerAddrs := append(peerAddrsOf(members), added.Peer)
+	err := cmp.Or(checkReachable("peer", added.Peer, peerAddrs), checkReachable("client", added.Client, peerAddrs))
+	for _, m := range members {
+		if !IsLoopback(m.Peer) { // else no other host can follow it, and send it clients
+			err = cmp.Or(err, checkReachable("node "+m.Name+": CLUSTER_ADVERTISE_CLIENT", m.Client, peerAddrs))
+		}
+	}
+	return err
+}
+
+// checkAgainstMembers judges CLUSTER_ADVERTISE_CLIENT by the members in the node's data, because CLUSTER_PEERS may
+// lack those that were added. It replays the log only if the address is suspect.
+func (c *Config) checkAgainstMembers(k *storage.Contents) error {
+	if k.IsBlank() || !leadsToItself(c.Client) || IsLoopback(c.peerAddr()) || c.mayBeOneHost() {
+		return nil
+	}
+	scratch := *k
+	scratch.Hard = proto.CloneOf(k.Hard) // replay changes it
+	_, machine, err := replay(&scratch)
+	if err != nil {
+		return fmt.Errorf("reading %s: %w", c.Dir, err)
+	}
+	others := slices.DeleteFunc(slices.Clone(machine.Members()), func(m state.Member) bool { return m.Name == c.Node })
+	return checkReachable("CLUSTER_ADVERTISE_CLIENT", c.Client, append(peerAddrsOf(others), c.peerAddr()))
+}
+
+func peerAddrsOf(members []state.Member) (addrs []string) {
+	for _, m := range members {
+		addrs = append(addrs, m.Peer)
+	}
+	return addrs
+}
+
 // spanHosts reports whether addrs name more than one host. All loopback addresses count as one.
 func spanHosts(addrs []string) bool {
 	return slices.ContainsFunc(addrs, func(addr string) bool {
@@ -91,5 +136,5 @@ var loopbackAliases = []string{"localhost.localdomain", "localhost4", "localhost
 
 // leadsToItself reports whether a host that dials addr would reach itself.
 func leadsToItself(addr string) bool {
-	return IsLoopback(addr) || slices.Contains(loopbackAliases, hostOf(addr))
+	return IsLoopback(addr) || isUnspecified(addr) || slices.Contains(loopbackAliases, hostOf(addr))
 }
