@@ -42,8 +42,7 @@ type bootstrapWait struct {
 // enough. The order lapses with ctx. The error then says why there is no cluster, and wraps replica.ErrWaiting unless
 // the order is refused.
 func (n *Node) Init(ctx context.Context, force bool) error {
-	hadData := len(n.view.Load().Members) != 0
-	if !hadData {
+	if len(n.view.Load().Members) == 0 {
 		n.bootstrap.addOrder(1, force)
 		defer n.bootstrap.addOrder(-1, force)
 	}
@@ -51,15 +50,15 @@ func (n *Node) Init(ctx context.Context, force bool) error {
 		select {
 		case <-time.After(orderPollInterval):
 		case <-ctx.Done():
-			return n.whyNotInitialized(hadData)
+			return n.whyNotInitialized()
 		}
 	}
 	return nil
 }
 
-func (n *Node) whyNotInitialized(hadData bool) error {
+func (n *Node) whyNotInitialized() error {
 	switch wait := n.bootstrap.currentWait(); {
-	case hadData:
+	case n.startPosition.Index != 0 || n.wasReady.Load(): // its data is not that of a bootstrap in progress
 		return fmt.Errorf("node %s has the data of a cluster, which does not serve (%s): start its other members, "+
 			"or see docs/operating/recover.md", n.cfg.Node, n.whyNotReady())
 	case len(n.view.Load().Members) != 0:
@@ -157,7 +156,9 @@ func (l *links) updateBids(wantsToBid bool) uint64 {
 	}
 	switch {
 	case wantsToBid && (rival == nil || l.node.cfg.Node < rival.Node):
-		bid = cmp.Or(bid, storage.UniqueNumber())
+		if bid == 0 {
+			bid, l.lastBid = storage.UniqueNumber(), time.Now()
+		}
 		backs = bid
 	case rival != nil:
 		bid, backs = 0, rival.Bid

@@ -120,3 +120,14 @@ func TestInitIsRefusedBesideData(t *testing.T) {
 	_, stderr = startInit(t, c.Nodes[0], "--force").Exits(1)
 	wantContains(t, stderr, "n3 has the data of a cluster")
 }
+
+// n1 reaches the others, and its own peer port is not where they expect it.
+func TestInitNamesANodeThatCannotReachThisOne(t *testing.T) {
+	t.Parallel()
+	c := servertest.NewCluster(t, 3, forOtherHosts...)
+	one := c.Nodes[0].Start("CLUSTER_LISTEN=" + c.Nodes[0].Host + ":5291")
+	c.Nodes[1].Start()
+	c.Nodes[2].Start()
+	_, stderr := startInit(t, one, "--timeout=12s").Exits(1)
+	wantContains(t, stderr, "check that n2, n3 can reach this node at "+one.PeerAddr())
+}
