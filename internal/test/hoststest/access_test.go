@@ -1,6 +1,12 @@
 package hoststest
 
-import "testing"
+import (
+	"fmt"
+	"regexp"
+	"testing"
+
+	"ticketing.example/internal/test/servertest"
+)
 
 // The packaged unit has a user namespace, in which only root and the service's user have an ID.
 func TestASecretProtectsTheAdminPort(t *testing.T) {
@@ -23,4 +29,51 @@ func TestASecretProtectsTheAdminPort(t *testing.T) {
 	}
 	h.run("systemctl reload ticketing; install -o deploy /etc/ticketing/admin-token /token")
 	h.run("cd /; runuser -u deploy -- ticketing keys free job --admin-token-file=/token; ticketing keys", "^job is free")
+}
+
+// Ansible and the like install one host at a time, and leave the bootstrap to the operator.
+func TestInstallLeavesInitToTheOperator(t *testing.T) {
+	s := newSite(t, first...)
+	s.run(prepare + three)
+	var printed string
+	for _, n := range first {
+		s.run(fmt.Sprintf("tar -C prod -c n%d | ssh root@10.0.0.%[1]d tar -x", n))
+		out := s.hosts[n].run(fmt.Sprint("ticketing cluster install --dir=n", n), "If the cluster is new, run ", "!bootstrap the cluster")
+		printed = regexp.MustCompile(`run (ticketing .*) on one node`).FindStringSubmatch(out)[1]
+	}
+	n2 := s.hosts[2]
+	n2.eventually("curl -s 127.0.0.1:5280/cluster | grep ready_for_init")
+	n2.run("ticketing cluster install --dir=n2", "If the cluster is new, run ")
+	n2.fails("ticketing health", "only for a new cluster.*recover.md")
+	n2.fails("cd /; runuser -u deploy -- "+printed, "needs root or the server's own user")
+	n2.run(printed, "^the cluster serves")
+	s.run("ticketing acquire job --lease=250s --secret-file=prod/secrets"+client, `^\d{15}`)
+
+	// A follower applies the admin port's rules before it forwards a change.
+	s.each(first, "cd /; runuser -u deploy -- ticketing keys free job 2>&1 || true", "needs root or the server's own user")
+	s.each(first, "ticketing keys", "^job ")
+
+	s.run("echo LISTEN_ADDR=127.0.0.1:5225 >>prod/common.env; "+apply+" --dry-run", "^warning of n1, n2, n3: LISTEN_ADDR is a loopback address")
+	s.fails("echo CLUSTER_ADVERTISE_CLIENT=localhost:5225 >prod/n3.env; "+apply, "CLUSTER_ADVERTISE_CLIENT")
+}
+
+// The nodes keep the files that the last release has installed, until all have restarted.
+func TestAnAppliedClusterUpgradesWithNoStepByHand(t *testing.T) {
+	s := newSite(t, first...)
+	putEverywhere := func(program string) {
+		for _, m := range []*machine{s.machine, s.hosts[1], s.hosts[2], s.hosts[3]} {
+			m.put(program, "/usr/bin/ticketing")
+		}
+	}
+	putEverywhere(servertest.ReleasedProgram(t, servertest.LastRelease))
+	s.run(prepare+three+"; "+apply, allServe)
+	s.eventually("ticketing acquire job --lease=250s --secret-file=prod/secrets" + client)
+
+	putEverywhere(servertest.Program(t))
+	for _, n := range first {
+		s.hosts[n].run("systemctl restart ticketing")
+		s.hosts[n].eventually("curl -sf 127.0.0.1:5280/readyz")
+	}
+	s.run(apply, allServe, noRestart, "!bootstrap the cluster", "!^warning")
+	s.each(first, joins+"; ticketing keys", "^job ")
 }
