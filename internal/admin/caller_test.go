@@ -18,8 +18,8 @@ func TestASecretProtectsReadsFromOtherHosts(t *testing.T) {
 	}{
 		{"/keys", here, "", "admin", 200, ""},
 		{"/keys", "[::1]:5000", "", "", 200, ""},
-		{"/keys", there, "", "admin", 401, "from other machines need the admin token: pass a readable --admin-token-file"},
-		{"/status", there, "", "", 401, "the node has none: set ADMIN_TOKEN_FILE"},
+		{"/keys", there, "", "admin", 401, "from other machines need the admin token or the read token: pass a readable --admin-token-file"},
+		{"/status", there, "", "", 401, "or the read token: pass"},
 		{"/debug/pprof/heap", there, "", "admin", 401, ""},
 		{"/keys", here, "X-Forwarded-For: 192.0.2.7", "admin", 401, "through a proxy"},
 		{"/keys", here, "X-Real-IP: 192.0.2.7", "admin", 401, "through a proxy"},
@@ -44,6 +44,23 @@ func TestASecretProtectsReadsFromOtherHosts(t *testing.T) {
 			t.Errorf("%+v: got %d, %.200s", c, w.Code, w.Body)
 		}
 	}
+}
+
+// The page has fields for the token, so it leaves out the advice for commands.
+func TestRefusalsSayWhatToDoInABrowser(t *testing.T) {
+	s := newServer(t, soundSource("job"))
+	s.hasSecret = true
+	const throughProxy = `window.fetch = (url, options) => realFetch(url, { ...options, headers: { ...options.headers, "X-Forwarded-For": "192.0.2.7" } });`
+	const signIn = throughProxy + `await shown("#login:not([hidden])"); note(document.body.innerText.match(/this node has a secret.*/i));`
+	wantReading(t, s, "", signIn, "(?i).* through a proxy need the admin token, and the node has none: set ADMIN_TOKEN_FILE there.*")
+
+	s.token = []byte("sesame")
+	wantReading(t, s, "", signIn, "(?i).* through a proxy need the admin token")
+	wantReading(t, s, "/#job", `(await shown("#one-free:not([hidden])")).click();`+throughProxy+`
+	  byId("ask-yes").click();
+	  await loaded("ask-error");
+	  note(seen("ask-error"), byId("ask-token-label").hidden);`,
+		`.* through a proxy need the admin token \| false`)
 }
 
 // The kernel lists a closed socket as root's, so a caller could send a change and hang up.

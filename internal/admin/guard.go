@@ -166,16 +166,20 @@ func (s *Server) refuseAnonymous(r *http.Request) (why string) {
 		return ""
 	case hasAnyBearerToken(r) && len(s.token)+len(s.readToken) > 0:
 		return "the admin token is wrong"
+	case r.Method == http.MethodGet && len(s.readToken) > 0:
+		return rule + " or the read token" + howToSendAToken
 	}
 	return rule + s.tokenAdvice()
 }
+
+const howToSendAToken = ": pass a readable --admin-token-file, or send Authorization: Bearer TOKEN"
 
 // tokenAdvice ends a sentence that asks for the admin token.
 func (s *Server) tokenAdvice() string {
 	if len(s.token) == 0 {
 		return ", and the node has none: set ADMIN_TOKEN_FILE there, or ask on its own host"
 	}
-	return ": pass a readable --admin-token-file, or send Authorization: Bearer TOKEN"
+	return howToSendAToken
 }
 
 // refuseChange returns the status and reason for refusing a change, or code 0 if it is allowed. With the

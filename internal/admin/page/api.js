@@ -38,6 +38,9 @@ export const request = (path, options, token = adminToken) =>
     },
   });
 
+/** Leaves out the advice that is for commands. @param {{error: string}} refusal */
+export const refusalText = ({ error }) => error.replace(/: pass a readable .*/, "");
+
 /** @param {{leader?: string}} refusal one with not_leader */
 export const noLeaderText = ({ leader }) =>
   leader ? `the leader ${leader} does not serve yet` : "this node knows no leader";

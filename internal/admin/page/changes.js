@@ -1,6 +1,6 @@
 // The dialog that confirms a change and sends it. After a success, the document gets a "serverchange" event.
 
-import { adminToken, noLeaderText, request } from "./api.js";
+import { adminToken, noLeaderText, refusalText, request } from "./api.js";
 import { setContent } from "./redraw.js";
 import { byId, make, setText, showUser } from "./text.js";
 
@@ -38,7 +38,7 @@ byId("ask-form").addEventListener("submit", async (e) => {
       document.dispatchEvent(new Event("serverchange"));
       return;
     }
-    setText(byId("ask-error"), body.not_leader ? `Nothing was changed: ${noLeaderText(body)}.` : body.error);
+    setText(byId("ask-error"), body.not_leader ? `Nothing was changed: ${noLeaderText(body)}.` : refusalText(body));
     if (answer.status === 401 || answer.status === 403) {
       changeToken = "";
       byId("ask-token").value = "";
