@@ -1,6 +1,7 @@
 package node
 
 import (
+	"net/http"
 	"strings"
 	"syscall"
 	"testing"
@@ -20,6 +21,28 @@ func TestOpenAdminIsSaidAloud(t *testing.T) {
 	quiet.Exits(0)
 	if text := quiet.Log.String(); strings.Contains(text, warning) {
 		t.Errorf("a warning on loopback: %s", text)
+	}
+}
+
+// The users of ACCESS_FILE protect the admin port as AUTH_SECRET does.
+func TestAccessFileProtectsTheAdminPort(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	writeFile(t, dir+"/billing", "correct-horse\n")
+	writeFile(t, dir+"/users.toml", `users.billing = {secret_file = "billing", prefixes = ["billing/"]}`)
+	s := start(t, command(t, []string{"ACCESS_FILE=" + dir + "/users.toml"}))
+	request, err := http.NewRequest(http.MethodGet, "http://"+s.Admin+"/keys", nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	request.Header.Set("X-Forwarded-For", "192.0.2.7")
+	response, err := http.DefaultClient.Do(request)
+	if err != nil {
+		t.Fatal(err)
+	}
+	response.Body.Close()
+	if response.StatusCode != http.StatusUnauthorized {
+		t.Errorf("another host's read has the status %d, want 401", response.StatusCode)
 	}
 }
 

@@ -131,6 +131,28 @@ func summary(steps []Step) string {
 	return strings.Join(words, ", ")
 }
 
+// Only a run that sees all hosts, and knows of no cluster, gives the order to bootstrap.
+func TestOnlyANewClusterIsInitialized(t *testing.T) {
+	for name, c := range map[string]struct {
+		change func(*world)
+		want   bool
+	}{
+		"a new cluster":           {func(*world) {}, true},
+		"the directory knows one": {func(w *world) { w.Bootstrapped = true }, false},
+		"a run on one host":       {(*world).alone, false},
+		"the order is given":      {func(w *world) { w.node("n2").Initialized = true }, false},
+	} {
+		w := healthy(3)
+		w.each("n1 n2 n3", func(s *State) {
+			*s = State{Report: Report{Running: true, Status: &replica.Status{ReadyForInit: true}}, Installed: true, Started: true}
+		})
+		c.change(w)
+		if got := summary(Next(w.Wanted, w.Actual)); strings.Contains(got, "init") != c.want {
+			t.Errorf("%s: steps %q, want init among them: %v", name, got, c.want)
+		}
+	}
+}
+
 func TestPlans(t *testing.T) {
 	const all = "n1 n2 n3"
 	for _, c := range []struct {

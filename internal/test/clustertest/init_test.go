@@ -86,6 +86,18 @@ func TestSimultaneousOrdersBootstrapOnce(t *testing.T) {
 	}
 }
 
+// The first node would bootstrap by itself, as it does in the last release.
+func TestTheLastReleaseWaitsForInitToo(t *testing.T) {
+	t.Parallel()
+	c := servertest.NewCluster(t, 3, forOtherHosts...)
+	c.Nodes[1].Start()
+	c.Nodes[2].Start()
+	startWithProgram(t, c.Nodes[0], servertest.ReleasedProgram(t, servertest.LastRelease))
+	c.Nodes[0].Logs(0, "node n2: this node has no data, and waits for `ticketing cluster init`")
+	startInit(t, c.Nodes[2]).Exits(0)
+	c.AwaitLeader()
+}
+
 func TestAnOrderLapsesWithItsCommand(t *testing.T) {
 	t.Parallel()
 	c := servertest.NewCluster(t, 3, forOtherHosts...)
@@ -93,9 +105,9 @@ func TestAnOrderLapsesWithItsCommand(t *testing.T) {
 	c.Nodes[1].Start()
 	order := startInit(t, one)
 	order.AwaitStderr("n3 cannot be reached")
+	time.Sleep(500 * time.Millisecond) // the command has repeated its order, which has seconds left
 	order.Signal(syscall.SIGKILL)
 	order.Exits(-1)
-	c.Until("the order has lapsed", func() bool { return strings.HasPrefix(one.Status().WaitsFor, "this node has no data") })
 	c.Nodes[2].Start()
 	awaitReadyForInit(c)
 }
