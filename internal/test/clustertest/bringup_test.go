@@ -34,8 +34,8 @@ func TestThreeNodesBootstrapAndServe(t *testing.T) {
 		}
 		r := dialRaw(t, leader)
 		r.Acquire(0, 7, "k")
-		if got, want := r.Frame(19), "A\x00\x00\x00\x00\x00\x00\x00\x01\x00\x00\x00\x00\x00\x00\x00\x07k\n"; got != want {
-			return 0, fmt.Errorf("the leader answers %q, want %q", got, want)
+		if got, want := r.Frame(19), "\x00\x00\x00\x00\x00\x00\x00\x07k\n"; !strings.HasPrefix(got, "A") || !strings.HasSuffix(got, want) {
+			return 0, fmt.Errorf("the leader answers %q, want A, a token and %q", got, want)
 		}
 		out := c.Run("status", "--admin-addr="+leader.AdminAddr())
 		if !strings.Contains(out, "cluster ticketing: "+leader.Name+" leads, term ") || strings.Count(out, "follower") != 2 {

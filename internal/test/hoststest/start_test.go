@@ -75,6 +75,7 @@ func TestTakeOver(t *testing.T) {
 	s.run("/tmp/" + prepare + three)
 	s.run(`chmod -R a+rwX prod; for n in 1 2 3; do tar -C prod/n$n -cf - . |
 		ssh root@10.0.0.$n 'tar -C /etc/ticketing -xof - && chgrp -R ticketing /etc/ticketing && systemctl enable --now ticketing'; done`)
+	s.hosts[1].run("ticketing cluster init")
 	s.hosts[2].run("mv /usr/bin/ticketing /tmp/new")
 	s.hosts[2].put(previous, "/usr/bin/ticketing")
 	s.fails(apply, "n2: its ticketing package is too old.*Nothing was changed")
@@ -180,5 +181,6 @@ func TestImportAndInstallHostByHost(t *testing.T) {
 	s.run("rm -r prod; " + prepare + three)
 	install(": start$")
 	s.each(first, "systemctl is-enabled ticketing")
+	s.hosts[3].run("ticketing cluster init")
 	s.eventually("ticketing acquire k --secret-file=prod/secrets" + client)
 }
