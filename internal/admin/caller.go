@@ -74,6 +74,7 @@ func ownerOfSocket(from, to netip.AddrPort) (uint64, error) {
 		return addr.Unmap() == want.Addr() && port == uint64(want.Port())
 	}
 	// A socket for IPv6 can connect to an IPv4 address too.
+	//lint:ignore SA1019 The replacement is netlink, which the systemd unit forbids.
 	for _, table := range []func() (procfs.NetTCP, error){proc.NetTCP, proc.NetTCP6} {
 		sockets, err := table()
 		if err != nil {
