@@ -62,7 +62,7 @@ func (w *world) reload() {
 		if p := n.process.Load(); p != nil {
 			_ = p.srv.SetAccess(w.access.policy.Load()) // the server may be stopping
 			if p.gateway != nil {
-				p.gateway.SetAccess(w.access.policy.Load())
+				p.gateway.SetAccess(nil, w.access.policy.Load())
 			}
 		}
 	}
