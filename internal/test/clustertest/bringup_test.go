@@ -1,6 +1,7 @@
 package clustertest
 
 import (
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"regexp"
@@ -17,6 +18,7 @@ import (
 func TestThreeNodesBootstrapAndServe(t *testing.T) {
 	t.Parallel()
 	var leader *servertest.Node
+	var first uint64
 	c := runAndRetryAfterElection(t, func(c *servertest.Cluster) (transfers uint64, err error) {
 		leader = c.AwaitLeader()
 		for _, n := range c.Nodes {
@@ -34,9 +36,11 @@ func TestThreeNodesBootstrapAndServe(t *testing.T) {
 		}
 		r := dialRaw(t, leader)
 		r.Acquire(0, 7, "k")
-		if got, want := r.Frame(19), "\x00\x00\x00\x00\x00\x00\x00\x07k\n"; !strings.HasPrefix(got, "A") || !strings.HasSuffix(got, want) {
+		got := r.Frame(19)
+		if want := "\x00\x00\x00\x00\x00\x00\x00\x07k\n"; len(got) != 19 || got[0] != 'A' || got[9:] != want {
 			return 0, fmt.Errorf("the leader answers %q, want A, a token and %q", got, want)
 		}
+		first = binary.BigEndian.Uint64([]byte(got[1:]))
 		out := c.Run("status", "--admin-addr="+leader.AdminAddr())
 		if !strings.Contains(out, "cluster ticketing: "+leader.Name+" leads, term ") || strings.Count(out, "follower") != 2 {
 			return 0, fmt.Errorf("ticketing cluster status:\n%s", out)
@@ -79,7 +83,7 @@ func TestThreeNodesBootstrapAndServe(t *testing.T) {
 	var err error
 	asked := 0
 	servertest.Until(func() bool {
-		err = cl.Release(t.Context(), "k", 1)
+		err = cl.Release(t.Context(), "k", first)
 		asked++
 		return !errors.Is(err, client.ErrIndeterminate)
 	})
@@ -87,8 +91,8 @@ func TestThreeNodesBootstrapAndServe(t *testing.T) {
 	if err != nil && !(errors.Is(err, client.ErrNotHeld) && (asked > 1 || errors.As(err, &failed) && failed.Retried)) {
 		t.Errorf("its token does not release it: %v", err)
 	}
-	if token := mustAcquireReleased(t, cl, "k").Token(); token < 2 {
-		t.Errorf("token %d after 1", token)
+	if token := mustAcquireReleased(t, cl, "k").Token(); token <= first {
+		t.Errorf("token %d after %d", token, first)
 	}
 }
 
