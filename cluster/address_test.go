@@ -37,8 +37,10 @@ func TestAddMemberJudgesAllAddresses(t *testing.T) {
 	// Several names may stand for one host, as serve allows.
 	n.cfg.Listen, n.cfg.Peers = "127.0.1.1:1", []Peer{{"n1", "one.test:1"}}
 	n.view.Store(&view{Members: []state.Member{{Name: "n1", Peer: "one.test:1", Client: "127.0.1.1:2"}}})
-	if err := n.AddMember(ctx, "n2", "two.test:1", "127.0.1.2:2"); errors.Is(err, ErrRefused) {
-		t.Errorf("a member on the same host is refused: %v", err)
+	for _, peer := range []string{"two.test:1", "127.0.1.2:1"} {
+		if err := n.AddMember(ctx, "n2", peer, "127.0.1.2:2"); errors.Is(err, ErrRefused) {
+			t.Errorf("a member on the same host is refused: %v", err)
+		}
 	}
 }
 
