@@ -105,6 +105,8 @@ func TestNewClusterIsRefusedBesideTheDefaultStateDir(t *testing.T) {
 	s.stop()
 	member := []string{"LISTEN_ADDR=" + s.Client, "CLUSTER_NODE_ID=n1", "CLUSTER_PEERS=n1=" + servertest.FreeAddr(), "CLUSTER_DATA_DIR=" + servertest.DataDir(t)}
 	wantRefusal(t, 1, plainServe(t, home, append(member, "HTTP_ADDR=0.0.0.0:0", "ALLOW_INSECURE=true")...), "cluster import --state-dir="+home)
+	behindProxy := append(slices.Clip(member), "CLUSTER_PEERS=n1=192.0.2.1:5290", "CLUSTER_LISTEN="+servertest.FreeAddr(), "ALLOW_INSECURE=true")
+	wantRefusal(t, 1, plainServe(t, home, behindProxy...), "cluster import --state-dir="+home)
 	start(t, plainServe(t, home, member...))
 }
 
