@@ -100,6 +100,7 @@ func TestPodmanCompose(t *testing.T) {
 func TestPodmanComposeUpdate(t *testing.T) {
 	m := bootPodman(t)
 	m.run("sh", "-c", `printf '%s\n' "$0" >/tmp/compose/compose.yaml`, source(t, released, "deploy/cluster/compose.yaml"))
+	m.put("../deploy/cluster/tls.yaml", "/tmp/compose/tls.yaml")
 	steps, _, _ := strings.Cut(composeSteps(t, released), "docker compose exec")
 	const client = "docker compose exec n1 /ticketing "
 	const nodes = " --addr=n1:5225,n2:5225,n3:5225"
