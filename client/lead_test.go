@@ -184,7 +184,7 @@ func TestClient_6_3_Lead(t *testing.T) {
 							<-held.Done()
 							time.Sleep(400 * ms) // the work takes a moment to stop
 							if ctx.Err() == nil && ticket.Held() {
-								t.Error("the lead has not ended")
+								t.Error("the leadership has not ended")
 							}
 							return held.Err()
 						})

@@ -57,8 +57,8 @@ func checkClientAddr(setting, addr string) error {
 	return checkAddr(setting, addr)
 }
 
-// checkReachable refuses a loopback address of a member, if the peer addresses are those of several hosts. Whoever
-// dialed it would reach a server on its own host, and a client could become a second holder there.
+// checkReachable refuses a loopback address of a member, if the peer addresses are those of several hosts. A client
+// that dialed it would reach a server on its own host, and could become a second holder there.
 func checkReachable(setting, addr string, peerAddrs []string) error {
 	if leadsToItself(addr) && spanHosts(peerAddrs) {
 		return fmt.Errorf("%s=%q leads every host to itself, and the members are on several hosts: "+
@@ -85,7 +85,8 @@ func (c *Config) checkNewMember(added state.Member, members []state.Member) erro
 // checkAgainstMembers judges CLUSTER_ADVERTISE_CLIENT by the members in the node's data, because CLUSTER_PEERS may
 // lack those that were added. It replays the log only if the address is suspect.
 func (c *Config) checkAgainstMembers(k *storage.Contents) error {
-	if k.IsBlank() || !leadsToItself(c.Client) || IsLoopback(c.peerAddr()) || c.mayBeOneHost() {
+	isSuspect := leadsToItself(c.Client) && !IsLoopback(c.peerAddr()) && !c.mayBeOneHost()
+	if k.IsBlank() || !isSuspect {
 		return nil
 	}
 	scratch := *k

@@ -60,7 +60,10 @@ func isFromOperator(r *http.Request) (bool, error) {
 		return true, nil
 	}
 	user, err := ownerOfSocket(endsOf(r))
-	return err == nil && user != overflowUser && (user == 0 || user == uint64(os.Geteuid())), err
+	if err != nil || user == overflowUser {
+		return false, err
+	}
+	return user == 0 || user == uint64(os.Geteuid()), nil
 }
 
 // ownerOfSocket returns the user whose socket is connected from one address of this machine to another.
