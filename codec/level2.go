@@ -121,9 +121,12 @@ type Inspection struct {
 	Reserved     bool // no holder, but a waiting acquire of several keys (a set) has claimed it; Names has its client
 	Own          bool // one of those holders, or that set, belongs to the asking client
 	Paused       bool // the server may not know all holders, as after a crash
+	Disconnected bool // the sole holder's client has closed its connections without a release or a keep
 }
 
-func (i *Inspection) flags() [4]*bool { return [4]*bool{&i.Kept, &i.Reserved, &i.Own, &i.Paused} }
+func (i *Inspection) flags() [5]*bool {
+	return [5]*bool{&i.Kept, &i.Reserved, &i.Own, &i.Paused, &i.Disconnected}
+}
 
 // AppendInspection appends the body of an OpInspected: the bytes between the id and the '\n'.
 func AppendInspection(dst []byte, i *Inspection) []byte {

@@ -109,6 +109,19 @@ func (l *loop) endSession(s *session, why EndReason) {
 	}
 }
 
+// endBroken closes s, whose socket has reported an error.
+func (l *loop) endBroken(s *session) {
+	s.noteHangUp()
+	l.endSession(s, EndReset)
+}
+
+// noteHangUp records that the client's side of s has closed, unless that only follows the server's closing.
+func (s *session) noteHangUp() {
+	if s.state < ending {
+		s.hungUp = true
+	}
+}
+
 // logEnd logs why the server closes s. It never logs what the client sent.
 func (l *loop) logEnd(s *session) {
 	level := endings[s.endReason].level

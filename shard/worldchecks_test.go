@@ -8,6 +8,7 @@ import (
 	"reflect"
 	"slices"
 
+	"ticketing.example/cluster/replica"
 	"ticketing.example/codec"
 	"ticketing.example/lease"
 )
@@ -135,12 +136,17 @@ func (w *world) isPollingAQuota() bool {
 	})
 }
 
+// allConnected is the Presence of a server that no client has left.
+type allConnected struct{}
+
+func (allConnected) HasDisconnected(uint32, replica.Client) bool { return false }
+
 // checkInspect checks what c's client learns about its last key. All mail must have been delivered.
 func (w *world) checkInspect(c *call) {
 	key := c.keys[len(c.keys)-1]
 	a := w.shards[0].attemptOn([]byte(key))
 	a.Client = c.Client
-	got := w.home(a.Key).Inspect(w.now, &a)
+	got := w.home(a.Key).Inspect(w.now, &a, allConnected{})
 	holders := w.holdersOf(key)
 	if got.Reserved {
 		wantEqual(w, "the number of holders of "+key+", which Inspect shows as reserved,", len(holders), 0)

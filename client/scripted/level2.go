@@ -1,6 +1,7 @@
 package scripted
 
 import (
+	"slices"
 	"time"
 
 	"ticketing.example/codec"
@@ -51,6 +52,7 @@ func (c *Conn) hello2(text []byte) {
 
 // inspect answers an inspect request with the key's holders and waiters (E11).
 func (t *table) inspect(c *Conn, f Frame, send func([]byte)) {
+	conns := c.srv.Conns()
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	var found codec.Inspection
@@ -63,9 +65,18 @@ func (t *table) inspect(c *Conn, f Frame, send func([]byte)) {
 		found.Limit, found.LargestLimit = max(a.Limit, 1), max(a.Limit, 1)
 		found.LeftMillis = max(found.LeftMillis, uint64(max(0, time.Until(a.ends).Milliseconds())))
 		found.Own = found.Own || a.conn != nil && a.conn.client == c.client
+		found.Disconnected = a.orphan || t.isAbandoned(a, conns)
 		if a.Name != "" && found.Holders <= codec.MaxInspected {
 			found.Names = append(found.Names, a.Name)
 		}
 	}
 	send(answer(codec.StatusInspected, Frame{ID: f.ID, Key: string(codec.AppendInspection(nil, &found))}))
+}
+
+// isAbandoned reports whether a is an exclusive hold that could be kept but is not, and whose client has none of conns open.
+func (t *table) isAbandoned(a *attempt, conns []*Conn) bool {
+	if a.conn == nil || a.conn.channel == nil || a.Limit > 1 || a.kept || time.Duration(a.Lease)*time.Second > t.maxHold {
+		return false
+	}
+	return !slices.ContainsFunc(conns, func(c *Conn) bool { return c.client == a.conn.client && !c.Ended() })
 }

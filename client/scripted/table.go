@@ -30,6 +30,8 @@ type attempt struct {
 	granted time.Time
 	timer   *time.Timer // fires when the wait times out or, after the grant, the lease expires
 	ends    time.Time   // when timer fires
+	kept    bool
+	orphan  bool // created by Server.HoldDisconnected
 }
 
 func (f Frame) keys() []string { return strings.Split(f.Key, " ") }
@@ -172,6 +174,8 @@ func (t *table) extend(c *Conn, f Frame, send func([]byte)) {
 	default:
 		if f.Renew {
 			lease = max(lease, time.Until(a.ends))
+		} else {
+			a.kept = f.Keep
 		}
 		t.endAfter(a, lease)
 		send(codec.AppendExtended(nil, f.ID, f.Key))
@@ -262,12 +266,16 @@ func (s *Server) Granted(key string) int {
 }
 
 // Hold locks a free key for d, as another client would.
-func (s *Server) Hold(key string, d time.Duration) {
-	t := s.table
+func (s *Server) Hold(key string, d time.Duration) { s.table.plant(key, d, false) }
+
+// HoldDisconnected is Hold by a client that was then killed.
+func (s *Server) HoldDisconnected(key string, d time.Duration) { s.table.plant(key, d, true) }
+
+func (t *table) plant(key string, d time.Duration, orphan bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.token++
-	a := &attempt{Frame: Frame{Key: key}, token: t.token, granted: time.Now()}
+	a := &attempt{Frame: Frame{Key: key}, token: t.token, granted: time.Now(), orphan: orphan}
 	t.queues[key] = []*attempt{a}
 	t.endAfter(a, d)
 }
