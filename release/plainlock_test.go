@@ -62,4 +62,16 @@ func TestLockOfOtherSystems(t *testing.T) {
 			t.Errorf("%s: exit code %d, want %d\n%s", c.command, code, c.code, said)
 		}
 	}
+	// The jobs share a key, so the last would find it locked if a stopped one had kept it.
+	for _, c := range []struct {
+		keep, signal string
+		code         int
+	}{{"0s", "TERM", 0}, {"250s", "TERM", 128 + 15}, {"250s", "HUP", 128 + 1}, {"250s", "USR1", 0}} {
+		job := "trap 'exit 0' " + c.signal + "; kill -" + c.signal + " $PPID; while :; do sleep 0.1; done"
+		cmd := exec.Command(program, "lock", "kept", "--addr="+address, "--wait=0s", "--keep="+c.keep, "--", "sh", "-c", job)
+		said, _ := cmd.CombinedOutput()
+		if code := cmd.ProcessState.ExitCode(); code != c.code {
+			t.Errorf("SIG%s with --keep=%s: exit code %d, want %d\n%s", c.signal, c.keep, code, c.code, said)
+		}
+	}
 }

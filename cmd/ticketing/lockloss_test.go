@@ -1,6 +1,8 @@
 package main
 
 import (
+	"fmt"
+	"io"
 	"os"
 	"path/filepath"
 	"slices"
@@ -24,6 +26,96 @@ func TestLockSoonNoticesThatItsKeyWasFreed(t *testing.T) {
 	servertest.StartJob(t, servertest.ClientCommand(s, nil, "keys", "free", "k")).Exits(0)
 	if _, stderr := job.Exits(exitLeaseExpired); !strings.Contains(stderr, "the server no longer has the lock; an operator may have freed it") {
 		t.Errorf("stderr %q", stderr)
+	}
+}
+
+// gatedJob is a job that has started, and exits with the code that finish is given.
+type gatedJob struct {
+	*servertest.Job
+	stdin io.WriteCloser
+}
+
+func startGatedJob(t *testing.T, s *servertest.Server, flags string) gatedJob {
+	t.Helper()
+	args := slices.Concat([]string{"lock", "k"}, strings.Fields(flags), []string{"--", "sh", "-c", `echo ready; read code; exit $code`})
+	cmd := servertest.ClientCommand(s, nil, args...)
+	stdin, err := cmd.StdinPipe()
+	need.Require(t, err)
+	job := gatedJob{servertest.StartJob(t, cmd), stdin}
+	job.AwaitStdout(0, "ready\n")
+	return job
+}
+
+func (j gatedJob) finish(code int) { fmt.Fprintln(j.stdin, code) }
+
+// The server extends no lease, so no renewal reveals the loss: only the release does.
+func TestLockFailsIfItsReleaseFindsTheKeyLost(t *testing.T) {
+	t.Parallel()
+	for name, c := range map[string]struct {
+		flags      string
+		code, want int
+	}{
+		"one key":               {"", 0, exitLeaseExpired},
+		"one of several":        {"--also=a --also=z", 0, exitLeaseExpired},
+		"a set":                 {"--also=a --atomic", 0, exitLeaseExpired},
+		"a permit":              {"--limit=2", 0, exitLeaseExpired},
+		"a reader":              {"--shared", 0, exitLeaseExpired},
+		"the keep time is over": {"--keep=1ms", 0, exitLeaseExpired},
+		"a keep by the lease":   {"--keep=3s", 0, exitLeaseExpired},
+		"CMD fails":             {"", 3, 3},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			s := start(t, []string{"MAX_HOLD=0s"})
+			job := startGatedJob(t, s, c.flags)
+			servertest.StartJob(t, servertest.ClientCommand(s, nil, "keys", "free", "k")).Exits(exitOK)
+			servertest.StartJob(t, servertest.ClientCommand(s, nil, "acquire", "k")).Exits(exitOK)
+			job.finish(c.code)
+			if _, stderr := job.Exits(c.want); !strings.Contains(stderr, "the token did not hold the key") {
+				t.Errorf("stderr is %q, want it to name the failed release", stderr)
+			}
+		})
+	}
+}
+
+// The restarted server has forgotten the lock, but grants the key to nobody.
+func TestLockSucceedsInThePauseAfterACrash(t *testing.T) {
+	t.Parallel()
+	for _, flags := range []string{"", "--also=a", "--also=a --atomic"} {
+		s := start(t, []string{"MAX_HOLD=0s", "STATE_DIR=" + servertest.StateDir(t)})
+		job := startGatedJob(t, s, flags)
+		s.Kill()
+		s.Restart()
+		job.finish(0)
+		if _, stderr := job.Exits(exitOK); !strings.Contains(stderr, "release") {
+			t.Errorf("with %q, stderr is %q, want it to name the failed release", flags, stderr)
+		}
+	}
+}
+
+func TestLockSucceedsIfItsReleaseIsInDoubt(t *testing.T) {
+	t.Parallel()
+	for says, c := range map[string]struct{ first, later scripted.Order }{
+		"indeterminate":    {scripted.Silent(), scripted.Silent()},
+		"is not confirmed": {scripted.CutAfter(), scripted.NotHeld()},
+	} {
+		s := newPeer(t, nil, c.later)
+		s.Script(scripted.Honest(), c.first)
+		job := servertest.StartJob(t, servertest.ClientCommand(nil, []string{"TICKETING_ADDR=" + s.addr}, "lock", "k", "--", "true"))
+		if _, stderr := job.Exits(exitOK); !strings.Contains(stderr, says) {
+			t.Errorf("stderr is %q, want it to contain %q", stderr, says)
+		}
+	}
+}
+
+// The job ends within its lease, and the server gets to the release only after the lease has expired.
+func TestLockSucceedsIfItsLeaseExpiresAfterTheJob(t *testing.T) {
+	t.Parallel()
+	s := newPeer(t, nil, scripted.After(3*time.Second, scripted.NotHeld()))
+	s.Script(scripted.Honest())
+	job := servertest.StartJob(t, servertest.ClientCommand(nil, []string{"TICKETING_ADDR=" + s.addr}, "lock", "k", "--lease=3s", "--grace=0s", "--", "true"))
+	if _, stderr := job.Exits(exitOK); !strings.Contains(stderr, "release") {
+		t.Errorf("stderr is %q, want it to name the failed release", stderr)
 	}
 }
 

@@ -62,10 +62,10 @@ func TestLockJob(t *testing.T) {
 func TestLockSeveralKeys(t *testing.T) {
 	t.Parallel()
 	s := start(t, nil)
-	r := servertest.StartJob(t, servertest.ClientCommand(s, nil, "lock", "b", "--also=c,d", "--also=a", "--", "sh", "-c",
+	r := servertest.StartJob(t, servertest.ClientCommand(s, nil, "lock", "b", "--also=c", "--also=a", "--", "sh", "-c",
 		`echo "$TICKETING_KEY $TICKETING_TOKEN"; echo ready; exec sleep 60`))
 	r.AwaitStdout(0, "ready\n")
-	for _, key := range []string{"a", "b", "c,d"} {
+	for _, key := range []string{"a", "b", "c"} {
 		if !s.Holds(key) {
 			t.Errorf("%s is free", key)
 		}
@@ -75,13 +75,13 @@ func TestLockSeveralKeys(t *testing.T) {
 		t.Errorf("stdout %q", stdout)
 	}
 	r.Signal(syscall.SIGKILL) // the guard releases all of them
-	for _, key := range []string{"a", "b", "c,d", "a0"} {
+	for _, key := range []string{"a", "b", "c", "a0"} {
 		if err := servertest.ClientCommand(s, nil, "acquire", key, "--wait=60s").Run(); err != nil {
 			t.Errorf("%s: %v", key, err)
 		}
 	}
 	var a, b, c int
-	if n, err := fmt.Sscanf(r.Out.String(), "a b c,d %d %d %d\n", &a, &b, &c); n != 3 || a >= b || b >= c {
+	if n, err := fmt.Sscanf(r.Out.String(), "a b c %d %d %d\n", &a, &b, &c); n != 3 || a >= b || b >= c {
 		t.Errorf("stdout %q: %v", r.Out.String(), err)
 	}
 }

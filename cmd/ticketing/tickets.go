@@ -77,15 +77,15 @@ func (all tickets) startRelease() {
 	}
 }
 
-// release releases all keys at once, so that their timeouts do not add up. It returns their joined errors.
-func (all tickets) release(ctx context.Context) error {
+// release releases all keys at once, so that their timeouts do not add up. It returns each ticket's error.
+func (all tickets) release(ctx context.Context) []error {
 	errs := make([]error, len(all))
 	var wg sync.WaitGroup
 	for i, t := range all {
 		wg.Go(func() { errs[i] = t.Release(ctx) })
 	}
 	wg.Wait()
-	return errors.Join(errs...)
+	return errs
 }
 
 func (all tickets) earliestExpiry() time.Time {

@@ -62,7 +62,7 @@ func TestKeysInAnyOrderCauseNoDeadlock(t *testing.T) {
 				for _, k := range order {
 					owners[k].Add(-1)
 				}
-				if err := all.release(t.Context()); err != nil {
+				if err := errors.Join(all.release(t.Context())...); err != nil {
 					t.Error(err)
 				}
 			})
@@ -170,7 +170,7 @@ func TestReleasesShareOneTimeout(t *testing.T) {
 		srv.HangDials(math.MaxInt8)
 		srv.Conns()[0].Cut()
 		begun := time.Now()
-		err = all.release(t.Context())
+		err = errors.Join(all.release(t.Context())...)
 		if took := time.Since(begun); took != 5*time.Second {
 			t.Errorf("the releases took %v, want 5s", took)
 		}

@@ -263,7 +263,7 @@ func TestLockOfWhatIsNoProgram(t *testing.T) {
 	}
 }
 
-// The exit code is that of the command, so only the message shows that the job was cut short.
+// Without --keep, the exit code is that of the command, so only the message shows that the job was cut short.
 func TestLockNamesLeftoversThatGetASignal(t *testing.T) {
 	t.Parallel()
 	r := lockUp(t, servertest.Start(t), []string{"--linger=1h"}, "sh", "-c",

@@ -29,6 +29,16 @@ func Add(signals chan<- os.Signal, all []syscall.Signal) {
 	}
 }
 
+// Drain empties a channel from Catch, and returns its signals. They include those that this process has
+// received, but that the runtime had yet to deliver.
+func Drain(signals <-chan os.Signal) (all []syscall.Signal) {
+	signal.Stop(make(chan os.Signal)) // waits for deliveries in progress, to any channel
+	for len(signals) > 0 {
+		all = append(all, (<-signals).(syscall.Signal))
+	}
+	return all
+}
+
 // interruption is the cause of a context that a signal has canceled.
 type interruption struct{ signal syscall.Signal }
 

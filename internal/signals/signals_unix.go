@@ -11,11 +11,11 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Terminating lists the catchable signals that ask a process to terminate.
-var Terminating = []syscall.Signal{
-	syscall.SIGINT, syscall.SIGTERM, syscall.SIGHUP, syscall.SIGQUIT,
-	syscall.SIGUSR1, syscall.SIGUSR2, syscall.SIGALRM,
-}
+// Stopping lists the signals that ask a job to stop.
+var Stopping = []syscall.Signal{syscall.SIGINT, syscall.SIGTERM, syscall.SIGHUP, syscall.SIGQUIT}
+
+// Terminating adds the signals that terminate a process only if it has no use for them.
+var Terminating = append([]syscall.Signal{syscall.SIGUSR1, syscall.SIGUSR2, syscall.SIGALRM}, Stopping...)
 
 // Name returns the name of a signal, such as SIGTERM.
 func Name(s syscall.Signal) string { return unix.SignalName(s) }

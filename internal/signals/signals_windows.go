@@ -2,8 +2,11 @@ package signals
 
 import "syscall"
 
-// Terminating lists the signals that ask a process to terminate: Ctrl-C, and the closing of its console window.
-var Terminating = []syscall.Signal{syscall.SIGINT, syscall.SIGTERM}
+// Stopping lists the signals that ask a job to stop: Ctrl-C, and the closing of its console window.
+var Stopping = []syscall.Signal{syscall.SIGINT, syscall.SIGTERM}
+
+// Terminating lists the signals that terminate a process. Windows has no others.
+var Terminating = Stopping
 
 // Name returns the name of a signal.
 func Name(s syscall.Signal) string { return s.String() }

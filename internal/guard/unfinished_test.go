@@ -1,0 +1,188 @@
+package guard
+
+import (
+	"fmt"
+	"strings"
+	"syscall"
+	"testing"
+
+	"ticketing.example/internal/test/need"
+	"ticketing.example/internal/test/servertest"
+)
+
+// These tests are about jobs that may be unfinished although CMD has exited 0.
+
+// afterCMD is a script's worker that says "ready" once the script has exited, and then stays.
+const afterCMD = `(while kill -0 $$ 2>/dev/null; do sleep 0.01; done; echo ready; exec sleep 600) &`
+
+func wantLocked(t *testing.T, s *servertest.Server, want bool, keys ...string) {
+	t.Helper()
+	for _, key := range keys {
+		if got := s.Holds(key); got != want {
+			t.Errorf("%q is locked: %v, want %v", key, got, want)
+		}
+	}
+}
+
+func TestAStoppedJobIsNotKept(t *testing.T) {
+	t.Parallel()
+	for _, c := range []struct {
+		flags  string
+		signal syscall.Signal
+		code   int // CMD's
+		want   int
+		kept   bool
+	}{
+		{"--keep=10m", syscall.SIGTERM, 0, 143, false},
+		{"--keep=10m", syscall.SIGINT, 0, 130, false},
+		{"--keep=10m", syscall.SIGHUP, 0, 129, false},
+		{"--keep=10m", syscall.SIGQUIT, 0, 131, false},
+		{"--keep=10m --atomic", syscall.SIGTERM, 0, 143, false},
+		{"--keep=10m", syscall.SIGTERM, 7, 7, false},
+		{"--keep=10m", syscall.SIGUSR1, 0, 0, true},
+		{"--keep=10m", syscall.SIGUSR2, 0, 0, true},
+		{"--keep=10m", syscall.SIGALRM, 0, 0, true},
+		{"--keep=10m", syscall.SIGWINCH, 0, 0, true},
+		{"", syscall.SIGTERM, 0, 0, false},
+	} {
+		t.Run(fmt.Sprint(c), func(t *testing.T) {
+			t.Parallel()
+			s := servertest.Start(t)
+			r := lockUp(t, s, strings.Fields("-E0 --also=other "+c.flags), "probe", "signals", "1", fmt.Sprint(c.code))
+			r.Signal(c.signal)
+			_, stderr := r.Exits(c.want)
+			if says, want := strings.Contains(stderr, "told the job to stop"), c.want != c.code; says != want {
+				t.Errorf("stderr %q names the stop: %v, want %v", stderr, says, want)
+			}
+			wantLocked(t, s, c.kept, "k", "other")
+		})
+	}
+}
+
+// A supervisor that signals every process may end CMD before a watcher has handled its own signal.
+func TestAJobThatIsStoppedDirectlyIsNotKept(t *testing.T) {
+	t.Parallel()
+	for _, signalled := range []string{"lock", "guard"} {
+		t.Run(signalled, func(t *testing.T) {
+			t.Parallel()
+			s := servertest.Start(t)
+			r := lockUp(t, s, []string{"--keep=10m"}, "probe", "ends")
+			guard := guardOf(t, r)
+			watcher := map[string]int{"lock": r.Cmd.Process.Pid, "guard": guard}[signalled]
+			need.Require(t, syscall.Kill(watcher, syscall.SIGTERM))
+			servertest.Until(func() bool { return !readSignalSet(watcher, "ShdPnd").has(syscall.SIGTERM) })
+			for _, pid := range readChildren(guard) {
+				syscall.Kill(pid, syscall.SIGTERM)
+			}
+			r.Exits(exitSignal + int(syscall.SIGTERM))
+			wantLocked(t, s, false, "k")
+		})
+	}
+}
+
+// CMD has the foreground, so neither ticketing lock nor the guard gets these signals.
+func TestAJobThatIsStoppedAtTheKeyboardIsNotKept(t *testing.T) {
+	t.Parallel()
+	for typed, code := range map[string]string{ctrlC: "130", ctrlBackslash: "131"} {
+		s := servertest.Start(t)
+		r, keyboard := servertest.StartOnTerminal(t, s, `trap : INT; sh -c 'ticketing lock k --keep=10m -- probe ends'; echo "code $?"; read end`)
+		r.AwaitStdout(0, "ready\n")
+		keyboard.Type(typed)
+		r.AwaitStdout(0, "code "+code+"\n")
+		wantLocked(t, s, false, "k")
+	}
+}
+
+// The supervisor's SIGKILL follows its SIGTERM, or comes while a worker lingers. The guard must release the key.
+func TestAnUnfinishedJobIsNotKeptIfLockIsKilled(t *testing.T) {
+	t.Parallel()
+	for name, c := range map[string]struct {
+		script string
+		before func(*servertest.Job)
+	}{
+		"a worker lingers": {afterCMD, func(*servertest.Job) {}},
+		"a daemon remains after SIGTERM": {
+			`trap "exit 0" TERM; setsid sh -c 'echo ready; while kill -0 $0; do sleep 0.01; done; echo orphaned; sleep 600' $$ & wait`,
+			func(r *servertest.Job) {
+				r.Signal(syscall.SIGTERM)
+				r.AwaitStdout(0, "orphaned\n")
+			},
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			s := servertest.Start(t)
+			r := lockUp(t, s, []string{"--keep=10m", "--linger=1h"}, "sh", "-c", c.script)
+			c.before(r)
+			r.Signal(syscall.SIGKILL)
+			r.AwaitExit() // of the guard too
+			wantLocked(t, s, false, "k")
+		})
+	}
+}
+
+func TestLeftoversThatAreTerminated(t *testing.T) {
+	t.Parallel()
+	const (
+		worker = `sleep 600 & echo ready;`
+		daemon = `setsid sh -c 'sleep 600 & (sleep 600 &)'; echo ready;`
+		group  = `bash -c 'set -m; sleep 600 &'; echo ready;`
+	)
+	need.Tool(t, "bash")
+	for name, c := range map[string]struct {
+		flags, script string
+		want          int
+		kept          bool
+	}{
+		"a worker":                  {"--linger=100ms", worker, exitOverran, false},
+		"a worker in another group": {"--linger=100ms", group, exitOverran, false},
+		"a worker and daemons":      {"--linger=100ms", daemon + worker, exitOverran, false},
+		"with --keep":               {"--linger=100ms --keep=10m", worker, exitOverran, true},
+		"a set with --keep":         {"--linger=100ms --keep=10m --atomic", worker, exitOverran, true},
+		"only daemons":              {"--linger=100ms --keep=10m", daemon, 0, true},
+		"--linger is 0":             {"--linger=0s --keep=10m", worker, 0, true},
+		"CMD fails":                 {"--linger=100ms --keep=10m", worker + "exit 3", 3, false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			s := servertest.Start(t)
+			_, stderr := lockUp(t, s, strings.Fields("-E0 --also=other "+c.flags), "sh", "-c", c.script).Exits(c.want)
+			if says, want := strings.Contains(stderr, "this is the only report"), c.kept && c.want != 0; says != want {
+				t.Errorf("stderr %q says that no run follows: %v, want %v", stderr, says, want)
+			}
+			wantLocked(t, s, c.kept, "k", "other")
+		})
+	}
+}
+
+// CMD answers the signal with exit code 0, and leaves a worker that ignores it.
+func TestLeftoversOfAStoppedJob(t *testing.T) {
+	t.Parallel()
+	const script = `trap "exit 0" TERM INT; (trap "" TERM INT; echo ready; exec sleep 600) & wait`
+	for keep, want := range map[string]int{"0s": 0, "10m": exitSignal + int(syscall.SIGTERM)} {
+		s := servertest.Start(t)
+		r := lockUp(t, s, []string{"--keep=" + keep, "--linger=100ms", "--grace=0s"}, "sh", "-c", script)
+		r.Signal(syscall.SIGTERM)
+		r.Exits(want)
+		wantLocked(t, s, false, "k")
+	}
+	r, keyboard := servertest.StartOnTerminal(t, servertest.Start(t), `set -m; ticketing lock k --linger=100ms --grace=0s -- sh -c "$0"; echo "code $?"`, script)
+	r.AwaitStdout(0, "ready\n")
+	keyboard.Type(ctrlC)
+	r.AwaitStdout(0, "code 0\n")
+}
+
+func TestAWorkerThatIsStoppedWhileItLingersIsNotKept(t *testing.T) {
+	t.Parallel()
+	s := servertest.Start(t)
+	r := lockUp(t, s, []string{"--keep=10m", "--linger=1h"}, "sh", "-c", afterCMD)
+	r.Signal(syscall.SIGTERM)
+	r.Exits(exitSignal + int(syscall.SIGTERM))
+	wantLocked(t, s, false, "k")
+}
+
+func TestTheLeaseExpiresWhileAWorkerLingers(t *testing.T) {
+	t.Parallel()
+	r := lockUp(t, servertest.Start(t, noRenewals), []string{shortLease, "--linger=1h"}, "sh", "-c", afterCMD)
+	r.Exits(exitLeaseExpired)
+}
