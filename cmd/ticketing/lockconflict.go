@@ -9,7 +9,10 @@ import (
 )
 
 // heldError marks an acquire that failed because another client held the key.
-type heldError struct{ error }
+type heldError struct {
+	error
+	holderDisconnected bool // the holder is known to have gone, without a release or a keep
+}
 
 func (e heldError) Unwrap() error { return e.error }
 
@@ -25,9 +28,14 @@ func (c *optionalCode) Decode(ctx *kong.DecodeContext) error {
 	return c.value.Decode(ctx)
 }
 
-// skipQuietly turns a heldError into a silent exit with --conflict-exit-code, if that flag is given.
+// skipQuietly turns a heldError into a silent exit with --conflict-exit-code, if that flag is given. A job with
+// --keep must run once, so it is not skipped for a holder that has gone without finishing it.
 func (c *lockCmd) skipQuietly(err error) error {
-	if _, held := errors.AsType[heldError](err); !held || !c.Conflict.given {
+	held, isHeld := errors.AsType[heldError](err)
+	if !isHeld || !c.Conflict.given {
+		return err
+	}
+	if held.holderDisconnected && c.Keep != 0 {
 		return err
 	}
 	return silentExit(c.Conflict.value)

@@ -1,10 +1,13 @@
 package main
 
 import (
+	"slices"
+	"strconv"
 	"strings"
 	"syscall"
 	"testing"
 
+	"ticketing.example/internal/test/need"
 	"ticketing.example/internal/test/servertest"
 )
 
@@ -19,7 +22,7 @@ func TestOnlyAConflictIsQuiet(t *testing.T) {
 			t.Errorf("%q: stdout %q, stderr %q", args, stdout, stderr)
 		}
 	}
-	servertest.StartJob(t, servertest.ClientCommand(s, nil, "acquire", "k", "--lease=250s")).Exits(exitOK)
+	startGatedJob(t, s, "")
 	for _, kind := range []string{"--keep=10m", "--shared", "--limit=2", "--also=a", "--also=a --atomic"} {
 		lock(0, "", append(strings.Fields(kind), "k", "--conflict-exit-code=0", "--", "echo", "was run")...)
 	}
@@ -33,6 +36,64 @@ func TestOnlyAConflictIsQuiet(t *testing.T) {
 	lock(exitNoSession, "could not connect", "k", "-E0", "--wait=1s", "--", "true")
 	s = s.Restart()
 	lock(exitNoSession, "paused after a crash", "free", "-E0", "--", "true")
+}
+
+// rerun starts the cron job on k again, and returns its exit code and its output.
+func rerun(t *testing.T, s *servertest.Server, flags string) (code int, output string) {
+	t.Helper()
+	args := slices.Concat([]string{"lock", "k", "--wait=0s", "-E0"}, strings.Fields(flags), []string{"--", "echo", "was run"})
+	job := servertest.StartJob(t, servertest.ClientCommand(s, nil, args...))
+	job.AwaitExit()
+	return job.Cmd.ProcessState.ExitCode(), job.Out.String() + servertest.WithoutOutages(job.Err.String())
+}
+
+func wantSilentSkip(t *testing.T, s *servertest.Server, flags string) {
+	t.Helper()
+	if code, output := rerun(t, s, flags); code != exitOK || output != "" {
+		t.Errorf("with %q, the exit code is %d and the output %q, want a silent skip", flags, code, output)
+	}
+}
+
+// The job dies with its guard, as in a container that is killed, so nothing releases the key.
+func TestARetryBesideAKilledJobFails(t *testing.T) {
+	t.Parallel()
+	for _, keys := range []string{"", "--also=a", "--also=a --atomic"} {
+		s := start(t, nil)
+		flags := keys + " --keep=10m"
+		args := slices.Concat([]string{"lock", "k"}, strings.Fields(flags), []string{"--", "sh", "-c", "echo $PPID ready; exec sleep 600"})
+		job := servertest.StartJob(t, servertest.ClientCommand(s, nil, args...))
+		job.AwaitStdout(0, "ready\n")
+		wantSilentSkip(t, s, flags)
+
+		guard, err := strconv.Atoi(strings.Fields(job.Out.String())[0])
+		need.Require(t, err)
+		servertest.Pause(t, job.Cmd.Process.Pid)
+		need.Require(t, syscall.Kill(guard, syscall.SIGKILL))
+		job.Signal(syscall.SIGKILL)
+		job.AwaitExit()
+		s.AwaitMetric("ticketing_connections", 0)
+		code, output := rerun(t, s, flags)
+		if code != exitTimeout || !strings.Contains(output, "has disconnected; its lease expires in ") {
+			t.Errorf("with %q, the exit code is %d and the output %q, want 10 and the holder's state", flags, code, output)
+		}
+		wantSilentSkip(t, s, keys) // without --keep, no run is owed
+	}
+}
+
+// If MAX_HOLD is below the keep time, the lease alone keeps the key, and the server has seen no keep.
+func TestARetryBesideAFinishedJobIsSkipped(t *testing.T) {
+	t.Parallel()
+	for maxHold, keep := range map[string]string{"24h": "10m", "250s": "250s", "0s": "250s", "1m": "250s"} {
+		for _, keys := range []string{"", "--also=a", "--also=a --atomic"} {
+			s := start(t, []string{"MAX_HOLD=" + maxHold})
+			flags := keys + " --keep=" + keep
+			if code, output := rerun(t, s, flags); code != exitOK || output != "was run\n" {
+				t.Fatalf("MAX_HOLD=%s, %q: the first run's exit code is %d and its output %q, want success", maxHold, flags, code, output)
+			}
+			s.AwaitMetric("ticketing_connections", 0)
+			wantSilentSkip(t, s, flags)
+		}
+	}
 }
 
 func TestWaitingLineNamesTheHolder(t *testing.T) {
