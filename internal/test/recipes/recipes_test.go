@@ -544,9 +544,10 @@ func (k *kitchen) locksForAnHour(block int) {
 	}
 }
 
-// skipsAHeldKey adds -E 0 to the script's lock, which then succeeds without a token if the key is held.
+// skipsAHeldKey adds -E 0 to the script's lock, which then succeeds without a token if another run of the
+// script has the key.
 func (k *kitchen) skipsAHeldKey(block int) {
-	token, err := exec.Command("ticketing", "acquire", "deployment").Output()
+	token, err := exec.Command("ticketing", "lock", "deployment", "--keep=1h", "--", "printenv", "TICKETING_TOKEN").Output()
 	if err != nil {
 		k.Fatal(err)
 	}
