@@ -1,6 +1,7 @@
 package clustertest
 
 import (
+	"errors"
 	"os"
 	"os/exec"
 	"slices"
@@ -84,6 +85,38 @@ func TestSimultaneousOrdersBootstrapOnce(t *testing.T) {
 			t.Errorf("%+v: %d nodes have written a first snapshot, want 1", round, snapshots)
 		}
 	}
+}
+
+// n2 has backed n1's bid, and forgets that in a restart before the first snapshot arrives. n1 is then given up.
+func TestAFirstSnapshotThatWasGivenUpStaysOut(t *testing.T) {
+	t.Parallel()
+	c := servertest.NewCluster(t, 3, forOtherHosts...)
+	one, two, three := c.Nodes[0], c.Nodes[1], c.Nodes[2]
+	two.Start().Logs(0, "waiting for a cluster")
+	two.Kill()
+	empty := t.TempDir()
+	if err := os.CopyFS(empty, os.DirFS(two.Data)); err != nil {
+		t.Fatal(err)
+	}
+	two.Start()
+	startInit(t, one.Start(), "--force").Exits(0)
+	for _, key := range strings.Fields("a b c d e f g h") { // n1's log is the longer one
+		mustAcquireByCLI(t, joinClientAddrs(c), key)
+	}
+	one.Kill()
+	two.Kill()
+	if err := errors.Join(os.RemoveAll(two.Data), os.CopyFS(two.Data, os.DirFS(empty))); err != nil {
+		t.Fatal(err)
+	}
+
+	two.Start()
+	startInit(t, three.Start(), "--force").Exits(0)
+	mustAcquireByCLI(t, joinClientAddrs(c), "k")
+	three.Kill() // so n2's vote is free
+	wantContains(t, one.Start().Exits(1), "move CLUSTER_DATA_DIR away")
+	three.Start()
+	c.AwaitLeader()
+	servertest.Run(t, 10, "acquire", "k", "--wait=0s", "--addr="+joinClientAddrs(c))
 }
 
 // The first node would bootstrap by itself, as it does in the last release.
