@@ -31,12 +31,12 @@ func fencedMariaDB(t *testing.T) fencedStore {
 	db := startMariaDB(t)
 	session := func() *exec.Cmd { return db.session("bank") }
 	createBank(t, session(), create)
-	return fencedStore{session: session, begin: limit + "BEGIN;\n" + fence}
+	return fencedStore{session: session, begin: "BEGIN;\n" + limit + fence}
 }
 
 // startHolder begins a fenced transaction that may be idle for 3 s, and sends the statements.
 // The session stays open until the returned input is closed.
-func (s fencedStore) startHolder(t *testing.T, token, statements string) (*servertest.Job, io.Closer) {
+func (s fencedStore) startHolder(t *testing.T, token, statements string) (*servertest.Job, io.WriteCloser) {
 	t.Helper()
 	cmd := s.session()
 	input, err := cmd.StdinPipe()
@@ -51,7 +51,8 @@ func (s fencedStore) startHolder(t *testing.T, token, statements string) (*serve
 	return holder, input
 }
 
-// The page's limit on idle time rolls back a frozen holder, and spares one whose work only takes longer than the limit.
+// The page's limit on idle time rolls back a frozen holder's transfer, of which nothing commits when it continues.
+// It spares a holder whose work only takes longer than the limit.
 func TestIdleLimitOfAFence(t *testing.T) {
 	t.Parallel()
 	for name, start := range map[string]func(*testing.T) fencedStore{"PostgreSQL": fencedPostgres, "MariaDB": fencedMariaDB} {
@@ -60,17 +61,31 @@ func TestIdleLimitOfAFence(t *testing.T) {
 			store := start(t)
 
 			var frozen *servertest.Job
+			var rest io.WriteCloser
 			servertest.Conclusive(t, func() bool { // a stall of the machine can exceed the limit before the write
-				frozen, _ = store.startHolder(t, "41", "UPDATE account SET balance = 77 WHERE id = 1; SELECT 'written';")
+				frozen, rest = store.startHolder(t, "41", "UPDATE account SET balance = -77 WHERE id = 1; SELECT 'written';")
 				written := func() bool { return strings.Contains(frozen.Out.String(), "written") }
 				servertest.Until(func() bool { return written() || frozen.Err.String() != "" })
 				return written()
 			})
 			frozen.Signal(syscall.SIGSTOP)
-			next, input := store.startHolder(t, "42", "SELECT CONCAT('balance ', balance) FROM account WHERE id = 1; COMMIT;")
-			input.Close()
-			if out, _ := next.Exits(0); !strings.Contains(out, "balance 0\n") {
-				t.Errorf("the holder after a frozen one printed %q, want balance 0", out)
+			commit := func(statements string) string {
+				holder, input := store.startHolder(t, "42", statements+"COMMIT;")
+				input.Close()
+				out, _ := holder.Exits(0)
+				return out
+			}
+			commit("UPDATE account SET balance = balance - 5 WHERE id = 1; UPDATE account SET balance = balance + 5 WHERE id = 2;")
+			frozen.Signal(syscall.SIGCONT)
+			io.WriteString(rest, "UPDATE account SET balance = 77 WHERE id = 2; COMMIT; SELECT 'committed';\n")
+			rest.Close()
+			frozen.AwaitExit()
+			if strings.Contains(frozen.Out.String(), "committed") {
+				t.Errorf("the frozen holder printed %q, want its transaction to fail", frozen.Out)
+			}
+			const want = "balance -5\nbalance 5\n"
+			if out := commit("SELECT CONCAT('balance ', balance) FROM account ORDER BY id;"); !strings.Contains(out, want) {
+				t.Errorf("after both transfers, the accounts have %q, want %q", out, want)
 			}
 
 			const pause = "\\! sleep 1\nSELECT 1;\n" // both shells run the command, so the session is idle meanwhile
