@@ -2,8 +2,6 @@ package main
 
 import (
 	"net"
-	"slices"
-	"strings"
 
 	"ticketing.example/internal/credentials"
 	"ticketing.example/internal/setting"
@@ -15,31 +13,8 @@ func (c *serveCmd) checkPeerTLS(peerAddrs []string) (credentials.PeerNames, erro
 	if err != nil {
 		return nil, err
 	}
-	files := credentials.NodeTLS{Cert: c.ClusterTLSCertFile, Key: c.ClusterTLSKeyFile, CA: c.ClusterTLSCAFile, Names: names}
-	if err := files.Check(); err != nil {
-		return nil, err
-	}
-	if names == nil && c.ClusterTLSCAFile.Given {
-		return nil, refuseForeignCA(c.ClusterTLSCAFile.Value, peerAddrs)
-	}
-	return names, nil
-}
-
-// refuseForeignCA refuses a CA that may sign for applications too. Their certificates would open the peer port.
-func refuseForeignCA(caFile string, peerAddrs []string) error {
-	subject := credentials.ForeignCA(caFile)
-	if subject == "" {
-		return nil
-	}
-	var hosts []string
-	for _, addr := range peerAddrs {
-		if host, _, _ := net.SplitHostPort(addr); !slices.Contains(hosts, host) {
-			hosts = append(hosts, host)
-		}
-	}
-	return setting.Refuse("CLUSTER_TLS_CA_FILE (--cluster-tls-ca-file)", caFile, "every certificate of the CA "+subject+" could act as a member; "+
-		"set CLUSTER_TLS_PEER_NAMES="+strings.Join(hosts, ",")+" on all members, with the host of any that was added later; "+
-		"first reissue each wildcard certificate for its own host (docs/operating/certificates.md)")
+	files := credentials.NodeTLS{Cert: c.ClusterTLSCertFile, Key: c.ClusterTLSKeyFile, CA: c.ClusterTLSCAFile, Names: names, PeerAddrs: peerAddrs}
+	return names, files.Check()
 }
 
 // peerNames parses CLUSTER_TLS_PEER_NAMES.

@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"ticketing.example/internal/printable"
+	"ticketing.example/internal/setting"
 )
 
 // maxShownNames bounds the bytes of a certificate's names in a message.
@@ -50,14 +51,25 @@ func hasExactName(cert *x509.Certificate, name string) bool {
 // nodesCAName is the common name of the members' CA that "ticketing certs" creates. It signs nothing else.
 const nodesCAName = "Ticketing nodes authority"
 
-// ForeignCA returns the subject of a CA in the file that may also sign for others than members, or "" if there is none.
-func ForeignCA(peerCAFile string) string {
-	for _, ca := range ReadCertificates(peerCAFile) {
-		if ca.Subject.CommonName != nodesCAName {
-			return strconv.Quote(ca.Subject.String())
+// refuseForeignCA refuses a CA that may sign for applications too, unless Names keeps their certificates off the peer port.
+func (n *NodeTLS) refuseForeignCA() error {
+	if len(n.Names) > 0 {
+		return nil
+	}
+	cas := ReadCertificates(n.CA.Value)
+	foreign := slices.IndexFunc(cas, func(ca *x509.Certificate) bool { return ca.Subject.CommonName != nodesCAName })
+	if foreign < 0 {
+		return nil
+	}
+	var hosts []string
+	for _, addr := range n.PeerAddrs {
+		if host, _, _ := net.SplitHostPort(addr); !slices.Contains(hosts, host) {
+			hosts = append(hosts, host)
 		}
 	}
-	return ""
+	return setting.Refuse(nodeCA, n.CA.Value, "every certificate of the CA "+strconv.Quote(cas[foreign].Subject.String())+" could act as a member; "+
+		"set CLUSTER_TLS_PEER_NAMES="+strings.Join(hosts, ",")+" on all members, with the host of any that was added later; "+
+		"first reissue each wildcard certificate for its own host (docs/operating/certificates.md)")
 }
 
 // AcceptsClients reports whether the members' CAs accept what one of the clients' CAs issues: that CA has the key of

@@ -172,10 +172,13 @@ func (n *node) requestReload(ctx context.Context) error {
 	}
 }
 
-// checkPeerCertificate validates the cluster's TLS files. They need no reload, since each handshake reads
-// them, but a bad renewal would otherwise go unnoticed until the next handshake.
+// checkPeerCertificate validates the cluster's TLS files. A reload does not load them, but a bad renewal would
+// otherwise go unnoticed until the next handshake or start.
 func (n *node) checkPeerCertificate() error {
 	file := func(path string) setting.Text { return setting.Text{Given: path != "", Value: path} }
-	files := credentials.NodeTLS{Cert: file(n.Cluster.CertFile), Key: file(n.Cluster.KeyFile), CA: file(n.Cluster.CAFile), Names: n.PeerNames}
+	files := credentials.NodeTLS{
+		Cert: file(n.Cluster.CertFile), Key: file(n.Cluster.KeyFile), CA: file(n.Cluster.CAFile),
+		Names: n.PeerNames, PeerAddrs: n.Cluster.PeerAddrs(),
+	}
 	return files.Check()
 }

@@ -31,6 +31,39 @@ func TestASecretProtectsTheAdminPort(t *testing.T) {
 	h.run("cd /; runuser -u deploy -- ticketing keys free job --admin-token-file=/token; ticketing keys", "^job is free")
 }
 
+// A job with a secret file survives a rotation. One that has only the old secret is cut off.
+func TestOnlyAWholeCurrentSecretGetsIn(t *testing.T) {
+	s := newSite(t, first...)
+	s.run(prepare+three+"; cp prod/secrets old; cp old rotated; echo the-new-secret-of-this-test >new; "+apply, allServe)
+	for _, name := range []string{"old", "rotated"} {
+		s.run(`systemd-run --unit=` + name + ` --remain-after-exit --same-dir ticketing lock ` + name + ` --lease=15s --secret-file=` + name + client +
+			` -- sh -c 'touch ` + name + `.locked; until [ -e finish ]; do sleep 1; done'`)
+		s.eventually("[ -e " + name + ".locked ]")
+	}
+	s.run("cat old new >prod/secrets; "+apply, noRestart)
+	s.run("cp new rotated; cp new prod/secrets; "+apply, noRestart)
+	s.eventually(`[ "$(systemctl show -P ExecMainStatus old)" = 15 ]`)
+	s.run("touch finish")
+	s.eventually(`[ "$(systemctl show -P SubState rotated)" != running ]`)
+	s.run("systemctl show -P ExecMainStatus rotated", "^0$")
+
+	s.fails(`printf 'a\n\377random\000bytes\n' >prod/secrets; `+apply, "several lines and is not text")
+	s.each(first, "cat /etc/ticketing/secrets", "^the-new-secret")
+}
+
+// A company's CA signs for applications too.
+func TestAForeignCAReachesNoHost(t *testing.T) {
+	s := newSite(t, first...)
+	s.run(prepare+three+"; "+apply, allServe)
+	const refusal = "could act as a member; set CLUSTER_TLS_PEER_NAMES=10.0.0.1,10.0.0.2,10.0.0.3 "
+	s.fails("cat prod/clients-ca.crt >>prod/nodes-ca.crt; "+apply, refusal)
+	s.each(first, "grep -c BEGIN /etc/ticketing/nodes-ca.crt", "^1$")
+
+	s.hosts[2].write([]byte(s.run("cat prod/nodes-ca.crt")), "cat >/etc/ticketing/nodes-ca.crt")
+	s.hosts[2].fails("ticketing reload", refusal)
+	s.run("echo CLUSTER_TLS_PEER_NAMES=10.0.0.1,10.0.0.2,10.0.0.3 >>prod/common.env; "+apply, allServe)
+}
+
 // Ansible and the like install one host at a time, and leave the bootstrap to the operator.
 func TestInstallLeavesInitToTheOperator(t *testing.T) {
 	s := newSite(t, first...)
