@@ -29,7 +29,8 @@ var hostName = regexp.MustCompile(`^[\pL\pN_][\pL\pN_.-]*$`)
 // checkListenAddr checks an address that this node binds.
 func checkListenAddr(setting, addr string) error {
 	host, port, err := net.SplitHostPort(addr)
-	if err != nil || host == "" || port == "" || len(addr) > maxAddr {
+	hasBothParts := err == nil && host != "" && port != ""
+	if !hasBothParts || len(addr) > maxAddr {
 		return fmt.Errorf("%s=%q: must be host:port", setting, addr)
 	}
 	if _, err := netip.ParseAddr(host); err != nil && !hostName.MatchString(host) {

@@ -172,6 +172,7 @@ func (s *Server) refuseAnonymous(r *http.Request) (why string) {
 	return rule + s.tokenAdvice()
 }
 
+// howToSendAToken ends a refusal. The dashboard, which asks for the token itself, cuts it off (refusalText in page/api.js).
 const howToSendAToken = ": pass a readable --admin-token-file, or send Authorization: Bearer TOKEN"
 
 // tokenAdvice ends a sentence that asks for the admin token.

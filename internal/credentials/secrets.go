@@ -69,7 +69,8 @@ func (s *Secrets) fromValue() (*auth.Secrets, error) {
 func (s *Secrets) fromFile() (secrets *auth.Secrets, err error) {
 	data, err := readSmall(s.File.Value, MaxSecretFile)
 	terminated := strings.HasSuffix(string(auth.DecodeText(data)), "\n")
-	if err == nil && s.ForServer && s.endedWithNewline && !terminated {
+	lostItsNewline := s.endedWithNewline && !terminated
+	if err == nil && s.ForServer && lostItsNewline {
 		err = errors.New("it no longer ends with a newline, so it may be incomplete")
 	}
 	if err == nil {
@@ -100,8 +101,11 @@ func ParseForServer(data []byte) (*auth.Secrets, error) {
 
 // ReadableByAll reports whether every user of the machine can read the file of secrets.
 func (s *Secrets) ReadableByAll() bool {
+	if !s.File.Given || runtime.GOOS == "windows" { // Windows has no such modes
+		return false
+	}
 	info, err := os.Stat(s.File.Value)
-	return s.File.Given && err == nil && info.Mode().Perm()&0o004 != 0 && runtime.GOOS != "windows" // Windows has no such modes
+	return err == nil && info.Mode().Perm()&0o004 != 0
 }
 
 // IsLikelyComment reports whether the only line of a secret file starts with "# ". That line is the
