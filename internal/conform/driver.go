@@ -48,7 +48,7 @@ type request struct {
 	Keys []string `json:"keys,omitempty"`
 	Keep seconds  `json:"keep,omitempty"` // how long the keys stay locked after the work
 
-	Form string `json:"form,omitempty"` // job: hold, lock, lead or candidate
+	Form string `json:"form,omitempty"` // job: hold, try_hold, lock, lead or candidate
 	Step string `json:"step,omitempty"` // step: the work's next action; Call is the job's ID
 
 	Interval *seconds `json:"interval,omitempty"` // job: the time between two calls of a candidate's work

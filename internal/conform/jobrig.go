@@ -239,7 +239,7 @@ func (j *job) wantRenewals(continues bool) {
 func (r *run) tolerateStall(f func()) {
 	begun := time.Now()
 	err := r.catch(func(*run) { f() })
-	if _, skipped := err.(unsupportedError); err != nil && !skipped && time.Since(begun) > shortLease.duration()/2 {
+	if _, isSkip := err.(unsupportedError); err != nil && !isSkip && time.Since(begun) > shortLease.duration()/2 {
 		r.failSlow("%v", err)
 	} else if err != nil {
 		panic(failure{err})

@@ -88,7 +88,7 @@ func (j *job) expire() {
 	j.setAnswers(stepRelease, scripted.Then(scripted.Hold(scripted.Honest()), scripted.Released()))
 	frames := j.server.Frames()
 	lease := shortLease.duration()
-	if j.form != formLock {
+	if !j.isLock() {
 		lease -= lease / 10 // the other forms stop the work this much before the lease ends
 	}
 	time.Sleep(time.Until(frames[len(frames)-1].At.Add(lease)))
@@ -98,12 +98,12 @@ func (j *job) expire() {
 }
 
 // wantSent requires that a request of this kind has arrived if sends is set, and no other keep or release. It
-// tolerates the release of a lost lock.
+// tolerates the release of a lost lock, unless that has only expired, and may be kept.
 func (j *job) wantSent(m model, kind string, sends bool) {
 	sent := j.takeSent()
 	for _, other := range []string{stepKeep, stepRelease} {
 		got, want := slices.Contains(sent, other), sends && other == kind
-		releasesLostLock := m.state == stateLost && other == stepRelease
+		releasesLostLock := m.state == stateLost && other == stepRelease && !m.mayOutlastExpiry()
 		if got != want && !releasesLostLock {
 			j.r.fail("in the state %s, a %s was sent: %v, want %v", m.state, other, got, want)
 		}
@@ -209,7 +209,7 @@ func (r *run) runSequence(f form, kind request, s sequence) {
 	j.end(s.end, result)
 	switch {
 	case result == candidateAgain: // the lead form has run the work again
-	case j.expired && !slices.Contains(s.events, releaseAgain):
+	case j.expired && !j.mayOutlastExpiry() && !slices.Contains(s.events, releaseAgain):
 		j.r.until("the key is released, so that the next holder need not wait", func() bool {
 			return slices.ContainsFunc(j.server.Frames(), func(f scripted.Frame) bool { return kindOf(f) == stepRelease })
 		})
@@ -244,7 +244,7 @@ func tableCases() (all []Case) {
 // runSequences first asks the client under test for its declared deviations from the table.
 func (r *run) runSequences(m model, first event) {
 	m.differences = r.openJobs(request{Addresses: []string{unreachable}})
-	if m.form == formLock && m.has(noLockForm) {
+	if m.isLock() && m.has(noLockForm) {
 		return
 	}
 	for i, s := range sequences(m, first) {

@@ -75,22 +75,19 @@ var transitions = []transition{
 
 // A driver may declare these deviations from the table, which published clients have. §9.8 describes each.
 const (
-	heldAfterKeep       = "held_after_keep"
-	releasesKeptKey     = "releases_kept_key"
-	releasesAfterDoubt  = "releases_after_doubt"
-	lockRepeatsError    = "lock_repeats_error"
-	repeatsReleasedLead = "repeats_released_lead"
-	cancelEndsHeld      = "cancel_ends_held"
-	stopsByException    = "stops_by_exception"
-	noCancel            = "no_cancel"
-	noLockForm          = "no_lock_form"
-	firstEndCounts      = "first_end_counts"
-	releaseReportsLoss  = "release_reports_loss"
-	interruptEndsLead   = "interrupt_ends_lead"
+	heldAfterKeep      = "held_after_keep"
+	lockRepeatsError   = "lock_repeats_error"
+	cancelEndsHeld     = "cancel_ends_held"
+	stopsByException   = "stops_by_exception"
+	noCancel           = "no_cancel"
+	noLockForm         = "no_lock_form"
+	firstEndCounts     = "first_end_counts"
+	releaseReportsLoss = "release_reports_loss"
+	interruptEndsLead  = "interrupt_ends_lead"
 )
 
 var knownDifferences = []string{
-	heldAfterKeep, releasesKeptKey, releasesAfterDoubt, lockRepeatsError, repeatsReleasedLead, cancelEndsHeld,
+	heldAfterKeep, lockRepeatsError, cancelEndsHeld,
 	stopsByException, noCancel, noLockForm, firstEndCounts, releaseReportsLoss, interruptEndsLead,
 }
 
@@ -98,7 +95,7 @@ type differences []string
 
 func (d differences) has(name string) bool { return slices.Contains(d, name) }
 
-// form is the client API that runs the work: hold, lock (the block form of acquire) or lead (leader election).
+// form is the client API that runs the work: hold, try_hold, lock (the block form of acquire) or lead (leader election).
 type form struct {
 	call  string
 	keeps bool // the call has the keep option
@@ -108,9 +105,15 @@ var (
 	formHold     = form{call: "hold"}
 	formHoldKeep = form{call: "hold", keeps: true}
 	formLock     = form{call: "lock"}
+	formLockKeep = form{call: "lock", keeps: true}
 	formLead     = form{call: "lead"}
-	forms        = []form{formHold, formHoldKeep, formLock, formLead}
+	formTry      = form{call: "try_hold"}
+	formTryKeep  = form{call: "try_hold", keeps: true}
+
+	forms = []form{formHold, formHoldKeep, formLock, formLead} // those that play the whole table
 )
+
+func (f form) isLock() bool { return f.call == formLock.call }
 
 func (f form) String() string {
 	if f.keeps {
@@ -137,6 +140,7 @@ const (
 	leaseExpired   = "expired"
 	releaseFailed  = "release_failed"
 	cancelled      = "cancelled"
+	skipped        = "skipped"
 	candidateAgain = "a second run" // lead ran the work again; no driver reports this result
 )
 
@@ -193,7 +197,7 @@ func (m model) after(e event) (model, string) {
 
 // held reports whether the ticket should say that it is held.
 func (m model) held() bool {
-	if m.cancelled && m.has(cancelEndsHeld) && m.form != formLock {
+	if m.cancelled && m.has(cancelEndsHeld) && !m.isLock() {
 		return false
 	}
 	return m.state == stateHeld || m.has(heldAfterKeep) && slices.Contains(unreleased, m.state)
@@ -203,7 +207,7 @@ func (m model) held() bool {
 // or a loss. A loss counts only in hold and lead, and only if no keep may have been executed.
 func (m model) possibleEndings() []string {
 	lost := m.state == stateLost
-	lossCounts := m.form != formLock && !m.mayHaveKept
+	lossCounts := !m.isLock() && !m.mayHaveKept
 	stoppedByCancel := m.cancelled && !lost
 	stoppedByLoss := !m.cancelled && lost && lossCounts
 	if m.stopSignals == 1 && (stoppedByCancel || stoppedByLoss) {
@@ -212,14 +216,20 @@ func (m model) possibleEndings() []string {
 	return []string{stepReturn, stepFail}
 }
 
+// mayBeUnfinished reports whether work that returns must not count as done, because it was cancelled (§9.3).
+func (m model) mayBeUnfinished() bool {
+	return m.keeps && m.cancelled && !m.mayHaveKept && !m.has(stopsByException)
+}
+
+// mayOutlastExpiry reports whether the ticket has expired, but a doubtful keep may still lock the key.
+func (m model) mayOutlastExpiry() bool { return m.expired && m.mayHaveKept }
+
 // finalRequest returns what the client sends when the work has ended: stepKeep, stepRelease or "".
 func (m model) finalRequest(end string) string {
 	switch {
-	case m.keeps && end == stepReturn && slices.Contains(protected, m.state):
+	case m.keeps && end == stepReturn && slices.Contains(protected, m.state) && !m.mayBeUnfinished():
 		return stepKeep
-	case m.state == stateHeld, m.state == stateDoubtfulRelease,
-		m.state == stateKept && m.has(releasesKeptKey) && m.call != formHold.call,
-		m.state == stateDoubtfulKeep && m.has(releasesAfterDoubt):
+	case m.state == stateHeld, m.state == stateDoubtfulRelease:
 		return stepRelease
 	}
 	return ""
@@ -231,7 +241,7 @@ func (m model) outcome(end string, failed bool) string {
 	lost := m.state == stateLost
 	interruptsLead := m.form == formLead && m.has(interruptEndsLead)
 	// The form lock succeeds after a loss if the server confirms the release, or if the work has had the error.
-	lockHidesLoss := m.expired || m.lossReported && !m.has(lockRepeatsError)
+	lockHidesLoss := m.expired && !m.mayOutlastExpiry() || m.lossReported && !m.has(lockRepeatsError)
 	switch {
 	case m.form == formLead && m.leadsAgain(end):
 		return candidateAgain
@@ -241,9 +251,11 @@ func (m model) outcome(end string, failed bool) string {
 		return workFailed
 	case m.form == formLead:
 		return done
-	case lost && m.form == formLock && lockHidesLoss:
+	case m.mayBeUnfinished() && !lost:
+		return cancelled
+	case lost && m.isLock() && lockHidesLoss:
 		return done
-	case lost && m.form != formLock && !m.has(releaseReportsLoss):
+	case lost && !m.isLock() && !m.has(releaseReportsLoss):
 		return leaseExpired
 	case lost || failed:
 		return releaseFailed
@@ -253,11 +265,8 @@ func (m model) outcome(end string, failed bool) string {
 
 // leadsAgain reports whether lead stands for election again after the step end.
 func (m model) leadsAgain(end string) bool {
-	switch {
-	case m.cancelled || m.mayHaveKept:
+	if m.cancelled || m.mayHaveKept || m.state != stateLost {
 		return false
-	case m.state == stateLost:
-		return end == stepStop || !m.has(stopsByException)
 	}
-	return m.has(repeatsReleasedLead) && (m.state == stateReleased || m.state == stateDoubtfulRelease)
+	return end == stepStop || !m.has(stopsByException)
 }

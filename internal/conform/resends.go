@@ -66,7 +66,7 @@ var resendCases = []Case{
 			j.awaitFree("k")
 
 			j = r.newJob(formHold)
-			j.begin(request{Keep: 1}, 30) // the keep time ends during the work, so the job releases
+			j.begin(request{Keep: 1, Wait: new(seconds)}, 30) // the keep time ends during the work, so the job releases
 			j.step(request{Step: stepSleep, Wait: new(seconds(1.2))})
 			j.endUnanswered(scripted.Honest())
 			j.awaitFree("k")

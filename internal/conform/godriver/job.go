@@ -10,7 +10,7 @@ import (
 )
 
 // differences are the Go client's deviations from the rules for jobs (docs/reference/client-rules.md §9.8).
-var differences = []string{"held_after_keep", "releases_kept_key", "releases_after_doubt", "lock_repeats_error"}
+var differences = []string{"held_after_keep", "lock_repeats_error"}
 
 var errWork = errors.New("the work has failed")
 
@@ -20,6 +20,12 @@ func (d *driver) job(ctx context.Context, c *client.Client, q *request) report {
 	switch q.Form {
 	case "lead":
 		return outcome(c.Lead(ctx, q.Keys[0], work, q.options()...))
+	case "try_hold":
+		ran, err := c.TryHoldSet(ctx, q.Keys, work, q.options()...)
+		if !ran && err == nil {
+			return report{Result: "skipped"}
+		}
+		return outcome(err)
 	case "lock":
 		return outcome(c.Do(ctx, q.Keys[0], 0, work, append(q.options(), client.AutoExtend())...))
 	}

@@ -1,0 +1,125 @@
+package conform
+
+import (
+	"slices"
+	"time"
+
+	"ticketing.example/client/scripted"
+	"ticketing.example/codec"
+)
+
+// unfinishedCases test that no job reports success if it is half done, and that none runs twice or beside another.
+var unfinishedCases = []Case{
+	{
+		Name: "try-hold with keep fails if the holder has disconnected, and otherwise skips",
+		Rule: "client-rules.md §8.8",
+		Why:  "The retry of a killed job would report success, and nobody would do the work.",
+		run: func(r *run) {
+			for _, keys := range [][]string{{"k"}, {"a", "k"}} {
+				for _, f := range []form{formTryKeep, formHoldKeep, formHold} {
+					j := r.tryBehind((*scripted.Server).HoldDisconnected, f, keys)
+					j.wantNotGranted("timeout")
+					j.wantMessage("has disconnected")
+					j.wantMessage("expires in")
+				}
+				r.tryBehind((*scripted.Server).HoldDisconnected, formTry, keys).want(skipped)
+				r.tryBehind((*scripted.Server).Hold, formTryKeep, keys).want(skipped)
+			}
+		},
+	},
+	{
+		Name: "try-hold with keep skips if it cannot learn who holds the key",
+		Rule: "client-rules.md §8.8",
+		Why:  "The job is probably running elsewhere, and a false alarm would teach people to ignore the true ones.",
+		run: func(r *run) {
+			j := r.newJob(formTryKeep)
+			j.server.HoldDisconnected("k", time.Hour)
+			j.setAnswers(otherRequests, on(codec.OpInspect, denied))
+			j.begin(request{Wait: new(seconds)}, 30)
+			j.want(skipped)
+		},
+	},
+	{
+		Name: "try-hold and lock do not keep cancelled work",
+		Rule: "client-rules.md §9.3",
+		Why:  "It may be half done, and its replacement would skip it.",
+		run: func(r *run) {
+			for _, f := range []form{formTryKeep, formLockKeep} {
+				r.runSequences(model{form: f, state: stateHeld}, cancellation)
+			}
+		},
+	},
+	{
+		Name: "a job whose keep time is over does not release a key that its work may have kept",
+		Rule: "client-rules.md §9.3",
+		Why:  "The job would run again within the time that its work has asked for.",
+		run: func(r *run) {
+			j := r.newJob(formHold)
+			j.begin(request{Keep: 0.1, Wait: new(seconds)}, 30)
+			j.inject(keepUnanswered)
+			j.step(request{Step: stepSleep, Wait: new(seconds(0.2))})
+			j.end(stepReturn, done)
+			if slices.Contains(j.takeSent(), stepRelease) {
+				r.fail("the key was released")
+			}
+		},
+	},
+	{
+		Name: "a wait that is not below the keep time is refused, except for a rate limit",
+		Rule: "client-rules.md §8.1",
+		Why:  "A second host would wait until the key is free, and run the job again.",
+		run: func(r *run) {
+			wait := new(seconds(10))
+			for _, f := range []form{formHold, formTry, formLock} {
+				j := r.newJob(f)
+				if f.isLock() && j.has(noLockForm) {
+					continue
+				}
+				refused := []request{{Wait: wait, Keep: 10}, {Wait: wait, Keep: 9}}
+				accepted := []request{{Wait: wait, Keep: 11}}
+				if !f.isLock() {
+					refused = append(refused, request{Wait: wait, Keep: 10, Shared: true}, request{Wait: wait, Keep: 10, Keys: []string{"a", "b"}})
+					accepted = append(accepted, request{Wait: wait, Keep: 5, Limit: new(1)}, request{Wait: wait, Keep: 5, Limit: new(2)})
+				}
+				for _, q := range refused {
+					j.wantRefusal(q)
+					j.wantMessage("wait")
+					j.wantMessage("keep")
+				}
+				for _, q := range accepted {
+					j = r.newJob(f)
+					j.begin(q, 30)
+					j.end(stepReturn, done)
+				}
+			}
+		},
+	},
+	{
+		Name: "lead refuses a limit, shared and keep",
+		Rule: "client-rules.md §6.4",
+		Why:  "There would be several leaders, or the key would be free although the caller has asked to keep it.",
+		run: func(r *run) {
+			for _, q := range []request{{Limit: new(2)}, {Shared: true}, {Keep: keepTime}} {
+				r.newJob(formLead).wantRefusal(q)
+			}
+		},
+	},
+}
+
+// tryBehind begins a job with wait 0, after hold has locked the key k.
+func (r *run) tryBehind(hold func(*scripted.Server, string, time.Duration), f form, keys []string) *job {
+	j := r.newJob(f)
+	hold(j.server.Server, "k", time.Hour)
+	j.begin(request{Keys: keys, Wait: new(seconds)}, 30)
+	return j
+}
+
+// wantRefusal requires that a job with the options of q fails before it sends a request.
+func (j *job) wantRefusal(q request) {
+	j.begin(q, 30)
+	j.queue(request{Step: stepReturn}) // for a client that runs the work
+	j.want(notExecuted)
+	if n := len(j.server.Frames()); n > 0 {
+		j.r.fail("%s: %d requests were sent, want none", j.what, n)
+	}
+}
