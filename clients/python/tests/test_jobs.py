@@ -126,6 +126,21 @@ class ThreadsTest(unittest.TestCase):
         lead = AsyncClient(server.address).lead("generator", cast(Any, work))
         self.assertRaisesRegex(InvalidInputError, "generator", asyncio.run, lead)
 
+    def test_a_leader_that_returns_a_generator_fails(self) -> None:
+        def rows(_: object) -> Iterator[None]:
+            yield
+
+        async def lead() -> None:
+            async with AsyncClient(server.address) as client:
+                await client.lead("lazy", lambda ticket: asyncio.to_thread(rows, ticket))
+
+        with self.assertLogs("ticketing"):
+            with self.assertRaisesRegex(InvalidInputError, "returned a generator.*iterate"):
+                self.client.lead("lazy", lambda ticket: rows(ticket))
+            with self.assertRaisesRegex(InvalidInputError, "returned a generator.*iterate"):
+                asyncio.run(lead())
+        self.assertEqual(self.other.inspect("lazy").holders, 0)
+
     def test_a_leader_whose_keep_finds_the_lock_lost_is_a_candidate_again(self) -> None:
         def work(seconds: int, ticket: Ticket) -> None:
             tickets.append(ticket)

@@ -89,8 +89,20 @@ class ThreadsTest(unittest.TestCase):
         for client in (self.client, AsyncClient(server.address)):
             for form in FORMS:
                 with self.assertLogs("ticketing", "WARNING") as logs:
-                    self.assertTrue(form(client))
+                    form(client)
                 self.assertRegex(logs.output[0], "'k.*' was never locked.* with statement")
+
+    def test_a_block_as_a_condition_is_refused(self) -> None:
+        for client in (self.client, AsyncClient(server.address)):
+            for form in FORMS:
+                with self.assertRaisesRegex(TypeError, r"not locked.*with client.hold\(key\):.*try_hold"):
+                    if form(client):
+                        self.fail("the work has run without the lock")
+
+    def test_an_entered_block_is_true(self) -> None:
+        gate = self.client.hold("k")
+        with gate:
+            self.assertTrue(gate)
 
     def test_correct_uses_are_quiet(self) -> None:
         with self.assertNoLogs("ticketing", "WARNING"), contextlib.ExitStack() as stack:

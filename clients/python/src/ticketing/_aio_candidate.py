@@ -11,7 +11,7 @@ from ._candidacy import OVERRUN_POLL, SIGNAL_POLL, BaseCandidate, LeaderTerm
 from ._errors import TicketingError
 from ._inputs import Duration
 from ._nesting import begin_block, end_block
-from ._work import check_awaitable
+from ._work import check_awaitable, check_has_run
 
 if TYPE_CHECKING:
     from ._aio import AsyncClient, AsyncTicket
@@ -100,7 +100,7 @@ class AsyncCandidate(BaseCandidate):
         await self._supervise(ticket, term)
         rest = term.end()
         end_block(ticket)
-        if ticket._prepare_last_request(keeps=False):
+        if ticket._prepare_last_request(keep=0):
             with contextlib.suppress(TicketingError):  # the lease will expire
                 await ticket.release()
         return rest
@@ -125,7 +125,8 @@ class AsyncCandidate(BaseCandidate):
         try:
             while ticket.held:  # the work may have swallowed its cancellation
                 with term.step():
-                    await check_awaitable(self._work(ticket), "candidate")
+                    result = await check_awaitable(self._work(ticket), "candidate")
+                    check_has_run(result)
                 if ticket.held:
                     await asyncio.sleep(self._interval)
         except asyncio.CancelledError as error:
