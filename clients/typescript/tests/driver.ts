@@ -51,7 +51,7 @@ interface Request {
   ticket?: number;
   token: string;
   call: number;
-  form: "hold" | "lead" | "lock" | "candidate";
+  form: "hold" | "try_hold" | "lead" | "lock" | "candidate";
   interval?: number;
   step: string;
 }
@@ -144,7 +144,7 @@ async function control(request: Request): Promise<Report> {
     certificates: true,
     certificate_fallback: true,
     first_dial: true,
-    differences: ["repeats_released_lead", "cancel_ends_held"],
+    differences: ["cancel_ends_held"],
   };
 }
 
@@ -159,6 +159,11 @@ function terms(request: Request): WorkOptions {
     shared: request.shared,
     longWaitMs: request.long_wait && request.long_wait * 1000,
   };
+}
+
+/** Return only the options that the request has. */
+function given(options: object): object {
+  return Object.fromEntries(Object.entries(options).filter(([, value]) => value !== undefined && !Number.isNaN(value)));
 }
 
 /** Report when the work has begun. */
@@ -216,19 +221,23 @@ async function job(request: Request): Promise<Report> {
   const { waitMs, leaseMs, keepMs, limit, shared } = terms(request);
   const { name } = request;
   const [key, options] = [request.keys![0]!, { leaseMs, signal: cancel.signal }];
+  const holdOptions = { ...options, waitMs, keepMs, limit, shared, name };
   try {
-    if (request.form === "hold")
-      await client.hold(request.keys!, { ...options, waitMs, keepMs, limit, shared, name }, work);
+    if (request.form === "hold") await client.hold(request.keys!, holdOptions, work);
+    if (request.form === "try_hold") {
+      const ran = await client.tryHold(request.keys!, holdOptions, work);
+      if (!ran) return { result: "skipped" };
+    }
     if (request.form === "candidate") {
       log = [];
       const intervalMs = request.interval && request.interval * 1000;
-      const given = Object.entries(terms(request)).filter(([, value]) => value !== undefined && !Number.isNaN(value));
-      const all = { ...Object.fromEntries(given), ...options, name, intervalMs };
+      const all = { ...given(terms(request)), ...options, name, intervalMs };
       candidates.set(request.id, client.candidate(key, all, work));
       await candidates.get(request.id)!.wait();
     }
-    if (request.form === "lead") await client.lead(key, { ...options, name }, work);
-    if (request.form === "lock") await client.lock(key, { ...options, budgetMs: 0, extend: true }, work);
+    if (request.form === "lead")
+      await client.lead(key, { ...given({ keepMs, limit, shared }), ...options, name }, work);
+    if (request.form === "lock") await client.lock(key, { ...holdOptions, budgetMs: 0, extend: true }, work);
     return { result: "ok" };
   } catch (error) {
     const kinds = {

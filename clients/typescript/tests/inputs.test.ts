@@ -1,21 +1,27 @@
-/** Warnings about the options of a call. Each is emitted once per process, so the order of the checks matters. */
+/** A wait that outlasts the keep time would repeat a job. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { setTimeout as sleep } from "node:timers/promises";
 
+import { Client } from "../src/index.js";
 import { checkHold } from "../src/inputs.js";
 
-test("a long wait with keepMs warns, unless a limit makes it a rate limit", async () => {
-  const warnings: string[] = [];
-  process.on("warning", (warning) => warnings.push(warning.message));
-  const longWait = { keepMs: 60_000, waitMs: 600_000 };
+test("a wait that is not below keepMs is refused", async () => {
+  await using client = new Client("127.0.0.1:1");
+  const never = () => assert.fail("the work has begun");
+  const tooLong = { keepMs: 60_000, waitMs: 60_000 };
+  for (const call of [
+    () => client.hold("k", tooLong, never),
+    () => client.hold("k", { ...tooLong, waitMs: 59_500 }, never), // rounded up
+    () => client.hold("k", { ...tooLong, shared: true }, never),
+    () => client.tryHold(["k", "l"], tooLong, never),
+    () => client.lock("k", { budgetMs: 0, keepMs: 60_000, longWaitMs: 60_000 }, never),
+    () => client.lockSet(["k", "l"], { ...tooLong, budgetMs: 0 }, never),
+  ]) {
+    await assert.rejects(call, /InvalidInputError: a wait of 60 s is not below the keep time of 60 s/, String(call));
+  }
+});
 
-  checkHold({ ...longWait, limit: 1 });
-  checkHold({ ...longWait, limit: 5 });
-  await sleep(0); // warnings are emitted later
-  assert.deepEqual(warnings, []);
-
-  checkHold(longWait);
-  await sleep(0);
-  assert.deepEqual(warnings, ["waitMs is not less than keepMs: a waiting caller will do the work again"]);
+test("a shorter wait is accepted, and a rate limit may wait longer", () => {
+  assert.equal(checkHold({ keepMs: 60_000, waitMs: 59_000 }).wait, 59);
+  for (const limit of [1, 5]) assert.equal(checkHold({ keepMs: 60_000, waitMs: 600_000, limit }).wait, 600);
 });

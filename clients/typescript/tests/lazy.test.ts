@@ -2,13 +2,11 @@
 import assert from "node:assert/strict";
 import { once } from "node:events";
 import { readFileSync } from "node:fs";
-import { text } from "node:stream/consumers";
 import { after, test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { compileFunction } from "node:vm";
-import { Worker } from "node:worker_threads";
 
-import { defer, from, lastValueFrom } from "rxjs";
+import { defer, from, lastValueFrom, Observable } from "rxjs";
 
 import { Client } from "../src/index.js";
 import { root, startServer } from "./server.js";
@@ -16,64 +14,73 @@ import { root, startServer } from "./server.js";
 const server = await startServer({ MAX_HOLD: "1h" });
 after(server.stop);
 
-/** Run code with a `client`, and return its warnings of lazy results. A worker's modules have not warned yet. */
-async function warningsOf(code: string): Promise<string[]> {
-  const program = `
-    import assert from "node:assert/strict";
-    import { createRequire } from "node:module";
-    import { Client } from "${new URL("../src/index.js", import.meta.url)}";
-    const require = createRequire("${import.meta.url}");
-    const client = new Client("${server.address}");
-    ${code};
-    await client.close();`;
-  const worker = new Worker(new URL(`data:text/javascript,${encodeURIComponent(program)}`), { stderr: true });
-  const [stderr, [exitCode]] = await Promise.all([text(worker.stderr), once(worker, "exit")]);
-  assert.equal(exitCode, 0);
-  return stderr.split("\n").filter((line) => line.includes("work has returned"));
-}
+const started = () => assert.fail("the result was started");
+const lazyResults: [string, () => unknown, RegExp][] = [
+  [
+    "a generator",
+    () =>
+      (function* () {
+        yield started();
+      })(),
+    /a generator.*iterate/,
+  ],
+  [
+    "an async generator",
+    async () =>
+      (async function* () {
+        yield started();
+      })(),
+    /a generator.*iterate/,
+  ],
+  ["an Observable", () => new Observable(started), /an Observable.*lastValueFrom/],
+];
 
-const calls = {
-  hold: `await client.hold("k", rows)`,
-  lead: `await client.lead("k", {}, rows)`,
-  lock: `await client.lock("k", { budgetMs: 0 }, rows)`,
-  lockSet: `await client.lockSet(["k", "l"], { budgetMs: 0 }, rows)`,
-  candidate: `const one = client.candidate("k", () => { one.stop(); return rows(); }); await one.wait()`,
-};
-for (const [name, call] of Object.entries(calls)) {
-  test(`${name} warns of a generator, and only once`, async () => {
-    const warnings = await warningsOf(`
-      const rows = () => (function* () { assert.fail("started"); })();
-      for (let i = 0; i < 2; i++) { ${call}; }`);
-    assert.equal(warnings.length, 1);
-    assert.match(warnings[0]!, /TicketingWarning: .* a generator.*if it needs the lock, iterate/);
+for (const [name, work, cure] of lazyResults) {
+  test(`work that returns ${name} fails, and keeps no key`, async () => {
+    await using client = new Client(server.address);
+    const keepMs = 600_000;
+    for (const call of [
+      () => client.hold("k", work),
+      () => client.hold(["k", "l"], { keepMs }, work),
+      () => client.tryHold("k", { keepMs }, work),
+      () => client.lead("k", {}, work),
+      () => client.lock("k", { budgetMs: 0, keepMs }, work),
+      () => client.lockSet(["k", "l"], { budgetMs: 0 }, work),
+    ]) {
+      await assert.rejects(call, { name: "InvalidInputError", message: cure }, String(call));
+      assert.equal((await client.inspect("k")).holders, 0, String(call));
+    }
+  });
+
+  test(`a candidate's step that returns ${name} has failed`, async () => {
+    await using client = new Client(server.address);
+    await using _candidate = client.candidate("k", work);
+    const [warning] = await once(process, "warning");
+    assert.match(warning.message, /has failed/);
+    assert.match(warning.detail, cure);
   });
 }
 
-const observable = `const result = new (require("rxjs").Observable)(() => assert.fail("started"))`;
-const polyfill = `Symbol.observable = Symbol("observable")`;
-for (const [name, setUp, cure] of [
-  ["an async generator", `const result = (async function* () { assert.fail("started"); })()`, /iterate/],
-  ["an Observable", observable, /lastValueFrom/],
-  ["an Observable after a polyfill", `${polyfill}; ${observable}`, /lastValueFrom/],
-  ["an Observable before a polyfill", `${observable}; ${polyfill}`, /lastValueFrom/],
-] as const) {
-  test(`${name} is returned with a warning, and not started`, async () => {
-    const warnings = await warningsOf(`${setUp}; assert.equal(await client.hold("k", async () => result), result)`);
-    assert.match(warnings.join(), cure);
-  });
-}
+test("an Observable is recognized after a polyfill of its symbol", async (t) => {
+  await using client = new Client(server.address);
+  const observable = Symbol("observable");
+  Reflect.set(Symbol, "observable", observable);
+  t.after(() => Reflect.deleteProperty(Symbol, "observable"));
+  for (const work of [() => new Observable(started), () => ({ [observable]: started })] as (() => unknown)[]) {
+    await assert.rejects(client.hold("k", work), /lastValueFrom/);
+  }
+});
 
-test("wrapped results, plain values and proxies cause neither a warning nor an error", async () => {
-  const warnings = await warningsOf(`
-    ${observable};
-    const trap = () => process.exit(1);
-    const get = (_, key) => (key === "then" ? undefined : trap());
-    const proxy = new Proxy({}, { get, has: trap, getPrototypeOf: trap, getOwnPropertyDescriptor: trap });
-    const plain = [null, undefined, 7, "text", [], new Map().keys(), Object.create(null), { subscribe() {} }];
-    for (const value of [{ result }, [(function* () {})()], proxy, Object.create(proxy), ...plain]) {
-      assert.ok((await client.hold("k", () => value)) === value);
-    }`);
-  assert.deepEqual(warnings, []);
+test("wrapped results, plain values and proxies are returned", async () => {
+  await using client = new Client(server.address);
+  const trap = () => assert.fail("a trap of the proxy has run");
+  const get = (_: object, key: string | symbol) => (key === "then" ? undefined : trap());
+  const proxy = new Proxy({}, { get, has: trap, getPrototypeOf: trap, getOwnPropertyDescriptor: trap });
+  const wrapped = [{ result: new Observable(started) }, [(function* () {})()]];
+  const plain = [null, undefined, 7, "text", [], new Map().keys(), Object.create(null), { subscribe() {} }];
+  for (const value of [...wrapped, proxy, Object.create(proxy), ...plain]) {
+    assert.ok((await client.hold("k", () => value)) === value);
+  }
 });
 
 test("the README's interceptor loses no deposit", async () => {

@@ -208,16 +208,6 @@ describe("tryHold", { concurrency: 4, timeout: 120_000 }, () => {
     await assert.rejects(client.tryHold("k", { leaseMs: 250_000 }, work), errors.ReleaseError);
   });
 
-  test("fails, and keeps no key, if the work returns a generator", async (t) => {
-    const { client, other } = await start(t);
-    for (const generator of [function* () {}, async function* () {}]) {
-      for (const work of [() => generator(), async () => generator()]) {
-        await assert.rejects(client.tryHold("k", { keepMs: 3_600_000 }, work), /work has returned a generator/);
-        assert.equal((await other.inspect("k")).holders, 0);
-      }
-    }
-  });
-
   test("refuses wrong work and wrong options while the key is held", async (t) => {
     const { client, other } = await start(t);
     await occupy(other, "k");
