@@ -37,6 +37,10 @@ final class DriverJob {
     try {
       switch (Driver.text(q, "form")) {
         case "hold" -> client.hold(keys, Driver.options(q).onLost(losses::incrementAndGet), this::work);
+        case "try_hold" -> {
+          boolean ran = client.tryHold(keys, Driver.options(q).onLost(losses::incrementAndGet), this::work);
+          return Map.of("result", ran ? "ok" : "skipped");
+        }
         case "lead" -> client.lead(keys.get(0), Driver.options(q), this::work);
         case "candidate" -> campaign(keys.get(0), Driver.options(q));
         default -> {
@@ -76,6 +80,9 @@ final class DriverJob {
       } else if (name.equals("stop") && interrupts > 0) {
         throw new InterruptedException();
       } else if (name.equals("stop") || name.equals("return")) {
+        if (interrupts > 0) {
+          Thread.currentThread().interrupt();
+        }
         return;
       }
       driver.report(step.get("id").getAsInt(), () -> take(step, ticket));

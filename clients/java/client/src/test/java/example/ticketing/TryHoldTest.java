@@ -165,6 +165,26 @@ class TryHoldTest extends Rig {
   }
 
   @Test
+  void failsIfInterruptedWorkReturnsAndDoesNotKeepTheKeys() {
+    Work<RuntimeException> stopsEarly = ticket -> Thread.currentThread().interrupt();
+    assertThrows(InterruptedException.class, () -> client.tryHold(List.of("a", "k"), KEEP, stopsEarly));
+    assertFalse(Thread.interrupted(), "the interrupt is still set");
+    assertEquals(0, holders());
+  }
+
+  @Test
+  void refusesWaitThatIsNotBelowTheKeepTime() throws Exception {
+    Options tooLong = KEEP.waitUpTo(ofHours(1));
+    for (Options options : List.of(tooLong, tooLong.shared(), KEEP.longWait(ofHours(2)))) {
+      var refusal = assertThrows(IllegalArgumentException.class, () -> client.tryHold("k", options, NOTHING));
+      assertSays("keep time", refusal);
+    }
+    assertSays("keep time", assertThrows(IllegalArgumentException.class, client.getLock("k", KEEP)::lock));
+    assertTrue(client.tryHold("shorter", KEEP.waitUpTo(ofHours(1).minusMillis(1)), NOTHING));
+    assertTrue(client.tryHold("rate", DEFAULTS.limit(1).keep(ofHours(1)).waitUpTo(ofHours(1)).name("n"), NOTHING));
+  }
+
+  @Test
   void failsIfTheLockIsLost() {
     var failure = assertThrows(ReleaseException.class, () -> client.tryHold("k", SHORT, ticket -> {
       other.release("k", ticket.token());
