@@ -73,6 +73,7 @@ type level2Reply struct {
 	Holders, Waiters, Limit, Largest uint16
 	LeftMillis                       uint64 `json:"left_ms"`
 	Kept, Reserved, Own, Paused      bool
+	Disconnected                     bool
 	Names                            []string
 }
 
@@ -213,7 +214,7 @@ func (p level2Reply) encode() []byte {
 	case codec.OpInspected:
 		body := codec.AppendInspection(nil, &codec.Inspection{Names: p.Names, LeftMillis: p.LeftMillis,
 			Holders: p.Holders, Waiters: p.Waiters, Limit: p.Limit, LargestLimit: p.Largest,
-			Kept: p.Kept, Reserved: p.Reserved, Own: p.Own, Paused: p.Paused})
+			Kept: p.Kept, Reserved: p.Reserved, Own: p.Own, Paused: p.Paused, Disconnected: p.Disconnected})
 		return server.AppendResult(nil, &codec.Result{Status: codec.StatusInspected, ID: p.Owner, Keys: body})
 	}
 	_, user, _ := strings.Cut(p.Text, "=")

@@ -172,7 +172,7 @@ func TestDroppedConnectionKeepsNoOtherClientOut(t *testing.T) {
 // A full server evicts a dropped connection to admit the next one. While a waiter keeps that one in use,
 // the server refuses the third connection that would take over the old channel.
 func TestTakeoverOfAnEvictedConnectionIsNotRepeated(t *testing.T) {
-	for name, options := range map[string][]client.Option{"release": nil, "keep": {client.Keep(60 * sec)}} {
+	for name, options := range map[string][]client.Option{"release": nil, "keep": {client.Keep(60 * sec), client.Wait(30 * sec)}} {
 		t.Run(name, func(t *testing.T) {
 			onEach(t, 1, func(w *world) {
 				c, other := w.newCaller("c", tightUser), w.newCaller("other", otherUser)
