@@ -64,6 +64,21 @@ func TestWorkPastItsDeadlineIsNotKept(t *testing.T) {
 	})
 }
 
+func TestCancelledWorkFailsAlthoughItsLateReleaseIsConfirmed(t *testing.T) {
+	withMaxHold(t, func(r *rig) {
+		r.srv.Otherwise(onlyForOp(codec.OpRelease, scripted.Released())) // the server's lease lasts a moment longer
+		ctx, cancel := context.WithCancel(r.ctx)
+		err := r.client.Do(ctx, "k", 0, func(_ context.Context, ticket *client.Ticket) error {
+			cancel()
+			time.Sleep(time.Until(ticket.Deadline()) + sec)
+			return nil
+		}, client.Keep(10*sec))
+		if !errors.Is(err, context.Canceled) {
+			r.Errorf("error is %v, want the cancellation", err)
+		}
+	})
+}
+
 func TestJobDoesNotReleaseBehindAKeepInFlight(t *testing.T) {
 	forEachKeepingForm(t, func(r *rig, call func(context.Context, work, ...client.Option) error) {
 		r.srv.Otherwise(onlyForOp(codec.OpExtend, scripted.After(sec/10, scripted.Honest())))

@@ -251,7 +251,7 @@ func (m model) outcome(end string, failed bool) string {
 		return workFailed
 	case m.form == formLead:
 		return done
-	case m.mayBeUnfinished() && !lost:
+	case m.mayBeUnfinished() && (!lost || m.isLock()):
 		return cancelled
 	case lost && m.isLock() && lockHidesLoss:
 		return done
