@@ -78,6 +78,7 @@ const (
 	heldAfterKeep      = "held_after_keep"
 	lockRepeatsError   = "lock_repeats_error"
 	cancelEndsHeld     = "cancel_ends_held"
+	lockCancelsWait    = "lock_cancels_wait"
 	stopsByException   = "stops_by_exception"
 	noCancel           = "no_cancel"
 	noLockForm         = "no_lock_form"
@@ -87,7 +88,7 @@ const (
 )
 
 var knownDifferences = []string{
-	heldAfterKeep, lockRepeatsError, cancelEndsHeld,
+	heldAfterKeep, lockRepeatsError, cancelEndsHeld, lockCancelsWait,
 	stopsByException, noCancel, noLockForm, firstEndCounts, releaseReportsLoss, interruptEndsLead,
 }
 
@@ -218,7 +219,10 @@ func (m model) possibleEndings() []string {
 
 // mayBeUnfinished reports whether work that returns must not count as done, because it was cancelled (§9.3).
 func (m model) mayBeUnfinished() bool {
-	return m.keeps && m.cancelled && !m.mayHaveKept && !m.has(stopsByException)
+	if m.has(stopsByException) || m.isLock() && m.has(lockCancelsWait) {
+		return false
+	}
+	return m.keeps && m.cancelled && !m.mayHaveKept
 }
 
 // mayOutlastExpiry reports whether the ticket has expired, but a doubtful keep may still lock the key.

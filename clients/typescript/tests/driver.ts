@@ -144,7 +144,7 @@ async function control(request: Request): Promise<Report> {
     certificates: true,
     certificate_fallback: true,
     first_dial: true,
-    differences: ["cancel_ends_held"],
+    differences: ["cancel_ends_held", "lock_cancels_wait"],
   };
 }
 
