@@ -3,6 +3,7 @@ package example.ticketing;
 import static java.time.Duration.ZERO;
 import static java.time.Duration.ofHours;
 import static java.time.Duration.ofSeconds;
+import static java.util.concurrent.TimeUnit.SECONDS;
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assertions.assertInstanceOf;
@@ -182,6 +183,18 @@ class TryHoldTest extends Rig {
     assertSays("keep time", assertThrows(IllegalArgumentException.class, client.getLock("k", KEEP)::lock));
     assertTrue(client.tryHold("shorter", KEEP.waitUpTo(ofHours(1).minusMillis(1)), NOTHING));
     assertTrue(client.tryHold("rate", DEFAULTS.limit(1).keep(ofHours(1)).waitUpTo(ofHours(1)).name("n"), NOTHING));
+  }
+
+  @Test
+  void tryLockWithKeepFailsBehindDisconnectedHolder() throws Exception {
+    other.acquire("k", ZERO, LONG);
+    FencedLock job = client.getLock("k", KEEP);
+    assertFalse(job.tryLock());
+
+    other.close();
+    assertSays("has disconnected", assertThrows(WaitTimeoutException.class, () -> job.tryLock(1, SECONDS)));
+    assertSays("has disconnected", assertThrows(WaitTimeoutException.class, job::tryLock));
+    assertFalse(client.getLock("k").tryLock());
   }
 
   @Test

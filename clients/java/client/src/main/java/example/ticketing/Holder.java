@@ -1,0 +1,38 @@
+package example.ticketing;
+
+import static example.ticketing.Clock.SECOND;
+
+/** What a timeout says about the holder of its key (client-rules.md §8.6). */
+record Holder(String description, boolean disconnected) {
+  private static final Holder UNKNOWN = new Holder("", false);
+
+  /** Asks the server who holds the key, and returns the timeout with the answer. */
+  static WaitTimeoutException explain(Wait wait, WaitTimeoutException timeout) {
+    boolean nested = wait.engine.holdNesting.hasAny(wait.keys) || wait.engine.acquireNesting.hasAny(wait.keys);
+    Holder holder = find(wait);
+    return new WaitTimeoutException(
+        timeout.getMessage() + holder.description + (nested ? "; this thread holds the key itself" : ""),
+        holder.disconnected);
+  }
+
+  private static Holder find(Wait wait) {
+    if (!wait.forJob && wait.waitNanos == 0 && (wait.options.limit == 1 || wait.options.limit == Wire.SHARED)) {
+      return UNKNOWN; // acquire with wait 0 skips the extra round trip, except for a semaphore
+    }
+    long deadline = Clock.now() + SECOND / 2;
+    try {
+      for (String key : wait.keys.split(" ")) {
+        Reply reply = Inspection.request(wait.engine, key, deadline);
+        Inspection found = Inspection.of(reply);
+        if (found.holders() > 0 || found.reserved()) {
+          boolean disconnected = Inspection.saysDisconnected(reply);
+          String subject = key.equals(wait.keys) ? ": " : ": \"" + key + "\" is ";
+          return new Holder(subject + found.explain(wait.options.limit, disconnected), disconnected);
+        }
+      }
+    } catch (TicketingException ignored) {
+      // The caller gets the timeout without the holder's name.
+    }
+    return UNKNOWN;
+  }
+}
