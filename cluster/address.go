@@ -70,7 +70,7 @@ func checkReachable(setting, addr string, peerAddrs []string) error {
 
 // checkNewMember refuses a member if the cluster would then span hosts, and have an address that only one host can use.
 func (c *Config) checkNewMember(added state.Member, members []state.Member) error {
-	if c.mayBeOneHost() && !isRemoteIP(added.Peer) {
+	if c.mayBeOneHost() && !transport.IsLiteral(added.Peer) {
 		return nil
 	}
 	peerAddrs := append(peerAddrsOf(members), added.Peer)
@@ -132,9 +132,6 @@ func IsLoopback(addr string) bool {
 	ip, err := netip.ParseAddr(hostOf(addr))
 	return hostOf(addr) == "localhost" || err == nil && ip.IsLoopback()
 }
-
-// isRemoteIP reports whether addr has an IP address that is not loopback.
-func isRemoteIP(addr string) bool { return transport.IsLiteral(addr) && !IsLoopback(addr) }
 
 // loopbackAliases are the other names that hosts files give to the loopback interface.
 var loopbackAliases = []string{"localhost.localdomain", "localhost4", "localhost6", "ip6-localhost", "ip6-loopback"}

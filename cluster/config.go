@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"ticketing.example/cluster/internal/transport"
 	"ticketing.example/internal/credentials"
 	"ticketing.example/internal/health/vitals"
 	"ticketing.example/internal/stranded"
@@ -143,9 +144,6 @@ func (c *Config) checkPeers() error {
 	if c.Join && isUnspecified(c.peerAddr()) {
 		return fmt.Errorf("CLUSTER_LISTEN=%q: other nodes cannot connect to this address; add %s=host:port to CLUSTER_PEERS", c.Listen, c.Node)
 	}
-	if c.mayBeOneHost() {
-		return nil
-	}
 	for _, p := range c.Peers {
 		if err := checkReachable("CLUSTER_PEERS: "+p.Name, p.Addr, c.PeerAddrs()); err != nil {
 			return err
@@ -167,7 +165,7 @@ func (c *Config) PeerAddrs() (addrs []string) {
 
 // mayBeOneHost reports whether the peers' names may all stand for this host, because only it can reach the peer port.
 func (c *Config) mayBeOneHost() bool {
-	return IsLoopback(c.ListenAddr()) && !slices.ContainsFunc(c.PeerAddrs(), isRemoteIP)
+	return IsLoopback(c.ListenAddr()) && !slices.ContainsFunc(c.PeerAddrs(), transport.IsLiteral)
 }
 
 // SpansHosts reports whether the settings name members on several hosts.

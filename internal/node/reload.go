@@ -40,7 +40,7 @@ func (n *node) reloadParts() (parts []reloadPart) {
 		add(n.reloadTLS, n.isServerTLSFile, "reload failed: keeping the previous certificates")
 	}
 	if n.Cluster != nil {
-		add(n.checkPeerCertificate, n.isPeerTLSFile, "reload failed: new connections to other members may fail")
+		add(n.checkPeerCertificate, n.isPeerTLSFile, "reload failed: new connections to other members, or the next start, may fail")
 	}
 	return parts
 }

@@ -33,6 +33,14 @@ func (c *cluster) useDNS() (err error) {
 	return nil
 }
 
+// peerAddr returns the address that the others dial for a node.
+func (c *cluster) peerAddr(n *node) string {
+	if c.dns != nil {
+		return n.NamedPeerAddr()
+	}
+	return n.PeerAddr()
+}
+
 // mustGrant reports a problem unless the cluster grants a key within recoveryTimeout.
 func (n *nemesis) mustGrant(ctx context.Context, during string) {
 	if !n.awaitGrant(ctx, n.timeout(recoveryTimeout)) {

@@ -153,7 +153,7 @@ func (n *nemesis) replace(ctx context.Context, one *node) error {
 		done string // the refusal that means "already done": a failover can lose the first reply
 	}{
 		{[]string{"remove", one.Name}, "is not a member"},
-		{[]string{"add", one.Name, "--peer", one.PeerAddr(), "--client", one.ClientAddr()}, "is a member"},
+		{[]string{"add", one.Name, "--peer", n.cluster.peerAddr(one), "--client", one.ClientAddr()}, "is a member"},
 	} {
 		for deadline := time.Now().Add(2 * n.timeout(recoveryTimeout)); ; n.sleep(ctx, statusInterval) {
 			if leader := n.leader(); leader != nil {

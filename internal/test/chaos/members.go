@@ -14,7 +14,7 @@ func (c *cluster) changeMembers(ctx context.Context, n *nemesis) (what string, h
 	}
 	if spare := c.absent(); spare != nil {
 		what = spare.Name + " joins"
-		if err := c.control(ctx, via, "add", spare.Name, "--peer", spare.PeerAddr(), "--client", spare.ClientAddr()); err != nil {
+		if err := c.control(ctx, via, "add", spare.Name, "--peer", c.peerAddr(spare), "--client", spare.ClientAddr()); err != nil {
 			return what + ", refused: " + err.Error(), nil, nil // a refusal is no violation
 		}
 		c.members[spare.Name] = true

@@ -67,11 +67,14 @@ func (d *DNS) Delay(by time.Duration) { d.delay.Store(int64(by)) }
 
 func (m *Member) dnsName() string { return m.Name + ".cluster.test" }
 
+// NamedPeerAddr is [Member.PeerAddr] with a DNS name.
+func (m *Member) NamedPeerAddr() string { return net.JoinHostPort(m.dnsName(), peerPort) }
+
 // NamedPeers is [Peers] with DNS names. A node then needs CLUSTER_LISTEN.
 func NamedPeers(members ...*Member) string {
 	var all []string
 	for _, m := range members {
-		all = append(all, m.Name+"="+net.JoinHostPort(m.dnsName(), peerPort))
+		all = append(all, m.Name+"="+m.NamedPeerAddr())
 	}
 	return strings.Join(all, ",")
 }
