@@ -1,12 +1,15 @@
 package conform
 
 import (
+	"regexp"
 	"slices"
 	"time"
 
 	"ticketing.example/client/scripted"
 	"ticketing.example/codec"
 )
+
+var aboutAnHourLeft = regexp.MustCompile(`expires in 3[56]\d\d(\D|$)`)
 
 // unfinishedCases test that no job reports success if it is half done, and that none runs twice or beside another.
 var unfinishedCases = []Case{
@@ -20,7 +23,9 @@ var unfinishedCases = []Case{
 					j := r.tryBehind((*scripted.Server).HoldDisconnected, f, keys)
 					j.wantNotGranted("timeout")
 					j.wantMessage("has disconnected")
-					j.wantMessage("expires in")
+					if !aboutAnHourLeft.MatchString(j.rep.Message) {
+						r.fail("the message %q does not say that the lease expires in about 3600 s", j.rep.Message)
+					}
 				}
 				r.tryBehind((*scripted.Server).HoldDisconnected, formTry, keys).want(skipped)
 				r.tryBehind((*scripted.Server).Hold, formTryKeep, keys).want(skipped)
@@ -102,6 +107,15 @@ var unfinishedCases = []Case{
 			for _, q := range []request{{Limit: new(2)}, {Shared: true}, {Keep: keepTime}} {
 				r.newJob(formLead).wantRefusal(q)
 			}
+		},
+	},
+	{
+		Name: "a keep after an expiry does not release a key that an earlier keep may still lock",
+		Rule: "client-rules.md §9.3",
+		Why:  "Work that tries its keep again would undo it, and the job would run twice.",
+		run: func(r *run) {
+			s := sequence{events: []event{keepUnanswered, expiry, keepUnsent}, end: stepReturn}
+			r.tolerateStall(func() { r.runSequence(formHold, request{}, s) })
 		},
 	},
 }

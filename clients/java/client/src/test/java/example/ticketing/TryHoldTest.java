@@ -207,6 +207,16 @@ class TryHoldTest extends Rig {
   }
 
   @Test
+  void reportsTheLossOfWorkWithKeepThatIsAlsoInterrupted() {
+    assertThrows(ReleaseException.class, () -> client.tryHold("k", SHORT.keep(ofHours(1)), ticket -> {
+      other.release("k", ticket.token());
+      Server.until(() -> !ticket.isHeld());
+      Thread.currentThread().interrupt();
+    }));
+    Thread.interrupted(); // for the next test
+  }
+
+  @Test
   void failsIfTheReleaseFails() {
     assertThrows(ReleaseException.class, () -> client.tryHold("k", LONG, ticket -> other.release("k", ticket.token())));
   }
