@@ -181,6 +181,9 @@ class TryHoldTest extends Rig {
       assertSays("keep time", refusal);
     }
     assertSays("keep time", assertThrows(IllegalArgumentException.class, client.getLock("k", KEEP)::lock));
+    FencedLock weekly = client.getLock("k", DEFAULTS.keep(ofHours(48))); // longer than one request can wait
+    assertSays("keep time", assertThrows(IllegalArgumentException.class, weekly::lock));
+    assertSays("keep time", assertThrows(IllegalArgumentException.class, weekly::lockInterruptibly));
     assertTrue(client.tryHold("shorter", KEEP.waitUpTo(ofHours(1).minusMillis(1)), NOTHING));
     assertTrue(client.tryHold("rate", DEFAULTS.limit(1).keep(ofHours(1)).waitUpTo(ofHours(1)).name("n"), NOTHING));
   }
