@@ -4,8 +4,6 @@ import static example.ticketing.Clock.SECOND;
 
 /** What a timeout says about the holder of its key (client-rules.md §8.6). */
 record Holder(String description, boolean disconnected) {
-  private static final Holder UNKNOWN = new Holder("", false);
-
   /** Asks the server who holds the key, and returns the timeout with the answer. */
   static WaitTimeoutException explain(Wait wait, WaitTimeoutException timeout) {
     boolean nested = wait.engine.holdNesting.hasAny(wait.keys) || wait.engine.acquireNesting.hasAny(wait.keys);
@@ -17,7 +15,7 @@ record Holder(String description, boolean disconnected) {
 
   private static Holder find(Wait wait) {
     if (!wait.forJob && wait.waitNanos == 0 && (wait.options.limit == 1 || wait.options.limit == Wire.SHARED)) {
-      return UNKNOWN; // acquire with wait 0 skips the extra round trip, except for a semaphore
+      return new Holder("", false); // acquire with wait 0 skips the extra round trip, except for a semaphore
     }
     long deadline = Clock.now() + SECOND / 2;
     try {
@@ -33,6 +31,6 @@ record Holder(String description, boolean disconnected) {
     } catch (TicketingException ignored) {
       // The caller gets the timeout without the holder's name.
     }
-    return UNKNOWN;
+    return new Holder("", false);
   }
 }
