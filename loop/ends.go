@@ -3,6 +3,7 @@ package loop
 import (
 	"context"
 	"log/slog"
+	"syscall"
 	"time"
 
 	"ticketing.example/codec"
@@ -109,9 +110,12 @@ func (l *loop) endSession(s *session, why EndReason) {
 	}
 }
 
-// endBroken closes s, whose socket has reported an error.
-func (l *loop) endBroken(s *session) {
-	s.noteHangUp()
+// endBroken closes s, whose socket has reported an error. Only a reset comes from the client: after a timeout, it
+// may still work behind a partition.
+func (l *loop) endBroken(s *session, errno syscall.Errno) {
+	if errno == syscall.ECONNRESET || errno == syscall.EPIPE {
+		s.noteHangUp()
+	}
 	l.endSession(s, EndReset)
 }
 

@@ -43,10 +43,13 @@ func ShutdownWrite(fd int) { _ = unix.Shutdown(fd, unix.SHUT_WR) }
 // Close closes a descriptor of any kind, which also removes it from its Poller.
 func Close(fd int) { _ = unix.Close(fd) }
 
-// IsBroken reports whether the connection was reset or has timed out.
-func IsBroken(fd int) bool {
+// Failure returns the error of a connection that was reset or has timed out, or 0.
+func Failure(fd int) syscall.Errno {
 	code, err := unix.GetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_ERROR)
-	return err != nil || code != 0
+	if err != nil {
+		return unix.EIO
+	}
+	return syscall.Errno(code)
 }
 
 // Unacknowledged returns the number of written bytes that the peer has not acknowledged, whether sent or not.

@@ -28,7 +28,7 @@ func IsReadable(e Events) bool { return netpoll.IsReadEvent(e) }
 // IsWritable reports whether there is room for output.
 func IsWritable(e Events) bool { return netpoll.IsWriteEvent(e) }
 
-// MayBeBroken reports whether the events include an error or hang-up, so that the caller should check IsBroken.
+// MayBeBroken reports whether the events include an error or hang-up, so that the caller should check Failure.
 func MayBeBroken(e Events) bool { return netpoll.IsErrorEvent(e, 0) }
 
 // Poller wraps an epoll instance. Any goroutine may call its methods.

@@ -3,6 +3,8 @@
 package socket
 
 import (
+	"cmp"
+	"errors"
 	"io"
 	"net"
 	"slices"
@@ -50,9 +52,10 @@ type file struct {
 
 	started    bool // receive and send were started
 	eof        bool // no input follows the bytes in the in buffer
-	broken     bool
 	finPending bool // send must half-close once the out buffer is written
 	closed     bool
+
+	failure syscall.Errno // why the connection broke; 0 if it has not
 
 	poller   *Poller // nil if not registered
 	interest Interest
@@ -88,7 +91,9 @@ func (f *file) receive() {
 		table.Lock()
 		f.in = append(f.in, buf[:n]...)
 		f.eof = err == io.EOF
-		f.broken = f.broken || err != nil && !f.eof
+		if !f.eof {
+			f.noteFailure(err)
+		}
 		f.markReady()
 		for err == nil && len(f.in) >= receiveBuffer && !f.closed {
 			f.changed.Wait()
@@ -121,8 +126,8 @@ func (f *file) send() {
 		}
 		table.Lock()
 		f.sending = 0
-		f.broken = f.broken || err != nil
-		if f.broken || f.interest != ForInput {
+		f.noteFailure(err)
+		if f.failure != 0 || f.interest != ForInput {
 			f.markReady()
 		}
 		table.Unlock()
@@ -138,8 +143,8 @@ func Read(fd int, b []byte) (int, syscall.Errno) {
 	switch {
 	case n > 0:
 		f.changed.Broadcast()
-	case f.broken:
-		return 0, syscall.ECONNRESET
+	case f.failure != 0:
+		return 0, f.failure
 	case !f.eof:
 		return 0, WouldBlock
 	}
@@ -152,8 +157,8 @@ func Write(fd int, b []byte) (int, syscall.Errno) {
 	defer table.Unlock()
 	n := min(len(b), sendBuffer-f.unacknowledged())
 	switch {
-	case f.broken:
-		return 0, syscall.EPIPE
+	case f.failure != 0:
+		return 0, f.failure
 	case n == 0:
 		return 0, WouldBlock
 	}
@@ -191,11 +196,19 @@ func Close(fd int) {
 	}
 }
 
-// IsBroken reports whether the connection was reset or has timed out.
-func IsBroken(fd int) bool {
+// Failure returns the error of a connection that was reset or has timed out, or 0.
+func Failure(fd int) syscall.Errno {
 	f := lockFile(fd)
 	defer table.Unlock()
-	return f.broken
+	return f.failure
+}
+
+// noteFailure records err if it is the connection's first error. That of an in-memory connection counts as a reset.
+func (f *file) noteFailure(err error) {
+	if err != nil && f.failure == 0 {
+		errno, _ := errors.AsType[syscall.Errno](err)
+		f.failure = cmp.Or(errno, syscall.ECONNRESET)
+	}
 }
 
 // Unacknowledged returns the number of bytes not yet written to the underlying connection.

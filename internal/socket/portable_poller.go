@@ -24,7 +24,7 @@ func IsReadable(e Events) bool { return e.readable }
 // IsWritable reports whether there is room for output.
 func IsWritable(e Events) bool { return e.writable }
 
-// MayBeBroken reports whether the caller should check IsBroken.
+// MayBeBroken reports whether the caller should check Failure.
 func MayBeBroken(e Events) bool { return e.broken }
 
 // Poller emulates epoll for the descriptors of portable.go, and is guarded by the same global mutex. Any
@@ -48,9 +48,9 @@ func (f *file) markReady() {
 
 func (f *file) events() Events {
 	return Events{
-		readable: len(f.in) > 0 || f.eof || f.broken,
+		readable: len(f.in) > 0 || f.eof || f.failure != 0,
 		writable: f.interest != ForInput && f.unacknowledged() < sendBuffer,
-		broken:   f.broken,
+		broken:   f.failure != 0,
 	}
 }
 
