@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"ticketing.example/client"
+	"ticketing.example/codec"
 	"ticketing.example/internal/guard"
 	"ticketing.example/internal/signals"
 )
@@ -68,10 +69,16 @@ func (c *lockCmd) releaseOrKeep(ctx context.Context, p *process, cl *client.Clie
 	}
 	for i, t := range all {
 		expiredAfterJob := wasHeld[i] && !time.Now().Before(t.Deadline())
+		lost := false
 		switch {
 		case isKeepFailure(errs[i]):
 			status = silentExit(exitIndeterminate)
-		case errors.Is(errs[i], client.ErrNotHeld) && !expiredAfterJob && !isPaused(ctx, cl, t):
+		case errors.Is(errs[i], client.ErrNotHeld):
+			lost = !expiredAfterJob && !isPaused(ctx, cl, t)
+		case t.Held(): // it is kept
+			lost = isLostUnnoticed(ctx, cl, t, time.Duration(c.Keep))
+		}
+		if lost {
 			p.printError(fmt.Errorf("CMD has exited 0, but the lock on %q was lost, so another client may have run beside it", t.Key()))
 			return silentExit(exitLeaseExpired)
 		}
@@ -84,6 +91,20 @@ func (c *lockCmd) releaseOrKeep(ctx context.Context, p *process, cl *client.Clie
 func isPaused(ctx context.Context, cl *client.Client, t *client.Ticket) bool {
 	info, err := cl.Inspect(ctx, t.Keys()[0])
 	return err == nil && info.Paused
+}
+
+// isLostUnnoticed reports whether a kept key is known to be lost. If MAX_HOLD is below the keep time, the lease alone
+// keeps the key, so no request has revealed that.
+func isLostUnnoticed(ctx context.Context, cl *client.Client, t *client.Ticket, keep time.Duration) bool {
+	if cl.Unavailable() != nil { // a finished job does not wait for the server
+		return false
+	}
+	if maxHold, err := cl.MaxHold(ctx); err != nil || keep <= maxHold {
+		return false
+	}
+	info, err := cl.Inspect(ctx, t.Keys()[0])
+	knowsAllHolders := err == nil && !info.Paused && info.Holders <= codec.MaxInspected
+	return knowsAllHolders && !info.Own && t.Held()
 }
 
 // releaseAndReport releases the keys, and prints what goes wrong. It returns each ticket's error.

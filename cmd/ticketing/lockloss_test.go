@@ -78,6 +78,51 @@ func TestLockFailsIfItsReleaseFindsTheKeyLost(t *testing.T) {
 	}
 }
 
+// MAX_HOLD allows no keep, and the lease ends with the keep time. So neither a keep nor a release is sent.
+func TestLockFailsIfAKeyThatItsLeaseKeepsIsLost(t *testing.T) {
+	t.Parallel()
+	for _, flags := range []string{"", "--also=a --also=z", "--also=a --atomic", "--limit=2", "--shared"} {
+		s := start(t, []string{"MAX_HOLD=0s"})
+		job := startGatedJob(t, s, flags+" --keep=250s")
+		servertest.StartJob(t, servertest.ClientCommand(s, nil, "keys", "free", "k")).Exits(exitOK)
+		servertest.StartJob(t, servertest.ClientCommand(s, nil, "acquire", "k")).Exits(exitOK)
+		job.finish(0)
+		if _, stderr := job.Exits(exitLeaseExpired); !strings.Contains(stderr, "was lost") {
+			t.Errorf("with %q, stderr is %q, want it to name the loss", flags, stderr)
+		}
+	}
+}
+
+// The job has not lost its key, although an inspect may not show it as a holder.
+func TestLockSucceedsIfAKeyThatItsLeaseKeepsMayBeHeld(t *testing.T) {
+	t.Parallel()
+	restart := func(s *servertest.Server) { s.Restart().AwaitMetric("ticketing_connections", 1) }
+	stop := func(s *servertest.Server) { s.Signal(syscall.SIGTERM); s.Exits(exitOK) }
+	for name, c := range map[string]struct {
+		flags     string
+		older     int
+		meanwhile func(*servertest.Server)
+	}{
+		"many holders":        {"--limit=99", codec.MaxInspected, func(*servertest.Server) {}},
+		"an outage":           {"", 0, func(s *servertest.Server) { s.Kill() }},
+		"a crash":             {"", 0, func(s *servertest.Server) { s.Kill(); restart(s) }},
+		"a planned restart":   {"", 0, func(s *servertest.Server) { stop(s); restart(s) }},
+		"a set and a restart": {"--also=a --atomic", 0, func(s *servertest.Server) { stop(s); restart(s) }},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			s := start(t, []string{"MAX_HOLD=0s", "STATE_DIR=" + servertest.StateDir(t)})
+			for range c.older {
+				servertest.StartJob(t, servertest.ClientCommand(s, nil, "acquire", "k", "--limit=99", "--lease=250s")).Exits(exitOK)
+			}
+			job := startGatedJob(t, s, "--keep=250s "+c.flags)
+			c.meanwhile(s)
+			job.finish(0)
+			job.Exits(exitOK)
+		})
+	}
+}
+
 // The restarted server has forgotten the lock, but grants the key to nobody.
 func TestLockSucceedsInThePauseAfterACrash(t *testing.T) {
 	t.Parallel()
