@@ -15,6 +15,9 @@ import (
 // afterCMD is a script's worker that says "ready" once the script has exited, and then stays.
 const afterCMD = `(while kill -0 $$ 2>/dev/null; do sleep 0.01; done; echo ready; exec sleep 600) &`
 
+// daemonAfterCMD is like afterCMD, but has a session of its own.
+const daemonAfterCMD = `setsid sh -c 'while kill -0 $0 2>/dev/null; do sleep 0.01; done; echo ready; exec sleep 600' $$ &`
+
 func wantLocked(t *testing.T, s *servertest.Server, want bool, keys ...string) {
 	t.Helper()
 	for _, key := range keys {
@@ -91,6 +94,50 @@ func TestAJobThatIsStoppedAtTheKeyboardIsNotKept(t *testing.T) {
 		r.AwaitStdout(0, "code "+code+"\n")
 		wantLocked(t, s, false, "k")
 	}
+}
+
+// When the leader of a session exits, the kernel sends SIGHUP to the foreground group alone.
+func TestAJobThatIsStoppedByAHangupIsNotKept(t *testing.T) {
+	t.Parallel()
+	s := servertest.Start(t)
+	r, _ := servertest.StartOnTerminal(t, s, `sh -c 'ticketing lock k --keep=10m -- sh -c "$0"; echo "code $?"' "$0"; read end`,
+		`trap "exit 0" HUP; echo ready; while :; do sleep 0.01; done`)
+	r.AwaitStdout(0, "ready\n")
+	r.Signal(syscall.SIGKILL)
+	servertest.Until(func() bool { return strings.Contains(r.Out.String(), "code ") })
+	if out := r.Out.String(); !strings.Contains(out, "code 129") {
+		t.Errorf("the output is %q, want code 129", out)
+	}
+	wantLocked(t, s, false, "k")
+}
+
+func TestAJobThatIgnoresCtrlCIsKept(t *testing.T) {
+	t.Parallel()
+	s := servertest.Start(t)
+	r, keyboard := servertest.StartOnTerminal(t, s, `trap "" INT; ticketing lock k --keep=10m -- sh -c 'echo ready; read end'; echo "code $?"`)
+	r.AwaitStdout(0, "ready\n")
+	keyboard.Type(ctrlC + "\n")
+	r.AwaitStdout(0, "code 0\n")
+	wantLocked(t, s, true, "k")
+}
+
+// The job was over when ticketing lock was killed, so the guard leaves the key locked.
+func TestAFinishedJobIsKeptIfLockIsKilled(t *testing.T) {
+	t.Parallel()
+	s := servertest.Start(t)
+	r := lockUp(t, s, []string{"--keep=10m", "--linger=1h"}, "sh", "-c", daemonAfterCMD)
+	r.Signal(syscall.SIGKILL)
+	r.AwaitExit() // of the guard too
+	wantLocked(t, s, true, "k")
+}
+
+// A renewal reveals the loss, but not whether CMD still ran then.
+func TestTheKeyIsFreedWhileADaemonLingers(t *testing.T) {
+	t.Parallel()
+	s := servertest.Start(t)
+	r := lockUp(t, s, []string{"--lease=6s", "--linger=1h"}, "sh", "-c", daemonAfterCMD)
+	servertest.StartJob(t, servertest.ClientCommand(s, nil, "keys", "free", "k")).Exits(0)
+	r.Exits(exitLeaseExpired)
 }
 
 // The supervisor's SIGKILL follows its SIGTERM, or comes while a worker lingers. The guard must release the key.

@@ -18,8 +18,9 @@ const (
 	withoutKill = "setpriv --bounding-set=-kill --inh-caps=-kill "
 	asOtherUser = "setpriv --reuid=65534 "
 
-	// Both commands run until file 3 ends. They close the job's output, so that the test can wait for that.
+	// These commands run until file 3 ends. They close the job's output, so that the test can wait for that.
 	foreignCommand = "exec " + asOtherUser + "sh -c 'echo ready; exec cat <&3 >/dev/null 2>&1'"
+	foreignWorker  = "exec " + asOtherUser + "sh -c 'cat <&3 >/dev/null 2>&1 & echo ready'"
 	foreignDaemon  = "exec " + asOtherUser + "sh -c 'setsid cat <&3 >/dev/null 2>&1 & echo ready'"
 
 	saysWaiting = "cannot kill processes of another user: "
@@ -38,7 +39,7 @@ func lockForeign(t *testing.T, s *servertest.Server, script string) (r *serverte
 		t.Fatal(err)
 	}
 	defer read.Close()
-	cmd := exec.Command("sh", "-c", "exec "+withoutKill+`ticketing lock k --also=other --lease=250s --linger=0s --grace=1s -- sh -c "$0"`, script)
+	cmd := exec.Command("sh", "-c", "exec "+withoutKill+`ticketing lock k --also=other --lease=250s --linger=1ms --grace=1s -- sh -c "$0"`, script)
 	cmd.Env, cmd.ExtraFiles = servertest.ClientCommand(s, nil).Env, []*os.File{read}
 	r = servertest.StartJob(t, cmd)
 	t.Cleanup(func() { input.Close() })
@@ -55,6 +56,7 @@ func TestLockWaitsForWhatItCannotKill(t *testing.T) {
 		code    int
 	}{
 		"a daemon":                 {foreignDaemon, func(*testing.T, *servertest.Job) {}, 0},
+		"a worker":                 {foreignWorker, func(*testing.T, *servertest.Job) {}, 0},
 		"ticketing lock is killed": {foreignCommand, killLock, -1},
 		"the guard is killed":      {foreignCommand, killGuard, exitSignal + int(syscall.SIGKILL)},
 		"SIGTERM":                  {foreignCommand, func(_ *testing.T, r *servertest.Job) { r.Signal(syscall.SIGTERM) }, 0},
