@@ -101,8 +101,9 @@ func TestAJobThatIsStoppedByAHangupIsNotKept(t *testing.T) {
 	t.Parallel()
 	s := servertest.Start(t)
 	r, _ := servertest.StartOnTerminal(t, s, `sh -c 'ticketing lock k --keep=10m -- sh -c "$0"; echo "code $?"' "$0"; read end`,
-		`trap "exit 0" HUP; echo ready; while :; do sleep 0.01; done`)
+		`trap "exit 0" HUP; echo $$ ready; while :; do sleep 0.01; done`)
 	r.AwaitStdout(0, "ready\n")
+	awaitWitnessOf(t, r.Out.String())
 	r.Signal(syscall.SIGKILL)
 	servertest.Until(func() bool { return strings.Contains(r.Out.String(), "code ") })
 	if out := r.Out.String(); !strings.Contains(out, "code 129") {
@@ -114,8 +115,9 @@ func TestAJobThatIsStoppedByAHangupIsNotKept(t *testing.T) {
 func TestAJobThatIgnoresCtrlCIsKept(t *testing.T) {
 	t.Parallel()
 	s := servertest.Start(t)
-	r, keyboard := servertest.StartOnTerminal(t, s, `trap "" INT; ticketing lock k --keep=10m -- sh -c 'echo ready; read end'; echo "code $?"`)
+	r, keyboard := servertest.StartOnTerminal(t, s, `trap "" INT; ticketing lock k --keep=10m -- sh -c 'echo $$ ready; read end'; echo "code $?"`)
 	r.AwaitStdout(0, "ready\n")
+	awaitWitnessOf(t, r.Out.String())
 	keyboard.Type(ctrlC + "\n")
 	r.AwaitStdout(0, "code 0\n")
 	wantLocked(t, s, true, "k")
@@ -205,7 +207,7 @@ func TestLeftoversThatAreTerminated(t *testing.T) {
 // CMD answers the signal with exit code 0, and leaves a worker that ignores it.
 func TestLeftoversOfAStoppedJob(t *testing.T) {
 	t.Parallel()
-	const script = `trap "exit 0" TERM INT; (trap "" TERM INT; echo ready; exec sleep 600) & wait`
+	const script = `trap "exit 0" TERM INT; (trap "" TERM INT; echo $$ ready; exec sleep 600) & wait`
 	for keep, want := range map[string]int{"0s": 0, "10m": exitSignal + int(syscall.SIGTERM)} {
 		s := servertest.Start(t)
 		r := lockUp(t, s, []string{"--keep=" + keep, "--linger=100ms", "--grace=0s"}, "sh", "-c", script)
@@ -215,6 +217,7 @@ func TestLeftoversOfAStoppedJob(t *testing.T) {
 	}
 	r, keyboard := servertest.StartOnTerminal(t, servertest.Start(t), `set -m; ticketing lock k --linger=100ms --grace=0s -- sh -c "$0"; echo "code $?"`, script)
 	r.AwaitStdout(0, "ready\n")
+	awaitWitnessOf(t, r.Out.String())
 	keyboard.Type(ctrlC)
 	r.AwaitStdout(0, "code 0\n")
 }
