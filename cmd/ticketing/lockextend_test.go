@@ -178,7 +178,7 @@ func TestLockKeepDefaults(t *testing.T) {
 
 func TestLockFailsIfTheKeyIsNotKept(t *testing.T) {
 	t.Parallel()
-	s := newPeer(t, nil, scripted.NotHeld())
+	s := newPeer(t, nil, scripted.Silent())
 	s.MaxHold(time.Hour)
 	s.Script(scripted.Honest(), scripted.Honest()) // the acquire, and the extension of its first lease
 	r := servertest.StartJob(t, servertest.ClientCommand(nil, []string{"TICKETING_ADDR=" + s.addr}, "lock", "k", "--keep=10m", "--", "true"))
@@ -194,10 +194,10 @@ func TestLockKeepErrors(t *testing.T) {
 		most  string
 		flags []string
 	}{
-		`TICKETING_WAIT (--wait) is "10s": must be at most 9s, less than --keep`:                                {"0s", []string{"--keep=10s", "--wait=10s"}},
-		`TICKETING_WAIT (--wait) is "9.5s": must be at most 9s, less than --keep`:                               {"0s", []string{"--keep=10s", "--wait=9.5s"}},
-		`TICKETING_KEEP (--keep) is "10m0s": must be at most 4m10s, the longest lease or the server's MAX_HOLD`: {"0s", []string{"--keep=10m"}},
-		`TICKETING_KEEP (--keep) is "10m0s": must be at most 5m0s, the longest lease or the server's MAX_HOLD`:  {"5m", []string{"--keep=10m"}},
+		`TICKETING_WAIT (--wait) is "10s": must be at most 9s, less than --keep, or a waiting host would run the job again`:  {"0s", []string{"--keep=10s", "--wait=10s"}},
+		`TICKETING_WAIT (--wait) is "9.5s": must be at most 9s, less than --keep, or a waiting host would run the job again`: {"0s", []string{"--keep=10s", "--wait=9.5s"}},
+		`TICKETING_KEEP (--keep) is "10m0s": must be at most 4m10s, the longest lease or the server's MAX_HOLD`:              {"0s", []string{"--keep=10m"}},
+		`TICKETING_KEEP (--keep) is "10m0s": must be at most 5m0s, the longest lease or the server's MAX_HOLD`:               {"5m", []string{"--keep=10m"}},
 	} {
 		s := start(t, []string{"MAX_HOLD=" + c.most})
 		args := append([]string{"lock", "k"}, c.flags...)

@@ -57,9 +57,9 @@ func (c *lockCmd) jobFailure(program string, report guard.Report) error {
 // releaseOrKeep gives up the keys after CMD has exited 0. It fails if a key turns out to have been lost, or
 // cannot be kept. It prints its errors.
 func (c *lockCmd) releaseOrKeep(ctx context.Context, p *process, cl *client.Client, all tickets) (status error) {
-	wasHeld := make([]bool, len(all))
+	wasHeld, expiry := make([]bool, len(all)), make([]time.Time, len(all)) // a refused keep ends its ticket
 	for i, t := range all {
-		wasHeld[i] = t.Held()
+		wasHeld[i], expiry[i] = t.Held(), t.Deadline()
 	}
 	var errs []error
 	if c.Keep == 0 {
@@ -68,20 +68,24 @@ func (c *lockCmd) releaseOrKeep(ctx context.Context, p *process, cl *client.Clie
 		errs = all.keepAndReport(ctx, p, time.Duration(c.Keep))
 	}
 	for i, t := range all {
-		expiredAfterJob := wasHeld[i] && !time.Now().Before(t.Deadline())
+		expiredAfterJob := wasHeld[i] && !time.Now().Before(expiry[i])
 		lost := false
 		switch {
-		case isKeepFailure(errs[i]):
-			status = silentExit(exitIndeterminate)
 		case errors.Is(errs[i], client.ErrNotHeld):
 			lost = !expiredAfterJob && !isPaused(ctx, cl, t)
-		case t.Held(): // it is kept
+		case errs[i] == nil && t.Held(): // it is kept
 			lost = isLostUnnoticed(ctx, cl, t, time.Duration(c.Keep))
 		}
 		if lost {
 			p.printError(fmt.Errorf("CMD has exited 0, but the lock on %q was lost, so another client may have run beside it", t.Key()))
 			return silentExit(exitLeaseExpired)
 		}
+		if isKeepFailure(errs[i]) {
+			status = silentExit(exitIndeterminate)
+		}
+	}
+	if status != nil {
+		p.printError(errors.New("CMD has succeeded, but its key may not stay locked"))
 	}
 	return status
 }
@@ -125,9 +129,7 @@ func (all tickets) releaseAndReport(ctx context.Context, p *process) []error {
 func (all tickets) keepAndReport(ctx context.Context, p *process, keep time.Duration) (errs []error) {
 	for _, t := range all {
 		err := t.Keep(ctx, keep)
-		if isKeepFailure(err) {
-			p.printError(fmt.Errorf("CMD has succeeded, but its key may not stay locked: %w", trimErrorPrefix(err)))
-		} else if err != nil {
+		if err != nil {
 			p.printError(trimErrorPrefix(err))
 		}
 		errs = append(errs, err)

@@ -78,6 +78,20 @@ func TestLockFailsIfItsReleaseFindsTheKeyLost(t *testing.T) {
 	}
 }
 
+// The job ends before its first renewal, so only the keep reveals the loss.
+func TestLockFailsIfItsKeepFindsTheKeyLost(t *testing.T) {
+	t.Parallel()
+	for _, flags := range []string{"", "--also=a --also=z", "--also=a --atomic", "--limit=2"} {
+		s := start(t, nil)
+		job := startGatedJob(t, s, flags+" --keep=10m")
+		servertest.StartJob(t, servertest.ClientCommand(s, nil, "keys", "free", "k")).Exits(exitOK)
+		job.finish(0)
+		if _, stderr := job.Exits(exitLeaseExpired); strings.Contains(stderr, "succeeded") {
+			t.Errorf("with %q, stderr is %q, want it to claim no success", flags, stderr)
+		}
+	}
+}
+
 // MAX_HOLD allows no keep, and the lease ends with the keep time. So neither a keep nor a release is sent.
 func TestLockFailsIfAKeyThatItsLeaseKeepsIsLost(t *testing.T) {
 	t.Parallel()
