@@ -5,7 +5,7 @@ package client
 import (
 	"testing"
 
-	"ticketing.example/internal/invariants"
+	"ticketing.example/internal/base/invariants"
 )
 
 // In a debug build, each of these misuses of a call fails an assertion.

@@ -9,7 +9,7 @@ import (
 	"runtime"
 	"strings"
 
-	"ticketing.example/internal/keyfiles"
+	"ticketing.example/internal/config/keyfiles"
 )
 
 // The variables of client-rules.md §4.5.

@@ -9,7 +9,7 @@ import (
 	"log/slog"
 	"time"
 
-	"ticketing.example/internal/keyfiles"
+	"ticketing.example/internal/config/keyfiles"
 )
 
 func tlsFromEnv(cfg *Config) error {

@@ -13,7 +13,7 @@ import (
 
 	"ticketing.example/client"
 	"ticketing.example/client/scripted"
-	"ticketing.example/internal/certs"
+	"ticketing.example/cmd/ticketing/certs"
 )
 
 // This file has the rig's TLS: certificates, and a dialer that puts TLS in front of the scripted server.

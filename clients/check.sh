@@ -28,11 +28,11 @@ run() {
 	grep -o 'missing prerequisite: .*' "$log" || :
 }
 
-# drive NAME TESTS DRIVER ARG...: runs some tests of internal/conform with a driver.
+# drive NAME TESTS DRIVER ARG...: runs some tests of cmd/ticketing/conform with a driver.
 drive() {
 	local -x CONFORM_DRIVER
 	CONFORM_DRIVER=$(printf '%s\n' "${@:3}")
-	run "$1" go test -C "$root" -count=1 -vet=off -timeout=30m -v ./internal/conform -run "$2"
+	run "$1" go test -C "$root" -count=1 -vet=off -timeout=30m -v ./cmd/ticketing/conform -run "$2"
 }
 
 # failover DRIVER ARG...: kills the leader of a cluster while the client works, lets certificates expire, makes DNS fail, and tries first dials, CA files and variables.
@@ -56,7 +56,7 @@ lint_typescript() {
 	run lint npm run lint
 	run scripts npx biome lint --diagnostic-level=error --skip=suspicious/noAssignInExpressions \
 		--skip=suspicious/useIterableCallbackReturn ../compare/*.mjs
-	run dashboard env -C "$root/internal/admin/page" "$PWD/node_modules/.bin/biome" ci --error-on-warnings
+	run dashboard env -C "$root/server/admin/page" "$PWD/node_modules/.bin/biome" ci --error-on-warnings
 }
 
 # lint COMMAND ARG...: runs a client's linters, unless only mild faults are wanted. Exits if nothing else is.

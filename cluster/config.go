@@ -9,9 +9,9 @@ import (
 	"time"
 
 	"ticketing.example/cluster/internal/transport"
-	"ticketing.example/internal/credentials"
-	"ticketing.example/internal/health/vitals"
-	"ticketing.example/internal/stranded"
+	"ticketing.example/internal/config/credentials"
+	"ticketing.example/internal/replica/stranded"
+	"ticketing.example/internal/replica/vitals"
 )
 
 // Config configures a node. The field comments name the server settings.

@@ -5,8 +5,8 @@ import (
 	"time"
 
 	"ticketing.example/cluster/internal/leadership"
-	"ticketing.example/cluster/replica"
-	"ticketing.example/internal/health/vitals"
+	"ticketing.example/internal/replica"
+	"ticketing.example/internal/replica/vitals"
 )
 
 // A bad disk delays no grant while a quorum of others is sound (core/baddisk.go), so nobody would notice it before the

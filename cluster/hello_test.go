@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"ticketing.example/cluster/state"
-	"ticketing.example/internal/credentials"
+	"ticketing.example/internal/config/credentials"
 	"ticketing.example/internal/test/servertest"
 )
 

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"ticketing.example/cluster/core"
-	"ticketing.example/cluster/replica"
+	"ticketing.example/internal/replica"
 	"ticketing.example/internal/test/servertest"
 )
 

@@ -11,7 +11,7 @@ import (
 
 	"ticketing.example/client"
 	"ticketing.example/cluster"
-	"ticketing.example/cluster/replica"
+	"ticketing.example/internal/replica"
 	"ticketing.example/internal/test/servertest"
 	"ticketing.example/loop"
 )

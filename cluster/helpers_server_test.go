@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"ticketing.example/cluster/replica"
+	"ticketing.example/internal/replica"
 	"ticketing.example/internal/test/servertest"
 )
 

@@ -7,12 +7,12 @@ import (
 	"testing"
 	"time"
 
-	"ticketing.example/cluster/replica"
 	"ticketing.example/cluster/state"
-	"ticketing.example/internal/admin/api"
-	"ticketing.example/internal/credentials"
-	"ticketing.example/internal/health"
-	"ticketing.example/internal/health/vitals"
+	"ticketing.example/internal/api"
+	"ticketing.example/internal/config/credentials"
+	"ticketing.example/internal/replica"
+	"ticketing.example/internal/replica/vitals"
+	"ticketing.example/server/health"
 )
 
 // judgeHealth returns the health report for three members, with the texts that n writes about settings and

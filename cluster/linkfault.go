@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"ticketing.example/cluster/state"
-	"ticketing.example/internal/health/vitals"
+	"ticketing.example/internal/replica/vitals"
 )
 
 // This file finds out why a hello has failed, for the node's report (vitals.go).

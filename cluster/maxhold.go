@@ -7,8 +7,8 @@ import (
 
 	"ticketing.example/cluster/internal/backlog"
 	"ticketing.example/cluster/internal/storage"
-	"ticketing.example/cluster/replica"
-	"ticketing.example/internal/inflight"
+	"ticketing.example/internal/base/inflight"
+	"ticketing.example/internal/replica"
 )
 
 // maxHoldRecord takes the other members' MAX_HOLD (lease limit) to the disk, because a cluster rebuilt from this

@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"ticketing.example/cluster/core"
-	"ticketing.example/cluster/replica"
 	"ticketing.example/cluster/state"
+	"ticketing.example/internal/replica"
 )
 
 // leadershipNotifier tells the server that this node leads (Lead), no longer leads (Depose) or follows another

@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"ticketing.example/cluster/core"
-	"ticketing.example/cluster/replica"
 	"ticketing.example/cluster/state"
+	"ticketing.example/internal/replica"
 )
 
 // An operator may send an admin request to any node, but only the leader knows the locks. So nodes forward

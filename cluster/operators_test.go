@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"ticketing.example/cluster/replica"
+	"ticketing.example/internal/replica"
 	"ticketing.example/internal/test/servertest"
 )
 

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"ticketing.example/cluster/internal/storage"
-	"ticketing.example/cluster/replica"
+	"ticketing.example/internal/replica"
 )
 
 // Empty nodes cannot know whether they are new or have lost their data, so they wait for an operator's order to

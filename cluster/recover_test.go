@@ -15,8 +15,8 @@ import (
 	"go.etcd.io/etcd/server/v3/storage/wal"
 
 	"ticketing.example/cluster/internal/storage"
-	"ticketing.example/cluster/replica"
 	"ticketing.example/cluster/state"
+	"ticketing.example/internal/replica"
 	"ticketing.example/internal/test/need"
 	"ticketing.example/internal/test/servertest"
 )

@@ -8,7 +8,7 @@ import (
 	"sync"
 	"time"
 
-	"ticketing.example/internal/credentials"
+	"ticketing.example/internal/config/credentials"
 )
 
 const refusedCertLogInterval = 10 * time.Second

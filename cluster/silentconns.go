@@ -5,7 +5,7 @@ import (
 	"net/http"
 	"time"
 
-	"ticketing.example/internal/connlimit"
+	"ticketing.example/internal/base/connlimit"
 )
 
 // MaxSilentConns limits the connections to the peer port that have not delivered a complete request yet,

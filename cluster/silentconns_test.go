@@ -13,7 +13,7 @@ import (
 	"testing"
 	"time"
 
-	"ticketing.example/internal/connlimit"
+	"ticketing.example/internal/base/connlimit"
 	"ticketing.example/internal/test/servertest"
 )
 

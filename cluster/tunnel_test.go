@@ -9,8 +9,8 @@ import (
 	"testing"
 	"time"
 
-	"ticketing.example/cluster/replica"
 	"ticketing.example/cluster/state"
+	"ticketing.example/internal/replica"
 )
 
 // tunnelRig is a node with a secret, whose server echoes. The test plays the members 2 and 3.

@@ -5,10 +5,10 @@ import (
 	"time"
 
 	"ticketing.example/cluster/core"
-	"ticketing.example/internal/health/vitals"
+	"ticketing.example/internal/replica/vitals"
 )
 
-// A node puts a report on itself and its links into each answer to a member's hello. Package internal/health judges
+// A node puts a report on itself and its links into each answer to a member's hello. Package server/health judges
 // the reports. No decision of the cluster depends on them.
 
 const (

@@ -14,7 +14,7 @@ import (
 
 	"ticketing.example/cluster/internal/transport"
 	"ticketing.example/cluster/state"
-	"ticketing.example/internal/health/vitals"
+	"ticketing.example/internal/replica/vitals"
 	"ticketing.example/internal/test/need"
 	"ticketing.example/internal/test/servertest"
 )

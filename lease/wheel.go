@@ -3,8 +3,8 @@ package lease
 import (
 	"fmt"
 
-	"ticketing.example/internal/invariants"
-	"ticketing.example/internal/slab"
+	"ticketing.example/internal/base/invariants"
+	"ticketing.example/internal/base/slab"
 )
 
 // A Timer identifies a pending timer of a wheel; 0 means none. The ID can be reused as soon as the timer is

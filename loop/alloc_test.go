@@ -10,7 +10,7 @@ import (
 	"github.com/valyala/bytebufferpool"
 
 	"ticketing.example/codec"
-	"ticketing.example/internal/invariants"
+	"ticketing.example/internal/base/invariants"
 	"ticketing.example/internal/test/need"
 )
 

@@ -8,7 +8,7 @@ import (
 
 	"ticketing.example/auth"
 	"ticketing.example/codec"
-	"ticketing.example/internal/access"
+	"ticketing.example/internal/config/access"
 )
 
 // The users' limits for acquires are below the levels at which the server's admission reopens (75 %) and closes (90 %).

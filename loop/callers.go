@@ -3,8 +3,8 @@ package loop
 import (
 	"cmp"
 
-	"ticketing.example/cluster/replica"
-	"ticketing.example/internal/access"
+	"ticketing.example/internal/config/access"
+	"ticketing.example/internal/replica"
 )
 
 // The HTTP API sends the requests of all users over one connection, yet operators should see which user holds

@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"ticketing.example/codec"
-	"ticketing.example/internal/invariants"
+	"ticketing.example/internal/base/invariants"
 	"ticketing.example/shard"
 )
 

@@ -8,12 +8,12 @@ import (
 	"time"
 
 	"ticketing.example/auth"
-	"ticketing.example/cluster/replica"
-	"ticketing.example/internal/access"
-	"ticketing.example/internal/keygroup"
-	"ticketing.example/internal/procs"
+	"ticketing.example/internal/base/procs"
+	"ticketing.example/internal/config/access"
+	"ticketing.example/internal/config/keygroup"
+	"ticketing.example/internal/replica"
+	"ticketing.example/internal/replica/stranded"
 	"ticketing.example/internal/statedir"
-	"ticketing.example/internal/stranded"
 	"ticketing.example/shard"
 )
 

@@ -7,8 +7,8 @@ import (
 	"strings"
 	"testing"
 
-	"ticketing.example/cluster/replica"
 	"ticketing.example/codec"
+	"ticketing.example/internal/replica"
 )
 
 // On a node of a cluster a panic while a shard decides ends the server: nothing

@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"ticketing.example/auth"
-	"ticketing.example/cluster/replica"
 	"ticketing.example/codec"
+	"ticketing.example/internal/replica"
 	"ticketing.example/shard"
 )
 

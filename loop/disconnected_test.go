@@ -5,8 +5,8 @@ import (
 	"time"
 
 	"ticketing.example/auth"
-	"ticketing.example/cluster/replica"
 	"ticketing.example/codec"
+	"ticketing.example/internal/replica"
 )
 
 // departure is a server on which clients take keys and leave, and an observer inspects those keys.

@@ -1,5 +1,5 @@
 // Package loop is the server: it accepts connections, speaks the protocol with
-// clients and drives the shards. Its system calls are in internal/socket.
+// clients and drives the shards. Its system calls are in loop/socket.
 //
 // A Server has N event loops, and loop i owns shard i, the lock state of the keys that hash to it. A session
 // is one client connection, and belongs to one loop. A thread, one goroutine on one epoll, runs one or more
@@ -36,7 +36,7 @@
 // persister (persister.go, diskqueue.go, restart.go) is nil on a server without STATE_DIR.
 //
 // The package never decides who holds a key (package shard), never decodes a frame itself (package codec) and
-// never serves HTTP (internal/admin). Package internal/node calls it.
+// never serves HTTP (server/admin). Package server/node calls it.
 //
 // Citations such as §3.7 refer to docs/reference/protocol.md, and those such as E8 to
 // docs/reference/protocol-extensions.md.

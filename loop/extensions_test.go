@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"ticketing.example/auth"
-	"ticketing.example/cluster/replica"
 	"ticketing.example/codec"
+	"ticketing.example/internal/replica"
 )
 
 // A set of keys on several loops is granted, extended, released and freed only as a whole.

@@ -6,8 +6,8 @@ import (
 	"strings"
 
 	"ticketing.example/auth"
-	"ticketing.example/cluster/replica"
 	"ticketing.example/codec"
+	"ticketing.example/internal/replica"
 )
 
 // greet starts the authentication handshake of s. In both client protocols, 1 and 3, the server speaks first. If

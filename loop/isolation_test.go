@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"ticketing.example/codec"
-	"ticketing.example/internal/access"
+	"ticketing.example/internal/config/access"
 	"ticketing.example/shard"
 )
 

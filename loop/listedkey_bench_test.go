@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"ticketing.example/codec"
-	"ticketing.example/internal/history"
-	"ticketing.example/internal/keygroup"
+	"ticketing.example/internal/config/keygroup"
+	"ticketing.example/server/history"
 )
 
 // BenchmarkListedKey is what a loop does for a client that takes one key in a tight loop, while the key is an entry

@@ -3,8 +3,8 @@ package loop
 import (
 	"iter"
 
-	"ticketing.example/cluster/replica"
 	"ticketing.example/codec"
+	"ticketing.example/internal/replica"
 	"ticketing.example/shard"
 )
 

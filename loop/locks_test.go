@@ -8,8 +8,8 @@ import (
 	"testing"
 	"time"
 
-	"ticketing.example/cluster/replica"
 	"ticketing.example/codec"
+	"ticketing.example/internal/replica"
 	"ticketing.example/shard"
 )
 

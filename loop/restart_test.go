@@ -6,8 +6,8 @@ import (
 	"testing"
 	"time"
 
-	"ticketing.example/cluster/replica"
 	"ticketing.example/codec"
+	"ticketing.example/internal/replica"
 	"ticketing.example/internal/statedir"
 )
 

@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"ticketing.example/cluster/replica"
+	"ticketing.example/internal/replica"
 )
 
 // This file has the helpers that run a server as a cluster member, with a fake in place of Raft.

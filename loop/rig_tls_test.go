@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"ticketing.example/internal/certs"
+	"ticketing.example/cmd/ticketing/certs"
 )
 
 // This file has the helpers for TLS: certificates, servers, and wrappers for a client's socket.

@@ -8,7 +8,7 @@ import (
 
 	"ticketing.example/auth"
 	"ticketing.example/codec"
-	"ticketing.example/internal/access"
+	"ticketing.example/internal/config/access"
 )
 
 // This file has the helpers for servers with users and quotas (ACCESS_FILE).

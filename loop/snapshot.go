@@ -6,8 +6,8 @@ import (
 	"slices"
 	"time"
 
-	"ticketing.example/internal/keygroup"
-	"ticketing.example/internal/quota"
+	"ticketing.example/internal/config/keygroup"
+	"ticketing.example/internal/config/quota"
 	"ticketing.example/shard"
 )
 

@@ -7,8 +7,8 @@ import (
 	"testing"
 
 	"ticketing.example/auth"
-	"ticketing.example/internal/socket"
 	"ticketing.example/internal/test/need"
+	"ticketing.example/loop/socket"
 )
 
 // programServers are what programs run on.

@@ -6,7 +6,7 @@ import (
 	"net"
 	"time"
 
-	"ticketing.example/internal/tlsrecord"
+	"ticketing.example/loop/tlsrecord"
 )
 
 // unsentRecord is a record that is sealed and not yet sent whole.

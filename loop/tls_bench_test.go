@@ -17,7 +17,7 @@ import (
 	"time"
 
 	"ticketing.example/auth"
-	"ticketing.example/internal/procs"
+	"ticketing.example/internal/base/procs"
 	"ticketing.example/internal/test/servertest"
 )
 

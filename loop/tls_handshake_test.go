@@ -14,7 +14,7 @@ import (
 	"ticketing.example/auth"
 	"ticketing.example/codec"
 	"ticketing.example/internal/test/servertest"
-	"ticketing.example/internal/tlsrecord"
+	"ticketing.example/loop/tlsrecord"
 )
 
 // dialRaw connects and sends nothing.

@@ -9,10 +9,10 @@ import (
 	"testing/synctest"
 	"time"
 
-	"ticketing.example/internal/procs"
-	"ticketing.example/internal/socket"
-	"ticketing.example/internal/tlsrecord"
-	"ticketing.example/internal/turnstile"
+	"ticketing.example/internal/base/procs"
+	"ticketing.example/loop/socket"
+	"ticketing.example/loop/tlsrecord"
+	"ticketing.example/loop/turnstile"
 )
 
 // These tests call a handshake's methods as crypto/tls would, and check who holds the permit after each step.

@@ -11,9 +11,9 @@ import (
 	"github.com/valyala/bytebufferpool"
 
 	"ticketing.example/codec"
-	"ticketing.example/internal/socket"
 	"ticketing.example/internal/test/need"
 	"ticketing.example/internal/test/servertest"
+	"ticketing.example/loop/socket"
 	"ticketing.example/shard"
 )
 

@@ -10,7 +10,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"ticketing.example/codec"
-	"ticketing.example/internal/socket"
+	"ticketing.example/loop/socket"
 )
 
 // A grant whose reply was not sent to a slow client when its connection ends is released,

@@ -11,10 +11,10 @@ import (
 	"time"
 
 	"ticketing.example/auth"
-	"ticketing.example/cluster/replica"
 	"ticketing.example/codec"
-	"ticketing.example/internal/access"
-	"ticketing.example/internal/quota"
+	"ticketing.example/internal/config/access"
+	"ticketing.example/internal/config/quota"
+	"ticketing.example/internal/replica"
 )
 
 // rules is one version of ACCESS_FILE, which defines the users, their secrets and key prefixes, and the

@@ -5,8 +5,8 @@ import (
 	"fmt"
 	"testing"
 
-	"ticketing.example/cluster/replica"
 	"ticketing.example/codec"
+	"ticketing.example/internal/replica"
 )
 
 // instantLog commits each turn as it is submitted.

@@ -5,7 +5,7 @@ import (
 	"runtime"
 	"testing"
 
-	"ticketing.example/internal/invariants"
+	"ticketing.example/internal/base/invariants"
 )
 
 // startInstantCommitLeader runs a leader whose log confirms each turn at once, without allocating.

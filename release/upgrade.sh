@@ -14,7 +14,7 @@ old=$(mktemp -d)
 trap 'rm -rf "$old"' EXIT
 git archive "$commit" | tar -x -C "$old"
 for tree in "$old" "$new"; do
-	go -C "$tree" build -o bin/ ./cmd/ticketing ./internal/conform/godriver
+	go -C "$tree" build -o bin/ ./cmd/ticketing ./.../conform/godriver
 	(cd "$tree/clients/typescript" && npm ci --ignore-scripts --no-audit --no-fund --silent && npm run --silent build && npx tsc)
 	mvn -f "$tree/clients/java" --batch-mode --quiet -pl client -DskipTests package dependency:build-classpath
 done
@@ -22,7 +22,7 @@ done
 echo "rolling upgrade from $from, and back"
 TEST_PREVIOUS=$old/bin/ticketing go test -vet=off -count=1 -v -run TestUpgrade ./internal/test/clustertest
 
-go test -vet=off -c -o "$old/conform.test" ./internal/conform
+go test -vet=off -c -o "$old/conform.test" ./cmd/ticketing/conform
 
 # drive NAME DRIVER ARG...: runs a conformance driver against the server in TEST_BINARY.
 drive() {

@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"ticketing.example/internal/invariants"
+	"ticketing.example/internal/base/invariants"
 	"ticketing.example/internal/test/need"
 	"ticketing.example/lease"
 )

@@ -7,7 +7,7 @@ import (
 	"math"
 	"slices"
 
-	"ticketing.example/internal/slab"
+	"ticketing.example/internal/base/slab"
 	"ticketing.example/lease"
 )
 

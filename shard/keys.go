@@ -3,7 +3,7 @@ package shard
 import (
 	"encoding/binary"
 
-	"ticketing.example/internal/slab"
+	"ticketing.example/internal/base/slab"
 )
 
 // maxInlineKeyLen is the longest key that is stored in its entry.

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"ticketing.example/cluster/replica"
+	"ticketing.example/internal/replica"
 	"ticketing.example/lease"
 )
 

@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"ticketing.example/cluster/replica"
+	"ticketing.example/internal/replica"
 	"ticketing.example/lease"
 )
 

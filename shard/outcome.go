@@ -3,7 +3,7 @@ package shard
 import (
 	"time"
 
-	"ticketing.example/cluster/replica"
+	"ticketing.example/internal/replica"
 )
 
 // Session identifies a client's connection: the event loop that serves it, a slot in that loop's table, and a

@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"ticketing.example/cluster/replica"
+	"ticketing.example/internal/replica"
 )
 
 // newShardWithReturningWaiters returns a shard whose key "k" has a holder and n waiters. The waiters arrive in random

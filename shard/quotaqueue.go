@@ -4,8 +4,8 @@ import (
 	"slices"
 	"time"
 
-	"ticketing.example/internal/queue"
-	"ticketing.example/internal/quota"
+	"ticketing.example/internal/base/queue"
+	"ticketing.example/internal/config/quota"
 	"ticketing.example/lease"
 )
 

@@ -3,7 +3,7 @@ package shard
 import (
 	"math"
 
-	"ticketing.example/internal/quota"
+	"ticketing.example/internal/config/quota"
 	"ticketing.example/lease"
 )
 

@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"ticketing.example/internal/quota"
+	"ticketing.example/internal/config/quota"
 )
 
 // setQuota replaces the shard's quotas by a new one for the prefix "q/", and returns that.

@@ -1,6 +1,6 @@
 package shard
 
-import "ticketing.example/cluster/replica"
+import "ticketing.example/internal/replica"
 
 // refs stores values that contain pointers, so that the items of pointer-free slabs can refer to them by
 // index. Indexes start at 1. The zero value is ready to use.

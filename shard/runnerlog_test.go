@@ -7,7 +7,7 @@ import (
 	"maps"
 	"math"
 
-	"ticketing.example/cluster/replica"
+	"ticketing.example/internal/replica"
 	"ticketing.example/lease"
 )
 

@@ -10,7 +10,7 @@ import (
 
 	"pgregory.net/rapid"
 
-	"ticketing.example/cluster/replica"
+	"ticketing.example/internal/replica"
 )
 
 // Whatever clients do and however mail is delayed, no key has too many holders, waiters are granted in order, sets

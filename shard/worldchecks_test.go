@@ -8,8 +8,8 @@ import (
 	"reflect"
 	"slices"
 
-	"ticketing.example/cluster/replica"
 	"ticketing.example/codec"
+	"ticketing.example/internal/replica"
 	"ticketing.example/lease"
 )
 

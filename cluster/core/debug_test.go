@@ -5,8 +5,8 @@ package core
 import (
 	"testing"
 
-	"ticketing.example/cluster/replica"
-	"ticketing.example/internal/invariants"
+	"ticketing.example/internal/base/invariants"
+	"ticketing.example/internal/replica"
 )
 
 func TestDebugBites(t *testing.T) {

@@ -9,7 +9,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"ticketing.example/cluster/state"
-	"ticketing.example/internal/invariants"
+	"ticketing.example/internal/base/invariants"
 	"ticketing.example/internal/test/need"
 )
 

@@ -8,7 +8,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 	"pgregory.net/rapid"
 
-	"ticketing.example/cluster/replica"
+	"ticketing.example/internal/replica"
 	_ "ticketing.example/internal/test/seed" // every run draws the same
 )
 

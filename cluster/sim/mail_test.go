@@ -4,7 +4,7 @@ import (
 	"bytes"
 	"time"
 
-	"ticketing.example/cluster/replica"
+	"ticketing.example/internal/replica"
 )
 
 func (*server) Locate(key []byte) (int, uint64) { return place(string(key)) }

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"time"
 
-	"ticketing.example/cluster/replica"
+	"ticketing.example/internal/replica"
 )
 
 // ErrMisfit is wrapped by errors about an entry that is malformed or conflicts with the state, such as a

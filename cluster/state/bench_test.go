@@ -4,7 +4,7 @@ import (
 	"strconv"
 	"testing"
 
-	"ticketing.example/cluster/replica"
+	"ticketing.example/internal/replica"
 )
 
 // pairs is an entry of 64 records: each of 32 keys is granted and released.

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"testing"
 
-	"ticketing.example/cluster/replica"
+	"ticketing.example/internal/replica"
 )
 
 // Holds of every kind are extended, released and replaced while other goroutines encode earlier states.

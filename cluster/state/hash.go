@@ -3,7 +3,7 @@ package state
 import (
 	"math/bits"
 
-	"ticketing.example/cluster/replica"
+	"ticketing.example/internal/replica"
 )
 
 // CheckpointEvery is the distance between the indexes that HashAt knows.

@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"testing"
 
-	"ticketing.example/cluster/replica"
+	"ticketing.example/internal/replica"
 )
 
 // Whatever differs between two states differs in the hash.

@@ -4,8 +4,8 @@ import (
 	"strings"
 	"time"
 
-	"ticketing.example/cluster/replica"
 	"ticketing.example/codec"
+	"ticketing.example/internal/replica"
 )
 
 // holds indexes a Machine's granted locks. A hold is exclusive, on one key or on a set of keys, or it is one

@@ -6,8 +6,8 @@ import (
 	"slices"
 	"testing"
 
-	"ticketing.example/cluster/replica"
 	"ticketing.example/codec"
+	"ticketing.example/internal/replica"
 )
 
 func grantWith(token uint64, keys string, limit uint16) replica.Record {

@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"ticketing.example/cluster/replica"
+	"ticketing.example/internal/replica"
 )
 
 // log feeds a machine entries of one proposer.

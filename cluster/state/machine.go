@@ -4,7 +4,7 @@ import (
 	"slices"
 	"time"
 
-	"ticketing.example/cluster/replica"
+	"ticketing.example/internal/replica"
 )
 
 // MaxKeys is how many keys may be held in a cluster (§7).

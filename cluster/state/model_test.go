@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"ticketing.example/cluster/replica"
+	"ticketing.example/internal/replica"
 )
 
 // model is the specification's idea of the state, copied as a whole for each

@@ -11,7 +11,7 @@ import (
 
 	"pgregory.net/rapid"
 
-	"ticketing.example/cluster/replica"
+	"ticketing.example/internal/replica"
 	_ "ticketing.example/internal/test/seed" // every run draws the same
 )
 

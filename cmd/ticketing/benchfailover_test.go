@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"ticketing.example/internal/failover"
+	"ticketing.example/cmd/ticketing/failover"
 	"ticketing.example/internal/test/servertest"
 )
 

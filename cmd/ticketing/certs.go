@@ -11,8 +11,8 @@ import (
 
 	"github.com/alecthomas/kong"
 
-	"ticketing.example/internal/certs"
-	"ticketing.example/internal/setting"
+	"ticketing.example/cmd/ticketing/certs"
+	"ticketing.example/internal/config/setting"
 )
 
 type certsCmd struct {

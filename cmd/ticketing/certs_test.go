@@ -13,7 +13,7 @@ import (
 	"testing"
 	"time"
 
-	"ticketing.example/internal/certs"
+	"ticketing.example/cmd/ticketing/certs"
 )
 
 // runCerts runs ticketing certs in this process.

@@ -9,7 +9,7 @@ import (
 
 	"ticketing.example/cluster"
 	"ticketing.example/cluster/state"
-	"ticketing.example/internal/setting"
+	"ticketing.example/internal/config/setting"
 	"ticketing.example/internal/statedir"
 )
 

@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"ticketing.example/internal/setting"
+	"ticketing.example/internal/config/setting"
 	"ticketing.example/internal/statedir"
 	"ticketing.example/internal/test/servertest"
 )

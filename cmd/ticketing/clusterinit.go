@@ -6,8 +6,8 @@ import (
 	"fmt"
 	"time"
 
-	"ticketing.example/internal/admin/api"
-	"ticketing.example/internal/setting"
+	"ticketing.example/internal/api"
+	"ticketing.example/internal/config/setting"
 )
 
 type clusterInitCmd struct {

@@ -6,10 +6,10 @@ import (
 	"io"
 	"strings"
 
-	"ticketing.example/cluster/replica"
-	"ticketing.example/internal/admin/api"
-	"ticketing.example/internal/health"
-	"ticketing.example/internal/printable"
+	"ticketing.example/internal/api"
+	"ticketing.example/internal/base/printable"
+	"ticketing.example/internal/replica"
+	"ticketing.example/server/health"
 )
 
 // writeCluster writes what a node knows of its cluster as tables.

@@ -9,7 +9,7 @@ import (
 
 	"github.com/alecthomas/kong"
 
-	"ticketing.example/internal/setting"
+	"ticketing.example/internal/config/setting"
 )
 
 //go:embed completions

@@ -9,10 +9,10 @@ import (
 	"io"
 	"slices"
 
-	"ticketing.example/internal/conform"
+	"ticketing.example/cmd/ticketing/conform"
 )
 
-// conformCmd runs the conformance suite (internal/conform) against a client library. The library's author
+// conformCmd runs the conformance suite (cmd/ticketing/conform) against a client library. The library's author
 // supplies a driver, a program that makes the client's calls.
 type conformCmd struct {
 	Command []string `arg:"" optional:"" passthrough:"partial" help:"Client driver and its arguments: -- DRIVER ARG..."`

@@ -13,8 +13,8 @@ import (
 
 	"ticketing.example/auth"
 	"ticketing.example/client"
-	"ticketing.example/internal/credentials"
-	"ticketing.example/internal/setting"
+	"ticketing.example/internal/config/credentials"
+	"ticketing.example/internal/config/setting"
 )
 
 // connectFlags say how the client commands (lock, acquire, release, inspect) connect to a server.

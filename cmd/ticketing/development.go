@@ -4,9 +4,9 @@ import (
 	"context"
 	"runtime"
 
-	"ticketing.example/internal/node"
-	"ticketing.example/internal/setting"
-	"ticketing.example/internal/socket"
+	"ticketing.example/internal/config/setting"
+	"ticketing.example/loop/socket"
+	"ticketing.example/server/node"
 )
 
 // refuseProduction limits a server to development use if it was built with the portable socket layer, as on

@@ -3,7 +3,7 @@ package main
 import (
 	"testing"
 
-	"ticketing.example/internal/setting"
+	"ticketing.example/internal/config/setting"
 )
 
 // A server that is limited to development may listen only on loopback. It must bind the very address that it has

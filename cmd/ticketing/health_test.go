@@ -7,8 +7,8 @@ import (
 	"strings"
 	"testing"
 
-	"ticketing.example/cluster/replica"
-	"ticketing.example/internal/admin/api"
+	"ticketing.example/internal/api"
+	"ticketing.example/internal/replica"
 	"ticketing.example/internal/test/servertest"
 )
 

@@ -9,11 +9,11 @@ import (
 
 	"github.com/alecthomas/kong"
 
-	"ticketing.example/internal/apply"
-	"ticketing.example/internal/apply/host"
-	"ticketing.example/internal/apply/plan"
-	"ticketing.example/internal/prepare"
-	"ticketing.example/internal/setting"
+	"ticketing.example/cmd/ticketing/apply"
+	"ticketing.example/cmd/ticketing/apply/host"
+	"ticketing.example/cmd/ticketing/apply/plan"
+	"ticketing.example/cmd/ticketing/prepare"
+	"ticketing.example/internal/config/setting"
 )
 
 type clusterInstallCmd struct {

@@ -11,11 +11,11 @@ import (
 	"slices"
 	"strings"
 
-	"ticketing.example/internal/admin/api"
-	"ticketing.example/internal/credentials"
-	"ticketing.example/internal/prepare"
-	"ticketing.example/internal/printable"
-	"ticketing.example/internal/setting"
+	"ticketing.example/cmd/ticketing/prepare"
+	"ticketing.example/internal/api"
+	"ticketing.example/internal/base/printable"
+	"ticketing.example/internal/config/credentials"
+	"ticketing.example/internal/config/setting"
 )
 
 type freeKeyCmd struct {

@@ -14,10 +14,10 @@ import (
 	"time"
 
 	"ticketing.example/client"
-	"ticketing.example/cluster/replica"
-	"ticketing.example/internal/admin"
+	"ticketing.example/internal/replica"
 	"ticketing.example/internal/test/servertest"
 	"ticketing.example/loop"
+	"ticketing.example/server/admin"
 )
 
 func wantMatch(t *testing.T, out, pattern string) {

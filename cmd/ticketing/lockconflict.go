@@ -5,7 +5,7 @@ import (
 
 	"github.com/alecthomas/kong"
 
-	"ticketing.example/internal/setting"
+	"ticketing.example/internal/config/setting"
 )
 
 // heldError marks an acquire that failed because another client held the key.

@@ -9,9 +9,9 @@ import (
 	"time"
 
 	"ticketing.example/client"
+	"ticketing.example/cmd/ticketing/guard"
 	"ticketing.example/codec"
-	"ticketing.example/internal/guard"
-	"ticketing.example/internal/signals"
+	"ticketing.example/internal/base/signals"
 )
 
 // finish releases or keeps the keys once the job is over, and returns the error that sets the exit code.

@@ -9,7 +9,7 @@ import (
 
 	"ticketing.example/client"
 	"ticketing.example/client/scripted"
-	"ticketing.example/internal/setting"
+	"ticketing.example/internal/config/setting"
 	"ticketing.example/internal/test/servertest"
 )
 

@@ -7,7 +7,7 @@ import (
 
 	"github.com/alecthomas/kong"
 
-	"ticketing.example/internal/prepare"
+	"ticketing.example/cmd/ticketing/prepare"
 )
 
 // manCmd prints the manual page, ticketing(1). Its texts are those of --help.

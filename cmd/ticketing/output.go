@@ -9,7 +9,7 @@ import (
 	"strings"
 	"text/tabwriter"
 
-	"ticketing.example/internal/printable"
+	"ticketing.example/internal/base/printable"
 )
 
 // oneLine escapes newlines and other unprintable characters. The text may contain a value that another user

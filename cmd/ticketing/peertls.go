@@ -3,8 +3,8 @@ package main
 import (
 	"net"
 
-	"ticketing.example/internal/credentials"
-	"ticketing.example/internal/setting"
+	"ticketing.example/internal/config/credentials"
+	"ticketing.example/internal/config/setting"
 )
 
 // checkPeerTLS verifies that the settings CLUSTER_TLS_* belong together, and returns the names among them.

@@ -11,9 +11,9 @@ import (
 	"strings"
 	"time"
 
-	"ticketing.example/internal/apply/plan"
-	"ticketing.example/internal/prepare"
-	"ticketing.example/internal/setting"
+	"ticketing.example/cmd/ticketing/apply/plan"
+	"ticketing.example/cmd/ticketing/prepare"
+	"ticketing.example/internal/config/setting"
 )
 
 type clusterPrepareCmd struct {

@@ -11,8 +11,8 @@ import (
 	"slices"
 	"strings"
 
-	"ticketing.example/internal/prepare"
-	"ticketing.example/internal/setting"
+	"ticketing.example/cmd/ticketing/prepare"
+	"ticketing.example/internal/config/setting"
 )
 
 // checkPrepared validates the settings that cluster prepare has generated for a node, like serve --check. It

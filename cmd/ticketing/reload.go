@@ -10,9 +10,9 @@ import (
 	"strings"
 	"syscall"
 
-	"ticketing.example/internal/admin/api"
-	"ticketing.example/internal/credentials"
-	"ticketing.example/internal/setting"
+	"ticketing.example/internal/api"
+	"ticketing.example/internal/config/credentials"
+	"ticketing.example/internal/config/setting"
 )
 
 // reloadCmd makes a node reload its secrets and certificates. Unlike SIGHUP, it reports a failed reload.

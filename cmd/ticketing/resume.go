@@ -6,9 +6,9 @@ import (
 	"fmt"
 	"net/http"
 
-	"ticketing.example/internal/admin/api"
-	"ticketing.example/internal/credentials"
-	"ticketing.example/internal/setting"
+	"ticketing.example/internal/api"
+	"ticketing.example/internal/config/credentials"
+	"ticketing.example/internal/config/setting"
 )
 
 // resumeCmd cancels the pause after a crash or a cluster recovery. During that pause no key is granted,

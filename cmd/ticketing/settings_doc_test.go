@@ -9,7 +9,7 @@ import (
 
 	"github.com/alecthomas/kong"
 
-	"ticketing.example/internal/node"
+	"ticketing.example/server/node"
 )
 
 var update = flag.Bool("update", false, "write the settings table into docs/reference/cli.md")

@@ -12,7 +12,7 @@ import (
 
 	"github.com/alecthomas/kong"
 
-	"ticketing.example/internal/setting"
+	"ticketing.example/internal/config/setting"
 	"ticketing.example/loop"
 )
 

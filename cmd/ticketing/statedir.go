@@ -8,9 +8,9 @@ import (
 	"strconv"
 	"strings"
 
-	"ticketing.example/internal/node"
-	"ticketing.example/internal/setting"
-	"ticketing.example/internal/socket"
+	"ticketing.example/internal/config/setting"
+	"ticketing.example/loop/socket"
+	"ticketing.example/server/node"
 )
 
 // addStateDir tells cfg where a single node keeps its locks: in STATE_DIR, or else in the default directory.

@@ -10,8 +10,8 @@ import (
 	"slices"
 	"time"
 
-	"ticketing.example/internal/admin/api"
-	"ticketing.example/internal/setting"
+	"ticketing.example/internal/api"
+	"ticketing.example/internal/config/setting"
 )
 
 type statusCmd struct {

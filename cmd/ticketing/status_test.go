@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"ticketing.example/internal/admin/api"
+	"ticketing.example/internal/api"
 	"ticketing.example/internal/test/servertest"
 )
 

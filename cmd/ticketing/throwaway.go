@@ -10,8 +10,8 @@ import (
 
 	"github.com/alecthomas/kong"
 
-	"ticketing.example/internal/node"
-	"ticketing.example/internal/setting"
+	"ticketing.example/internal/config/setting"
+	"ticketing.example/server/node"
 )
 
 // throwawayConflicts lists the flags that contradict "serve --throwaway", a disposable server for test suites. They

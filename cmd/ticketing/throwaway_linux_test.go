@@ -12,8 +12,8 @@ import (
 	"strings"
 	"testing"
 
-	"ticketing.example/internal/node"
 	"ticketing.example/internal/test/servertest"
+	"ticketing.example/server/node"
 )
 
 func TestThrowawayIgnoresTheEnvironmentAndEndsWithStdin(t *testing.T) {

@@ -15,7 +15,7 @@ import (
 	"ticketing.example/client"
 	"ticketing.example/client/scripted"
 	"ticketing.example/codec"
-	"ticketing.example/internal/setting"
+	"ticketing.example/internal/config/setting"
 )
 
 // takeKeys acquires keys as lock --also does, in one attempt.

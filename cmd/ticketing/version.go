@@ -6,7 +6,7 @@ import (
 	"runtime"
 	"runtime/debug"
 
-	"ticketing.example/internal/admin/api"
+	"ticketing.example/internal/api"
 )
 
 // releaseVersion is set by release/dist.sh through the linker, and is empty in other builds.

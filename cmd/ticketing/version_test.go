@@ -5,7 +5,7 @@ import (
 	"runtime/debug"
 	"testing"
 
-	"ticketing.example/internal/admin/api"
+	"ticketing.example/internal/api"
 )
 
 func TestBuild(t *testing.T) {

@@ -14,8 +14,8 @@ import (
 	"strconv"
 	"time"
 
-	"ticketing.example/cluster/replica"
 	"ticketing.example/codec"
+	"ticketing.example/internal/replica"
 )
 
 // This file encodes and decodes the text file "state". The package comment shows its format.

@@ -9,7 +9,7 @@ import (
 	"sync/atomic"
 	"unsafe"
 
-	"ticketing.example/internal/sys"
+	"ticketing.example/internal/base/sys"
 )
 
 // After a crash, the server must pause only if a client may hold a lock. The disk cannot tell that without a sync before

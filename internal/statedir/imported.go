@@ -10,7 +10,7 @@ import (
 	"strings"
 	"syscall"
 
-	"ticketing.example/internal/files"
+	"ticketing.example/internal/base/files"
 )
 
 // "ticketing cluster import" copies a single node's state to a new cluster. These empty marker files then

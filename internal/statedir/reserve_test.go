@@ -17,8 +17,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"ticketing.example/cluster/replica"
 	"ticketing.example/codec"
+	"ticketing.example/internal/replica"
 	"ticketing.example/internal/test/need"
 	"ticketing.example/internal/test/seed"
 	"ticketing.example/internal/test/servertest"

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"ticketing.example/cluster/replica"
+	"ticketing.example/internal/replica"
 )
 
 // Lease adds, changes or removes a stored lease: one that is written to disk individually, to survive a crash.

@@ -16,7 +16,7 @@ import (
 	bolt "go.etcd.io/bbolt"
 	"golang.org/x/sys/unix"
 
-	"ticketing.example/cluster/replica"
+	"ticketing.example/internal/replica"
 	"ticketing.example/internal/test/need"
 	"ticketing.example/internal/test/servertest"
 )

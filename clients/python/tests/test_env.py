@@ -1,4 +1,4 @@
-"""What is special about from_env in Python. TestFromEnv in internal/conform has the cases of all clients."""
+"""What is special about from_env in Python. TestFromEnv in cmd/ticketing/conform has the cases of all clients."""
 
 from __future__ import annotations
 

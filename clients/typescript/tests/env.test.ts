@@ -1,4 +1,4 @@
-/** The options of fromEnv. The table of variables for all clients is in internal/conform. */
+/** The options of fromEnv. The table of variables for all clients is in cmd/ticketing/conform. */
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { test } from "node:test";

@@ -9,7 +9,7 @@ import (
 )
 
 // Identity names the cluster and the node that a data directory belongs to. It is stored as the WAL's
-// metadata, so it exists exactly when the WAL does. readMemberID in internal/apply/host parses the ID too.
+// metadata, so it exists exactly when the WAL does. readMemberID in cmd/ticketing/apply/host parses the ID too.
 type Identity struct {
 	Version int    `json:"version"`
 	Cluster string `json:"cluster"`

@@ -13,8 +13,8 @@ import (
 	"go.etcd.io/etcd/server/v3/etcdserver/api/snap/snappb"
 	"google.golang.org/protobuf/proto"
 
-	"ticketing.example/internal/files"
-	"ticketing.example/internal/sys"
+	"ticketing.example/internal/base/files"
+	"ticketing.example/internal/base/sys"
 )
 
 // After a failed sync, Linux keeps the unwritten pages in its cache, marked clean. Reads return them and later syncs

@@ -9,7 +9,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"ticketing.example/internal/sys"
+	"ticketing.example/internal/base/sys"
 )
 
 // diskKind is the kind of file system that holds a node's data.

@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"ticketing.example/internal/failover"
+	"ticketing.example/cmd/ticketing/failover"
 	"ticketing.example/internal/test/servertest"
 )
 

@@ -5,7 +5,7 @@ import (
 	"syscall"
 	"testing"
 
-	"ticketing.example/internal/admin/api"
+	"ticketing.example/internal/api"
 	"ticketing.example/internal/test/need"
 	"ticketing.example/internal/test/servertest"
 )

@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"ticketing.example/client"
+	"ticketing.example/cmd/ticketing/failover"
 	"ticketing.example/codec"
-	"ticketing.example/internal/failover"
 	"ticketing.example/internal/test/servertest"
 )
 

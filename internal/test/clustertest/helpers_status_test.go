@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"ticketing.example/internal/admin/api"
+	"ticketing.example/internal/api"
 	"ticketing.example/internal/test/servertest"
 )
 

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"ticketing.example/client"
-	"ticketing.example/internal/failover"
+	"ticketing.example/cmd/ticketing/failover"
 	"ticketing.example/internal/test/manual"
 	"ticketing.example/internal/test/servertest"
 )

@@ -13,7 +13,7 @@ import (
 	"testing"
 	"time"
 
-	"ticketing.example/internal/failover"
+	"ticketing.example/cmd/ticketing/failover"
 	"ticketing.example/internal/test/servertest"
 )
 

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"ticketing.example/client"
-	"ticketing.example/internal/admin/api"
+	"ticketing.example/internal/api"
 	"ticketing.example/internal/test/servertest"
 )
 

@@ -8,10 +8,10 @@ import (
 	"testing"
 	"time"
 
-	agent "ticketing.example/internal/apply"
-	"ticketing.example/internal/apply/plan"
-	"ticketing.example/internal/certs"
-	folder "ticketing.example/internal/prepare"
+	agent "ticketing.example/cmd/ticketing/apply"
+	"ticketing.example/cmd/ticketing/apply/plan"
+	"ticketing.example/cmd/ticketing/certs"
+	folder "ticketing.example/cmd/ticketing/prepare"
 )
 
 // What needs no peer is tested on a cluster of one.

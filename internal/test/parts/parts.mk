@@ -2,19 +2,19 @@
 
 # Tests that run the built program, or that draw schedules on one goroutine: the
 # race detector would only slow them down. CHECKED are those among them that run with the
-# checks of debug builds, as does the program that they start. RACED are all others but internal/guard. The packages
+# checks of debug builds, as does the program that they start. RACED are all others but cmd/ticketing/guard. The packages
 # that take longest come first.
 CHECKED = internal/test/chaos internal/test/soak cluster/sim
-SYSTEM = internal/test/hoststest internal/test/recipes internal/test/clustertest internal/test/e2e cmd/ticketing internal/node internal/gateway deploy internal/test/servertest internal/statedir internal/test/rules internal/test/compat
-RACED  = ./cluster ./client ./loop ./internal/conform $(filter-out $(addprefix %/,$(SYSTEM) $(CHECKED) internal/guard),$(shell go list ./...))
+SYSTEM = internal/test/hoststest internal/test/recipes internal/test/clustertest internal/test/e2e cmd/ticketing server/node server/gateway deploy internal/test/servertest internal/statedir internal/test/rules internal/test/compat
+RACED  = ./cluster ./client ./loop ./cmd/ticketing/conform $(filter-out $(addprefix %/,$(SYSTEM) $(CHECKED) cmd/ticketing/guard),$(shell go list ./...))
 
 # SLOW have no quick test, so make test need not compile them.
 SLOW = $(addprefix internal/test/,chaos clustertest hoststest recipes soak)
 
 # TAGGED have files for debug builds or for the socket layer on package net, and DRAWN have tests that draw at random.
 # The race detector changes allocations, so tests whose name matches ALLOCS also run without it. MEASURED have one, or a benchmark.
-TAGGED = ./client ./cluster/core ./internal/invariants ./internal/slab ./loop ./shard ./internal/socket ./internal/test/desktop ./internal/test/whole
-DRAWN  = ./cluster/core ./cluster/sim ./cluster/state ./internal/slab ./internal/test/e2e ./lease ./loop ./shard
+TAGGED = ./client ./cluster/core ./internal/base/invariants ./internal/base/slab ./loop ./shard ./loop/socket ./internal/test/desktop ./internal/test/whole
+DRAWN  = ./cluster/core ./cluster/sim ./cluster/state ./internal/base/slab ./internal/test/e2e ./lease ./loop ./shard
 ALLOCS = Alloc|^TestMemory|^TestSizes|CostNothing
 MEASURED = $(sort $(dir $(shell grep -lE '^func (Benchmark|Test.*(Alloc|CostNothing)|TestMemory|TestSizes)' $(patsubst $(shell go list -m)/%,./%/*.go,$(shell go list ./...)))))
 
@@ -89,7 +89,7 @@ system: ## the tests that run the built program; most of them wait, so many run 
 	TEST_ALL=1 go $(TEST) -p 5 $(addprefix ./,$(SYSTEM))
 
 guard: ## how ticketing lock stops its command; runs alone, because the guard has only 375 ms after a lost lock
-	TEST_ALL=1 go $(TEST) ./internal/guard
+	TEST_ALL=1 go $(TEST) ./cmd/ticketing/guard
 
 checked: ## the chaos, soak and simulation tests, with the checks of debug builds
 	TEST_ALL=1 go $(TEST) -tags debug -p 2 $(addprefix ./,$(CHECKED))
@@ -127,7 +127,7 @@ mild-faults: ## each client keeps its lock through mild faults of real nodes; ne
 	@$(MAKE) --jobs=1 --keep-going $(MILD_FAULTS)
 
 mild-faults/go:
-	$(RACE) -tags debug -count=1 -run '^TestMildFaults$$' ./internal/conform
+	$(RACE) -tags debug -count=1 -run '^TestMildFaults$$' ./cmd/ticketing/conform
 
 $(filter-out %/go,$(MILD_FAULTS)):
 	clients/check.sh $(@F) mild-faults

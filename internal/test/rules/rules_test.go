@@ -32,7 +32,7 @@ var module = func() string {
 // A tree is the project's source, or planted source.
 type tree struct {
 	files    *token.FileSet
-	packages map[string]*pkg // keyed by directory, such as internal/slab
+	packages map[string]*pkg // keyed by directory, such as internal/base/slab
 }
 
 type pkg struct {
@@ -111,7 +111,7 @@ func hold(t *testing.T, r rule, bad, good []planted) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, dir := range []string{"lease", "internal/slab", "internal/test/rules"} {
+	for _, dir := range []string{"lease", "internal/base/slab", "internal/test/rules"} {
 		if tr.packages[dir] == nil {
 			t.Fatalf("%s is not in the source that was read", dir)
 		}

@@ -10,7 +10,7 @@ import (
 	"strings"
 	"time"
 
-	"ticketing.example/cluster/replica"
+	"ticketing.example/internal/replica"
 )
 
 // scraper closes each connection, which would otherwise count among the server's open files.

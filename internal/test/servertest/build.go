@@ -12,7 +12,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"ticketing.example/internal/invariants"
+	"ticketing.example/internal/base/invariants"
 )
 
 // Environment variables that configure all tests that run the program.

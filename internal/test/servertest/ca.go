@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"ticketing.example/internal/certs"
+	"ticketing.example/cmd/ticketing/certs"
 )
 
 // CA is a test's CA. It issues certificates and writes them to files.

@@ -13,7 +13,7 @@ import (
 	"testing"
 	"time"
 
-	"ticketing.example/cluster/replica"
+	"ticketing.example/internal/replica"
 )
 
 // The ports of a node, each at the node's own address.

@@ -9,7 +9,7 @@ import (
 	"path/filepath"
 	"strconv"
 
-	"ticketing.example/internal/signals"
+	"ticketing.example/internal/base/signals"
 )
 
 // SetParallelism is for TestMain: it sets how many parallel tests run at once, unless -parallel is

@@ -13,8 +13,8 @@ import (
 	"time"
 
 	"ticketing.example/auth"
+	"ticketing.example/cmd/ticketing/certs"
 	"ticketing.example/codec"
-	"ticketing.example/internal/certs"
 )
 
 // authority vouches for the certificates of one server, which change all the time.

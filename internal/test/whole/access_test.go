@@ -8,7 +8,7 @@ import (
 	"path/filepath"
 	"sync/atomic"
 
-	"ticketing.example/internal/access"
+	"ticketing.example/internal/config/access"
 )
 
 // The users of a mix that has any. Only tightUser may have few connections.
@@ -55,7 +55,7 @@ func (w *world) writeAccess() {
 	w.access.policy.Store(policy)
 }
 
-// reload gives all nodes the next revision, as internal/node does.
+// reload gives all nodes the next revision, as server/node does.
 func (w *world) reload() {
 	w.writeAccess()
 	for _, n := range w.members {

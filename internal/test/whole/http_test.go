@@ -17,8 +17,8 @@ import (
 
 	"ticketing.example/client"
 	"ticketing.example/codec"
-	"ticketing.example/internal/gateway"
 	"ticketing.example/loop"
+	"ticketing.example/server/gateway"
 )
 
 func (p *process) startGateway(server loop.Config) {

@@ -12,11 +12,11 @@ import (
 	"syscall"
 	"time"
 
-	"ticketing.example/internal/gateway"
+	"ticketing.example/internal/replica/stranded"
 	"ticketing.example/internal/statedir"
-	"ticketing.example/internal/stranded"
 	"ticketing.example/internal/test/chaos/history"
 	"ticketing.example/loop"
+	"ticketing.example/server/gateway"
 )
 
 const clientPort, tunnelPort, httpPort = 5225, 5226, 5270
@@ -33,7 +33,7 @@ type node struct {
 	stalledUntil, failsUntil atomic.Int64 // history.Instant, of the disk
 }
 
-// process is one life of a node. It is put together as internal/node does it.
+// process is one life of a node. It is put together as server/node does it.
 type process struct {
 	*node
 	srv     *loop.Server

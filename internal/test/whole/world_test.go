@@ -18,9 +18,9 @@ import (
 	"testing/synctest"
 	"time"
 
-	"ticketing.example/internal/socket"
 	"ticketing.example/internal/test/chaos/history"
 	"ticketing.example/internal/test/simnet"
+	"ticketing.example/loop/socket"
 )
 
 // runTime is for how long faults strike.

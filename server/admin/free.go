@@ -1,0 +1,107 @@
+package admin
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"slices"
+	"strings"
+	"time"
+
+	"ticketing.example/internal/api"
+	"ticketing.example/loop"
+)
+
+const (
+	lookTimeout  = 3 * time.Second // for learning what has become of the keys of a freed hold
+	lookInterval = 5 * time.Millisecond
+)
+
+// handleFree frees a key, if the fencing token that the operator has seen still holds it.
+func (s *Server) handleFree(w http.ResponseWriter, r *http.Request) {
+	var body api.FreeKey
+	accepted := s.acceptChange(w, r, &body)
+	if !accepted {
+		return
+	}
+	ctx, cancel := context.WithTimeout(r.Context(), changeTimeout)
+	defer cancel()
+	var lock loop.Lock
+	holders, _ := s.source.Holders(ctx, body.Key, maxQueue) // Free reports any error
+	if i := slices.IndexFunc(holders, func(h loop.Lock) bool { return h.Token == body.Token }); i >= 0 {
+		lock = holders[i]
+	}
+	freed, err := s.source.Free(ctx, body.Key, body.Token)
+	holder := "unknown"
+	if c := s.client(lock.Connection); c != nil {
+		holder = c.Address
+	}
+	s.withError(err).Warn("operator request to free a key", "key", escapeLabel(body.Key), "holder", holder, "freed", freed,
+		"from", r.RemoteAddr, "name", escapeLabel(lock.Name), "user", lock.User, "set", escapeLabel(strings.Join(lock.Set, " ")))
+	if err == nil && !freed && lock.Reserved {
+		err = errors.New("nothing is freed: the key is reserved by a set that waits for another of its keys; free that one")
+	} else if err == nil && !freed {
+		err = errors.New("nothing is freed: that token does not hold the key any more")
+		if !s.source.PausedUntil().IsZero() {
+			err = fmt.Errorf("%w; but %s", err, api.ForgottenHolders)
+		}
+	}
+	var answer api.Freed
+	if err == nil && !s.source.PausedUntil().IsZero() {
+		ctx, cancel := context.WithTimeout(ctx, lookTimeout)
+		defer cancel()
+		keys := lock.Set
+		if keys == nil {
+			keys = []string{body.Key}
+		}
+		for _, key := range keys {
+			answer.InPause = append(answer.InPause, s.describeFreedKey(ctx, key, &lock))
+		}
+	}
+	s.writeChange(w, answer, err)
+}
+
+// describeFreedKey says what has become of a key of a hold that was freed in the pause after a crash. The key has gone
+// to its next waiter, or stays locked (shard.Free). An operator who mistakes the first for the second frees it again,
+// and takes it from a live holder.
+func (s *Server) describeFreedKey(ctx context.Context, key string, freed *loop.Lock) api.FreedKey {
+	now, held, err := s.lookAfterFree(ctx, key, freed)
+	result := api.FreedKey{Key: key}
+	holder := cmp.Or(s.holderName(now.Name, now.Connection), "a client")
+	switch {
+	case err != nil:
+		result.Outcome = "may have a new holder, or stay locked: look it up before you free it again"
+	case !held:
+		result.Outcome = "has no known holder now, but " + api.ForgottenHolders
+	case now.Reserved:
+		result.Outcome = fmt.Sprintf("is now reserved by %s, which waits for another key of its set", escapeLabel(holder))
+	case isGranted(&now) && now.Holders > 1:
+		result.Outcome = fmt.Sprintf("is now held by %s and %d more", escapeLabel(holder), now.Holders-1)
+	case isGranted(&now):
+		result.Outcome = fmt.Sprintf("is now held by %s, with the token %d", escapeLabel(holder), now.Token)
+	default:
+		when := "its first waiter then gets it"
+		if now.Waiters == 0 {
+			when = "that works only while a client waits, which then gets it"
+		}
+		result.UnknownToken = now.Token
+		result.Outcome = fmt.Sprintf("stays locked: %s. If you are sure that none is, free the unknown holder, which has the token %d; %s",
+			api.ForgottenHolders, now.Token, when)
+	}
+	return result
+}
+
+// lookAfterFree returns the state of a key once its loop has heard of the free. Until then, a key of a set is reserved.
+func (s *Server) lookAfterFree(ctx context.Context, key string, freed *loop.Lock) (loop.Lock, bool, error) {
+	for ctx.Err() == nil {
+		now, _, held, err := s.source.Lock(ctx, key, 0)
+		isLeftOver := now.Reserved && slices.Equal(now.Set, freed.Set)
+		if !isLeftOver {
+			return now, held, err
+		}
+		time.Sleep(lookInterval)
+	}
+	return loop.Lock{}, false, ctx.Err()
+}

@@ -1,0 +1,234 @@
+package admin
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"strings"
+	"time"
+
+	"ticketing.example/internal/api"
+	"ticketing.example/internal/config/keygroup"
+	"ticketing.example/loop"
+	"ticketing.example/server/history"
+)
+
+const (
+	overviewPeriod = 10 * time.Minute
+
+	// A group lists only its worst keys for each kind of problem, so that it cannot hide another group. The keys
+	// without a group may belong to many applications.
+	maxProblemsOfGroup     = 5
+	maxProblemsOfOtherKeys = 30
+
+	// minTimeoutSpan is how long a key's timeouts must go on. The hosts that skip a cron job all time out at once.
+	minTimeoutSpan = 5 * time.Second
+)
+
+var problemKinds = []string{api.ProblemDeadlock, api.ProblemOverdue, api.ProblemNoLeader, api.ProblemLocksLost, api.ProblemWaitsFail, api.ProblemBlocked}
+
+// overview collects the first screen of the dashboard. It sees each hold during the scan that lists the keys, so it
+// needs no scan of its own. Only the leader makes it, so it is the same on every node.
+type overview struct {
+	server   *Server
+	now      time.Time
+	since    time.Time
+	paused   bool
+	groups   []api.Group                 // in the order of Table.All
+	census   *census                     // nil without groups
+	failures map[string]history.Failures // by key
+	waits    *waitGraph
+
+	shared   map[string]*problem // the problems of keys with several holders, until all holds have been seen
+	worst    map[problemClass][]problem
+	problems int // the number of all that were found
+}
+
+type problemClass struct{ kind, group string }
+
+type problem struct {
+	api.Problem
+	hold loop.Lock // only for overdue, blocked and deadlocked keys
+}
+
+// compareProblems puts the worse one first: by kind, and then the older hold or the higher count.
+func compareProblems(a, b problem) int {
+	if a.Kind != b.Kind {
+		return slices.Index(problemKinds, a.Kind) - slices.Index(problemKinds, b.Kind)
+	}
+	return cmp.Or(a.hold.Granted.Compare(b.hold.Granted), b.Count-a.Count, strings.Compare(a.Key, b.Key), strings.Compare(a.Group, b.Group))
+}
+
+func (s *Server) newOverview(ctx context.Context, now time.Time) (*overview, error) {
+	waits, err := s.newWaitGraph(ctx, now)
+	if err != nil {
+		return nil, err
+	}
+	snap := s.snapshot(ctx, 0)
+	current := s.sampleGroups(&snap, now)
+	first, hourAgo := s.groupSamples.before(current, overviewPeriod), s.groupSamples.before(current, time.Hour)
+	o := &overview{
+		server: s, now: now, since: first.at, paused: !snap.PausedUntil.IsZero(),
+		waits: waits, shared: map[string]*problem{}, worst: map[problemClass][]problem{},
+	}
+	for i, g := range s.groups.All() {
+		row := describeGroup(g, &first.counters[i], &current.counters[i])
+		usesKeep := g.Prefix != "" && current.counters[i].Kept > hourAgo.counters[i].Kept
+		row.TimesOutOnPurpose = g.Leader || usesKeep
+		o.groups = append(o.groups, row)
+	}
+	if s.groups != nil {
+		o.census = s.newCensus(snap.Epoch, now)
+	}
+	if s.history != nil {
+		o.failures = s.history.Failures(o.since)
+	}
+	return o, nil
+}
+
+// describeGroup returns a group's rule, and its totals between two samples.
+func describeGroup(g keygroup.Group, from, to *keygroup.Counters) api.Group {
+	row := api.Group{
+		Prefix: g.Prefix, Wildcard: g.Wildcard, OverdueAfterSeconds: g.OverdueAfter.Seconds(), Election: g.Leader,
+		Timeouts: to.TimedOut - from.TimedOut, Canceled: to.Cancelled - from.Cancelled, Lost: to.Lost - from.Lost,
+	}
+	holds := to.Holds() - from.Holds()
+	if holds > 0 {
+		row.MeanHoldSeconds = new((to.HoldNanos - from.HoldNanos) / 1e9 / float64(holds))
+	}
+	if waits := holds + to.Ungranted() - from.Ungranted(); waits > 0 {
+		row.MeanWaitSeconds = new((to.WaitNanos - from.WaitNanos) / 1e9 / float64(waits))
+	}
+	return row
+}
+
+func (o *overview) addHold(hold *loop.Lock) {
+	o.waits.addHold(hold)
+	counts := isCountedInGroup(hold)
+	if o.census != nil && counts {
+		o.census.add(hold)
+	}
+	if hold.Kept {
+		o.explainTimeouts(hold.Key)
+	}
+	switch group := o.server.groupOf(hold); {
+	case isOverdue(hold, group, o.now):
+		o.explainTimeouts(hold.Key)
+		if counts {
+			o.addLongHold(api.ProblemOverdue, group, hold)
+		}
+	case isBlocked(hold, group, o.now):
+		o.explainTimeouts(hold.Key)
+		o.addLongHold(api.ProblemBlocked, group, hold)
+	}
+}
+
+// explainTimeouts keeps a key's timeouts from being a problem of their own, because its hold is their cause.
+func (o *overview) explainTimeouts(key []byte) {
+	if f := o.failures[string(key)]; f.Timeouts.Count > 0 {
+		f.Timeouts = history.Tally{}
+		o.failures[string(key)] = f
+	}
+}
+
+func (o *overview) addLongHold(kind string, group keygroup.Group, hold *loop.Lock) {
+	p := problem{api.Problem{Kind: kind, Group: group.Prefix, Key: string(hold.Key), Count: 1}, *hold}
+	switch known := o.shared[p.Key]; {
+	case known != nil:
+		known.Count++
+		if hold.Token < known.hold.Token {
+			known.hold = *hold
+		}
+	case hold.Holders > 1:
+		o.shared[p.Key] = new(p)
+	default:
+		o.add(p)
+	}
+}
+
+// addDeadlock adds one problem for the holds of a cycle.
+func (o *overview) addDeadlock(cycle []loop.Lock) {
+	first := &cycle[0]
+	p := api.Problem{Kind: api.ProblemDeadlock, Group: o.server.groupOf(first).Prefix, Key: string(first.Key), Count: len(cycle)}
+	for _, hold := range cycle[1:min(len(cycle), maxChainLength)] {
+		p.Cycle = append(p.Cycle, string(hold.Key))
+	}
+	o.add(problem{p, *first})
+}
+
+// add keeps a problem if it is among the worst of its class.
+func (o *overview) add(p problem) {
+	o.problems++
+	limit := maxProblemsOfGroup
+	if p.Group == "" {
+		limit = maxProblemsOfOtherKeys
+	}
+	class := problemClass{p.Kind, p.Group}
+	worst := o.worst[class]
+	if at, _ := slices.BinarySearchFunc(worst, p, compareProblems); at < limit {
+		o.worst[class] = slices.Insert(worst[:min(len(worst), limit-1)], at, p)
+	}
+}
+
+func (o *overview) addFailures(key string, f history.Failures) {
+	var group api.Group
+	if table := o.server.groups; table != nil {
+		group = o.groups[table.Index([]byte(key))]
+	}
+	add := func(kind string, t history.Tally) {
+		o.add(problem{Problem: api.Problem{Kind: kind, Group: group.Prefix, Key: key, Count: t.Count, Name: t.LastName}})
+	}
+	if f.Lost.Count > 0 {
+		add(api.ProblemLocksLost, f.Lost)
+	}
+	onPurpose := f.Kept || group.TimesOutOnPurpose
+	if f.Timeouts.Span >= minTimeoutSpan && !onPurpose {
+		add(api.ProblemWaitsFail, f.Timeouts)
+	}
+}
+
+// finish returns the result, once addHold has seen all holds.
+func (o *overview) finish() *api.Overview {
+	for _, p := range o.shared {
+		o.add(*p)
+	}
+	for _, cycle := range o.waits.cycles() {
+		o.addDeadlock(cycle)
+	}
+	for key, f := range o.failures {
+		o.addFailures(key, f)
+	}
+	for i := range o.groups {
+		g, counted := &o.groups[i], &o.census.groups[i]
+		g.Holders, g.Overdue = counted.holders, counted.overdue
+		if g.Election && g.Holders == 0 && !o.paused {
+			o.add(problem{Problem: api.Problem{Kind: api.ProblemNoLeader, Group: g.Prefix}})
+		}
+	}
+	result := &api.Overview{
+		Problems: o.describeProblems(), Groups: []api.Group{},
+		PeriodSeconds: o.now.Sub(o.since).Seconds(), Paused: o.paused, NoHistory: o.server.history == nil,
+	}
+	result.MoreProblems = o.problems - len(result.Problems)
+	if len(o.groups) > 0 {
+		result.Groups = append(o.groups[1:], o.groups[0]) // the other keys come last
+	}
+	return result
+}
+
+func (o *overview) describeProblems() []api.Problem {
+	var all []problem
+	for _, worst := range o.worst {
+		all = append(all, worst...)
+	}
+	slices.SortFunc(all, compareProblems)
+	described := []api.Problem{}
+	for _, p := range all {
+		if isGranted(&p.hold) {
+			p.hold.Key = []byte(p.Key) // the scan has reused its memory
+			p.Hold = new(o.server.describeKey(&p.hold, o.now))
+		}
+		described = append(described, p.Problem)
+	}
+	return described
+}

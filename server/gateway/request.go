@@ -1,0 +1,175 @@
+package gateway
+
+import (
+	"bytes"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"math"
+	"net/http"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"ticketing.example/auth"
+	"ticketing.example/codec"
+	"ticketing.example/internal/config/access"
+)
+
+// request is the parsed JSON body of any operation, and its caller. A field that is absent or null is zero.
+type request struct {
+	bearer                           string        // the secret that the caller sent
+	acceptedBy                       *auth.Secrets // the secrets when it arrived; nil if none is needed
+	login                            *access.Login // the user's login; nil if the caller may use all keys
+	perUserLimits                    bool          // the request counts against its user's budgets (pools.go)
+	arrived                          time.Time
+	keys                             []string
+	token                            uint64
+	waitSeconds, leaseSeconds, limit int  // limit: a semaphore's size
+	shared, mixLimits                bool // shared: a read lock; mixLimits: holders' limits may differ
+	keep                             bool // the work is done, and the lease is to expire on purpose
+	name                             string
+}
+
+var errShortBody = badRequest.because("the body is incomplete, or took more than %v", readTimeout)
+
+// readBody reads the whole body. Only after that does net/http notice a caller that disconnects.
+func (g *Gateway) readBody(w http.ResponseWriter, r *http.Request, req *request) ([]byte, error) {
+	if r.ContentLength >= 0 && r.ContentLength <= preallocatedBodyBytes {
+		body := make([]byte, r.ContentLength)
+		if _, err := io.ReadFull(r.Body, body); err != nil {
+			return nil, errShortBody
+		}
+		return body, nil
+	}
+	all := http.MaxBytesReader(w, r.Body, maxBodyBytes)
+	body, err := io.ReadAll(io.LimitReader(all, smallBodyBytes))
+	if err == nil && len(body) == smallBodyBytes {
+		done, ok := g.admitLargeBody(req)
+		if !ok {
+			return nil, busy.because("too many bodies above %d bytes are being read", smallBodyBytes)
+		}
+		defer done()
+		body, err = io.ReadAll(io.MultiReader(bytes.NewReader(body), all))
+	}
+	if _, exceeded := errors.AsType[*http.MaxBytesError](err); exceeded {
+		return nil, tooLarge.because("the body must be at most %d bytes", maxBodyBytes)
+	} else if err != nil {
+		return nil, errShortBody
+	}
+	return body, nil
+}
+
+// parse is stricter than json.Unmarshal, which ignores case, lets the last duplicate win and replaces bad
+// Unicode: each of these could lock a different key than the caller meant.
+func (req *request) parse(body []byte, op operation) error {
+	body = bytes.TrimPrefix(body, []byte("\ufeff"))
+	if !json.Valid(body) {
+		return badRequest.because("the body must be a JSON object: %v", json.Unmarshal(body, new(any)))
+	}
+	body = bytes.TrimSpace(body)
+	if body[0] != '{' {
+		return badRequest.because("the body must be a JSON object")
+	}
+	var given []string
+	var emptyKeys []byte // an empty "keys" counts as absent, because generated clients send an unset array as []
+	for field, value := range objectMembers(body) {
+		switch {
+		case !slices.Contains(op.fields, field):
+			return badField(field, "is unknown: must be one of "+strings.Join(op.fields, ", "))
+		case slices.Contains(given, field):
+			return badField(field, "is given twice")
+		case !isUnicode(value):
+			return badField(field, "must be valid UTF-8")
+		case field == "keys" && value[0] == '[' && string(bytes.TrimSpace(value[1:])) == "]":
+			emptyKeys = value
+		case string(value) != "null":
+			if err := req.setOrRefuse(field, value, op); err != nil {
+				return err
+			}
+			given = append(given, field)
+		}
+	}
+	if emptyKeys != nil && req.keys == nil {
+		return req.setOrRefuse("keys", emptyKeys, op) // no "key" either: refuse the empty array
+	}
+	return req.validate(given, op)
+}
+
+func (req *request) setOrRefuse(field string, value []byte, op operation) error {
+	if ok, rule := req.set(field, value, op); !ok {
+		return badField(field, fmt.Sprintf("is %.140s: must be %s", value, rule))
+	}
+	return nil
+}
+
+func badKey(key string) bool { return !codec.CheckKey(key) || strings.Contains(key, "\r") }
+
+// set stores a field. If the value is invalid, it returns false and the rule to quote in the error.
+func (req *request) set(field string, value []byte, op operation) (ok bool, rule string) {
+	const keyRule = "1..128 bytes without spaces or line breaks"
+	decode := func(into any) bool { return json.Unmarshal(value, into) == nil }
+	switch field {
+	case "key":
+		req.keys = []string{""}
+		return setString(&req.keys[0], value) && !badKey(req.keys[0]), "a string of " + keyRule
+	case "keys":
+		rule = "an array of 1..16 different strings, each " + keyRule
+		ok = decode(&req.keys) && len(req.keys) > 0 && len(req.keys) <= codec.MaxSetKeys && !slices.ContainsFunc(req.keys, badKey)
+		slices.Sort(req.keys)
+		if !ok {
+			return false, rule
+		}
+		distinct := slices.Compact(req.keys)
+		return len(distinct) == len(req.keys), rule
+	case "token":
+		var text string
+		var err error
+		ok = setString(&text, value)
+		req.token, err = strconv.ParseUint(text, 10, 64)
+		return ok && err == nil, "the decimal string that acquire returned, in quotes"
+	case "wait_seconds":
+		return setInteger(&req.waitSeconds, value, 0, codec.MaxLongWait)
+	case "lease_seconds":
+		return setInteger(&req.leaseSeconds, value, codec.MinLease, op.maxLeaseSeconds)
+	case "limit":
+		return setInteger(&req.limit, value, 1, codec.MaxLimit)
+	case "keep":
+		return decode(&req.keep), "true or false"
+	case "mix_limits":
+		return decode(&req.mixLimits), "true or false"
+	case "shared":
+		return decode(&req.shared), "true or false"
+	default: // "name"
+		return setString(&req.name, value) && codec.CheckName(req.name), "a string of 0..96 bytes without control characters"
+	}
+}
+
+// setInteger also accepts 30.0, as JSON Schema does.
+func setInteger(into *int, value []byte, least, most int) (ok bool, rule string) {
+	n, err := strconv.ParseFloat(string(value), 64)
+	if err != nil || n != math.Trunc(n) || n < float64(least) || n > float64(most) {
+		return false, fmt.Sprintf("an integer, %d..%d", least, most)
+	}
+	*into = int(n)
+	return true, ""
+}
+
+func (req *request) validate(given []string, op operation) error {
+	switch {
+	case slices.Contains(given, "key") == slices.Contains(given, "keys") && slices.Contains(op.fields, "keys"):
+		return badField("key", `or "keys" is required, but not both`)
+	case req.shared && (req.limit > 0 || len(req.keys) > 1):
+		return badField("shared", "cannot be combined with a limit or several keys")
+	case req.limit > 1 && len(req.keys) > 1:
+		return badField("limit", "cannot be combined with several keys")
+	}
+	for _, field := range op.required {
+		if !slices.Contains(given, field) {
+			return badField(field, "is required")
+		}
+	}
+	return nil
+}

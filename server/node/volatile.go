@@ -1,0 +1,57 @@
+package node
+
+import (
+	"slices"
+
+	"ticketing.example/cluster"
+	"ticketing.example/internal/base/inflight"
+	"ticketing.example/internal/base/sys"
+	"ticketing.example/internal/replica/vitals"
+)
+
+// WarnIfVolatile logs and returns why a node that serves other hosts could start again without its locks.
+func (c *Config) WarnIfVolatile() vitals.Volatility {
+	name, _ := c.directory()
+	volatility := c.volatility()
+	if volatility != "" {
+		c.Logger.Warn("this node can forget its locks, and a key can then get two holders: "+vitals.VolatileCure,
+			"reason", name+" "+volatility.Predicate())
+	}
+	return volatility
+}
+
+// servesOtherHosts ignores the admin port, which grants nothing.
+func (c *Config) servesOtherHosts() bool {
+	isOpen := func(port *Address) bool { return port != nil && !port.Loopback }
+	if slices.ContainsFunc([]*Address{c.Client, c.V3, c.HTTP}, isOpen) {
+		return true
+	}
+	if c.Cluster == nil {
+		return false
+	}
+	for _, peer := range c.Cluster.Peers {
+		if !cluster.IsLoopback(peer.Addr) {
+			return true
+		}
+	}
+	return c.Cluster.Listen != "" && !cluster.IsLoopback(c.Cluster.Listen)
+}
+
+// volatility is empty for a node that serves only its own host.
+func (c *Config) volatility() vitals.Volatility {
+	if !c.servesOtherHosts() {
+		return ""
+	}
+	_, dir := c.directory()
+	if dir == "" {
+		return vitals.NoDirectory
+	}
+	defer inflight.Begin(dir, "the node cannot start before its directory responds")()
+	switch sys.FileSystemOf(dir) {
+	case sys.MemoryFS:
+		return vitals.InMemory
+	case sys.OverlayFS:
+		return vitals.OnOverlay
+	}
+	return ""
+}
