@@ -10,8 +10,8 @@ import (
 
 	"ticketing.example/cluster/internal/transport"
 	"ticketing.example/internal/config/credentials"
+	"ticketing.example/internal/replica"
 	"ticketing.example/internal/replica/stranded"
-	"ticketing.example/internal/replica/vitals"
 )
 
 // Config configures a node. The field comments name the server settings.
@@ -54,7 +54,7 @@ type Config struct {
 	Stranded *stranded.Detector // shared with this node's server; may be nil
 
 	// Vitals describes the rest of this process, for the status of all members. It must not block, and may be nil.
-	Vitals func() vitals.Process
+	Vitals func() replica.ProcessVitals
 }
 
 // Peer is a node's name and the address at which the other nodes reach it.

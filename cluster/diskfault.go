@@ -6,7 +6,6 @@ import (
 
 	"ticketing.example/cluster/internal/leadership"
 	"ticketing.example/internal/replica"
-	"ticketing.example/internal/replica/vitals"
 )
 
 // A bad disk delays no grant while a quorum of others is sound (core/baddisk.go), so nobody would notice it before the
@@ -36,7 +35,7 @@ const (
 )
 
 // diskFaultNames are the values of replica.Health.DiskFault.
-var diskFaultNames = [...]string{snapshotHung: vitals.SnapshotHung, diskSlow: vitals.DiskSlow, diskHung: vitals.DiskHung}
+var diskFaultNames = [...]string{snapshotHung: replica.SnapshotHung, diskSlow: replica.DiskSlow, diskHung: replica.DiskHung}
 
 // diskReport is the part of a hello that describes the disk at present.
 type diskReport struct {

@@ -11,17 +11,16 @@ import (
 	"ticketing.example/internal/api"
 	"ticketing.example/internal/config/credentials"
 	"ticketing.example/internal/replica"
-	"ticketing.example/internal/replica/vitals"
 	"ticketing.example/server/health"
 )
 
 // judgeHealth returns the health report for three members, with the texts that n writes about settings and
 // certificates. n1 leads, and has the given link to n2.
-func judgeHealth(n *Node, toN2 vitals.Link, n3NotReady string) *api.Health {
+func judgeHealth(n *Node, toN2 replica.Link, n3NotReady string) *api.Health {
 	s := &replica.Status{Node: "n1", Leader: "n1", Members: []replica.Member{
-		{Name: "n1", ID: "1", Voter: true, Health: &replica.Health{}, Vitals: &vitals.Report{Links: map[string]vitals.Link{"n2": toN2}}},
-		{Name: "n2", ID: "2", Voter: true, Health: &replica.Health{}, Vitals: &vitals.Report{}},
-		{Name: "n3", ID: "3", Voter: true, Health: &replica.Health{}, Vitals: &vitals.Report{NotReady: n3NotReady}},
+		{Name: "n1", ID: "1", Voter: true, Health: &replica.Health{}, Vitals: &replica.Vitals{Links: map[string]replica.Link{"n2": toN2}}},
+		{Name: "n2", ID: "2", Voter: true, Health: &replica.Health{}, Vitals: &replica.Vitals{}},
+		{Name: "n3", ID: "3", Voter: true, Health: &replica.Health{}, Vitals: &replica.Vitals{NotReady: n3NotReady}},
 	}}
 	n.describeTraits(s)
 	n.describeCertificates(s)
@@ -42,7 +41,7 @@ func TestHealthParsesTheTextsOfARealNode(t *testing.T) {
 		for _, name := range []string{"n2", "n3"} {
 			n.dueCertificates.Store(name, []string{credentials.Chain{expired}.Warning(credentials.PeerRole, time.Now())})
 		}
-		h := judgeHealth(n, vitals.Link{SilentSeconds: 9, Fault: faultOf(err), Error: failureText(err)}, "")
+		h := judgeHealth(n, replica.Link{SilentSeconds: 9, Fault: faultOf(err), Error: failureText(err)}, "")
 		if len(h.Findings) != 1 {
 			t.Errorf("the expiry does not explain the link: %+v", h.Findings)
 		}
@@ -61,7 +60,7 @@ func TestHealthParsesTheTextsOfARealNode(t *testing.T) {
 			t.edit(2).answeredAt = time.Now().Add(time.Hour) // stays recent on a slow machine
 			t.edit(7).answeredAt = time.Now().Add(time.Hour)
 		})
-		findings := judgeHealth(n, vitals.Link{}, "").Findings
+		findings := judgeHealth(n, replica.Link{}, "").Findings
 		for subject, needsCure := range map[string]bool{"MAX_HOLD:": true, "accepted secrets:": false, "CLUSTER_DATA_DIR:": false} {
 			i := slices.IndexFunc(findings, func(f api.Finding) bool { return strings.Contains(f.Text, subject) })
 			if i < 0 {
@@ -77,7 +76,7 @@ func TestHealthParsesTheTextsOfARealNode(t *testing.T) {
 	t.Run("readiness", func(t *testing.T) {
 		n := newNode(t)
 		n.noteRemoved()
-		findings := judgeHealth(n, vitals.Link{}, n.whyNotReady()).Findings
+		findings := judgeHealth(n, replica.Link{}, n.whyNotReady()).Findings
 		if len(findings) != 1 {
 			t.Fatalf("a removed member causes %d findings, want 1: %+v", len(findings), findings)
 		}

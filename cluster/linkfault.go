@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"ticketing.example/cluster/state"
-	"ticketing.example/internal/replica/vitals"
+	"ticketing.example/internal/replica"
 )
 
 // This file finds out why a hello has failed, for the node's report (vitals.go).
@@ -39,8 +39,8 @@ const (
 // helloFailure describes a failed hello.
 type helloFailure struct {
 	at           time.Time
-	fault        vitals.Fault
-	text         string // set only with vitals.Failed
+	fault        replica.LinkFault
+	text         string // set only with replica.LinkFailed
 	smallAnswers int    // successive failures after which the small probe was answered
 }
 
@@ -62,21 +62,21 @@ func (l *links) diagnose(m state.Member, answeredBy uint64, err error) {
 	}
 	failure := helloFailure{at: time.Now(), fault: faultOf(err)}
 	switch failure.fault {
-	case vitals.Failed:
+	case replica.LinkFailed:
 		failure.text = failureText(err)
-	case vitals.TimedOut:
+	case replica.LinkTimedOut:
 		if l.sendProbe(m.Peer, 0, smallProbeTimeout) == nil {
 			failure.smallAnswers = l.node.lastFailure(m.ID).smallAnswers + 1
 		}
 		if failure.smallAnswers >= minSmallAnswers {
-			failure.fault = vitals.OnlySmall
+			failure.fault = replica.LinkOnlySmall
 		}
 	}
 	l.helloFailures.Store(m.ID, failure)
 }
 
 // faultOf classifies the error of a failed hello. Without an error, the wrong node has answered.
-func faultOf(err error) vitals.Fault {
+func faultOf(err error) replica.LinkFault {
 	_, isDNS := errors.AsType[*net.DNSError](err)
 	op, isOp := errors.AsType[*net.OpError](err)
 	netErr, isNetErr := errors.AsType[net.Error](err)
@@ -85,17 +85,17 @@ func faultOf(err error) vitals.Fault {
 	dialTimedOut := isTimeout && isOp && op.Op == "dial"
 	switch {
 	case err == nil:
-		return vitals.OtherNode
+		return replica.LinkOtherNode
 	case isDNS:
-		return vitals.Failed
+		return replica.LinkFailed
 	case errors.Is(err, syscall.ECONNREFUSED):
-		return vitals.Refused
+		return replica.LinkRefused
 	case noRoute || dialTimedOut:
-		return vitals.Unreachable
+		return replica.LinkUnreachable
 	case isTimeout || errors.Is(err, syscall.ETIMEDOUT):
-		return vitals.TimedOut
+		return replica.LinkTimedOut
 	}
-	return vitals.Failed
+	return replica.LinkFailed
 }
 
 func failureText(err error) string {
@@ -125,7 +125,7 @@ func (l *links) maybeSendLargeProbe(p *peer) {
 func (l *links) passesOnlySmall(addr string) bool {
 	for range minSmallAnswers {
 		err := l.sendProbe(addr, largeProbeBytes, largeProbeTimeout)
-		if err == nil || faultOf(err) != vitals.TimedOut {
+		if err == nil || faultOf(err) != replica.LinkTimedOut {
 			return false
 		}
 		if err := l.sendProbe(addr, 0, smallProbeTimeout); err != nil {

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"ticketing.example/cluster/core"
-	"ticketing.example/internal/replica/vitals"
+	"ticketing.example/internal/replica"
 )
 
 // A node puts a report on itself and its links into each answer to a member's hello. Package server/health judges
@@ -27,16 +27,16 @@ const (
 )
 
 // ownVitals returns this node's report. It waits for no other goroutine.
-func (n *Node) ownVitals() *vitals.Report {
+func (n *Node) ownVitals() *replica.Vitals {
 	v, recent := n.view.Load(), n.sampler.read()
 	leader, _ := v.member(v.Lead)
-	r := &vitals.Report{
+	r := &replica.Vitals{
 		Term: v.Term, Leader: leader.Name, Serving: v.Role == core.Leading && n.notifier.isServing(), NotReady: n.whyNotReady(),
 		DataGone: n.dataGone.Load(), Stranded: n.cfg.Stranded.HasStranded(time.Now()),
-		Typical: recent.typical, Links: map[string]vitals.Link{},
+		Typical: recent.typical, Links: map[string]replica.Link{},
 	}
 	if n.cfg.Vitals != nil {
-		r.Process = n.cfg.Vitals()
+		r.ProcessVitals = n.cfg.Vitals()
 	}
 	if r.Serving {
 		r.StalledSeconds = roundedSeconds(recent.stalled)
@@ -53,12 +53,12 @@ func (n *Node) ownVitals() *vitals.Report {
 	return r
 }
 
-func (n *Node) describeLink(id uint64, traffic linkTraffic) vitals.Link {
+func (n *Node) describeLink(id uint64, traffic linkTraffic) replica.Link {
 	h := n.peers.Load().of(id)
 	isSignOfLife := func(at time.Time) bool {
 		return at.After(h.answeredAt.Add(signOfLifeAfter)) && time.Since(at) < signOfLifeFor
 	}
-	link := vitals.Link{
+	link := replica.Link{
 		NeverAnswered: h.answeredAt.IsZero(), Disconnected: !h.answeredAt.IsZero() && !n.isConnected(id),
 		SendsRaft: isSignOfLife(traffic.ReceivedAt), SendsHellos: isSignOfLife(h.traitsAt),
 	}
@@ -75,7 +75,7 @@ func (n *Node) describeLink(id uint64, traffic linkTraffic) vitals.Link {
 	failure := n.lastFailure(id)
 	link.Fault, link.Error = failure.fault, failure.text
 	if _, drops := n.links.dropsLarge.Load(id); drops && link.Fault == "" {
-		link.Fault = vitals.OnlySmall
+		link.Fault = replica.LinkOnlySmall
 	}
 	return link
 }
@@ -86,7 +86,7 @@ func (n *Node) isJustBack(name string) bool {
 }
 
 // vitalsOf returns a member's report, or nil if that member does not answer, or does not know this node yet.
-func (n *Node) vitalsOf(name string) *vitals.Report {
+func (n *Node) vitalsOf(name string) *replica.Vitals {
 	if name == n.cfg.Node {
 		return n.ownVitals()
 	}

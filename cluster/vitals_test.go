@@ -14,7 +14,7 @@ import (
 
 	"ticketing.example/cluster/internal/transport"
 	"ticketing.example/cluster/state"
-	"ticketing.example/internal/replica/vitals"
+	"ticketing.example/internal/replica"
 	"ticketing.example/internal/test/need"
 	"ticketing.example/internal/test/servertest"
 )
@@ -93,14 +93,14 @@ func TestSamplerIgnoresSpikesAndForgets(t *testing.T) {
 
 // faultOf maps each kind of network error to the link fault that a node reports.
 func TestFaultOf(t *testing.T) {
-	for err, want := range map[error]vitals.Fault{
-		&net.OpError{Op: "dial", Err: syscall.ECONNREFUSED}:           vitals.Refused,
-		&net.OpError{Op: "dial", Err: syscall.EHOSTUNREACH}:           vitals.Unreachable,
-		&net.OpError{Op: "dial", Err: os.ErrDeadlineExceeded}:         vitals.Unreachable,
-		&net.OpError{Op: "dial", Err: &net.DNSError{IsTimeout: true}}: vitals.Failed,
-		&net.OpError{Op: "read", Err: syscall.ETIMEDOUT}:              vitals.TimedOut,
-		errors.New("tls: bad certificate"):                            vitals.Failed,
-		nil:                                                           vitals.OtherNode,
+	for err, want := range map[error]replica.LinkFault{
+		&net.OpError{Op: "dial", Err: syscall.ECONNREFUSED}:           replica.LinkRefused,
+		&net.OpError{Op: "dial", Err: syscall.EHOSTUNREACH}:           replica.LinkUnreachable,
+		&net.OpError{Op: "dial", Err: os.ErrDeadlineExceeded}:         replica.LinkUnreachable,
+		&net.OpError{Op: "dial", Err: &net.DNSError{IsTimeout: true}}: replica.LinkFailed,
+		&net.OpError{Op: "read", Err: syscall.ETIMEDOUT}:              replica.LinkTimedOut,
+		errors.New("tls: bad certificate"):                            replica.LinkFailed,
+		nil:                                                           replica.LinkOtherNode,
 	} {
 		if got := faultOf(err); got != want {
 			t.Errorf("%v: %s, want %s", err, got, want)
@@ -111,20 +111,20 @@ func TestFaultOf(t *testing.T) {
 func TestOnlyRepeatedSmallAnswersShowABlackHole(t *testing.T) {
 	n, peer := newSteppedNode(t), httptest.NewServer(http.NotFoundHandler())
 	defer peer.Close()
-	timeOut := func() vitals.Fault {
+	timeOut := func() replica.LinkFault {
 		n.links.diagnose(state.Member{ID: 2, Peer: peer.Listener.Addr().String()}, 0, context.DeadlineExceeded)
 		return n.lastFailure(2).fault
 	}
 	for range minSmallAnswers - 1 {
-		if fault := timeOut(); fault != vitals.TimedOut {
+		if fault := timeOut(); fault != replica.LinkTimedOut {
 			t.Errorf("an early failure is %s", fault)
 		}
 	}
-	if !servertest.Until(func() bool { return timeOut() == vitals.OnlySmall }) {
+	if !servertest.Until(func() bool { return timeOut() == replica.LinkOnlySmall }) {
 		t.Error("the black hole is not found")
 	}
 	peer.Close()
-	if fault := timeOut(); fault != vitals.TimedOut {
+	if fault := timeOut(); fault != replica.LinkTimedOut {
 		t.Errorf("without an answer to the probe, the failure is %s", fault)
 	}
 	n.noteAnswer("n2", &helloAnswer{hello: hello{ID: 2}})

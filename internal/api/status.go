@@ -4,7 +4,6 @@ import (
 	"time"
 
 	"ticketing.example/internal/replica"
-	"ticketing.example/internal/replica/vitals"
 )
 
 // Build identifies the running binary.
@@ -48,7 +47,7 @@ type Status struct {
 	// V3 is nil unless the node serves version 3 of the wire protocol.
 	V3 *V3 `json:"v3,omitempty"`
 	// Vitals is the report of a single node. In a cluster, each member has its own.
-	Vitals *vitals.Report `json:"vitals,omitempty"`
+	Vitals *replica.Vitals `json:"vitals,omitempty"`
 	// Health is the verdict on the node or its whole cluster.
 	Health *Health `json:"health,omitempty"`
 }

@@ -4,7 +4,6 @@ import (
 	"time"
 
 	"ticketing.example/internal/base/histogram"
-	"ticketing.example/internal/replica/vitals"
 )
 
 // Status is a node's view of its cluster, as the admin endpoint reports it.
@@ -73,7 +72,7 @@ type Member struct {
 	SecondCluster bool `json:"second_cluster,omitempty"`
 
 	// Vitals is the member's report for `ticketing health`; nil while it does not answer.
-	Vitals *vitals.Report `json:"vitals,omitempty"`
+	Vitals *Vitals `json:"vitals,omitempty"`
 }
 
 // Settings are those that should be equal on all members.

@@ -18,7 +18,7 @@ import (
 	"ticketing.example/internal/base/connlimit"
 	"ticketing.example/internal/base/procs"
 	"ticketing.example/internal/config/keygroup"
-	"ticketing.example/internal/replica/vitals"
+	"ticketing.example/internal/replica"
 	"ticketing.example/loop"
 	"ticketing.example/server/history"
 )
@@ -92,7 +92,7 @@ type Config struct {
 	Hung            func() bool       // reports whether an event loop is unresponsive; may be nil
 	DroppedLogLines func() uint64     // may be nil
 	StateDiskFull   func() bool       // reports whether STATE_DIR lacks space; may be nil
-	Volatility      vitals.Volatility
+	Volatility      replica.Volatility
 	StateDir        string // empty if there is none
 
 	Reload      func(context.Context) error // reads secrets and certificates again; nil: there is no such route
@@ -128,7 +128,7 @@ type Server struct {
 	hung            func() bool
 	droppedLogLines func() uint64
 	stateDiskFull   func() bool
-	volatility      vitals.Volatility
+	volatility      replica.Volatility
 	stateDir        string
 	handler         http.Handler
 	conns           *connlimit.Limiter

@@ -21,7 +21,6 @@ import (
 	"ticketing.example/internal/api"
 	"ticketing.example/internal/base/histogram"
 	"ticketing.example/internal/replica"
-	"ticketing.example/internal/replica/vitals"
 	"ticketing.example/server/health"
 )
 
@@ -91,15 +90,15 @@ func withReports(s replica.Status) replica.Status {
 		if !health.Answers(m) {
 			continue
 		}
-		m.Vitals = &vitals.Report{Term: s.Term, Leader: s.Leader, Serving: s.Serving && m.Name == s.Leader, Links: map[string]vitals.Link{}}
+		m.Vitals = &replica.Vitals{Term: s.Term, Leader: s.Leader, Serving: s.Serving && m.Name == s.Leader, Links: map[string]replica.Link{}}
 		for _, other := range s.Members {
 			switch h := other.Health; {
 			case other.Name == m.Name:
 			case h == nil:
-				m.Vitals.Links[other.Name] = vitals.Link{NeverAnswered: true, Fault: vitals.Refused}
+				m.Vitals.Links[other.Name] = replica.Link{NeverAnswered: true, Fault: replica.LinkRefused}
 			default:
 				roundTrip := max(h.RoundTripSeconds, m.Health.RoundTripSeconds)
-				m.Vitals.Links[other.Name] = vitals.Link{SilentSeconds: h.SilentSeconds, RoundTripSeconds: roundTrip, SendsRaft: health.Answers(&other)}
+				m.Vitals.Links[other.Name] = replica.Link{SilentSeconds: h.SilentSeconds, RoundTripSeconds: roundTrip, SendsRaft: health.Answers(&other)}
 			}
 		}
 	}

@@ -4,13 +4,12 @@ import (
 	"testing"
 
 	"ticketing.example/internal/replica"
-	"ticketing.example/internal/replica/vitals"
 )
 
 func TestFindingsAreExported(t *testing.T) {
 	f := &fakeCluster{status: replica.Status{Node: "n1", Leader: "n1", Serving: true}}
-	for name, report := range map[string]*vitals.Report{
-		"n1": {Links: map[string]vitals.Link{"n2": {RoundTripSeconds: 0.12}, "n3": {RoundTripSeconds: 0.2}}},
+	for name, report := range map[string]*replica.Vitals{
+		"n1": {Links: map[string]replica.Link{"n2": {RoundTripSeconds: 0.12}, "n3": {RoundTripSeconds: 0.2}}},
 		"n2": {},
 		"n3": {},
 		"n4": nil, // /status would ask it

@@ -16,7 +16,6 @@ import (
 	"ticketing.example/internal/api"
 	"ticketing.example/internal/config/quota"
 	"ticketing.example/internal/replica"
-	"ticketing.example/internal/replica/vitals"
 	"ticketing.example/loop"
 	"ticketing.example/server/health"
 	"ticketing.example/shard"
@@ -61,7 +60,7 @@ func (s *Server) ownStatus(snap *loop.Snapshot, queues int) *api.Status {
 		status.CertificateWarnings = s.certificateWarnings()
 	}
 	if s.cluster == nil {
-		status.Vitals = &vitals.Report{Process: s.Vitals()}
+		status.Vitals = &replica.Vitals{ProcessVitals: s.Vitals()}
 	} else {
 		status.Cluster = new(s.cluster.Status())
 	}

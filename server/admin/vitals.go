@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"ticketing.example/internal/base/inflight"
-	"ticketing.example/internal/replica/vitals"
+	"ticketing.example/internal/replica"
 	"ticketing.example/loop"
 	"ticketing.example/server/health"
 )
@@ -18,7 +18,7 @@ const maxHungFiles = 4
 // need not wait for them.
 type observer struct {
 	mu        sync.Mutex
-	latest    vitals.Process
+	latest    replica.ProcessVitals
 	wasReady  bool                 // tells a server that is stopping from one that is starting
 	refusals  map[string]uint64    // the highest counts seen, by reason; nil before the first snapshot
 	refusedAt map[string]time.Time // when each count last rose
@@ -28,7 +28,7 @@ type observer struct {
 func (s *Server) Observe(snap *loop.Snapshot, now time.Time) {
 	status := makeStatus(snap, s.build, 0, now)
 	counts := status.Totals.Refusals
-	counts[vitals.AcceptErrors] = snap.AcceptErrors
+	counts[replica.AcceptErrors] = snap.AcceptErrors
 
 	p := health.LimitsOf(status)
 	p.CertificateExpired = snap.TLS != nil && !snap.TLS.NotAfter.IsZero() && now.After(snap.TLS.NotAfter)
@@ -41,7 +41,7 @@ func (s *Server) Observe(snap *loop.Snapshot, now time.Time) {
 	o.wasReady = o.wasReady || snap.Ready || snap.Draining
 }
 
-// noteRefusals returns the reasons whose count has risen within vitals.Window.
+// noteRefusals returns the reasons whose count has risen within replica.VitalsWindow.
 func (o *observer) noteRefusals(counts map[string]uint64, now time.Time) (recent []string) {
 	if o.refusals == nil {
 		o.refusals = counts
@@ -52,7 +52,7 @@ func (o *observer) noteRefusals(counts map[string]uint64, now time.Time) (recent
 			o.refusals[reason] = count
 			o.refusedAt[reason] = now
 		}
-		if now.Sub(o.refusedAt[reason]) < vitals.Window {
+		if now.Sub(o.refusedAt[reason]) < replica.VitalsWindow {
 			recent = append(recent, reason)
 		}
 	}
@@ -61,7 +61,7 @@ func (o *observer) noteRefusals(counts map[string]uint64, now time.Time) (recent
 }
 
 // Vitals describes this process. It waits for no event loop and no file.
-func (s *Server) Vitals() vitals.Process {
+func (s *Server) Vitals() replica.ProcessVitals {
 	s.observer.mu.Lock()
 	p, wasReady := s.observer.latest, s.observer.wasReady
 	s.observer.mu.Unlock()
@@ -73,7 +73,7 @@ func (s *Server) Vitals() vitals.Process {
 	p.StateDiskFull = s.stateDiskFull != nil && s.stateDiskFull()
 	hung := inflight.OlderThan(inflight.HungAfter)
 	for _, w := range hung[:min(len(hung), maxHungFiles)] {
-		p.HungFiles = append(p.HungFiles, vitals.HungFile{Path: w.Path, Effect: w.Effect, Seconds: w.Age.Seconds()})
+		p.HungFiles = append(p.HungFiles, replica.HungFile{Path: w.Path, Effect: w.Effect, Seconds: w.Age.Seconds()})
 	}
 	return p
 }

@@ -11,7 +11,7 @@ import (
 	"testing"
 
 	"ticketing.example/internal/api"
-	"ticketing.example/internal/replica/vitals"
+	"ticketing.example/internal/replica"
 )
 
 var update = flag.Bool("update", false, "write the present verdicts into testdata")
@@ -97,7 +97,7 @@ func TestEachCodeHasACureAndAnAlert(t *testing.T) {
 // Each limit of these alerts is a threshold of the judge.
 func TestAlertsHaveTheSameThresholds(t *testing.T) {
 	// sustained is how long a figure must be high to become a typical one, and so a warning.
-	const sustained = vitals.Window / 2
+	const sustained = replica.VitalsWindow / 2
 	rules := read(t, "../../deploy/prometheus/alerts.yml")
 	for alert, want := range map[string][]float64{
 		"DiskStalls":     {sustained.Seconds(), sustained.Seconds()},

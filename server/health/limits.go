@@ -6,7 +6,7 @@ import (
 	"strings"
 
 	"ticketing.example/internal/api"
-	"ticketing.example/internal/replica/vitals"
+	"ticketing.example/internal/replica"
 )
 
 // quotasNamed bounds the full quotas that a report lists.
@@ -15,7 +15,7 @@ const quotasNamed = 4
 // limits describes each reason for a refusal, except quotas and STATE_DIR, which have findings of their own.
 var limits = []struct{ reason, what, cure string }{
 	{"connections", "new clients at MAX_CONNECTIONS or a user's max_connections", "see who has most with `ticketing connections`, or raise the limit (MAX_CONNECTIONS is at most 8,192)"},
-	{vitals.AcceptErrors, "new clients for lack of file descriptors or memory", "see its log, and raise the limit"},
+	{replica.AcceptErrors, "new clients for lack of file descriptors or memory", "see its log, and raise the limit"},
 	{"keys", "acquires at its limit of held keys", "see `ticketing keys`; hold fewer, or on a single node raise MAX_KEYS"},
 	{"waiters", "acquires at MAX_TOTAL_WAITERS", "see what clients wait for with `ticketing keys`, or raise the limit"},
 	{"queue_full", "acquires of a key that has MAX_WAITERS", "see its holder with `ticketing keys`, or raise the limit"},
@@ -25,7 +25,7 @@ var limits = []struct{ reason, what, cure string }{
 
 // LimitsOf returns a report that has only the limits and quotas which admit nothing now. It leaves out those on requests
 // in flight, which a healthy server touches under load.
-func LimitsOf(s *api.Status) (p vitals.Process) {
+func LimitsOf(s *api.Status) (p replica.ProcessVitals) {
 	for _, g := range s.Gauges {
 		if !g.Open && slices.Contains([]string{"connections", "keys", "waiters"}, g.Name) {
 			p.Closed = append(p.Closed, g.Name)

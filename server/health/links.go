@@ -5,18 +5,18 @@ import (
 	"slices"
 
 	"ticketing.example/internal/api"
-	"ticketing.example/internal/replica/vitals"
+	"ticketing.example/internal/replica"
 )
 
 // Each member reports its link to each other member. One fault usually shows on several links, so the rules first look
 // for a member that they have in common. Only the links that no such finding explains get one of their own.
 
 // unnamed is the Fault of a link for which none is known.
-const unnamed vitals.Fault = ""
+const unnamed replica.LinkFault = ""
 
 // link is one member's view of another.
 type link struct {
-	vitals.Link
+	replica.Link
 	from, to *member
 }
 
@@ -34,13 +34,17 @@ func (l link) reverse() link {
 func (l link) isSilent() bool { return l.NeverAnswered || l.SilentSeconds >= silentSeconds }
 
 // isBroken reports whether hellos go unanswered, Raft has no connection, or large packets are lost.
-func (l link) isBroken() bool { return l.isSilent() || l.Disconnected || l.Fault == vitals.OnlySmall }
+func (l link) isBroken() bool {
+	return l.isSilent() || l.Disconnected || l.Fault == replica.LinkOnlySmall
+}
 
 // showsLife reports whether anything still arrives from the other end, even if it answers no hello.
 func (l link) showsLife() bool { return l.SendsRaft || l.SendsHellos }
 
 // hasExited reports whether the other end's process seems gone: its host refuses connections, and nothing arrives.
-func (l link) hasExited() bool { return l.Disconnected && l.Fault == vitals.Refused && !l.showsLife() }
+func (l link) hasExited() bool {
+	return l.Disconnected && l.Fault == replica.LinkRefused && !l.showsLife()
+}
 
 // isSettled reports whether a link has been broken for long enough to name a cause.
 func (l link) isSettled() bool {
@@ -50,20 +54,20 @@ func (l link) isSettled() bool {
 	if l.NeverAnswered {
 		return l.Fault != unnamed
 	}
-	return l.SilentSeconds >= settledSeconds || l.Fault == vitals.OnlySmall
+	return l.SilentSeconds >= settledSeconds || l.Fault == replica.LinkOnlySmall
 }
 
 // mayBeOutdated reports whether a link's fault may be from before a restart of one end. A fault on an established
 // connection cannot be left over from a stop, because a stopped node accepts none.
 func (l link) mayBeOutdated() bool {
-	hasConnected := l.Fault == vitals.TimedOut || l.Fault == vitals.OnlySmall
+	hasConnected := l.Fault == replica.LinkTimedOut || l.Fault == replica.LinkOnlySmall
 	return (l.from.JustBack || l.to.JustBack) && !hasConnected
 }
 
 // isUntried reports whether the first hello is still in flight.
 func (l link) isUntried() bool { return l.NeverAnswered && l.Fault == unnamed }
 
-func failsWith(faults ...vitals.Fault) func(link) bool {
+func failsWith(faults ...replica.LinkFault) func(link) bool {
 	return func(l link) bool { return slices.Contains(faults, l.Fault) }
 }
 
@@ -87,7 +91,7 @@ func (j *judge) isDown(m *member) bool {
 	if m.Name == j.status.Cluster.Node || m.JustBack || every(in, link.isUntried) {
 		return false
 	}
-	return every(in, func(l link) bool { return l.isBroken() && !l.showsLife() && l.Fault != vitals.OnlySmall })
+	return every(in, func(l link) bool { return l.isBroken() && !l.showsLife() && l.Fault != replica.LinkOnlySmall })
 }
 
 func (j *judge) checkLinks() {
@@ -117,7 +121,7 @@ func (j *judge) isExplained(l link) bool {
 		case memberDown:
 			return atOneEnd
 		case mtuBlackHole, undialable:
-			return atOneEnd && !l.hasExited() && l.Fault != vitals.OtherNode
+			return atOneEnd && !l.hasExited() && l.Fault != replica.LinkOtherNode
 		case packetLoss:
 			return atOneEnd && !l.hasExited() && l.SilentSeconds < lossySilentSeconds && !l.NeverAnswered
 		case linkCut, noContact:
@@ -138,7 +142,7 @@ func (j *judge) checkOutbound(m *member) {
 	switch {
 	case showBlackHole(out):
 		j.addBlackHole(m)
-	case every(out, failsWith(vitals.Unreachable)) && hasOpenConnection && !isDialed:
+	case every(out, failsWith(replica.LinkUnreachable)) && hasOpenConnection && !isDialed:
 		j.add(undialable, j.criticalOnLeader(m), m, "%s can neither make nor accept connections to members, while its open ones work: "+
 			"check its firewall and its conntrack table%s", m, j.adviceToStop(m))
 	}
@@ -156,7 +160,7 @@ func (j *judge) checkInbound(m *member) {
 		witnesses = append(witnesses, l.from)
 	}
 	switch {
-	case slices.ContainsFunc(in, failsWith(vitals.OtherNode)):
+	case slices.ContainsFunc(in, failsWith(replica.LinkOtherNode)):
 		j.add(dataGone, api.Warning, m, "the node at the address of %s has empty or foreign data, and so no vote: "+
 			"start it with its own data, but never with an old copy, "+orReplace, m)
 		j.add(memberDown, api.Warning, m, "%s %s with its own data", m, silence(in))
@@ -165,9 +169,9 @@ func (j *judge) checkInbound(m *member) {
 	case showBlackHole(in):
 		j.addBlackHole(m)
 	case !slices.ContainsFunc(in, link.isSettled): // too early to name a cause
-	case every(in, failsWith(vitals.Refused, vitals.Unreachable, unnamed)):
+	case every(in, failsWith(replica.LinkRefused, replica.LinkUnreachable, unnamed)):
 		severity := api.Warning
-		isConfirmed := len(filter(in, failsWith(vitals.Refused, vitals.Unreachable))) >= min(2, len(j.voters())-1)
+		isConfirmed := len(filter(in, failsWith(replica.LinkRefused, replica.LinkUnreachable))) >= min(2, len(j.voters())-1)
 		if isConfirmed { // else the fault may be that of the only witness
 			severity = j.criticalOnLeader(m)
 		}
@@ -178,8 +182,8 @@ func (j *judge) checkInbound(m *member) {
 
 // showBlackHole reports whether the common end of some links loses large packets. One link does not tell which end does.
 func showBlackHole(links []link) bool {
-	suspicious := filter(links, failsWith(vitals.OnlySmall, vitals.TimedOut, unnamed))
-	return len(suspicious) >= 2 && slices.ContainsFunc(suspicious, failsWith(vitals.OnlySmall))
+	suspicious := filter(links, failsWith(replica.LinkOnlySmall, replica.LinkTimedOut, unnamed))
+	return len(suspicious) >= 2 && slices.ContainsFunc(suspicious, failsWith(replica.LinkOnlySmall))
 }
 
 // silence says for how long none of the links has had an answer.
@@ -204,11 +208,11 @@ func adviceIfDown(in []link) string {
 	}
 	for _, l := range filter(in, link.isSettled) {
 		switch l.Fault {
-		case vitals.Unreachable:
+		case replica.LinkUnreachable:
 			return ", and neither does its host: start it, repair the network, " + orReplace
-		case vitals.TimedOut:
+		case replica.LinkTimedOut:
 			return ", although its port accepts connections: its process is probably frozen, so send it SIGCONT, or restart it"
-		case vitals.Failed:
+		case replica.LinkFailed:
 			return " (" + l.Error + "): correct that, start it, " + orReplace
 		}
 	}
@@ -242,11 +246,11 @@ func (j *judge) addBrokenLink(l link) {
 	case !l.isSettled():
 		j.addLink(noContact, api.Warning, l.to, l.from, "%s has no contact with %s, as is usual just after a stop or start: "+
 			"ask again in a few seconds, and see their logs if this lasts", l.from, l.to)
-	case l.Fault == vitals.OnlySmall:
+	case l.Fault == replica.LinkOnlySmall:
 		add("large packets between %s and %s are lost, while small ones pass (an MTU black hole): lower their MTU, or repair that link", l.from, l.to)
-	case l.Fault == vitals.Failed:
+	case l.Fault == replica.LinkFailed:
 		add("%s cannot connect to %s (%s): correct that before a node restarts", l.from, l.to, l.Error)
-	case l.Fault == vitals.TimedOut:
+	case l.Fault == replica.LinkTimedOut:
 		add("%s runs, but its answers do not reach %s in time: check the network between them for delay and loss", l.to, l.from)
 	case backIsKnown && !back.isBroken():
 		add("%s cannot connect to %s, although the other direction works: check the firewalls between them", l.from, l.to)

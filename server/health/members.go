@@ -6,15 +6,14 @@ import (
 
 	"ticketing.example/internal/api"
 	"ticketing.example/internal/replica"
-	"ticketing.example/internal/replica/vitals"
 )
 
 // member is the latest that any status tells about one node.
 type member struct {
 	replica.Member
-	answers bool          // it answers a node whose status is known
-	reports bool          // its answer has a report, as it does once it knows that node as a member
-	report  vitals.Report // zero unless it reports
+	answers bool           // it answers a node whose status is known
+	reports bool           // its answer has a report, as it does once it knows that node as a member
+	report  replica.Vitals // zero unless it reports
 }
 
 func (m *member) name() string {
@@ -102,7 +101,7 @@ func (m *member) learn(from *api.Status, row replica.Member) {
 	m.ReloadError = row.ReloadError
 }
 
-func (m *member) setReport(r *vitals.Report) {
+func (m *member) setReport(r *replica.Vitals) {
 	if r != nil {
 		m.reports, m.report = true, *r
 	}

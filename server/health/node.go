@@ -7,7 +7,6 @@ import (
 	"ticketing.example/internal/api"
 	"ticketing.example/internal/base/printable"
 	"ticketing.example/internal/replica"
-	"ticketing.example/internal/replica/vitals"
 )
 
 // This file has the rules about one node's process and disk.
@@ -69,7 +68,7 @@ func (j *judge) checkVolatility(m *member) {
 		setting = "CLUSTER_DATA_DIR"
 	}
 	j.add(volatile, api.Notice, m, "%s can forget its locks, and a key can then get two holders, because %s %s: %s",
-		m, setting, m.report.Volatility.Predicate(), vitals.VolatileCure)
+		m, setting, m.report.Volatility.Predicate(), replica.VolatileCure)
 }
 
 func (j *judge) checkProcess(m *member) {
@@ -139,29 +138,29 @@ func size(bytes float64) string {
 
 // DiskFaultAge formats how long a member's DiskFault has lasted. It returns "" if it has none.
 func DiskFaultAge(h *replica.Health) string {
-	seconds := map[string]*float64{vitals.DiskHung: h.WritingSeconds, vitals.DiskSlow: h.StallSeconds, vitals.SnapshotHung: h.SnapshotSeconds}[h.DiskFault]
+	seconds := map[string]*float64{replica.DiskHung: h.WritingSeconds, replica.DiskSlow: h.StallSeconds, replica.SnapshotHung: h.SnapshotSeconds}[h.DiskFault]
 	if seconds == nil {
 		return ""
 	}
 	return printable.Seconds(*seconds)
 }
 
-func (m *member) diskHangs() bool { return m.Health != nil && m.Health.DiskFault == vitals.DiskHung }
+func (m *member) diskHangs() bool { return m.Health != nil && m.Health.DiskFault == replica.DiskHung }
 
 // diskStalls covers a slow disk too, because one that needs seconds for each write alternates between both faults.
 func (m *member) diskStalls() bool {
-	return m.diskHangs() || m.Health != nil && m.Health.DiskFault == vitals.DiskSlow
+	return m.diskHangs() || m.Health != nil && m.Health.DiskFault == replica.DiskSlow
 }
 
 func (j *judge) checkDisk(m *member) {
 	const cure = "; check the disk of its CLUSTER_DATA_DIR"
 	lasted := DiskFaultAge(m.Health)
 	switch m.Health.DiskFault {
-	case vitals.DiskHung:
+	case replica.DiskHung:
 		j.add(diskHung, api.Warning, m, "the disk of %s hangs: a log write has been in flight for %s"+cure, m, lasted)
-	case vitals.DiskSlow:
+	case replica.DiskSlow:
 		j.add(diskSlow, api.Warning, m, "the disk of %s is slow: for %s, log writes have taken 1 s or more"+cure, m, lasted)
-	case vitals.SnapshotHung:
+	case replica.SnapshotHung:
 		j.add(snapshotHung, api.Warning, m, "a snapshot of %s hangs: it has been in flight for %s, and the log grows in memory and on disk"+cure, m, lasted)
 	default:
 		if took := m.report.Typical.WriteSeconds; took > slowWriteSeconds {

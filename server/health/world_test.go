@@ -12,7 +12,6 @@ import (
 
 	"ticketing.example/internal/api"
 	"ticketing.example/internal/replica"
-	"ticketing.example/internal/replica/vitals"
 )
 
 // world is a node or a cluster, which the lines of a story change. At first it is healthy, and n1 leads.
@@ -35,7 +34,7 @@ type world struct {
 }
 
 func newWorld(t *testing.T) *world {
-	return &world{t: t, asked: "n1", status: api.Status{Ready: true, Vitals: &vitals.Report{}}}
+	return &world{t: t, asked: "n1", status: api.Status{Ready: true, Vitals: &replica.Vitals{}}}
 }
 
 var word = regexp.MustCompile(`(?:"[^"]*"|\S)+`)
@@ -73,9 +72,9 @@ func (w *world) makeCluster(size string) {
 	w.status.Cluster = &replica.Status{}
 	for i := range n {
 		name := fmt.Sprint("n", i+1)
-		report := &vitals.Report{Term: 1, Leader: "n1", Serving: i == 0, Links: map[string]vitals.Link{}}
+		report := &replica.Vitals{Term: 1, Leader: "n1", Serving: i == 0, Links: map[string]replica.Link{}}
 		for k := range n {
-			report.Links[fmt.Sprint("n", k+1)] = vitals.Link{}
+			report.Links[fmt.Sprint("n", k+1)] = replica.Link{}
 		}
 		delete(report.Links, name)
 		w.status.Cluster.Members = append(w.status.Cluster.Members, replica.Member{
@@ -123,7 +122,7 @@ func (w *world) set(target any, fields []string) {
 // statusOf returns what a member can know.
 func (w *world) statusOf(name string) *api.Status {
 	s, c := w.status, *w.status.Cluster
-	own := cmp.Or(w.member(name).Vitals, &vitals.Report{})
+	own := cmp.Or(w.member(name).Vitals, &replica.Vitals{})
 	s.Cluster, c.Node = &c, name
 	c.Term, c.Leader = own.Term, own.Leader
 	c.Serving, c.NotReady = own.Serving, own.NotReady

@@ -16,8 +16,8 @@ import (
 	"ticketing.example/internal/api"
 	"ticketing.example/internal/config/access"
 	"ticketing.example/internal/config/credentials"
+	"ticketing.example/internal/replica"
 	"ticketing.example/internal/replica/stranded"
-	"ticketing.example/internal/replica/vitals"
 	"ticketing.example/internal/statedir"
 	"ticketing.example/loop"
 	"ticketing.example/server/admin"
@@ -138,7 +138,7 @@ func (n *node) run(ctx context.Context, stop <-chan os.Signal) error {
 	if cfg.Cluster != nil {
 		memberConfig := n.memberConfig()
 		memberConfig.CertificateWarnings = n.certificateWarnings
-		memberConfig.Vitals = func() vitals.Process { return n.admin.Vitals() } // n.admin is set before the member runs
+		memberConfig.Vitals = func() replica.ProcessVitals { return n.admin.Vitals() } // n.admin is set before the member runs
 		memberConfig.Stranded = stranded.New(time.Now())
 		if err := n.certificates.shareWith(&memberConfig, n.PeerNames); err != nil {
 			return err

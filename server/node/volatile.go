@@ -6,15 +6,15 @@ import (
 	"ticketing.example/cluster"
 	"ticketing.example/internal/base/inflight"
 	"ticketing.example/internal/base/sys"
-	"ticketing.example/internal/replica/vitals"
+	"ticketing.example/internal/replica"
 )
 
 // WarnIfVolatile logs and returns why a node that serves other hosts could start again without its locks.
-func (c *Config) WarnIfVolatile() vitals.Volatility {
+func (c *Config) WarnIfVolatile() replica.Volatility {
 	name, _ := c.directory()
 	volatility := c.volatility()
 	if volatility != "" {
-		c.Logger.Warn("this node can forget its locks, and a key can then get two holders: "+vitals.VolatileCure,
+		c.Logger.Warn("this node can forget its locks, and a key can then get two holders: "+replica.VolatileCure,
 			"reason", name+" "+volatility.Predicate())
 	}
 	return volatility
@@ -38,20 +38,20 @@ func (c *Config) servesOtherHosts() bool {
 }
 
 // volatility is empty for a node that serves only its own host.
-func (c *Config) volatility() vitals.Volatility {
+func (c *Config) volatility() replica.Volatility {
 	if !c.servesOtherHosts() {
 		return ""
 	}
 	_, dir := c.directory()
 	if dir == "" {
-		return vitals.NoDirectory
+		return replica.NoDirectory
 	}
 	defer inflight.Begin(dir, "the node cannot start before its directory responds")()
 	switch sys.FileSystemOf(dir) {
 	case sys.MemoryFS:
-		return vitals.InMemory
+		return replica.InMemory
 	case sys.OverlayFS:
-		return vitals.OnOverlay
+		return replica.OnOverlay
 	}
 	return ""
 }

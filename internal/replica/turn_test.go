@@ -1,25 +1,23 @@
-package turnqueue
+package replica
 
 import (
 	"slices"
 	"testing"
-
-	"ticketing.example/internal/replica"
 )
 
 func TestRenewalsWaitInOrderUntilTheyAreDue(t *testing.T) {
-	var q Queue
-	var taken []replica.Turn
+	var q TurnQueue
+	var taken []Turn
 	add := func(seq uint64, renewals int, wantDue bool) {
 		t.Helper()
-		if due := q.Add(replica.Turn{Loop: int(seq % 2), Seq: seq, Renewals: renewals}); due != wantDue {
+		if due := q.Add(Turn{Loop: int(seq % 2), Seq: seq, Renewals: renewals}); due != wantDue {
 			t.Errorf("after turn %d, the queue is due: %v", seq, due)
 		}
 	}
 	wantTaken := func(want ...uint64) {
 		t.Helper()
 		taken = q.Take(taken)
-		if !slices.EqualFunc(taken, want, func(t replica.Turn, seq uint64) bool { return t.Seq == seq }) {
+		if !slices.EqualFunc(taken, want, func(t Turn, seq uint64) bool { return t.Seq == seq }) {
 			t.Errorf("took %v, want %v", taken, want)
 		}
 	}

@@ -1,15 +1,16 @@
-// Package vitals defines what a node reports about itself for package health. Members exchange these reports in their
-// hellos, so the status of any member has those of all that answer it. A report has measurements, and no verdict.
-package vitals
+package replica
 
 import "time"
 
-// Window is the period that the rates and typical values of a report cover.
-const Window = 30 * time.Second
+// Members exchange their vitals in their hellos, so the status of any member has those of all that answer it. Vitals
+// are measurements for package health, and have no verdict.
 
-// Report describes a node at present.
-type Report struct {
-	Process
+// VitalsWindow is the period that the rates and typical values of Vitals cover.
+const VitalsWindow = 30 * time.Second
+
+// Vitals describe a node at present.
+type Vitals struct {
+	ProcessVitals
 
 	// The remaining fields are unset on a single node.
 	Term     uint64 `json:"term,omitempty"`
@@ -22,12 +23,12 @@ type Report struct {
 	// StalledSeconds is how long this leader has been unable to confirm requests.
 	StalledSeconds float64 `json:"stalled_seconds,omitempty"`
 
-	Typical Typical         `json:"typical,omitzero"`
+	Typical TypicalVitals   `json:"typical,omitzero"`
 	Links   map[string]Link `json:"links,omitempty"` // by the other member's name; a missing link is unknown
 }
 
-// Process is the part of a report that does not concern replication.
-type Process struct {
+// ProcessVitals are those that do not concern replication.
+type ProcessVitals struct {
 	Version            string     `json:"version,omitempty"`
 	Stopping           bool       `json:"stopping,omitempty"`
 	HungLoop           bool       `json:"hung_loop,omitempty"`
@@ -36,7 +37,7 @@ type Process struct {
 	CertificateExpired bool       `json:"certificate_expired,omitempty"` // the one that clients see
 	Volatility         Volatility `json:"volatile,omitempty"`
 
-	// Closed has the limits that admit nothing now, and Refused those that have refused a client within Window. Both
+	// Closed has the limits that admit nothing now, and Refused those that have refused a client within VitalsWindow. Both
 	// use the reasons of the metric ticketing_refusals_total, and AcceptErrors.
 	Closed  []string `json:"closed,omitempty"`
 	Refused []string `json:"refused,omitempty"`
@@ -44,7 +45,7 @@ type Process struct {
 	FullQuotas []string `json:"full_quotas,omitempty"` // the names of the first few
 }
 
-// AcceptErrors stands in Process.Refused for connections that could not be accepted.
+// AcceptErrors stands in ProcessVitals.Refused for connections that could not be accepted.
 const AcceptErrors = "accept_errors"
 
 // Volatility is why a node could start again without its locks. It is empty if no reason is known, and for a node that
@@ -74,7 +75,7 @@ func (v Volatility) Predicate() string {
 	return "is not persistent" // a value of a later release
 }
 
-// The faults of a member's disk, as replica.Health.DiskFault names them.
+// The faults of a member's disk, as Health.DiskFault names them.
 const (
 	DiskHung     = "hung"
 	DiskSlow     = "slow"
@@ -88,8 +89,8 @@ type HungFile struct {
 	Seconds float64 `json:"seconds"`
 }
 
-// Typical has the values that a node has reached for half of Window, so that a spike does not count.
-type Typical struct {
+// TypicalVitals are the values that a node has reached for half of VitalsWindow, so that a spike does not count.
+type TypicalVitals struct {
 	CPUWaitSeconds float64 `json:"cpu_wait_seconds,omitempty"`
 	WriteSeconds   float64 `json:"write_seconds,omitempty"`
 	CommitSeconds  float64 `json:"commit_seconds,omitempty"`
@@ -102,28 +103,28 @@ type Link struct {
 	Disconnected     bool    `json:"disconnected,omitempty"` // there is no connection for Raft
 	RoundTripSeconds float64 `json:"round_trip_seconds,omitempty"`
 
-	Fault Fault  `json:"fault,omitempty"` // empty if hellos succeed and large packets pass
-	Error string `json:"error,omitempty"` // set only with Failed
+	Fault LinkFault `json:"fault,omitempty"` // empty if hellos succeed and large packets pass
+	Error string    `json:"error,omitempty"` // set only with LinkFailed
 
 	// A member that has stopped answering may still show that it runs.
 	SendsRaft   bool `json:"sends_raft,omitempty"`
 	SendsHellos bool `json:"sends_hellos,omitempty"`
 
-	// Loss is the fraction of the Raft connection's packets that the kernel had to send again within Window.
+	// Loss is the fraction of the Raft connection's packets that the kernel had to send again within VitalsWindow.
 	// LossySeconds counts the seconds in which it did.
 	Loss         float64 `json:"loss,omitempty"`
 	LossySeconds int     `json:"lossy_seconds,omitempty"`
 }
 
-// Fault is why a link fails.
-type Fault string
+// LinkFault is why a link fails.
+type LinkFault string
 
-// The values of a Fault.
+// The values of a LinkFault.
 const (
-	Refused     Fault = "refused"     // the host refuses the connection
-	Unreachable Fault = "unreachable" // the host does not answer the dial
-	TimedOut    Fault = "timed_out"   // the connection is established, but the answer does not come in time
-	OnlySmall   Fault = "only_small"  // a hello or another large request times out, while one of a few bytes is answered at once
-	OtherNode   Fault = "other_node"  // the node that answers has another data directory than the member
-	Failed      Fault = "failed"      // any other error, as of TLS or DNS
+	LinkRefused     LinkFault = "refused"     // the host refuses the connection
+	LinkUnreachable LinkFault = "unreachable" // the host does not answer the dial
+	LinkTimedOut    LinkFault = "timed_out"   // the connection is established, but the answer does not come in time
+	LinkOnlySmall   LinkFault = "only_small"  // a hello or another large request times out, while one of a few bytes is answered at once
+	LinkOtherNode   LinkFault = "other_node"  // the node that answers has another data directory than the member
+	LinkFailed      LinkFault = "failed"      // any other error, as of TLS or DNS
 )
