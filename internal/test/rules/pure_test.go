@@ -19,12 +19,12 @@ var pure = map[string][]string{
 	"cluster/state":               {},
 	"internal/replica":            {},
 	"cmd/ticketing/apply/plan":    {},
-	"server/health":               {},
-	"internal/replica/vitals":     {},
+	"server/health":               {module + "/internal/api"}, // for its messages
 	"internal/base/histogram":     {},
 	"internal/base/invariants":    {},
 	"internal/config/keygroup":    {},
-	"internal/replica/turnqueue":  {},
+	"internal/config/quota":       {"sync/atomic"}, // the counts that all shards share
+	"internal/base/printable":     {},
 	"internal/base/queue":         {},
 	"cluster/internal/leadership": {},
 	"cluster/internal/removal":    {},
@@ -71,6 +71,7 @@ func TestPurePackages(t *testing.T) {
 		{"shard/x.go", `package shard; import _ "math/rand/v2"`},
 		{"shard/x.go", `package shard; import _ "github.com/cespare/xxhash/v2"`},
 		{"cluster/state/x.go", `package state; import _ "math/rand/v2"`},
+		{"shard/x.go", `package shard; import _ "ticketing.example/internal/statedir"`},
 	}, []planted{
 		{"lease/x.go", `package lease; import "time"; var x = time.Duration(1); func Now() {}; var y = Now`},
 		{"shard/x.go", `package shard; import _ "sync/atomic"`},
@@ -124,10 +125,11 @@ func impurities(tr *tree, dir string, file *ast.File, may []string) (all []viola
 }
 
 // isImpure reports whether an import is one of impureImports, lies below one, or
-// is neither of the standard library nor ours.
+// is neither of the standard library nor among the pure packages.
 func isImpure(p string) bool {
-	if strings.HasPrefix(p+"/", module+"/") {
-		return false
+	if dir, ok := ownDir(p); ok {
+		_, isPure := pure[dir]
+		return !isPure
 	}
 	if first, _, _ := strings.Cut(p, "/"); strings.Contains(first, ".") {
 		return true
