@@ -61,7 +61,6 @@ func callers(server *process, count, keys int, newPair func() (pairFunc, error))
 			return nil, fmt.Errorf("a caller still waits %v after its trial", servertest.Timeout)
 		}
 		t := after.since(before)
-		t.latePairs = p.pairs.Load() - after.pairs
 		t.latency = newHistogram()
 		for i := range all {
 			t.latency.Merge(all[i].latency)

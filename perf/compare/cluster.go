@@ -40,7 +40,7 @@ func measureCluster(o *options, out *figures) error {
 // bareLog is the floor of a cluster with one caller. It has no network and no replica, and only syncs a record for each
 // grant and each release, to a block that is already written.
 func bareLog(r *rig) (func() (pairFunc, error), error) {
-	dir, _, err := r.nodeDir()
+	dir, err := r.nodeDir()
 	if err != nil {
 		return nil, err
 	}

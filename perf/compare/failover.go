@@ -37,7 +37,7 @@ type failoverSystem struct {
 
 // measureFailover measures each system without held locks, and with nearly as many as Ticketing allows.
 func measureFailover(o *options, out *figures) error {
-	systems := []failoverSystem{{title: "Ticketing", start: ticketingClusterStarter(o.binary), targetMillis: 60}}
+	systems := []failoverSystem{{title: "Ticketing", start: startTicketingCluster, targetMillis: 60}}
 	if o.isInstalled("etcd") {
 		systems = append(systems, failoverSystem{title: "etcd, default timeouts", start: etcdClusterStarter()},
 			failoverSystem{title: "etcd, our timeouts", start: etcdClusterStarter("--heartbeat-interval=50", "--election-timeout=500")})
@@ -162,19 +162,15 @@ func (v failoverCluster) firstGrant(prefix string) (time.Time, error) {
 	return time.Time{}, fmt.Errorf("no grant within %v %s the kill", servertest.Timeout, prefix)
 }
 
-func ticketingClusterStarter(binary string) func(*rig) (failoverCluster, error) {
-	return func(r *rig) (failoverCluster, error) {
-		c, err := r.startCluster(binary)
-		if err != nil {
-			return failoverCluster{}, err
-		}
-		return r.lockThrough(c.leader, slices.DeleteFunc(c.nodes, func(p *process) bool { return p == c.leader })...)
+// startTicketingCluster starts three nodes, and a client that is given only the followers' addresses.
+func startTicketingCluster(r *rig) (failoverCluster, error) {
+	c, err := r.startCluster(r.binary)
+	if err != nil {
+		return failoverCluster{}, err
 	}
-}
-
-// lockThrough returns the Ticketing cluster of leader, with a client that is given the addresses of nodes.
-func (r *rig) lockThrough(leader *process, nodes ...*process) (failoverCluster, error) {
-	locks, err := r.connect(client.Config{}, nodes...)
+	leader := c.leader
+	followers := slices.DeleteFunc(c.nodes, func(p *process) bool { return p == leader })
+	locks, err := r.connect(client.Config{}, followers...)
 	v := failoverCluster{leader: leader, leads: func() bool { return leader.gauge("cluster_leads") == 1 }}
 	v.lock = func(ctx context.Context, key string) error {
 		_, err := locks.Acquire(ctx, key, 0, client.Lease(heldLease))

@@ -35,7 +35,7 @@ func parseFlags() *flags {
 	flag.StringVar(&f.only, "only", "", "some parts, separated by commas: "+strings.Join(partNames(), ", ")+"; prints only")
 	flag.StringVar(&f.servers, "servers", "", "pairs of only these servers, such as ticketing-1,floor,redis-set-del; prints only")
 	flag.StringVar(&f.before, "before", "", "an earlier binary to compare with; among the servers, before-1 and before-2")
-	flag.StringVar(&f.shape, "shape", "", "only these loads, such as 1x1,16x64 in pairs and before, or 1on1,1x64,start-up in flushes; prints only")
+	flag.StringVar(&f.shape, "shape", "", "only these loads, such as 1x1,16x64 in pairs and before, or 64on64 in zones-before; prints only")
 	flag.StringVar(&f.fs, "fs", "", "the clusters' file system: ext4, xfs or ext4-no-journal on loop devices, or host; empty: one with a journal")
 	flag.IntVar(&f.rounds, "rounds", 0, "trials of each server; 0: as many as usual")
 	flag.DurationVar(&f.zones.sync, "sync", usualZones.sync, "the delay of each sync in zones and zones-before; another value prints only")

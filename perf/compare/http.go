@@ -59,9 +59,9 @@ func (c *httpConn) post(path, format string, args ...any) (reply httpReply, err 
 }
 
 // startGateway starts a server with the gateway, its HTTP API, listening on addr.
-func (r *rig) startGateway(settings ...string) (p *process, addr string, err error) {
+func (r *rig) startGateway() (p *process, addr string, err error) {
 	addr = servertest.FreeAddr()
-	p, err = ticketing(1, append(settings, "HTTP_ADDR="+addr)...).start(r)
+	p, err = ticketing(1, "HTTP_ADDR="+addr).start(r)
 	return p, addr, err
 }
 

@@ -35,12 +35,8 @@ var parts = []part{
 	{name: "before", measure: measureAgainstBefore},
 	{name: "cluster-before", measure: measureClusterAgainstBefore, onStorage: true},
 	{name: "zones-before", measure: measureZonesAgainstBefore, onStorage: true},
-	{name: "flushes", measure: measureFlushes},
 	{name: "threads", measure: measureThreads},
 	{name: "crowd", measure: measureManyConnections},
-	{name: "history", measure: measureHistory},
-	{name: "groups", measure: measureKeyGroups},
-	{name: "lateness", measure: measureLateness},
 }
 
 // options holds the command line and the settings derived from it.
@@ -97,21 +93,13 @@ func (o *options) checkShapes(chosen []string) error {
 			known = append(known, sh.id())
 		}
 	}
-	if slices.Contains(chosen, "flushes") {
-		for _, l := range unfiltered.clusterLoads() {
-			known = append(known, l.id)
-		}
-		for _, outage := range outages {
-			known = append(known, outage.id)
-		}
-	}
 	if slices.Contains(chosen, "zones-before") {
 		for _, l := range zoneLoads {
 			known = append(known, l.id)
 		}
 	}
 	if known == nil {
-		return errors.New("-shape: only the parts pairs, before, zones-before and flushes have a choice of loads")
+		return errors.New("-shape: only the parts pairs, before and zones-before have a choice of loads")
 	}
 	slices.Sort(known)
 	return checkNames("-shape", "load", strings.Split(o.shape, ","), slices.Compact(known))

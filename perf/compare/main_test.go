@@ -58,7 +58,7 @@ func shortOptions(t *testing.T) *options {
 // Every part gets answers from every server, and the page has markers for each table.
 func TestCompare(t *testing.T) {
 	t.Run("competitors", func(t *testing.T) {
-		for _, program := range []string{"redis-server", "memcached", "etcd", "strace", postgresProgram("initdb")} {
+		for _, program := range []string{"redis-server", "etcd", "strace", postgresProgram("initdb")} {
 			need.Tool(t, program)
 		}
 	})
@@ -75,11 +75,6 @@ func TestCompare(t *testing.T) {
 			var all figures
 			o := shortOptions(t)
 			o.before = o.binary
-			if part.name == "flushes" { // all of it would start a hundred clusters
-				o.fs, o.shape, o.rounds = "xfs", "64on64,1x64,start-up,failover", 1
-				_, err := o.chooseStorage()
-				need.Require(t, err)
-			}
 			if err := part.measure(o, &all); err != nil {
 				t.Fatal(err)
 			}
@@ -273,16 +268,15 @@ func TestCommandLine(t *testing.T) {
 		status     int
 	}{
 		{"-servers floor -shape 1x1 -rounds 1", "1×1, µs", 0},
-		{"-only flush", `no part is called "flush"`, 1},
-		{"-only flushes -shape 1on1,start-up,1x1", `no load is called "1x1"`, 1},
+		{"-only pair", `no part is called "pair"`, 1},
+		{"-only zones-before -shape 64on64,1x1", `no load is called "1x1"`, 1},
 		{"-only pairs -shape 1on1", "must be one of 16x16, 16x64, 1x1, 64x1", 1},
 		{"-only zones -sync -1ms", "each must be 0 or more", 1},
-		{"-only cluster -shape 64x1", "only the parts pairs, before, zones-before and flushes", 1},
+		{"-only cluster -shape 64x1", "only the parts pairs, before and zones-before", 1},
 		{"-servers floor,flor", `no installed server is called "flor"`, 1},
 		{"-servers floor -rounds -1", "must be 0 or more", 1},
-		{"-only flushes xfs", `unexpected argument "xfs"`, 1},
-		{"-only flushes -before true", "it needs a device for each node", 1},
-		{"-only flushes -before no-such-program", "-before: must be a program's path", 1},
+		{"-only cluster xfs", `unexpected argument "xfs"`, 1},
+		{"-only before -before no-such-program", "-before: must be a program's path", 1},
 		{"-only before", "it needs -before", 1},
 		{"-only cluster-before", "it needs -before\ncompare: nothing was measured", 1},
 	} {
@@ -291,24 +285,6 @@ func TestCommandLine(t *testing.T) {
 		out, err := cmd.CombinedOutput()
 		if cmd.ProcessState.ExitCode() != c.status || !strings.Contains(string(out), c.want) {
 			t.Errorf("%s: %v, want status %d and %q:\n%s", c.args, err, c.status, c.want, out)
-		}
-	}
-}
-
-func TestDiskWorkIsThatOfOneTrial(t *testing.T) {
-	o := shortOptions(t)
-	volumes, err := o.volumesOf(servertest.Ext4)
-	need.Require(t, err)
-	defer volumes.closeIdle()
-	o.storage, o.shape, o.rounds = volumes, "64on1", 4
-	all, err := compete(o, o.clusterLoads()[0].counted(o.binary))
-	if err != nil {
-		t.Fatal(err)
-	}
-	for name, m := range map[string]metric{"pairs": pairsPerCommit, "flushes": flushesPerCommit} {
-		got := all[0].of(m).Median
-		if got < .5 || got > 2 {
-			t.Errorf("%.2f %s per commit, want about 1", got, name)
 		}
 	}
 }
@@ -334,7 +310,7 @@ func TestDefaultStorageHasAJournal(t *testing.T) {
 	_, err := o.volumesOf(servertest.Ext4)
 	need.Require(t, err)
 	err = o.withRig(func(r *rig) error {
-		dir, _, err := r.nodeDir()
+		dir, err := r.nodeDir()
 		title, journalled := describeFileSystem(dir)
 		if !journalled || !strings.Contains(o.storage.caption(), title) {
 			t.Errorf("a node is on %s; the caption is %q", title, o.storage.caption())
@@ -343,17 +319,6 @@ func TestDefaultStorageHasAJournal(t *testing.T) {
 	})
 	if err != nil {
 		t.Fatal(err)
-	}
-}
-
-func TestFlushesRunTheEarlierBinary(t *testing.T) {
-	o := shortOptions(t)
-	o.fs, o.shape, o.before = "ext4", "1on1", filepath.Join(t.TempDir(), "missing")
-	_, err := o.chooseStorage()
-	need.Require(t, err)
-	err = measureFlushes(o, new(figures))
-	if err == nil || !strings.Contains(err.Error(), o.before) {
-		t.Errorf("without the earlier binary: %v", err)
 	}
 }
 
@@ -385,8 +350,7 @@ func TestParsersObject(t *testing.T) {
 				return granted + string(binary.BigEndian.AppendUint64(nil, s.owner)) + string(s.key[:]) + "\n"
 			},
 			[]string{"T\x00", "Ebad_key\n", granted + "\x00\x00\x00\x00\x00\x00\x00\x00" + strings.Repeat("k", keySize) + "\n"}},
-		"redis":     {newSetDel(), func(*slot) string { return "+OK\r\n" }, []string{"$-1\r\n", ":1\r\n", "+OK\r\n:0\r\n"}},
-		"memcached": {newMemcached(), func(*slot) string { return "STORED\r\n" }, []string{"NOT_STORED\r\n", "STORED\r\nNOT_FOUND\r\n"}},
+		"redis": {newSetDel(), func(*slot) string { return "+OK\r\n" }, []string{"$-1\r\n", ":1\r\n", "+OK\r\n:0\r\n"}},
 	} {
 		for i, reply := range append([]string{""}, c.garbled...) {
 			g := &generator{workload: workload{connections: 1, depth: 1, lease: 30}, proto: c.proto}

@@ -13,8 +13,8 @@ func measureMemory(o *options, out *figures) error {
 	const keys = 16                                                    // the waiters' keys
 	connections, waiters := o.size(8000, 1000), o.size(40_960, 10_240) // full run, quick run
 	ours := ticketing(1, highLimits...)
-	names := map[string]string{ours.id: "Ticketing", redisSetDel.id: "Redis", memcached.id: "memcached"}
-	for _, s := range o.installed(ours, redisSetDel, memcached) {
+	names := map[string]string{ours.id: "Ticketing", redisSetDel.id: "Redis"}
+	for _, s := range o.installed(ours, redisSetDel) {
 		name := names[s.id]
 		lock, err := bytesPerLock(o, s)
 		if err != nil {

@@ -15,9 +15,8 @@ import (
 
 // cluster is some nodes, each with a loopback address of its own and a log on the disk.
 type cluster struct {
-	nodes   []*process
-	leader  *process
-	volumes []*servertest.Volume // by node; each is nil if the nodes share a file system
+	nodes  []*process
+	leader *process
 }
 
 func (r *rig) startCluster(binary string, settings ...string) (*cluster, error) {
@@ -29,11 +28,10 @@ func (r *rig) startNodes(count int, binary string, settings ...string) (*cluster
 	var members []*servertest.Member
 	c := &cluster{}
 	for i := range count {
-		dir, volume, err := r.nodeDir()
+		dir, err := r.nodeDir()
 		if err != nil {
 			return nil, err
 		}
-		c.volumes = append(c.volumes, volume)
 		members = append(members, new(servertest.NewMember(network, dir, i+1)))
 	}
 	for _, m := range members {

@@ -38,7 +38,7 @@ func compareSubjects(o *options, w workload, subjects ...subject) ([]series, err
 
 // measurePairs compares the servers themselves: one generator speaks each one's wire protocol.
 func measurePairs(o *options, out *figures) error {
-	subjects := o.installed(ticketing(1), bareLoop, redisSetDel, redisLua, memcached)
+	subjects := o.installed(ticketing(1), bareLoop, redisSetDel, redisLua)
 	if o.servers != nil {
 		subjects = append(subjects, ticketing(2, "LOOP_THREADS=2"), ticketing(8), ticketingBinary(o.before, 1), ticketingBinary(o.before, 2))
 		var known []string

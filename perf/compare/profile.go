@@ -7,7 +7,10 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"time"
+
+	"ticketing.example/client"
 )
 
 // profileSeconds is the duration of the timed profiles, which are captured concurrently.
@@ -35,6 +38,31 @@ func profile(r *rig, loops int, dir string) error {
 	}
 	r.logf("%s, %v, %s s", s.title, sh, profileSeconds)
 	return profileUnderLoad(r, p, drive, dir)
+}
+
+// clusterLoad is one way to load a running cluster.
+type clusterLoad struct {
+	id, title string // id is for the -shape flag
+	connect   func(*rig, *cluster) (load, error)
+}
+
+func (o *options) clusterLoads() []clusterLoad {
+	var all []clusterLoad
+	for _, use := range uses {
+		connect := func(r *rig, c *cluster) (load, error) {
+			locks, err := r.connect(client.Config{}, c.nodes...)
+			if err != nil {
+				return nil, err
+			}
+			return callers(nil, use.count, use.keys, func() (pairFunc, error) { return hold(locks), nil })
+		}
+		all = append(all, clusterLoad{fmt.Sprintf("%don%d", use.count, use.keys), use.title, connect})
+	}
+	for _, sh := range []shape{{1, 64}, {64, 1}, pipelined} {
+		connect := func(r *rig, c *cluster) (load, error) { return c.generate(r, sh.work()), nil }
+		all = append(all, clusterLoad{sh.id(), sh.String(), connect})
+	}
+	return slices.DeleteFunc(all, func(l clusterLoad) bool { return !o.includes(l.id) })
 }
 
 // profileLeader is profile for the leader of three nodes, under the load that the -shape flag selects.

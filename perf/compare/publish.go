@@ -23,7 +23,7 @@ const (
 // pageOf returns the page that has the generated section with the given name.
 func pageOf(name string) string {
 	switch name {
-	case "crowd", "hand-overs", "threads", "lateness":
+	case "crowd", "hand-overs", "threads":
 		return developersPage
 	}
 	return usersPage
@@ -92,7 +92,7 @@ func machine() string {
 	_ = unix.Uname(&system)
 	number := regexp.MustCompile(`\d+(\.\d+)+`)
 	facts := []string{"Linux " + number.FindString(string(system.Release[:])), "Go " + number.FindString(runtime.Version())}
-	for _, server := range [][2]string{{"etcd", "etcd"}, {"Redis", "redis-server"}, {"PostgreSQL", postgresProgram("postgres")}, {"memcached", "memcached"}} {
+	for _, server := range [][2]string{{"etcd", "etcd"}, {"Redis", "redis-server"}, {"PostgreSQL", postgresProgram("postgres")}} {
 		if out, err := exec.Command(server[1], "--version").Output(); err == nil {
 			facts = append(facts, server[0]+" "+string(number.Find(out)))
 		}

@@ -67,13 +67,9 @@ func (p *setDelProtocol) appendRelease(dst []byte, c *conn, s *slot) []byte {
 	return append(dst, "\r\n"...)
 }
 
-func (p *setDelProtocol) parse(c *conn, b []byte) (int, error) {
-	return parseInOrder(c, b, "+OK\r\n", ":1\r\n")
-}
-
-// parseInOrder parses the replies of a protocol that answers in request order, with one fixed text for a grant
-// and one for a release.
-func parseInOrder(c *conn, b []byte, granted, released string) (used int, err error) {
+// parse relies on Redis answering in request order.
+func (p *setDelProtocol) parse(c *conn, b []byte) (used int, err error) {
+	const granted, released = "+OK\r\n", ":1\r\n"
 	for used < len(b) {
 		s := c.first()
 		if s == nil {

@@ -28,7 +28,6 @@ var (
 	redisSetDel = subject{"redis-set-del", "Redis, `SET NX PX` and `DEL`", "redis-server", startRedis, newSetDel}
 	redisLua    = subject{"redis-lua", "Redis, release checked in Lua", "redis-server", startRedis, newLua}
 	redisBlpop  = subject{"redis-blpop", "Redis, `BLPOP`", "redis-server", startRedis, newBlpop}
-	memcached   = subject{"memcached", "memcached, `add` and `delete`", "memcached", startMemcached, newMemcached}
 )
 
 // highLimits are server settings that no measurement can exceed.
@@ -104,17 +103,6 @@ func startRedis(r *rig) (*process, error) {
 	addr := servertest.FreeAddr()
 	return r.launchAt(addr, exec.Command("redis-server", "--bind", servertest.Host, "--port", portOf(addr),
 		"--save", "", "--appendonly", "no", "--loglevel", "warning", "--maxclients", "10000"))
-}
-
-// startMemcached runs memcached with one thread and memory for a million items. -R 64 lets it serve a
-// connection's whole pipeline in one pass.
-func startMemcached(r *rig) (*process, error) {
-	addr := servertest.FreeAddr()
-	args := []string{"-l", servertest.Host, "-p", portOf(addr), "-U", "0", "-t", "1", "-m", "1024", "-c", "9000", "-R", "64"}
-	if os.Getuid() == 0 {
-		args = append(args, "-u", "root")
-	}
-	return r.launchAt(addr, exec.Command("memcached", args...))
 }
 
 func portOf(addr string) string {

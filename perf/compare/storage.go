@@ -116,17 +116,15 @@ func (s *storage) closeIdle() {
 	s.idle = nil
 }
 
-// nodeDir returns an empty directory for one node of a cluster, and its volume if it has one.
-func (r *rig) nodeDir() (string, *servertest.Volume, error) {
+// nodeDir returns an empty directory for one node of a cluster.
+func (r *rig) nodeDir() (string, error) {
 	if r.storage.newVolume == nil {
-		dir, err := r.dataDir()
-		return dir, nil, err
+		return r.dataDir()
 	}
 	v, err := r.storage.take()
 	if err != nil {
-		return "", nil, fmt.Errorf("%w; -fs=host needs no volumes", err)
+		return "", fmt.Errorf("%w; -fs=host needs no volumes", err)
 	}
 	r.onClose(func() { r.storage.idle = append(r.storage.idle, v) })
-	dir, err := r.tempDir(v.Dir, "compare-data-")
-	return dir, v, err
+	return r.tempDir(v.Dir, "compare-data-")
 }

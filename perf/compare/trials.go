@@ -16,16 +16,13 @@ type load func(warmup, d time.Duration) (*trial, error)
 // trial is the result of one short measurement of one server.
 type trial struct {
 	wall         time.Duration
-	outage       time.Duration // only for a restart or a failover, which has no other field
 	cpu          time.Duration // CPU time of the server, or of a cluster's leader
 	followersCPU time.Duration // CPU of the other nodes together
 	pairs        int64         // acquire-release pairs; but hand-overs with contended keys, and requests under saturation
 	latency      *histogram    // acquire latency
 
-	unfairness float64    // most grants of any connection divided by the fewest; only with contended keys
-	latePairs  int64      // pairs that callers finish after the trial, whose work is in disks too
-	disks      []diskWork // by node; only in the part flushes
-	log        logWork    // the leader's; only in the parts zones and zones-before
+	unfairness float64 // most grants of any connection divided by the fewest; only with contended keys
+	log        logWork // the leader's; only in the parts zones and zones-before
 }
 
 // reading is the totals of a load at one instant. A trial is the difference of two readings.
@@ -48,7 +45,6 @@ func serverCPU(t *trial) float64   { return t.perPair(t.cpu) }
 func followerCPU(t *trial) float64 { return t.perPair(t.followersCPU / 2) } // a cluster has two followers
 func totalCPU(t *trial) float64    { return t.perPair(t.cpu + t.followersCPU) }
 func p50(t *trial) float64         { return quantile(t.latency, .5) }
-func p99(t *trial) float64         { return quantile(t.latency, .99) }
 
 func (t *trial) perPair(d time.Duration) float64 { return micros(int64(d)) / float64(t.pairs) }
 
