@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/dustin/go-humanize"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.etcd.io/etcd/client/v3/concurrency"
 
@@ -65,7 +66,7 @@ func measureKills(o *options, out *figures, systems []failoverSystem, held int) 
 	}
 	size := "empty"
 	if held > 0 {
-		size = thousands(held) + " locks"
+		size = humanize.Comma(int64(held)) + " locks"
 	}
 	for i, s := range systems {
 		median := out.cell(s.title, size+": median, ms", spreadOf(millis[i]...))

@@ -2,8 +2,11 @@ package main
 
 import (
 	"fmt"
+	"math"
 	"slices"
 	"strings"
+
+	"github.com/dustin/go-humanize"
 )
 
 // figure is one measured result, optionally with a target. A figure with a Column is a cell in a table of
@@ -24,7 +27,7 @@ func (f *figure) atLeast(target float64) { f.sign, f.target = "≥", target }
 
 func (f *figure) median() string {
 	if f.isCount {
-		return thousands(int(f.Median))
+		return humanize.Comma(int64(math.Round(f.Median)))
 	}
 	return threeDigits(f.Median)
 }
@@ -118,15 +121,7 @@ func threeDigits(v float64) string {
 	for v/unit >= 1000 {
 		unit *= 10
 	}
-	return thousands(int(float64(int(v/unit+.5)) * unit))
-}
-
-func thousands(n int) string {
-	s := fmt.Sprint(n)
-	for i := len(s) - 3; i > 0; i -= 3 {
-		s = s[:i] + "," + s[i:]
-	}
-	return s
+	return humanize.Comma(int64(math.Round(v/unit) * unit))
 }
 
 // spread is the median of some values, with the least and the greatest.

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/dustin/go-humanize"
 	"golang.org/x/sys/unix"
 )
 
@@ -24,8 +25,8 @@ func measureMemory(o *options, out *figures) error {
 		if err != nil {
 			return err
 		}
-		perLock := out.cell("held lock, of "+thousands(o.lockCount()), name, spreadOf(lock))
-		perConnection := out.cell("idle connection, of "+thousands(connections), name, spreadOf(connection))
+		perLock := out.cell("held lock, of "+humanize.Comma(int64(o.lockCount())), name, spreadOf(lock))
+		perConnection := out.cell("idle connection, of "+humanize.Comma(int64(connections)), name, spreadOf(connection))
 		// Only Ticketing has targets and a measurement of waiters.
 		if s.id != ours.id {
 			continue
@@ -47,7 +48,7 @@ func measureMemory(o *options, out *figures) error {
 		if err != nil {
 			return err
 		}
-		out.cell("waiter, of "+thousands(waiters), name, spreadOf(waiter)).atMost(220)
+		out.cell("waiter, of "+humanize.Comma(int64(waiters)), name, spreadOf(waiter)).atMost(220)
 	}
 	return nil
 }
