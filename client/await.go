@@ -36,7 +36,7 @@ func (c *Client) awaitClosed(ctx context.Context, done <-chan struct{}, deadline
 		return true
 	case <-time.After(deadline.sub(c.now())):
 	case <-ctx.Done():
-	case <-c.untilClose.Done():
+	case <-c.life.untilClose.Done():
 	}
 	return false
 }

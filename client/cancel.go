@@ -26,7 +26,7 @@ func (s *session) cancelLocked(k *call) {
 // encodeCancel adds a cancel to the session's next Write, so that it follows its acquire on the same connection.
 func (s *session) encodeCancel(k *call) {
 	s.c.cancels.Add(1)
-	s.c.pending.Add(1)
+	s.c.pending.begin()
 	k.state.Store(callInFlight)
 	k.batch, k.frameOffset = s.batch+1, len(s.controlFrames)
 	s.controlFrames = s.encodeResendable(k, s.c.now(), s.controlFrames)
@@ -45,7 +45,7 @@ func (s *session) submitCancels() {
 	if encoded {
 		s.wakeWriter()
 	}
-	s.c.scheduleTick(next)
+	s.c.ticks.schedule(next)
 	for _, k := range cancels {
 		if s.c.cancels.Add(1) > maxCancels || !s.c.submit(k) { // an unseen grant then expires with its lease
 			s.c.cancels.Add(-1)

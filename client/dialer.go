@@ -218,9 +218,9 @@ func (d *dialer) startLookup(host string) *lookup {
 	l := &lookup{previous: last.answer(), done: make(chan struct{})}
 	d.lookups[host] = l
 	if d.c.phase != phaseClosed { // otherwise every dial is being canceled
-		d.c.wg.Go(func() {
+		d.c.life.wg.Go(func() {
 			defer close(l.done)
-			l.found, l.err = d.lookupHost(d.c.ctx, host)
+			l.found, l.err = d.lookupHost(d.c.life.ctx, host)
 		})
 	}
 	return l

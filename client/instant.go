@@ -2,6 +2,8 @@ package client
 
 import (
 	"math"
+	"sync"
+	"sync/atomic"
 	"time"
 )
 
@@ -17,51 +19,68 @@ func (t instant) add(d time.Duration) instant { return t + instant(d) }
 
 func (t instant) sub(u instant) time.Duration { return time.Duration(t - u) }
 
-// now reads the clock cheaply. It includes a suspend only after noticeSuspension has run. Until then the clock
+// now reads the clock cheaply. It includes a suspend only after suspension.notice has run. Until then the clock
 // is behind, which is safe for the start of a lease: the ticket expires early.
 func (c *Client) now() instant {
-	return instant(time.Since(c.startTime)).add(time.Duration(c.suspended.Load()))
+	return instant(time.Since(c.startTime)).add(c.suspension.duration())
 }
 
 // readNow is now, but checks for a suspend if the wall clock has jumped. It costs little more than now.
 func (c *Client) readNow() instant {
 	now := time.Now()
 	ahead := now.Round(0).Sub(c.startTime.Round(0)) - now.Sub(c.startTime) // how far the wall clock is ahead of the monotonic clock
-	if d := ahead - time.Duration(c.wallAhead.Load()); d >= suspensionMin || d <= -suspensionMin {
-		c.wallAhead.Store(int64(ahead))
-		c.noticeSuspension()
-	}
-	return instant(now.Sub(c.startTime)).add(time.Duration(c.suspended.Load()))
+	c.suspension.noticeIfWallJumped(ahead)
+	return instant(now.Sub(c.startTime)).add(c.suspension.duration())
 }
 
 // exactNow is now, but always checks for a suspend, which may cost system calls.
 func (c *Client) exactNow() instant {
-	c.noticeSuspension()
+	c.suspension.notice()
 	return c.now()
-}
-
-// noticeSuspension advances the clock by the time that the machine was suspended since the last check. Less
-// than suspensionMin is measurement noise. Some systems measure with the wall clock; setting it back does not
-// move the client's clock.
-func (c *Client) noticeSuspension() {
-	if c.uncountedSuspension().Abs() < suspensionMin {
-		return
-	}
-	c.suspensionMu.Lock()
-	defer c.suspensionMu.Unlock()
-	d := c.uncountedSuspension()
-	c.suspended.Add(int64(max(0, d)))
-	c.suspensionSeen.Add(int64(d))
-}
-
-// uncountedSuspension returns the suspended time not yet counted.
-func (c *Client) uncountedSuspension() time.Duration {
-	return suspendedTime() - time.Duration(c.suspensionSeen.Load())
 }
 
 // time returns t as a time.Time that carries the monotonic reading.
 func (c *Client) time(t instant) time.Time {
-	return c.startTime.Add(time.Duration(t) - time.Duration(c.suspended.Load()))
+	return c.startTime.Add(time.Duration(t) - c.suspension.duration())
+}
+
+// suspension counts the time that the machine was suspended since the client was created.
+type suspension struct {
+	total     atomic.Int64 // in nanoseconds
+	seen      atomic.Int64 // value of suspendedTime when total was last updated
+	mu        sync.Mutex   // serializes updates of the two fields above
+	wallAhead atomic.Int64 // how far the wall clock was ahead of the monotonic clock at the last check
+}
+
+func (s *suspension) init() { s.seen.Store(int64(suspendedTime())) }
+
+func (s *suspension) duration() time.Duration { return time.Duration(s.total.Load()) }
+
+// notice advances the clock by the time that the machine was suspended since the last check. Less
+// than suspensionMin is measurement noise. Some systems measure with the wall clock; setting it back does not
+// move the client's clock.
+func (s *suspension) notice() {
+	if s.uncounted().Abs() < suspensionMin {
+		return
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	d := s.uncounted()
+	s.total.Add(int64(max(0, d)))
+	s.seen.Add(int64(d))
+}
+
+// noticeIfWallJumped calls notice if the wall clock's lead over the monotonic clock has changed since the last check.
+func (s *suspension) noticeIfWallJumped(ahead time.Duration) {
+	if d := ahead - time.Duration(s.wallAhead.Load()); d >= suspensionMin || d <= -suspensionMin {
+		s.wallAhead.Store(int64(ahead))
+		s.notice()
+	}
+}
+
+// uncounted returns the suspended time not yet counted.
+func (s *suspension) uncounted() time.Duration {
+	return suspendedTime() - time.Duration(s.seen.Load())
 }
 
 // ceilSeconds rounds d, which is not negative, up to whole seconds.

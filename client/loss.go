@@ -97,7 +97,7 @@ func (t *Ticket) RenewalErr() error {
 	case t.AtMaxHold():
 		maxHold, _ := t.appliedMaxHold()
 		return maxHoldReached(maxHold)
-	case t.c.untilClose.Err() != nil:
+	case t.c.life.untilClose.Err() != nil:
 		return ErrClosed
 	}
 	if outage := t.c.Unavailable(); outage != nil {

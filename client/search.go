@@ -78,14 +78,14 @@ func (c *Client) endSearchLocked() {
 func (c *Client) pollLocked(addr string, presumedLeader bool) *poll {
 	p := c.search.polls[addr]
 	if p == nil {
-		ctx, cancel := context.WithCancel(c.ctx)
+		ctx, cancel := context.WithCancel(c.life.ctx)
 		p = &poll{addr: addr, cancel: cancel, found: make(chan *session), done: make(chan struct{})}
 		if c.search.polls == nil {
 			c.search.polls = make(map[string]*poll)
 		}
 		c.search.polls[addr] = p
 		if c.phase != phaseClosed { // otherwise every goroutine that waits for the poll is being cancelled
-			c.wg.Go(func() { c.runPoll(ctx, p) })
+			c.life.wg.Go(func() { c.runPoll(ctx, p) })
 		}
 	}
 	p.presumedLeader = p.presumedLeader || presumedLeader
@@ -305,7 +305,7 @@ func (s *session) pollOthers() {
 	c := s.c
 	next := slices.Index(c.cfg.Addrs, s.addr) + 1
 	addrs := slices.Concat(c.cfg.Addrs[next:], c.cfg.Addrs[:next])
-	for i := 0; c.ctx.Err() == nil && s.isSuspect(); {
+	for i := 0; c.life.ctx.Err() == nil && s.isSuspect(); {
 		advance := true // whether to go on to the next address
 		if successor := s.successor(); successor == nil {
 			advance = s.pollAndWait(addrs[i])
@@ -317,7 +317,7 @@ func (s *session) pollOthers() {
 		}
 		// Sleep after each round of the addresses, and whenever there is no room for a poll.
 		if !advance || i == 0 {
-			sleep(c.ctx, pollInterval)
+			sleep(c.life.ctx, pollInterval)
 		}
 	}
 	c.mu.Lock()
@@ -344,7 +344,7 @@ func (s *session) pollAndWait(addr string) bool {
 	}
 	p := c.pollLocked(addr, false)
 	c.mu.Unlock()
-	c.awaitClosed(c.ctx, p.done, c.now().add(pollInterval))
+	c.awaitClosed(c.life.ctx, p.done, c.now().add(pollInterval))
 	return true
 }
 

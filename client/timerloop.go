@@ -1,31 +1,47 @@
 package client
 
-import "time"
+import (
+	"sync/atomic"
+	"time"
+)
 
 // The timer loop handles the timeouts of all calls (requests) with one goroutine and one timer. It sleeps until the
 // earliest instant that was scheduled, and then ticks: it checks the queue and all sessions (connections) for
 // overdue calls. Nothing is ever unscheduled: usually the reply came long before, and the tick only finds the next
 // instant. So a call costs one comparison instead of a timer.
 
-// scheduleTick makes the timer loop tick at t or earlier. The call that is due at t must already be in the
+// tickSchedule says when the timer loop runs next. Any goroutine may move that earlier.
+type tickSchedule struct {
+	next atomic.Int64  // an instant
+	wake chan struct{} // capacity 1; signals that next was lowered
+}
+
+func (s *tickSchedule) init() {
+	s.wake = make(chan struct{}, 1)
+	s.reset()
+}
+
+func (s *tickSchedule) reset() { s.next.Store(int64(never)) }
+
+// schedule makes the timer loop tick at t or earlier. The call that is due at t must already be in the
 // queue or in a session's table.
-func (c *Client) scheduleTick(t instant) {
-	if c.lowerNextTick(t) {
+func (s *tickSchedule) schedule(t instant) {
+	if s.lower(t) {
 		select {
-		case c.timerWake <- struct{}{}:
+		case s.wake <- struct{}{}:
 		default:
 		}
 	}
 }
 
-// lowerNextTick moves the next tick earlier, to t, and reports false if it was due by then anyway.
-func (c *Client) lowerNextTick(t instant) bool {
+// lower moves the next tick earlier, to t, and reports false if it was due by then anyway.
+func (s *tickSchedule) lower(t instant) bool {
 	for {
-		next := c.nextTick.Load()
+		next := s.next.Load()
 		if int64(t) >= next {
 			return false
 		}
-		if c.nextTick.CompareAndSwap(next, int64(t)) {
+		if s.next.CompareAndSwap(next, int64(t)) {
 			return true
 		}
 	}
@@ -35,7 +51,7 @@ func (c *Client) runTimerLoop() {
 	timer := time.NewTimer(0)
 	defer timer.Stop()
 	for {
-		next := instant(c.nextTick.Load())
+		next := instant(c.ticks.next.Load())
 		now := c.now()
 		if next <= now {
 			c.tick(now)
@@ -48,8 +64,8 @@ func (c *Client) runTimerLoop() {
 		}
 		select {
 		case <-timer.C:
-		case <-c.timerWake:
-		case <-c.ctx.Done():
+		case <-c.ticks.wake:
+		case <-c.life.ctx.Done():
 			c.startYoungJobs(never) // start the expiry timers that Hold has put off (job.go): its work still needs them
 			return
 		}
@@ -58,7 +74,7 @@ func (c *Client) runTimerLoop() {
 
 // tick handles every overdue call, and schedules the next tick.
 func (c *Client) tick(now instant) {
-	c.nextTick.Store(int64(never)) // reset first, so that a concurrent scheduleTick is not lost
+	c.ticks.reset() // reset first, so that a concurrent schedule is not lost
 	var expired []*call
 	c.mu.Lock()
 	if c.queue.nextDeadline <= now {
@@ -71,7 +87,7 @@ func (c *Client) tick(now instant) {
 	for _, s := range sessions {
 		next = min(next, s.tick(now))
 	}
-	c.lowerNextTick(min(next, c.startYoungJobs(now)))
+	c.ticks.lower(min(next, c.startYoungJobs(now)))
 }
 
 // expireLocked fails the queued calls whose deadline has passed (§2.6), and returns them for delivery.
