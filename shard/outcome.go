@@ -33,45 +33,52 @@ type Attempt struct {
 	MixLimits bool          // may share a semaphore with holders that asked for another Limit
 }
 
-// Outcome is the result of a request. The zero value means undecided.
+// Outcome is the result of a request. The zero value means undecided. The numbers are neither stored nor sent.
+// The shard decides most outcomes of an acquire, and package loop sets most others.
 type Outcome uint8
 
 const (
+	// Outcomes of an acquire.
 	Granted     Outcome = iota + 1 // the attempt holds the key
 	TimedOut                       // the wait timed out, or a try-lock found the key held
+	Unavailable                    // timed out while grants are paused after a crash (pause.go); only for attempts with a Client
 	Parked                         // the attempt is queued; the outcome follows as an event
 	BusyQueue                      // refused: the key has MaxWaiters waiters
 	BusyWaiters                    // refused: the server-wide limit of waiters is reached
 	BusyKeys                       // refused: the key is new, and the server-wide limit of keys is reached
+	BusyQuota                      // refused: the quota of the key's prefix is full
 	BusyTokens                     // refused: fencing tokens have run out (§5)
+	BusyState                      // refused: the state directory cannot be written
 
-	// Outcomes that package loop mostly sets itself.
-	BusyState // refused: the state directory cannot be written
-	Released  // the token held the key and no longer does
-	Extended  // the lease has the requested expiry
-	NotHeld   // the token does not hold the key, or its lease is not extended
-	Undone    // not executed, because the node lost leadership or shuts down
-	MaybeDone // executed by a leader that then lost leadership, and perhaps never committed
-
-	Pending     // other shards or the disk are involved; the outcome follows
-	Unavailable // timed out while grants are paused after a crash (pause.go); only for attempts with a Client
-
-	// More outcomes that package loop sets.
-	Cancelled // the attempt, if there was one, is cancelled
-	OtherKeys // the token holds a named key, but was granted for other keys
-
+	// Outcomes of a release or an extension.
+	Released     // the token held the key and no longer does
+	Extended     // the lease has the requested expiry
+	NotHeld      // the token does not hold the key, or its lease is not extended
+	OtherKeys    // the token holds a named key, but was granted for other keys
 	AboveMaxHold // the token holds the key, but the extension would exceed MAX_HOLD
 	NotStored    // extension refused: the state directory cannot be written, or a quota has no room for a pre-crash hold
-	Inspected
-	BusyQuota // refused: the quota of the key's prefix is full
+
+	// Outcomes of a cancel and of an inspection.
+	Cancelled // the attempt, if there was one, is cancelled
+	Inspected // the reply describes the key
+
+	// Outcomes that several kinds of request share.
+	Pending   // other shards or the disk are involved; the outcome follows
+	Undone    // not executed, because the node lost leadership or shuts down
+	MaybeDone // executed by a leader that then lost leadership, and perhaps never committed
 )
 
 var outcomeNames = [...]string{
-	Granted: "granted", TimedOut: "timed_out", Parked: "parked", BusyQueue: "busy_queue",
-	BusyWaiters: "busy_waiters", BusyKeys: "busy_keys", BusyTokens: "busy_tokens", BusyState: "busy_state",
-	Released: "released", Extended: "extended", NotHeld: "not_held", Undone: "undone", MaybeDone: "maybe_done",
-	Pending: "pending", Unavailable: "unavailable", Cancelled: "cancelled", OtherKeys: "other_keys",
-	AboveMaxHold: "above_max_hold", NotStored: "not_stored", Inspected: "inspected", BusyQuota: "busy_quota",
+	Granted: "granted", TimedOut: "timed_out", Unavailable: "unavailable", Parked: "parked",
+	BusyQueue: "busy_queue", BusyWaiters: "busy_waiters", BusyKeys: "busy_keys",
+	BusyQuota: "busy_quota", BusyTokens: "busy_tokens", BusyState: "busy_state",
+
+	Released: "released", Extended: "extended", NotHeld: "not_held", OtherKeys: "other_keys",
+	AboveMaxHold: "above_max_hold", NotStored: "not_stored",
+
+	Cancelled: "cancelled", Inspected: "inspected",
+
+	Pending: "pending", Undone: "undone", MaybeDone: "maybe_done",
 }
 
 // String returns the outcome's name as metrics and logs spell it.
