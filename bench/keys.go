@@ -1,9 +1,12 @@
 package bench
 
 import (
+	"encoding/binary"
 	"math"
 	"math/rand/v2"
 	"strings"
+
+	"ticketing.example/codec"
 )
 
 const alphabet = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_"
@@ -80,3 +83,43 @@ var digitOf = func() (values [256]uint8) {
 }()
 
 func (k *keyNames) name(i uint32) string { return string(k.appendKey(nil, i)) }
+
+// Header sizes of replies. A grant has op, token(8) and owner(8); the others have only one of the two numbers.
+const (
+	grantedHead = codec.MaxGranted - codec.MaxKey - 1
+	answerHead  = grantedHead - 8
+)
+
+// parse is codec.ParseReply with a fast path. Nearly all replies are grants or releases of this run's keys, so
+// their length is known and the key needs no other validation.
+func (k *keyNames) parse(b []byte, r *reply) (n int, err error) {
+	end := answerHead + len(k.prefix) + k.digits
+	if len(b) > end+8 { // long enough for a grant
+		switch op := codec.Op(b[0]); op {
+		case codec.OpGranted:
+			end += 8
+			r.key = k.number(b[grantedHead:end])
+			r.Op = op
+			r.Token = binary.BigEndian.Uint64(b[1:])
+			r.Owner = binary.BigEndian.Uint64(b[9:])
+			r.Text = b[grantedHead:end]
+			if r.key != unknownKey && b[end] == '\n' && r.Token != 0 {
+				return end + 1, nil
+			}
+		case codec.OpReleased:
+			r.key = k.number(b[answerHead:end])
+			r.Op = op
+			r.Token = binary.BigEndian.Uint64(b[1:])
+			r.Owner = 0
+			r.Text = b[answerHead:end]
+			if r.key != unknownKey && b[end] == '\n' {
+				return end + 1, nil
+			}
+		}
+	}
+	n, err = codec.ParseReply(b, &r.Reply)
+	if n > 0 {
+		r.key = k.number(r.Text)
+	}
+	return n, err
+}

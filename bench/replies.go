@@ -1,13 +1,15 @@
 package bench
 
 import (
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"strconv"
 
 	"ticketing.example/codec"
 )
+
+// This file advances a connection's attempts as their replies arrive. keys.go parses the replies, and violation.go
+// reports those that match no request.
 
 // replyKind is the outcome of a request. It indexes the arrays of counts and latencies.
 type replyKind int
@@ -30,46 +32,6 @@ type reply struct {
 }
 
 func (r *reply) answersRelease() bool { return r.Op == codec.OpReleased || r.Op == codec.OpNotHeld }
-
-// Header sizes of replies. A grant has op, token(8) and owner(8); the others have only one of the two numbers.
-const (
-	grantedHead = codec.MaxGranted - codec.MaxKey - 1
-	answerHead  = grantedHead - 8
-)
-
-// parse is codec.ParseReply with a fast path. Nearly all replies are grants or releases of this run's keys, so
-// their length is known and the key needs no other validation.
-func (k *keyNames) parse(b []byte, r *reply) (n int, err error) {
-	end := answerHead + len(k.prefix) + k.digits
-	if len(b) > end+8 { // long enough for a grant
-		switch op := codec.Op(b[0]); op {
-		case codec.OpGranted:
-			end += 8
-			r.key = k.number(b[grantedHead:end])
-			r.Op = op
-			r.Token = binary.BigEndian.Uint64(b[1:])
-			r.Owner = binary.BigEndian.Uint64(b[9:])
-			r.Text = b[grantedHead:end]
-			if r.key != unknownKey && b[end] == '\n' && r.Token != 0 {
-				return end + 1, nil
-			}
-		case codec.OpReleased:
-			r.key = k.number(b[answerHead:end])
-			r.Op = op
-			r.Token = binary.BigEndian.Uint64(b[1:])
-			r.Owner = 0
-			r.Text = b[answerHead:end]
-			if r.key != unknownKey && b[end] == '\n' {
-				return end + 1, nil
-			}
-		}
-	}
-	n, err = codec.ParseReply(b, &r.Reply)
-	if n > 0 {
-		r.key = k.number(r.Text)
-	}
-	return n, err
-}
 
 const deniedAdvice = "a user of ACCESS_FILE needs one of its prefixes as --key-prefix"
 
@@ -156,14 +118,14 @@ func (c *conn) handleGranted(r *reply, now int64) {
 // checkOrder checks FIFO order: one connection's attempts on a key must be granted in the order in which they
 // were sent, which is the order of their owners. lastGrants caches the latest-sent grant of each key.
 func (c *conn) checkOrder(g *grant) {
-	t := &c.lastGrants[int(g.key)&(len(c.lastGrants)-1)]
-	if t.token != 0 && t.key == g.key && t.owner > g.owner {
-		if g.token > t.token && !g.overtaken { // overtaken: the verifier has reported it already
-			c.w.verify.reportOutOfOrder(g, t.owner, t.token)
+	last := &c.lastGrants[int(g.key)&(len(c.lastGrants)-1)]
+	if last.token != 0 && last.key == g.key && last.owner > g.owner {
+		if g.token > last.token && !g.overtaken { // overtaken: the verifier has reported it already
+			c.w.verify.reportOutOfOrder(g, last.owner, last.token)
 		}
 		return
 	}
-	*t = lastGrant{key: g.key, owner: g.owner, token: g.token}
+	*last = lastGrant{key: g.key, owner: g.owner, token: g.token}
 }
 
 // handleRefused handles the timeout or busy reply to an acquire.
@@ -190,15 +152,15 @@ func (c *conn) handleReleaseReply(r *reply, now int64) {
 		return
 	}
 	s := &c.slots[found]
-	e := releaseReply{
+	answer := releaseReply{
 		key: s.key, conn: c.id, token: s.token,
 		leaseStart: s.leaseStart, granted: s.grantedAt, sent: s.sentAt, received: now,
 	}
 	if r.Op == codec.OpReleased {
-		w.verify.released(&e)
+		w.verify.released(&answer)
 		w.record(released, s, now)
 	} else {
-		w.verify.notHeld(&e)
+		w.verify.notHeld(&answer)
 		w.record(notHeld, s, now)
 	}
 	c.finish(uint16(found))
@@ -213,48 +175,4 @@ func (c *conn) finish(i uint16) {
 		w.measuredInFlight--
 	}
 	w.useSlot(c, i)
-}
-
-// unmatched records a violation for a reply that matches no request in flight.
-func (c *conn) unmatched(r *reply, now int64) {
-	v := Violation{Kind: Unmatched, Key: string(r.Text), Connections: []int{int(c.id)}, Times: []float64{seconds(now)}}
-	what := fmt.Sprintf("%c for key %s", r.Op, quoted(r.Text))
-	switch r.Op {
-	case codec.OpGranted:
-		v.Tokens, v.Owners = []uint64{r.Token}, []string{ownerText(r.Owner)}
-		what += fmt.Sprintf(", token %d, owner %#x", r.Token, r.Owner)
-	case codec.OpTimeout, codec.OpBusy:
-		v.Owners = []string{ownerText(r.Owner)}
-		what += fmt.Sprintf(", owner %#x", r.Owner)
-	default:
-		v.Tokens = []uint64{r.Token}
-		what += fmt.Sprintf(", token %d", r.Token)
-	}
-	v.Text = fmt.Sprintf("connection %d got %s at %s: %s", c.id, what, instant(now), c.diagnose(r))
-	c.w.verify.violations.add(v)
-}
-
-// diagnose explains why an unmatched reply does not fit the closest request.
-func (c *conn) diagnose(r *reply) string {
-	if r.answersRelease() {
-		for i := range c.slots {
-			if s := &c.slots[i]; s.state == releasing && s.token == r.Token {
-				return fmt.Sprintf("the release of this token is for key %q", c.w.names.name(s.key))
-			}
-		}
-		return "no release of this token is in flight on this connection"
-	}
-	i := r.Owner & (1<<slotBits - 1)
-	home := connOf(r.Owner)
-	switch number := r.Owner >> slotBits & (1<<seqBits - 1); {
-	case home != int(c.id) && home < c.w.cfg.Connections && int(i) < len(c.slots):
-		return fmt.Sprintf("the owner is one of connection %d", home)
-	case home != int(c.id) || int(i) >= len(c.slots) || number >= c.nextSeq:
-		return "unknown owner"
-	case c.slots[i].owner != r.Owner || c.slots[i].state != acquiring:
-		return "this attempt was answered before"
-	case c.slots[i].sentAt == 0:
-		return "this attempt is not sent yet"
-	}
-	return fmt.Sprintf("this owner asks for key %q", c.w.names.name(c.slots[i].key))
 }

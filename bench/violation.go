@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"strconv"
 	"sync"
+
+	"ticketing.example/codec"
 )
 
 // Kind classifies a protocol violation by the server.
@@ -97,3 +99,47 @@ func instant(at int64) string { return fmt.Sprintf("%.6f s", seconds(at)) }
 func ownerText(owner uint64) string { return fmt.Sprintf("%#x", owner) }
 
 func quoted(text []byte) string { return strconv.Quote(string(text)) }
+
+// unmatched records a violation for a reply that matches no request in flight.
+func (c *conn) unmatched(r *reply, now int64) {
+	v := Violation{Kind: Unmatched, Key: string(r.Text), Connections: []int{int(c.id)}, Times: []float64{seconds(now)}}
+	what := fmt.Sprintf("%c for key %s", r.Op, quoted(r.Text))
+	switch r.Op {
+	case codec.OpGranted:
+		v.Tokens, v.Owners = []uint64{r.Token}, []string{ownerText(r.Owner)}
+		what += fmt.Sprintf(", token %d, owner %#x", r.Token, r.Owner)
+	case codec.OpTimeout, codec.OpBusy:
+		v.Owners = []string{ownerText(r.Owner)}
+		what += fmt.Sprintf(", owner %#x", r.Owner)
+	default:
+		v.Tokens = []uint64{r.Token}
+		what += fmt.Sprintf(", token %d", r.Token)
+	}
+	v.Text = fmt.Sprintf("connection %d got %s at %s: %s", c.id, what, instant(now), c.diagnose(r))
+	c.w.verify.violations.add(v)
+}
+
+// diagnose explains why an unmatched reply does not fit the closest request.
+func (c *conn) diagnose(r *reply) string {
+	if r.answersRelease() {
+		for i := range c.slots {
+			if s := &c.slots[i]; s.state == releasing && s.token == r.Token {
+				return fmt.Sprintf("the release of this token is for key %q", c.w.names.name(s.key))
+			}
+		}
+		return "no release of this token is in flight on this connection"
+	}
+	i := r.Owner & (1<<slotBits - 1)
+	home := connOf(r.Owner)
+	switch number := r.Owner >> slotBits & (1<<seqBits - 1); {
+	case home != int(c.id) && home < c.w.cfg.Connections && int(i) < len(c.slots):
+		return fmt.Sprintf("the owner is one of connection %d", home)
+	case home != int(c.id) || int(i) >= len(c.slots) || number >= c.nextSeq:
+		return "unknown owner"
+	case c.slots[i].owner != r.Owner || c.slots[i].state != acquiring:
+		return "this attempt was answered before"
+	case c.slots[i].sentAt == 0:
+		return "this attempt is not sent yet"
+	}
+	return fmt.Sprintf("this owner asks for key %q", c.w.names.name(c.slots[i].key))
+}
