@@ -12,8 +12,10 @@ export function acquireRequest(call: Call, wait: number, now: number): string {
 
 /** Whether the short frame can express this acquire: a single attempt on one exclusive key. */
 function isPlain(call: Call): boolean {
-  if (call.retriesIndeterminate || call.isRetry) return false;
-  return call.holderLimit === 1 && !call.key.includes(" ");
+  // The attempts of a longer wait need milliseconds and the time already waited. The short frame has neither.
+  const isPartOfLongerWait = call.retriesIndeterminate || call.isRetry;
+  const isOneExclusiveKey = call.holderLimit === 1 && !call.key.includes(" ");
+  return isOneExclusiveKey && !isPartOfLongerWait;
 }
 
 /** Encode any call but an acquire. These calls may be resent. */
@@ -21,6 +23,8 @@ export function resendableRequest(call: Call): string {
   if (call.kind === "cancel") return codec.cancelFrame(call.id, call.key);
   if (call.kind === "inspect") return codec.inspectFrame(call.id, call.key);
   if (call.kind !== "extend") return codec.releaseFrame(call.id, call.key);
-  const mode = call.renewedLease ? codec.RENEW : codec.KEEP;
+  // A renewal must never shorten the lease, even if it arrives late. A keep sets the expiry, and marks the work done.
+  const isRenewal = call.renewedLease !== undefined;
+  const mode = isRenewal ? codec.RENEW : codec.KEEP;
   return codec.extendFrame(call.id, call.seconds, call.holderLimit, mode, call.key);
 }
