@@ -2,7 +2,7 @@
 
     make compare-clients [ONLY=clients|semaphore|busy]
 
-A pair is one `hold`, or the lock and unlock of the other library. The result goes into docs/reference/performance.md.
+A pair is one `hold`, or the lock and unlock of the other library. The result goes into docs/internals/benchmarks.md.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ from statistics import median
 
 HERE = Path(__file__).parent
 ROOT = HERE.parents[1]
-PAGE = ROOT / "docs" / "reference" / "performance.md"
+PAGE = ROOT / "docs" / "internals" / "benchmarks.md"
 SECONDS, ROUNDS = os.environ.get("SECONDS_EACH", "0.5"), os.environ.get("ROUNDS", "9")
 ENV = os.environ | {"PYTHONPATH": str(ROOT / "clients" / "python" / "src")}
 

@@ -16,17 +16,17 @@ import (
 
 // The pages with generated sections, relative to the directory of the flag -docs.
 const (
-	usersPage      = "performance.md"
-	developersPage = "../internals/benchmarks.md"
+	performancePage = "performance.md"
+	benchmarksPage  = "../internals/benchmarks.md"
 )
 
 // pageOf returns the page that has the generated section with the given name.
 func pageOf(name string) string {
 	switch name {
-	case "crowd", "hand-overs", "threads":
-		return developersPage
+	case "machine", "libraries", "memory", "zones", "failover":
+		return performancePage
 	}
-	return usersPage
+	return benchmarksPage
 }
 
 // publishPart writes a part's table into the manual, if it has one, and the headline figures into the README.
