@@ -2,16 +2,19 @@ package gateway
 
 import (
 	"bytes"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"math"
 	"net/http"
 	"slices"
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/go-json-experiment/json"
+	"github.com/go-json-experiment/json/jsontext"
 
 	"ticketing.example/auth"
 	"ticketing.example/codec"
@@ -62,27 +65,21 @@ func (g *Gateway) readBody(w http.ResponseWriter, r *http.Request, req *request)
 	return body, nil
 }
 
-// parse is stricter than json.Unmarshal, which ignores case, lets the last duplicate win and replaces bad
+// parse needs version 2 of package json. The first ignores case, lets the last duplicate win and replaces bad
 // Unicode: each of these could lock a different key than the caller meant.
 func (req *request) parse(body []byte, op operation) error {
 	body = bytes.TrimPrefix(body, []byte("\ufeff"))
-	if !json.Valid(body) {
-		return badRequest.because("the body must be a JSON object: %v", json.Unmarshal(body, new(any)))
-	}
-	body = bytes.TrimSpace(body)
-	if body[0] != '{' {
-		return badRequest.because("the body must be a JSON object")
+	var members map[string]jsontext.Value
+	if err := json.Unmarshal(body, &members); err != nil || members == nil {
+		return refuseBody(body, err)
 	}
 	var given []string
-	var emptyKeys []byte // an empty "keys" counts as absent, because generated clients send an unset array as []
-	for field, value := range objectMembers(body) {
+	var emptyKeys []byte                                      // an empty "keys" counts as absent, because generated clients send an unset array as []
+	for _, field := range slices.Sorted(maps.Keys(members)) { // so that a body always gets the same error
+		value := members[field]
 		switch {
 		case !slices.Contains(op.fields, field):
 			return badField(field, "is unknown: must be one of "+strings.Join(op.fields, ", "))
-		case slices.Contains(given, field):
-			return badField(field, "is given twice")
-		case !isUnicode(value):
-			return badField(field, "must be valid UTF-8")
 		case field == "keys" && value[0] == '[' && string(bytes.TrimSpace(value[1:])) == "]":
 			emptyKeys = value
 		case string(value) != "null":
@@ -96,6 +93,25 @@ func (req *request) parse(body []byte, op operation) error {
 		return req.setOrRefuse("keys", emptyKeys, op) // no "key" either: refuse the empty array
 	}
 	return req.validate(given, op)
+}
+
+// refuseBody says why a body is no JSON object. err is what json.Unmarshal has returned, which is nil for null.
+func refuseBody(body []byte, err error) error {
+	syntax, ok := errors.AsType[*jsontext.SyntacticError](err)
+	if !ok {
+		return badRequest.because("the body must be a JSON object")
+	}
+	path := slices.Collect(syntax.JSONPointer.Tokens())
+	isWellFormed := jsontext.Value(body).IsValid(jsontext.AllowDuplicateNames(true), jsontext.AllowInvalidUTF8(true))
+	switch {
+	case !isWellFormed || len(path) == 0:
+		return badRequest.because("the body must be a JSON object: %v, at byte %d", syntax.Err, syntax.ByteOffset)
+	case !errors.Is(err, jsontext.ErrDuplicateName):
+		return badField(path[0], "must be valid UTF-8")
+	case len(path) > 1:
+		return badField(path[0], "must not contain an object")
+	}
+	return badField(path[0], "is given twice")
 }
 
 func (req *request) setOrRefuse(field string, value []byte, op operation) error {
@@ -114,7 +130,7 @@ func (req *request) set(field string, value []byte, op operation) (ok bool, rule
 	switch field {
 	case "key":
 		req.keys = []string{""}
-		return setString(&req.keys[0], value) && !badKey(req.keys[0]), "a string of " + keyRule
+		return decode(&req.keys[0]) && !badKey(req.keys[0]), "a string of " + keyRule
 	case "keys":
 		rule = "an array of 1..16 different strings, each " + keyRule
 		ok = decode(&req.keys) && len(req.keys) > 0 && len(req.keys) <= codec.MaxSetKeys && !slices.ContainsFunc(req.keys, badKey)
@@ -127,7 +143,7 @@ func (req *request) set(field string, value []byte, op operation) (ok bool, rule
 	case "token":
 		var text string
 		var err error
-		ok = setString(&text, value)
+		ok = decode(&text)
 		req.token, err = strconv.ParseUint(text, 10, 64)
 		return ok && err == nil, "the decimal string that acquire returned, in quotes"
 	case "wait_seconds":
@@ -143,7 +159,7 @@ func (req *request) set(field string, value []byte, op operation) (ok bool, rule
 	case "shared":
 		return decode(&req.shared), "true or false"
 	default: // "name"
-		return setString(&req.name, value) && codec.CheckName(req.name), "a string of 0..96 bytes without control characters"
+		return decode(&req.name) && codec.CheckName(req.name), "a string of 0..96 bytes without control characters"
 	}
 }
 
