@@ -3,26 +3,31 @@ package prepare
 import (
 	"errors"
 	"fmt"
+	"os"
+	"path/filepath"
+	"runtime"
 	"slices"
 	"syscall"
-)
 
-var errLocked = errors.New("locked")
+	"github.com/gofrs/flock"
+)
 
 // Lock keeps other runs out of a directory until unlock is called or the process exits. If the directory does
 // not exist yet, or its file system has no locks, Lock succeeds without locking; each node has its own lock
 // too.
 func Lock(dir string) (unlock func(), err error) {
-	unlock, err = lockDir(dir)
+	lock := flock.New(dir, flock.SetFlag(os.O_RDONLY)) // leaves no file, and needs no right to write
+	if runtime.GOOS == "windows" {                     // it locks only files
+		lock = flock.New(filepath.Join(dir, ".lock"))
+	}
+	locked, err := lock.TryLock()
 	switch {
-	case errors.Is(err, errLocked):
+	case err == nil && !locked:
 		return nil, fmt.Errorf("another cluster apply or prepare is using %s: wait until it has finished", dir)
 	case mayPass(err):
 		return nil, fmt.Errorf("locking %s: %w", dir, err)
-	case err != nil:
-		return func() {}, nil
 	}
-	return unlock, nil
+	return func() { _ = lock.Unlock() }, nil
 }
 
 // mayPass reports whether err is a fault or a shortage, which does not show that a directory cannot be locked.
