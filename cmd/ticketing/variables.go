@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/agnivade/levenshtein"
 	"github.com/alecthomas/kong"
 )
 
@@ -81,32 +82,11 @@ func misspelt(command *kong.Node, environ []string) (all []misspeltVariable) {
 			continue
 		}
 		for _, name := range names {
-			if editDistance(strings.ToUpper(given), name) <= len(name)/6 {
+			if levenshtein.ComputeDistance(strings.ToUpper(given), name) <= len(name)/6 {
 				all = append(all, misspeltVariable{given, name})
 				break
 			}
 		}
 	}
 	return all
-}
-
-// editDistance returns the Levenshtein distance between a and b.
-func editDistance(a, b string) int {
-	row := make([]int, len(b)+1)
-	for j := range row {
-		row[j] = j
-	}
-	for i := range len(a) {
-		corner := row[0]
-		row[0]++
-		for j := range len(b) {
-			cost := corner
-			if a[i] != b[j] {
-				cost++
-			}
-			corner = row[j+1]
-			row[j+1] = min(cost, row[j]+1, corner+1)
-		}
-	}
-	return row[len(b)]
 }
