@@ -6,7 +6,7 @@ import (
 	"os"
 	"strings"
 
-	"golang.org/x/sys/unix"
+	"golang.org/x/term"
 )
 
 // Bar is a progress bar on the last line of a terminal.
@@ -22,11 +22,11 @@ func NewBar(out io.Writer) *Bar {
 	if !ok {
 		return nil
 	}
-	size, err := unix.IoctlGetWinsize(int(file.Fd()), unix.TIOCGWINSZ)
+	columns, _, err := term.GetSize(int(file.Fd()))
 	if err != nil {
 		return nil
 	}
-	return &Bar{Out: out, Columns: max(int(size.Col), 40)}
+	return &Bar{Out: out, Columns: max(columns, 40)}
 }
 
 // Draw replaces the line with a bar and text. fraction is how much is done, from 0 to 1.

@@ -9,6 +9,8 @@ import (
 	"strings"
 	"text/tabwriter"
 
+	"golang.org/x/term"
+
 	"ticketing.example/internal/base/printable"
 )
 
@@ -64,16 +66,7 @@ func tableWithUsers(out io.Writer, fill func(row func(cells ...any))) {
 	})
 }
 
-// isTerminal reports whether out is a character device other than /dev/null.
 func isTerminal(out io.Writer) bool {
 	file, ok := out.(*os.File)
-	if !ok {
-		return false
-	}
-	info, err := file.Stat()
-	if err != nil || info.Mode()&os.ModeCharDevice == 0 {
-		return false
-	}
-	null, _ := os.Stat(os.DevNull)
-	return !os.SameFile(info, null)
+	return ok && term.IsTerminal(int(file.Fd()))
 }
