@@ -11,8 +11,9 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
+
+	"github.com/dustin/go-humanize/english"
 
 	"ticketing.example/internal/api"
 )
@@ -146,13 +147,13 @@ func (j *judge) summary(h *api.Health) string {
 	case h.Verdict == api.Critical:
 		return h.Leader + " leads, but does not serve"
 	case h.Voters < 3:
-		return fmt.Sprintf("%s leads; a cluster of %s cannot lose a node", h.Leader, count(h.Voters, "voter"))
+		return fmt.Sprintf("%s leads; a cluster of %s cannot lose a node", h.Leader, english.Plural(h.Voters, "voter", ""))
 	case h.MayStop == 0:
 		return h.Leader + " leads, but the cluster cannot lose another node"
 	case h.Verdict == api.Warning:
-		return fmt.Sprintf("%s leads, and the cluster can lose %s, but needs attention", h.Leader, count(h.MayStop, "node"))
+		return fmt.Sprintf("%s leads, and the cluster can lose %s, but needs attention", h.Leader, english.Plural(h.MayStop, "node", ""))
 	}
-	return fmt.Sprintf("%s leads, and the cluster can lose %s", h.Leader, count(h.MayStop, "node"))
+	return fmt.Sprintf("%s leads, and the cluster can lose %s", h.Leader, english.Plural(h.MayStop, "node", ""))
 }
 
 func (j *judge) describe(m *member) api.MemberHealth {
@@ -184,24 +185,13 @@ func (j *judge) describe(m *member) api.MemberHealth {
 	return d
 }
 
-func count(n int, noun string) string {
-	if n == 1 {
-		return "1 " + noun
-	}
-	return fmt.Sprintf("%d %ss", n, noun)
-}
-
 // list joins the names of members, as in "n1, n2 and n3".
 func list(members []*member) string {
 	var names []string
 	for _, m := range members {
 		names = append(names, m.Name)
 	}
-	last := len(names) - 1
-	if last < 1 {
-		return strings.Join(names, "")
-	}
-	return strings.Join(names[:last], ", ") + " and " + names[last]
+	return english.WordSeries(names, "and")
 }
 
 // age formats seconds roughly, as in "42 s" or "3 min".

@@ -1,8 +1,9 @@
 package health
 
 import (
-	"fmt"
 	"slices"
+
+	"github.com/dustin/go-humanize"
 
 	"ticketing.example/internal/api"
 	"ticketing.example/internal/base/printable"
@@ -115,25 +116,15 @@ func (j *judge) checkSpace(m *member) {
 	case h.DiskSize == 0:
 	case !m.answers:
 		if isDiskFull(h) {
-			j.add(diskSpace, api.Warning, m, "%s had only %s of disk left at its last answer: %s", m, size(free), cure)
+			j.add(diskSpace, api.Warning, m, "%s had only %s of disk left at its last answer: %s", m, humanize.Bytes(uint64(free)), cure)
 		}
 	case free < lowDiskBytes || free/float64(h.DiskSize) < lowDiskFraction:
-		j.add(diskSpace, api.Warning, m, "%s has only %s of disk left (%d %%), and exits when it runs out: %s", m, size(free), h.DiskFree*100/h.DiskSize, cure)
+		j.add(diskSpace, api.Warning, m, "%s has only %s of disk left (%d %%), and exits when it runs out: %s", m, humanize.Bytes(uint64(free)), h.DiskFree*100/h.DiskSize, cure)
 	}
 }
 
 func isDiskFull(h *replica.Health) bool {
 	return h != nil && h.DiskSize > 0 && h.DiskFree < fullDiskBytes
-}
-
-func size(bytes float64) string {
-	switch {
-	case bytes < 1e6:
-		return fmt.Sprintf("%.0f KB", bytes/1e3)
-	case bytes < 1e9:
-		return fmt.Sprintf("%.0f MB", bytes/1e6)
-	}
-	return fmt.Sprintf("%.1f GB", bytes/1e9)
 }
 
 // DiskFaultAge formats how long a member's DiskFault has lasted. It returns "" if it has none.

@@ -6,6 +6,8 @@ import (
 	"io"
 	"time"
 
+	"github.com/dustin/go-humanize/english"
+
 	"ticketing.example/bench/report"
 )
 
@@ -58,7 +60,7 @@ func (o *Outage) line(lease float64) string {
 func (s *Status) line(clients int) string {
 	text := fmt.Sprintf("%.0f s, %d of %d locks held", s.Elapsed.Seconds(), s.Holding, clients)
 	if s.Unserved > 0 {
-		text += ", OUTAGE for " + count(s.Unserved, "client")
+		text += ", OUTAGE for " + english.Plural(s.Unserved, "client", "")
 	}
 	if s.LeasesLost > 0 {
 		text += fmt.Sprint(", LEASES LOST: ", s.LeasesLost)

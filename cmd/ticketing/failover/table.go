@@ -8,6 +8,8 @@ import (
 	"text/tabwriter"
 	"time"
 
+	"github.com/dustin/go-humanize/english"
+
 	"ticketing.example/codec"
 	"ticketing.example/internal/base/printable"
 )
@@ -45,7 +47,7 @@ func (r *Result) verdict() (text string, good bool) {
 	case r.Violated() > 0:
 		return "FAILED: the server broke its guarantees", false
 	case r.LeasesLost > 0:
-		return "FAILED: " + count(r.LeasesLost, "lease") + " lost", false
+		return "FAILED: " + english.Plural(r.LeasesLost, "lease", "") + " lost", false
 	case r.OutlastedLease():
 		return "FAILED: a job that was about to renew would have lost its lease", false
 	case !r.InService:
@@ -79,7 +81,7 @@ func (r *Result) violationLines() (lines []string) {
 
 func (r *Result) describe() string {
 	s := &r.Setup
-	clients := count(s.Clients, "client")
+	clients := english.Plural(s.Clients, "client", "")
 	if s.TLS {
 		clients += " with TLS"
 	}
@@ -129,7 +131,7 @@ func (r *Result) findings() (lines []string) {
 	}
 	if !r.InService {
 		last := r.Outages[len(r.Outages)-1]
-		add("NO SERVICE at the end for %d of %s: %s", last.Unserved, count(r.Setup.Clients, "client"), printable.Line(last.Reason))
+		add("NO SERVICE at the end for %d of %s: %s", last.Unserved, english.Plural(r.Setup.Clients, "client", ""), printable.Line(last.Reason))
 	}
 	for _, a := range r.UnusableAddrs {
 		add("%v was unusable at the start: %s", a, a.Error)
@@ -144,22 +146,15 @@ func (r *Result) findings() (lines []string) {
 			secondsText(r.Lag), secondsText(r.LongestLag))
 	}
 	if r.Busy > 0 {
-		add("the server refused %s as busy, which lengthens outages; %s", count(r.Busy, "short lock"), keysAdvice(r.Setup.Clients))
+		add("the server refused %s as busy, which lengthens outages; %s", english.Plural(r.Busy, "short lock", ""), keysAdvice(r.Setup.Clients))
 	}
 	if r.AtMaxHold > 0 {
-		add("%s reached the server's MAX_HOLD, which does not count as a lost lease", count(r.AtMaxHold, "hold"))
+		add("%s reached the server's MAX_HOLD, which does not count as a lost lease", english.Plural(r.AtMaxHold, "hold", ""))
 	}
 	if r.Unreleased > 0 {
-		add("%s could not be released, and will expire", count(r.Unreleased, "key"))
+		add("%s could not be released, and will expire", english.Plural(r.Unreleased, "key", ""))
 	}
 	return lines
-}
-
-func count(n int, noun string) string {
-	if n == 1 {
-		return "1 " + noun
-	}
-	return fmt.Sprintf("%d %ss", n, noun)
 }
 
 func secondsText(s float64) string {
