@@ -1,6 +1,10 @@
 package report
 
-import "strconv"
+import (
+	"fmt"
+	"math"
+	"strconv"
+)
 
 // Seconds formats a time as an axis label.
 func Seconds(v float64) string {
@@ -10,17 +14,32 @@ func Seconds(v float64) string {
 	return strconv.FormatFloat(v, 'g', 4, 64) + " s"
 }
 
-// ShortLatency formats a latency as an axis label, without trailing zeros.
-func ShortLatency(v float64) string {
-	for _, unit := range []struct {
-		size float64
-		name string
-	}{{1e9, "s"}, {1e6, "ms"}, {1e3, "µs"}} {
-		if v >= unit.size*0.999 { // 0.999 allows for floating-point error
-			return strconv.FormatFloat(v/unit.size, 'g', 3, 64) + " " + unit.name
-		}
+// Latency formats a latency with three significant digits.
+func Latency(nanos int64) string {
+	v, unit := inLatencyUnit(float64(nanos))
+	switch {
+	case v >= 100:
+		return fmt.Sprintf("%.0f %s", v, unit)
+	case v >= 10:
+		return fmt.Sprintf("%.1f %s", v, unit)
 	}
-	return strconv.FormatFloat(v, 'g', 3, 64) + " ns"
+	return fmt.Sprintf("%.2f %s", v, unit)
+}
+
+// ShortLatency formats a latency as an axis label, without trailing zeros.
+func ShortLatency(nanos float64) string {
+	v, unit := inLatencyUnit(math.Round(nanos)) // a power of ten may have a floating-point error
+	return strconv.FormatFloat(v, 'g', 3, 64) + " " + unit
+}
+
+func inLatencyUnit(nanos float64) (v float64, unit string) {
+	switch {
+	case nanos >= 1e9:
+		return nanos / 1e9, "s"
+	case nanos >= 1e6:
+		return nanos / 1e6, "ms"
+	}
+	return nanos / 1e3, "µs"
 }
 
 // ShortCount formats a count as an axis label, such as "1.5 M".
