@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"ticketing.example/internal/base/timeconv"
 )
 
 // TLS runs outside the threads that CPU.Generator counts.
@@ -56,7 +58,7 @@ func TestCPUAfterTheFirstThread(t *testing.T) {
 	cfg := small(server.addr)
 	cfg.Connections, cfg.Pipeline, cfg.Ops, cfg.Keys = 2, 1, 2, MaxKeys/4
 	result := mustRun(t.Context(), t, cfg)
-	if got := inSeconds(result.CPU.Process); got < burn {
+	if got := timeconv.FromSeconds(result.CPU.Process); got < burn {
 		t.Errorf("the process's CPU time is %v, want at least %v", got, burn)
 	}
 }

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"ticketing.example/internal/api"
+	"ticketing.example/internal/base/timeconv"
 	"ticketing.example/internal/config/setting"
 )
 
@@ -50,7 +51,7 @@ func fetchStatus(ctx context.Context, addr string, token []byte, path string) (s
 
 func writeStatus(out io.Writer, s *api.Status) error {
 	var text bytes.Buffer
-	uptime := time.Duration(s.UptimeSeconds * float64(time.Second)).Round(time.Second)
+	uptime := timeconv.FromSeconds(s.UptimeSeconds).Round(time.Second)
 	headline := fmt.Sprintf("ticketing %s (commit %s, %s), %s, up %v", s.Version, s.Commit, s.GoVersion, statusWord(s), uptime)
 	fmt.Fprintln(&text, oneLine(headline))
 	for _, f := range s.Health.Findings {

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"ticketing.example/codec"
+	"ticketing.example/internal/base/timeconv"
 )
 
 // ClusterChange is the body of POST /cluster/add, /cluster/remove and /cluster/transfer. Only add uses the
@@ -105,7 +106,7 @@ func (k *Key) GaveUpAgo() (ago time.Duration, ok bool) {
 	if k.GaveUp.IsZero() || k.Granted.IsZero() {
 		return 0, false
 	}
-	return max(0, time.Duration(k.HeldSeconds*float64(time.Second))-k.GaveUp.Sub(k.Granted)), true
+	return max(0, timeconv.FromSeconds(k.HeldSeconds)-k.GaveUp.Sub(k.Granted)), true
 }
 
 // Client is a connection that holds or awaits a key.

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"ticketing.example/internal/api"
+	"ticketing.example/internal/base/timeconv"
 	"ticketing.example/internal/config/quota"
 	"ticketing.example/internal/replica"
 	"ticketing.example/loop"
@@ -127,7 +128,7 @@ func followerPause(c *replica.Status) time.Time {
 	if c.Serving || c.PauseSeconds == 0 {
 		return time.Time{}
 	}
-	return time.Now().Add(time.Duration(c.PauseSeconds * float64(time.Second)))
+	return time.Now().Add(timeconv.FromSeconds(c.PauseSeconds))
 }
 
 func userLimits(snap *loop.Snapshot) (all []api.Gauge) {

@@ -16,6 +16,7 @@ import (
 	"github.com/dustin/go-humanize/english"
 
 	"ticketing.example/internal/api"
+	"ticketing.example/internal/base/timeconv"
 )
 
 // judge holds the evidence and the findings of one call of Judge.
@@ -196,7 +197,7 @@ func list(members []*member) string {
 
 // age formats seconds roughly, as in "42 s" or "3 min".
 func age(seconds float64) string {
-	switch d := toDuration(seconds); {
+	switch d := timeconv.FromSeconds(seconds); {
 	case d < 2*time.Minute:
 		return fmt.Sprintf("%d s", d/time.Second)
 	case d < 2*time.Hour:
@@ -205,5 +206,3 @@ func age(seconds float64) string {
 		return fmt.Sprintf("%d h", d/time.Hour)
 	}
 }
-
-func toDuration(seconds float64) time.Duration { return time.Duration(seconds * float64(time.Second)) }

@@ -7,6 +7,7 @@ import (
 
 	"ticketing.example/internal/api"
 	"ticketing.example/internal/base/printable"
+	"ticketing.example/internal/base/timeconv"
 	"ticketing.example/internal/replica"
 )
 
@@ -17,7 +18,7 @@ func (j *judge) checkSingleNode() {
 	for _, warning := range s.CertificateWarnings {
 		j.add(certificateWarning, api.Warning, m, "%s", warning)
 	}
-	now := s.Started.Add(toDuration(s.UptimeSeconds)) // the server's clock
+	now := s.Started.Add(timeconv.FromSeconds(s.UptimeSeconds)) // the server's clock
 	if pause := api.DescribePause(s.PausedUntil, now); pause != "" {
 		j.add(paused, api.Critical, m, "%s", pause)
 	}

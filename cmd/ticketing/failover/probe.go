@@ -11,6 +11,7 @@ import (
 
 	"ticketing.example/client"
 	"ticketing.example/internal/base/queue"
+	"ticketing.example/internal/base/timeconv"
 )
 
 const (
@@ -54,7 +55,7 @@ func (r *Rehearsal) calibrate(ctx context.Context) error {
 
 // pace has the holders probe in turn, at the configured rate.
 func (r *Rehearsal) pace() {
-	ticker := time.NewTicker(inSeconds(1 / r.cfg.Rate))
+	ticker := time.NewTicker(timeconv.FromSeconds(1 / r.cfg.Rate))
 	defer ticker.Stop()
 	for i := 0; ; i++ {
 		select {

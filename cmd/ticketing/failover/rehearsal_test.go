@@ -13,6 +13,7 @@ import (
 
 	"ticketing.example/client/scripted"
 	"ticketing.example/codec"
+	"ticketing.example/internal/base/timeconv"
 )
 
 const allHeld, verified, advice = "no lease was lost", "verified: ", "use a lease"
@@ -38,8 +39,8 @@ func TestPauseOfKnownLength(t *testing.T) {
 	for _, seconds := range []float64{0.5, 2, 7, 15} {
 		simulate(t, func(r *rig) {
 			rehearsal := r.start()
-			r.pause(inSeconds(seconds))
-			r.pause(inSeconds(seconds))
+			r.pause(timeconv.FromSeconds(seconds))
+			r.pause(timeconv.FromSeconds(seconds))
 			for _, o := range r.stop(rehearsal, 2, allHeld, verified).Outages {
 				r.near("the time to the first grant", *o.FirstGrant, seconds, seconds/10)
 				r.near("the time until all are served", o.Seconds, seconds, seconds/10)
@@ -350,14 +351,14 @@ func TestCorrectServerIsNeverBlamed(t *testing.T) {
 		rehearsal := r.start()
 		random := rand.New(rand.NewPCG(1, 2))
 		for range 100 {
-			length := inSeconds(2 * random.Float64())
+			length := timeconv.FromSeconds(2 * random.Float64())
 			for _, conn := range r.net.Open() {
 				conn.Stall(length, random.IntN(2) == 0, random.IntN(2) == 0)
 				if random.IntN(8) == 0 {
 					conn.ResetBoth()
 				}
 			}
-			time.Sleep(inSeconds(2 * random.Float64()))
+			time.Sleep(timeconv.FromSeconds(2 * random.Float64()))
 		}
 		result := rehearsal.Stop()
 		if result.Violated() > 0 || result.LeasesLost == 0 {

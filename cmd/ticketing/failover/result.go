@@ -105,5 +105,3 @@ func (r *Result) Write(to io.Writer) error {
 	encoder.SetIndent("", " ")
 	return encoder.Encode(r)
 }
-
-func inSeconds(s float64) time.Duration { return time.Duration(s * float64(time.Second)) }

@@ -3,11 +3,13 @@ package printable
 import (
 	"fmt"
 	"time"
+
+	"ticketing.example/internal/base/timeconv"
 )
 
 // Seconds formats a number of seconds as a rounded duration.
 func Seconds(s float64) string {
-	d := time.Duration(s * float64(time.Second))
+	d := timeconv.FromSeconds(s)
 	if d < time.Minute {
 		return d.Round(100 * time.Millisecond).String()
 	}

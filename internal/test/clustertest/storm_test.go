@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"ticketing.example/cmd/ticketing/failover"
+	"ticketing.example/internal/base/timeconv"
 	"ticketing.example/internal/test/servertest"
 )
 
@@ -102,7 +103,7 @@ func startGoClients(b *testing.B, size int, lease time.Duration, ca *servertest.
 	served := func(failed time.Time) time.Time {
 		for ; time.Since(failed) < time.Minute; time.Sleep(100 * time.Millisecond) {
 			for _, o := range rehearsal.Status(0).Outages {
-				if end := o.Began.Add(time.Duration(o.Seconds * float64(time.Second))); end.After(failed) {
+				if end := o.Began.Add(timeconv.FromSeconds(o.Seconds)); end.After(failed) {
 					return end
 				}
 			}
