@@ -5,9 +5,9 @@ import (
 	"errors"
 	"log/slog"
 	"net"
-	"sync"
 	"time"
 
+	"ticketing.example/internal/base/loglimit"
 	"ticketing.example/internal/config/credentials"
 )
 
@@ -15,15 +15,12 @@ const refusedCertLogInterval = 10 * time.Second
 
 // refusedCertLog logs the certificates that the peer port refuses because of CLUSTER_TLS_PEER_NAMES.
 type refusedCertLog struct {
-	log *slog.Logger
-
-	mu       sync.Mutex
-	loggedAt time.Time
-	times    int // refusals since the last line
+	log   *slog.Logger
+	limit loglimit.Limit
 }
 
 // handleClosed must be called for each connection that the peer port has closed.
-func (r *refusedCertLog) handleClosed(conn net.Conn, now time.Time) {
+func (r *refusedCertLog) handleClosed(conn net.Conn) {
 	encrypted, ok := conn.(*tls.Conn)
 	if !ok {
 		return
@@ -32,13 +29,8 @@ func (r *refusedCertLog) handleClosed(conn net.Conn, now time.Time) {
 	if !ok {
 		return
 	}
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	r.times++
-	if now.Sub(r.loggedAt) < refusedCertLogInterval {
-		return
+	if times, ok := r.limit.Allow(refusedCertLogInterval); ok {
+		r.log.Warn("the peer port refused a certificate without a name of CLUSTER_TLS_PEER_NAMES",
+			"addr", conn.RemoteAddr().String(), "certificate", refused.Names, "times", times)
 	}
-	r.log.Warn("the peer port refused a certificate without a name of CLUSTER_TLS_PEER_NAMES",
-		"addr", conn.RemoteAddr().String(), "certificate", refused.Names, "times", r.times)
-	r.loggedAt, r.times = now, 0
 }

@@ -132,7 +132,7 @@ func (l *loop) logEnd(s *session) {
 	if level == unlogged || !l.srv.log.Enabled(context.Background(), level) {
 		return
 	}
-	if times, ok := l.srv.endLog[s.endReason].allow(l.now); ok {
+	if times, ok := l.srv.endLog[s.endReason].AllowAt(int64(l.now), logInterval); ok {
 		l.srv.log.Log(context.Background(), level, "connection closed by the server", "reason", s.endReason.String(), "client", s.addr.String(),
 			"served", time.Duration(l.now.Sub(s.accepted)).Round(time.Millisecond), "times", times)
 	}

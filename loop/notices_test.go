@@ -8,7 +8,6 @@ import (
 
 	"ticketing.example/auth"
 	"ticketing.example/codec"
-	"ticketing.example/lease"
 )
 
 // countCloseReasons parses a JSON log. It returns the number of lines about closed connections, and how many
@@ -70,40 +69,6 @@ func TestNoticesAreThrottledByReason(t *testing.T) {
 	}
 }
 
-// The log's rate limit counts every closed connection, in a line or as skipped, also with several loops at once.
-func TestLogRateLimitCountsEveryClosedConnection(t *testing.T) {
-	var n [EndReasons]logLimit
-	const each = 10000
-	var told, workers = make(chan uint64, 4), 4
-	for range workers {
-		go func() {
-			sum := uint64(0)
-			for i := range each {
-				if times, ok := n[EndAuthFailed].allow(lease.Instant(i+1) * lease.Instant(logInterval) / 100); ok {
-					sum += times
-				}
-			}
-			told <- sum
-		}()
-	}
-	sum := uint64(0)
-	for range workers {
-		sum += <-told
-	}
-	if sum += n[EndAuthFailed].skipped.Load(); sum != each*uint64(workers) {
-		t.Errorf("%d of %d ends are accounted for", sum, each*workers)
-	}
-	if _, ok := n[EndSlowReader].allow(1); !ok {
-		t.Error("the first of another reason is not told")
-	}
-	if _, ok := n[EndSlowReader].allow(1 + lease.Instant(logInterval) - 1); ok {
-		t.Error("a second one is told within the interval")
-	}
-	if times, ok := n[EndSlowReader].allow(1 + lease.Instant(logInterval)); !ok || times != 2 {
-		t.Errorf("after the interval: %d, %v; want 2 told", times, ok)
-	}
-}
-
 // A log line that the rate limit suppresses allocates nothing.
 func TestSuppressedLogLinesAllocateNothing(t *testing.T) {
 	srv := startServer(t, func(c *Config) { c.Logger = slog.New(slog.NewJSONHandler(&logBuffer{}, nil)) })
@@ -113,7 +78,7 @@ func TestSuppressedLogLinesAllocateNothing(t *testing.T) {
 	p.wantReply(codec.OpGranted)
 	allocs := runOnLoop(srv.loops[0], func() float64 {
 		s := &session{endReason: EndAuthFailed}
-		srv.endLog[EndAuthFailed].next.Store(int64(l.now) + int64(logInterval))
+		l.logEnd(s) // takes the line of this interval
 		return testing.AllocsPerRun(100, func() { l.logEnd(s) })
 	})
 	if allocs != 0 {

@@ -12,6 +12,7 @@ import (
 
 	"ticketing.example/auth"
 	"ticketing.example/codec"
+	"ticketing.example/internal/base/loglimit"
 	"ticketing.example/internal/config/access"
 	"ticketing.example/internal/config/quota"
 	"ticketing.example/internal/replica"
@@ -32,7 +33,7 @@ type accessControl struct {
 	reloading                         sync.Mutex
 	rules                             atomic.Pointer[rules] // nil without ACCESS_FILE
 	denials                           atomic.Uint64
-	deniedLog, surplusLog, revokedLog logLimit
+	deniedLog, surplusLog, revokedLog loglimit.Limit
 }
 
 // identity is the login that the secret of a session (a client connection) stands for.

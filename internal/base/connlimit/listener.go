@@ -6,6 +6,8 @@ import (
 	"net"
 	"syscall"
 	"time"
+
+	"ticketing.example/internal/base/loglimit"
 )
 
 const (
@@ -22,9 +24,8 @@ func Retrying(ln net.Listener, log *slog.Logger) net.Listener {
 
 type retryingListener struct {
 	net.Listener
-	log      *slog.Logger
-	loggedAt time.Time
-	failures int // counted since loggedAt
+	log   *slog.Logger
+	limit loglimit.Limit
 }
 
 func (ln *retryingListener) Accept() (net.Conn, error) {
@@ -33,10 +34,8 @@ func (ln *retryingListener) Accept() (net.Conn, error) {
 		if _, failedCall := errors.AsType[syscall.Errno](err); !failedCall { // success, or another error such as net.ErrClosed
 			return conn, err
 		}
-		ln.failures++
-		if time.Since(ln.loggedAt) >= acceptLogInterval {
-			ln.log.Error("cannot accept; trying again", "error", err, "times", ln.failures)
-			ln.loggedAt, ln.failures = time.Now(), 0
+		if times, ok := ln.limit.Allow(acceptLogInterval); ok {
+			ln.log.Error("cannot accept; trying again", "error", err, "times", times)
 		}
 		time.Sleep(acceptRetryDelay)
 	}
