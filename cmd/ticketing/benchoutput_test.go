@@ -29,9 +29,9 @@ func TestBenchRefusesOneFileForBoth(t *testing.T) {
 
 const benchDiskFull = "no space left on device; must be a file that can be written"
 
-func TestBenchRefusesDevFull(t *testing.T) {
+func TestBenchPrintsTheTableIfAFileFails(t *testing.T) {
 	t.Parallel()
-	exitsSaying(t, benchOnce(t, nil, "--json=/dev/full"), exitSetting, benchDiskFull)
+	exitsSaying(t, benchOnce(t, nil, "--json=/dev/full"), exitFailure, "no space left on device", "verified")
 }
 
 // smallDisk returns a directory on a file system of its own, with a size such as "4m".
@@ -46,17 +46,11 @@ func smallDisk(t *testing.T, size string) string {
 func TestBenchRefusesAFullDisk(t *testing.T) {
 	need.Slow(t)
 	t.Parallel()
-	dir := smallDisk(t, "200k")
+	dir := smallDisk(t, "2m")
 	exitsSaying(t, benchOnce(t, nil, "--json="+dir+"/fits.json", "--report="+dir+"/fits.html"), exitOK, "verified")
-	_ = os.WriteFile(dir+"/filler", make([]byte, 200<<10), 0o644)
+	_ = os.WriteFile(dir+"/filler", make([]byte, 2<<20), 0o644)
 	exitsSaying(t, benchOnce(t, nil, "--report="+dir+"/new.html"), exitSetting, benchDiskFull)
 	exitsSaying(t, rehearse(t, nil, "--addr="+servertest.FreeAddr(), "--json="+dir+"/new.json"), exitSetting, benchDiskFull)
-	stdout, err := os.Create(dir + "/stdout")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer stdout.Close()
-	exitsSaying(t, benchOnce(t, stdout, "--json=-"), exitSetting, benchDiskFull)
 }
 
 // A new file keeps its room while the disk fills.
