@@ -11,25 +11,25 @@ import (
 
 const byteOrderMark = "\ufeff"
 
-// DecodeText returns the contents of a credential file as UTF-8 without a byte order mark. It converts UTF-16,
-// which it recognizes by a zero byte, together with a byte order mark or only Latin-1 code units. Other bytes are
-// left unchanged.
+// DecodeText returns the contents of a credential file as UTF-8 without a byte order mark. It converts UTF-16 that
+// has such a mark. Other bytes are left unchanged.
 func DecodeText(file []byte) []byte {
-	for _, order := range []binary.ByteOrder{binary.LittleEndian, binary.BigEndian} {
-		if len(file) < 4 || len(file)%2 != 0 || !slices.Contains(file, 0) { // not UTF-16
-			break
-		}
-		units := make([]uint16, len(file)/2)
-		for i := range units {
-			units[i] = order.Uint16(file[2*i:])
-		}
-		allLatin1 := slices.Min(units) > 0 && slices.Max(units) < 0x100
-		if units[0] == 0xfeff || allLatin1 {
-			file = []byte(string(utf16.Decode(units)))
-			break
-		}
+	var order binary.ByteOrder
+	switch {
+	case len(file)%2 != 0 || !slices.Contains(file, 0): // raw bytes may begin like a mark
+		return withoutMark(file)
+	case bytes.HasPrefix(file, []byte{0xff, 0xfe}):
+		order = binary.LittleEndian
+	case bytes.HasPrefix(file, []byte{0xfe, 0xff}):
+		order = binary.BigEndian
+	default:
+		return withoutMark(file)
 	}
-	return withoutMark(file)
+	units := make([]uint16, len(file)/2)
+	for i := range units {
+		units[i] = order.Uint16(file[2*i:])
+	}
+	return withoutMark([]byte(string(utf16.Decode(units))))
 }
 
 func withoutMark(text []byte) []byte { return bytes.TrimPrefix(text, []byte(byteOrderMark)) }

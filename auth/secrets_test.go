@@ -110,7 +110,8 @@ func TestParseSecrets(t *testing.T) {
 		{"two files joined, the second begins with a blank line", "hush\n\ufeff\r\nquiet\n", []string{"hush", "quiet"}},
 		{"UTF-16LE", "\xff\xfeh\x00i\x00\r\x00\n\x00", []string{"hi"}},
 		{"UTF-16BE", "\xfe\xff\x00h\x00i", []string{"hi"}},
-		{"UTF-16 without a mark", "h\x00i\x00\n\x00", []string{"hi"}},
+		{"raw bytes that resemble UTF-16", "h\x00i\x00", []string{"h\x00i\x00"}},
+		{"raw bytes that begin like a mark", "\xff\xfehi", []string{"\xff\xfehi"}},
 		{"the same twice", "hush\nhush\n", []string{"hush", "hush"}},
 	} {
 		t.Run(c.name, func(t *testing.T) {

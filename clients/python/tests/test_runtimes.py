@@ -200,7 +200,9 @@ class InputTest(unittest.TestCase):
                 Client(server.address).lock("k", budget=0, **wrong)
 
     def test_secrets(self) -> None:
-        for encoding in ("utf-8", "utf-8-sig", "utf-16", "utf-16-le", "utf-16-be"):
-            self.assertEqual(read_secret("#\r\n# production\r\nhush\r\nold".encode(encoding)), b"hush")
+        for encoding in ("utf-8", "utf-16-le", "utf-16-be"):
+            self.assertEqual(read_secret("\ufeff#\r\n# production\r\nhush\r\nold".encode(encoding)), b"hush")
+        for raw in (b"h\0i\0", b"\xff\xfehi"):
+            self.assertEqual(read_secret(raw), raw)
         with self.assertRaisesRegex(ValueError, "comments"):
             read_secret("#\n# production\n")

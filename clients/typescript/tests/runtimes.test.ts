@@ -147,11 +147,12 @@ test("a set has one ticket", async () => {
 });
 
 test("a secret file in any encoding", () => {
-  for (const mark of ["", "\ufeff"]) {
-    const text = `${mark}#\r\n# production\r\nhush\r\nold`;
-    for (const file of [text, Buffer.from(text, "utf16le"), Buffer.from(text, "utf16le").swap16()]) {
-      assert.deepEqual(readSecret(file), Buffer.from("hush"));
-    }
+  const text = "\ufeff#\r\n# production\r\nhush\r\nold";
+  for (const file of [text.slice(1), text, Buffer.from(text, "utf16le"), Buffer.from(text, "utf16le").swap16()]) {
+    assert.deepEqual(readSecret(file), Buffer.from("hush"));
+  }
+  for (const raw of [Buffer.from("h\0i\0"), Buffer.from("\xff\xfehi", "latin1")]) {
+    assert.deepEqual(readSecret(raw), raw);
   }
   assert.throws(() => readSecret("#\n# production\n"), /comments/);
 });

@@ -93,7 +93,7 @@ func (s *Secrets) parse(data []byte) (*auth.Secrets, error) {
 // ParseForServer is [auth.ParseSecrets] for the secrets that a server is to accept.
 func ParseForServer(data []byte) (*auth.Secrets, error) {
 	if auth.IsSplitByChance(data) {
-		return nil, errors.New("it has several lines and is not text in UTF-8 or UTF-16, so each part of it would be a secret: " +
+		return nil, errors.New("it has several lines and is not text in UTF-8, or UTF-16 with a byte order mark, so each part of it would be a secret: " +
 			"make one with `head -c 24 /dev/urandom | base64`")
 	}
 	return auth.ParseSecrets(data)

@@ -1,7 +1,5 @@
 package example.ticketing;
 
-import static java.nio.charset.StandardCharsets.ISO_8859_1;
-
 import java.io.ByteArrayInputStream;
 import java.io.InputStream;
 import java.util.ArrayList;
@@ -17,12 +15,11 @@ record PemBlock(String label, String headers, byte[] bytes) {
       "^-----BEGIN (.*)-----[ \t]*\r?\n((?:.*:.*\n)*+)([A-Za-z0-9+/= \t\r\n]*)^-----END \\1-----[ \t]*\r?$",
       Pattern.MULTILINE | Pattern.UNIX_LINES);
   /** Matches the seam between concatenated files: a byte order mark, or a missing newline. */
-  private static final Pattern SEAM =
-      Pattern.compile("\u00ef\u00bb\u00bf|\u00ff\u00fe|\u00fe\u00ff|(?<=-----)(?=-----BEGIN)");
+  private static final Pattern SEAM = Pattern.compile("\u00ef\u00bb\u00bf|(?<=-----)(?=-----BEGIN)");
 
-  /** Skips damaged blocks. PEM is ASCII, so dropping zero bytes decodes UTF-16. */
+  /** Text without both boundary lines, or without base64 between them, is no block. */
   static List<PemBlock> parse(byte[] file) {
-    String text = SEAM.matcher(new String(file, ISO_8859_1).replace("\0", "")).replaceAll("\n");
+    String text = SEAM.matcher(Secrets.decode(file)).replaceAll("\n");
     List<PemBlock> blocks = new ArrayList<>();
     for (Matcher block = BLOCK.matcher(text); block.find();) {
       String base64 = block.group(3).replaceAll("\\s", "");

@@ -2,13 +2,10 @@ package example.ticketing;
 
 import static java.nio.charset.StandardCharsets.ISO_8859_1;
 import static java.nio.charset.StandardCharsets.UTF_16;
-import static java.nio.charset.StandardCharsets.UTF_16BE;
-import static java.nio.charset.StandardCharsets.UTF_16LE;
 import static java.nio.charset.StandardCharsets.UTF_8;
 
 import java.io.IOException;
 import java.io.InputStream;
-import java.nio.charset.Charset;
 import java.nio.file.Files;
 import java.nio.file.Path;
 import java.util.Arrays;
@@ -113,18 +110,15 @@ final class Secrets {
     return firstSecret(bytesOf(text));
   }
 
-  /** Decodes UTF-16 if the file has a NUL byte, and either a byte order mark or only Latin-1 characters. */
   private static String parse(byte[] file) {
+    return firstSecret(decode(file));
+  }
+
+  /** Returns a file with one character per byte. UTF-16 that has a byte order mark is converted to UTF-8. */
+  static String decode(byte[] file) {
     String raw = new String(file, ISO_8859_1);
-    if (file.length < 4 || file.length % 2 != 0 || raw.indexOf(0) < 0) {
-      return firstSecret(raw);
-    }
-    if (raw.startsWith("\u00ff\u00fe") || raw.startsWith("\u00fe\u00ff")) {
-      return firstSecret(bytesOf(new String(file, UTF_16)));
-    }
-    Charset order = file[0] == 0 ? UTF_16BE : UTF_16LE;
-    String wide = new String(file, order);
-    return firstSecret(wide.chars().allMatch(c -> c > 0 && c < 0x100) ? bytesOf(wide) : raw);
+    boolean hasMark = raw.startsWith("\u00ff\u00fe") || raw.startsWith("\u00fe\u00ff");
+    return hasMark && file.length % 2 == 0 && raw.indexOf(0) >= 0 ? bytesOf(new String(file, UTF_16)) : raw;
   }
 
   /** The secret is the first line that is not blank or a comment. A file's only line is never a comment. */

@@ -56,7 +56,7 @@ class TlsTest {
   void filesWorkHoweverTheyWereSavedOrJoined() throws Exception {
     lock(builder().tls(ca, cert, key));
     for (Charset charset : List.of(UTF_8, UTF_16LE, UTF_16BE)) {
-      for (String mark : List.of("", "\ufeff")) {
+      for (String mark : charset == UTF_8 ? List.of("", "\ufeff") : List.of("\ufeff")) {
         String joined = "";
         for (Path each : List.of(cert, key, ca)) {
           joined += mark + Files.readString(each).strip().replace("\n", "\r\n");
