@@ -1,6 +1,7 @@
 package conform
 
 import (
+	"maps"
 	"os"
 	"path/filepath"
 	"strings"
@@ -36,12 +37,15 @@ func TestCAFiles(t *testing.T) {
 		"joined with marks":          "\ufeff" + other + "\ufeff" + ca,
 		"joined without a newline":   strings.TrimSpace(other) + strings.TrimSpace(ca),
 		"after a retired CA":         "# " + strings.ReplaceAll(other, "\n", "\n# ") + "\n" + ca,
-		"after a truncated block":    other[:200] + "\n" + ca,
-		"after bad base64":           block("A") + ca,
-		"after what is no DER":       block("AAAA") + ca,
-		"before what is no DER":      ca + block("AAAA"),
 		"after a retired first line": "#" + other + ca,
 	}
+	damaged := map[string]string{ // the command skips a damaged block, and a library may refuse the file
+		"after a truncated block": other[:200] + "\n" + ca,
+		"after bad base64":        block("A") + ca,
+		"after what is no DER":    block("AAAA") + ca,
+		"before what is no DER":   ca + block("AAAA"),
+	}
+	maps.Copy(trusted, damaged)
 	refused := map[string]string{
 		"another CA":               other,
 		"commented out":            other + prefixed("# "),
@@ -76,7 +80,7 @@ func TestCAFiles(t *testing.T) {
 				if rep.Result == done {
 					rep = r.acquireWith(request{Shared: true}).wantWithin(6*defaultTimeout, granted, notExecuted)
 				}
-				if (rep.Result == granted) != want {
+				if damaged[name] == "" && (rep.Result == granted) != want {
 					t.Errorf("%s: the client trusts the CA: %v, want %v\n%s", name, !want, want, rep.Message)
 				}
 				r.open(unreachable) // there is a client to close

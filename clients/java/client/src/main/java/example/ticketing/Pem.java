@@ -1,5 +1,7 @@
 package example.ticketing;
 
+import static java.nio.charset.StandardCharsets.ISO_8859_1;
+
 import java.io.ByteArrayInputStream;
 import java.io.ByteArrayOutputStream;
 import java.io.IOException;
@@ -14,14 +16,12 @@ import java.security.Security;
 import java.security.Signature;
 import java.security.SignatureException;
 import java.security.cert.Certificate;
-import java.security.cert.CertificateException;
 import java.security.cert.CertificateFactory;
 import java.security.cert.X509Certificate;
 import java.security.spec.InvalidKeySpecException;
 import java.security.spec.PKCS8EncodedKeySpec;
 import java.util.ArrayList;
 import java.util.Arrays;
-import java.util.Collection;
 import java.util.List;
 import java.util.Map;
 import javax.net.ssl.KeyManager;
@@ -32,7 +32,7 @@ import javax.net.ssl.TrustManagerFactory;
 
 /**
  * Builds an SSLContext from certificate and key files. Like the {@code ticketing} command, it accepts concatenated
- * files and skips damaged blocks, so that the same files work for both.
+ * files, so that the same files work for both.
  */
 final class Pem {
   private static final Map<String, String> SIGNATURES = Map.of("EC", "SHA256withECDSA", "RSA", "SHA256withRSA");
@@ -40,10 +40,6 @@ final class Pem {
   private static final char[] NO_PASSWORD = {};
 
   private Pem() {}
-
-  private interface Parser {
-    Collection<? extends Certificate> parse() throws CertificateException;
-  }
 
   /** A client's certificate and key, with the contents of their files. */
   record Pair(byte[] certBytes, byte[] keyBytes, X509Certificate leaf, KeyManager[] managers) {}
@@ -110,7 +106,7 @@ final class Pem {
   }
 
   /**
-   * Reads the CERTIFICATE blocks, as the command does. Only if there are none, tries other labels, PKCS #7 and DER.
+   * Reads the CERTIFICATE blocks, as the command does. A file without one may be PKCS #7 or DER.
    * Blocks with PEM headers are skipped in a CA file, but not in the client's own chain (isChain).
    */
   private static List<Certificate> certificates(PemFile path, byte[] file, boolean isChain)
@@ -120,33 +116,16 @@ final class Pem {
     List<Certificate> found = new ArrayList<>();
     for (PemBlock block : blocks) {
       if (block.label().equals("CERTIFICATE")) {
-        addReadable(found, () -> List.of(factory.generateCertificate(block.stream())));
+        found.add(factory.generateCertificate(block.stream()));
       }
     }
     if (found.isEmpty()) {
-      for (PemBlock block : blocks) {
-        if (block.label().matches("(X509|TRUSTED) CERTIFICATE")) {
-          addReadable(found, () -> List.of(factory.generateCertificate(block.stream())));
-        } else if (block.label().matches("PKCS ?#?7.*|CMS")) {
-          addReadable(found, () -> factory.generateCertificates(block.stream()));
-        }
-      }
-    }
-    if (found.isEmpty() && file.length > 0 && file[0] == DER_SEQUENCE) {
-      found.addAll(factory.generateCertificates(new ByteArrayInputStream(file)));
+      found.addAll(factory.generateCertificates(new ByteArrayInputStream(Secrets.decode(file).getBytes(ISO_8859_1))));
     }
     if (found.isEmpty()) {
       throw new IllegalArgumentException(path + " has no PEM certificate");
     }
     return found;
-  }
-
-  private static void addReadable(List<Certificate> found, Parser parser) {
-    try {
-      found.addAll(parser.parse());
-    } catch (CertificateException ignored) {
-      // The command skips a damaged block too.
-    }
   }
 
   /** Returns the private key that matches publicKey, or null. Labels can be wrong, so both encodings are tried. */

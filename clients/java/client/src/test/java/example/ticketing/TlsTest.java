@@ -93,6 +93,13 @@ class TlsTest {
   }
 
   @Test
+  void damagedCertificateNamesItsFile() throws Exception {
+    String damaged = "-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----\n";
+    Path file = Files.writeString(dir.resolve("damaged.pem"), Files.readString(ca) + damaged);
+    assertSays("damaged.pem", assertThrows(IllegalArgumentException.class, () -> builder().tls(file, cert, key)));
+  }
+
+  @Test
   void keyMayHaveTheOlderEncoding() throws Exception {
     byte[] pkcs8 = Base64.getMimeDecoder().decode(Files.readString(key).split("-----")[2]);
     String sec1 = Base64.getEncoder().encodeToString(Arrays.copyOfRange(pkcs8, 29, pkcs8.length));
