@@ -19,16 +19,20 @@ var pure = map[string][]string{
 	"cluster/state":               {},
 	"internal/replica":            {},
 	"cmd/ticketing/apply/plan":    {},
-	"server/health":               {module + "/internal/api"}, // for its messages
 	"internal/base/histogram":     {},
 	"internal/base/invariants":    {},
 	"internal/config/keygroup":    {},
 	"internal/config/quota":       {"sync/atomic"}, // the counts that all shards share
 	"internal/base/printable":     {},
+	"internal/base/timeconv":      {},
 	"internal/base/queue":         {},
 	"cluster/internal/leadership": {},
 	"cluster/internal/removal":    {},
 	"cluster/internal/backlog":    {"go.etcd.io/raft/v3", "go.etcd.io/raft/v3/raftpb"},
+	"server/health": {
+		module + "/internal/api",                                                 // for its messages
+		"github.com/dustin/go-humanize", "github.com/dustin/go-humanize/english", // for sizes and plurals
+	},
 	"cluster/core": {
 		"go.etcd.io/raft/v3", "go.etcd.io/raft/v3/raftpb", "go.etcd.io/raft/v3/tracker", // pure themselves
 		"google.golang.org/protobuf/proto",
