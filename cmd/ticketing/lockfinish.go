@@ -28,12 +28,10 @@ func (c *lockCmd) finish(ctx context.Context, p *process, cl *client.Client, all
 	if !report.Unfinished {
 		return c.releaseOrKeep(ctx, p, cl, all)
 	}
-	text := "CMD has exited 0, but its job is unfinished: processes that it left running were terminated"
-	if c.Keep != 0 {
-		text += "; --keep still applies, so other runs skip the job, and this is the only report"
+	p.printError(errors.New("CMD has exited 0, but its job is unfinished: processes that it left running were terminated"))
+	if err := c.releaseOrKeep(ctx, p, cl, all); err == nil && c.Keep != 0 { // it prints its errors
+		p.printError(errors.New("--keep still applies, so other runs skip the job, and this is the only report"))
 	}
-	p.printError(errors.New(text))
-	_ = c.releaseOrKeep(ctx, p, cl, all) // prints its errors
 	return silentExit(exitOverran)
 }
 
@@ -56,10 +54,14 @@ func (c *lockCmd) jobFailure(program string, report guard.Report) error {
 
 // releaseOrKeep gives up the keys after CMD has exited 0. It fails if a key turns out to have been lost, or
 // cannot be kept. It prints its errors.
-func (c *lockCmd) releaseOrKeep(ctx context.Context, p *process, cl *client.Client, all tickets) (status error) {
-	wasHeld, expiry := make([]bool, len(all)), make([]time.Time, len(all)) // a refused keep ends its ticket
+func (c *lockCmd) releaseOrKeep(ctx context.Context, p *process, cl *client.Client, all tickets) error {
+	ends := make([]jobEnd, len(all))
 	for i, t := range all {
-		wasHeld[i], expiry[i] = t.Held(), t.Deadline()
+		ends[i] = noteJobEnd(ctx, cl, t, time.Duration(c.Keep))
+		if ends[i].lost {
+			all.releaseAndReport(ctx, p)
+			return reportLoss(p, t)
+		}
 	}
 	var errs []error
 	if c.Keep == 0 {
@@ -68,26 +70,53 @@ func (c *lockCmd) releaseOrKeep(ctx context.Context, p *process, cl *client.Clie
 		errs = all.keepAndReport(ctx, p, time.Duration(c.Keep))
 	}
 	for i, t := range all {
-		expiredAfterJob := wasHeld[i] && !time.Now().Before(expiry[i])
-		lost := false
-		switch {
-		case errors.Is(errs[i], client.ErrNotHeld):
-			lost = !expiredAfterJob && !isPaused(ctx, cl, t)
-		case errs[i] == nil && t.Held(): // it is kept
-			lost = isLostUnnoticed(ctx, cl, t, time.Duration(c.Keep))
-		}
-		if lost {
-			p.printError(fmt.Errorf("CMD has exited 0, but the lock on %q was lost, so another client may have run beside it", t.Key()))
-			return silentExit(exitLeaseExpired)
-		}
-		if isKeepFailure(errs[i]) {
-			status = silentExit(exitIndeterminate)
+		if errors.Is(errs[i], client.ErrNotHeld) && !ends[i].mayHaveLostLater() && !isPaused(ctx, cl, t) {
+			if c.Keep != 0 {
+				all.release(ctx) // or a retry would skip the job, because the other keys are kept
+			}
+			return reportLoss(p, t)
 		}
 	}
-	if status != nil {
-		p.printError(errors.New("CMD has succeeded, but its key may not stay locked"))
+	if slices.ContainsFunc(errs, isKeepFailure) {
+		p.printError(errors.New("CMD has exited 0, but its key may not stay locked"))
+		return silentExit(exitIndeterminate)
 	}
-	return status
+	return nil
+}
+
+// reportLoss says that the job has run without one of its keys, and returns the error that sets the exit code.
+func reportLoss(p *process, t *client.Ticket) error {
+	p.printError(fmt.Errorf("CMD has exited 0, but the lock on %q was lost, so another client may have run beside it", t.Key()))
+	return silentExit(exitLeaseExpired)
+}
+
+// jobEnd is what is known of a key when its job is over.
+type jobEnd struct {
+	held            bool // by the client's clock
+	expiry          time.Time
+	confirmed, lost bool // by the server, if it was asked and knows
+}
+
+// noteJobEnd asks the server if MAX_HOLD may allow no keep. The lease alone then keeps the key, and no other
+// request would reveal a loss in time.
+func noteJobEnd(ctx context.Context, cl *client.Client, t *client.Ticket, keep time.Duration) jobEnd {
+	end := jobEnd{held: t.Held(), expiry: t.Deadline()}
+	if keep == 0 || cl.Unavailable() != nil { // a finished job does not wait for the server
+		return end
+	}
+	if maxHold, err := cl.MaxHold(ctx); err != nil || keep+time.Second <= maxHold { // a keep has whole seconds
+		return end
+	}
+	if info, err := cl.Inspect(ctx, t.Keys()[0]); err == nil {
+		knowsAllHolders := !info.Paused && info.Holders <= codec.MaxInspected
+		end.confirmed, end.lost = info.Own, knowsAllHolders && !info.Own && t.Held()
+	}
+	return end
+}
+
+// mayHaveLostLater reports whether a key that the server no longer knows may still have been held to the job's end.
+func (e jobEnd) mayHaveLostLater() bool {
+	return e.confirmed || e.held && !time.Now().Before(e.expiry)
 }
 
 // isPaused reports whether the server pauses after a crash. It then has forgotten the lock, but has granted the
@@ -95,20 +124,6 @@ func (c *lockCmd) releaseOrKeep(ctx context.Context, p *process, cl *client.Clie
 func isPaused(ctx context.Context, cl *client.Client, t *client.Ticket) bool {
 	info, err := cl.Inspect(ctx, t.Keys()[0])
 	return err == nil && info.Paused
-}
-
-// isLostUnnoticed reports whether a kept key is known to be lost. If MAX_HOLD is below the keep time, the lease alone
-// keeps the key, so no request has revealed that.
-func isLostUnnoticed(ctx context.Context, cl *client.Client, t *client.Ticket, keep time.Duration) bool {
-	if cl.Unavailable() != nil { // a finished job does not wait for the server
-		return false
-	}
-	if maxHold, err := cl.MaxHold(ctx); err != nil || keep <= maxHold {
-		return false
-	}
-	info, err := cl.Inspect(ctx, t.Keys()[0])
-	knowsAllHolders := err == nil && !info.Paused && info.Holders <= codec.MaxInspected
-	return knowsAllHolders && !info.Own && t.Held()
 }
 
 // releaseAndReport releases the keys, and prints what goes wrong. It returns each ticket's error.

@@ -62,6 +62,7 @@ func TestLockFailsIfItsReleaseFindsTheKeyLost(t *testing.T) {
 		"a reader":              {"--shared", 0, exitLeaseExpired},
 		"the keep time is over": {"--keep=1ms", 0, exitLeaseExpired},
 		"a keep by the lease":   {"--keep=3s", 0, exitLeaseExpired},
+		"a keep to the expiry":  {"--keep=9990ms --lease=10s", 0, exitLeaseExpired},
 		"CMD fails":             {"", 3, 3},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -86,10 +87,28 @@ func TestLockFailsIfItsKeepFindsTheKeyLost(t *testing.T) {
 		job := startGatedJob(t, s, flags+" --keep=10m")
 		servertest.StartJob(t, servertest.ClientCommand(s, nil, "keys", "free", "k")).Exits(exitOK)
 		job.finish(0)
-		if _, stderr := job.Exits(exitLeaseExpired); strings.Contains(stderr, "succeeded") {
-			t.Errorf("with %q, stderr is %q, want it to claim no success", flags, stderr)
+		if _, stderr := job.Exits(exitLeaseExpired); !strings.Contains(stderr, "was lost") {
+			t.Errorf("with %q, stderr is %q, want it to name the loss", flags, stderr)
+		}
+		if stdout, _ := servertest.StartJob(t, servertest.ClientCommand(s, nil, "keys")).Exits(exitOK); strings.Contains(stdout, "kept") {
+			t.Errorf("with %q, the keys are %q, want none kept, so that a retry runs", flags, stdout)
 		}
 	}
+}
+
+// With no extensions, lock releases the key when the keep time is over. The job had ended before the key was freed.
+func TestLockSucceedsIfItsKeyIsFreedAfterTheJob(t *testing.T) {
+	t.Parallel()
+	s := start(t, []string{"MAX_HOLD=0s"})
+	servertest.Conclusive(t, func() bool { // on a busy machine, the key can be freed before lock has seen the job's end
+		job := startGatedJob(t, s, "--keep=4s")
+		job.finish(0)
+		time.Sleep(time.Second)
+		servertest.StartJob(t, servertest.ClientCommand(s, nil, "keys", "free", "k")).AwaitExit()
+		job.AwaitExit()
+		t.Logf("exit code %d, want 0", job.Cmd.ProcessState.ExitCode())
+		return job.Cmd.ProcessState.Success()
+	})
 }
 
 // MAX_HOLD allows no keep, and the lease ends with the keep time. So neither a keep nor a release is sent.
