@@ -70,7 +70,7 @@ func checkReachable(setting, addr string, peerAddrs []string) error {
 
 // checkNewMember refuses a member if the cluster would then span hosts, and have an address that only one host can use.
 func (c *Config) checkNewMember(added state.Member, members []state.Member) error {
-	if c.mayBeOneHost() && !transport.IsLiteral(added.Peer) {
+	if c.mayBeOneHost() && !transport.IsLiteral(added.Peer) && !leadsToItself(added.Peer) {
 		return nil
 	}
 	peerAddrs := append(peerAddrsOf(members), added.Peer)

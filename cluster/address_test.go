@@ -37,7 +37,7 @@ func TestAddMemberJudgesAllAddresses(t *testing.T) {
 	// Several names may stand for one host, as serve allows.
 	n.cfg.Listen, n.cfg.Peers = "127.0.1.1:1", []Peer{{"n1", "one.test:1"}}
 	n.view.Store(&view{Members: []state.Member{{Name: "n1", Peer: "one.test:1", Client: "127.0.1.1:2"}}})
-	for peer, isRefused := range map[string]bool{"two.test:1": false, "127.0.1.2:1": true} {
+	for peer, isRefused := range map[string]bool{"two.test:1": false, "127.0.1.2:1": true, "localhost:1": true} {
 		if err := n.AddMember(ctx, "n2", peer, "127.0.1.2:2"); errors.Is(err, ErrRefused) != isRefused {
 			t.Errorf("a member at %s: got %v, want a refusal: %t", peer, err, isRefused)
 		}
