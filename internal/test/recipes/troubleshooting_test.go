@@ -75,6 +75,7 @@ var mistakes = map[string]mistake{
 	"MAX_HOLD has ended the lock":                 {"MAX_HOLD=3s", longJob},
 	"an operator may have freed it":               {"MAX_HOLD=1h", "ticketing lock k --lease=3s -- sh -c 'ticketing keys free k; sleep 30'"},
 	"the token did not hold the key":              {"", "ticketing release k 1"},
+	"told the job to stop":                        {"", `ticketing lock k --keep=10m -- sh -c 'trap "exit 0" TERM; kill $PPID; while :; do sleep 0.1; done'`},
 	"terminating processes that CMD left running": {"", "ticketing lock k --linger=1s -- sh -c 'sleep 30 &'"},
 
 	"not loopback":           {"", "LISTEN_ADDR=0.0.0.0:5225 ticketing serve"},
