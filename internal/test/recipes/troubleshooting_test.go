@@ -75,7 +75,7 @@ var mistakes = map[string]mistake{
 	"MAX_HOLD has ended the lock":                 {"MAX_HOLD=3s", longJob},
 	"an operator may have freed it":               {"MAX_HOLD=1h", "ticketing lock k --lease=3s -- sh -c 'ticketing keys free k; sleep 30'"},
 	"the token did not hold the key":              {"", "ticketing release k 1"},
-	"told the job to stop":                        {"", `ticketing lock k --keep=10m -- sh -c 'trap "exit 0" TERM; kill $PPID; while :; do sleep 0.1; done'`},
+	"told the job to stop":                        {"", stoppedJob},
 	"terminating processes that CMD left running": {"", "ticketing lock k --linger=1s -- sh -c 'sleep 30 &'"},
 
 	"not loopback":           {"", "LISTEN_ADDR=0.0.0.0:5225 ticketing serve"},
@@ -95,6 +95,8 @@ const needsHosts = "no other member reaches its peer port"
 const (
 	byDomainName = `echo "$HOST lock.example.org" >$DIR/hosts
 unshare --mount sh -c 'mount --bind $DIR/hosts /etc/hosts && ticketing keys --admin-addr=lock.example.org:${ADMIN_ADDR##*:}'`
+	stoppedJob = `ticketing lock k --keep=10m -- sh -c 'trap "exit 0" TERM; touch $DIR/runs; for i in $(seq 300); do sleep 0.1; done' &
+until [ -e $DIR/runs ]; do sleep 0.1; done; kill $!; wait $!`
 	untilQueued = "until ticketing inspect k | grep -q 'waiters *1'; do sleep 0.1; done; "
 	restarted   = `while kill -0 $SERVER; do sleep 0.1; done
 STATE_DIR=$DIR/state LISTEN_ADDR=$TICKETING_ADDR MAX_CONNECTIONS=100 ticketing serve & trap "kill $!" EXIT; `
