@@ -43,3 +43,4 @@ cp -R "$new"/* "$dir/"
 (cd -P "$dir" && find . -name '*.go' ! -name '*_test.go') | while read -r file; do
 	[ -e "$new/$file" ] || rm "$dir/$file"
 done
+find -H "$dir/internal" -type d -empty -delete # of packages that have moved
