@@ -1,7 +1,5 @@
 package example.ticketing;
 
-import static java.nio.charset.StandardCharsets.ISO_8859_1;
-
 import java.io.ByteArrayInputStream;
 import java.io.ByteArrayOutputStream;
 import java.io.IOException;
@@ -119,8 +117,15 @@ final class Pem {
         found.add(factory.generateCertificate(block.stream()));
       }
     }
-    if (found.isEmpty()) {
-      found.addAll(factory.generateCertificates(new ByteArrayInputStream(Secrets.decode(file).getBytes(ISO_8859_1))));
+    if (found.isEmpty()) { // given the whole text, the factory would take a block of any label for a certificate
+      for (PemBlock block : blocks) {
+        if (block.label().matches("(X509|TRUSTED) CERTIFICATE|PKCS ?#?7.*|CMS")) {
+          found.addAll(factory.generateCertificates(block.stream()));
+        }
+      }
+    }
+    if (found.isEmpty() && file.length > 0 && file[0] == DER_SEQUENCE) {
+      found.addAll(factory.generateCertificates(new ByteArrayInputStream(file)));
     }
     if (found.isEmpty()) {
       throw new IllegalArgumentException(path + " has no PEM certificate");

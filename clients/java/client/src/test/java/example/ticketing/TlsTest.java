@@ -89,6 +89,15 @@ class TlsTest {
     for (String text : List.of(pem.replace("CERT", "TRUSTED CERT"), pem.replace("CERT", "X509 CERT"),
         "-----BEGIN PKCS7-----\n" + Base64.getMimeEncoder().encodeToString(pkcs7) + "\n-----END PKCS7-----\n")) {
       lock(builder().tls(Files.writeString(dir.resolve("other.pem"), text), cert, key));
+      lock(builder().tls(Files.writeString(dir.resolve("marked.pem"), "\ufeff" + text), cert, key));
+    }
+  }
+
+  @Test
+  void otherBlocksAreNoCertificates() throws Exception {
+    String retired = Files.readString(ca).replace("CERT", "RETIRED CERT");
+    for (Path file : List.of(key, Files.writeString(dir.resolve("retired.pem"), retired))) {
+      assertSays("has no PEM certificate", assertThrows(IllegalArgumentException.class, () -> builder().tls(file)));
     }
   }
 
