@@ -109,6 +109,9 @@ final class Pem {
    */
   private static List<Certificate> certificates(PemFile path, byte[] file, boolean isChain)
       throws GeneralSecurityException {
+    if (PemBlock.hasDamaged(file, "CERTIFICATE")) {
+      throw new IllegalArgumentException(path + " has a certificate that is cut short or is not base64: remove it");
+    }
     List<PemBlock> blocks = PemBlock.parse(file).stream().filter(block -> isChain || !block.hasHeaders()).toList();
     CertificateFactory factory = CertificateFactory.getInstance("X.509");
     List<Certificate> found = new ArrayList<>();

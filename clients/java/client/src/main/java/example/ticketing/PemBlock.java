@@ -19,9 +19,8 @@ record PemBlock(String label, String headers, byte[] bytes) {
 
   /** Text without both boundary lines, or without base64 between them, is no block. */
   static List<PemBlock> parse(byte[] file) {
-    String text = SEAM.matcher(Secrets.decode(file)).replaceAll("\n");
     List<PemBlock> blocks = new ArrayList<>();
-    for (Matcher block = BLOCK.matcher(text); block.find();) {
+    for (Matcher block = BLOCK.matcher(textOf(file)); block.find();) {
       String base64 = block.group(3).replaceAll("\\s", "");
       try {
         if (base64.length() % 4 == 0) {
@@ -32,6 +31,17 @@ record PemBlock(String label, String headers, byte[] bytes) {
       }
     }
     return blocks;
+  }
+
+  /** Reports whether the file begins a block of this label that parse does not return. */
+  static boolean hasDamaged(byte[] file, String label) {
+    String begin = "-----BEGIN " + label + "-----";
+    long begun = textOf(file).lines().filter(line -> line.stripTrailing().equals(begin)).count();
+    return begun > parse(file).stream().filter(block -> block.label().equals(label)).count();
+  }
+
+  private static String textOf(byte[] file) {
+    return SEAM.matcher(Secrets.decode(file)).replaceAll("\n");
   }
 
   boolean hasHeaders() {

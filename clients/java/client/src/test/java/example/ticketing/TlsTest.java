@@ -103,9 +103,12 @@ class TlsTest {
 
   @Test
   void damagedCertificateNamesItsFile() throws Exception {
-    String damaged = "-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----\n";
-    Path file = Files.writeString(dir.resolve("damaged.pem"), Files.readString(ca) + damaged);
-    assertSays("damaged.pem", assertThrows(IllegalArgumentException.class, () -> builder().tls(file, cert, key)));
+    String end = "\n-----END CERTIFICATE-----\n";
+    for (String rest : List.of("AAAA" + end, "AAA" + end, "AA!A" + end, "AAAA\n")) {
+      String damaged = "-----BEGIN CERTIFICATE-----\n" + rest;
+      Path file = Files.writeString(dir.resolve("damaged.pem"), damaged + Files.readString(ca));
+      assertSays("damaged.pem", assertThrows(IllegalArgumentException.class, () -> builder().tls(file, cert, key)));
+    }
   }
 
   @Test
