@@ -23,12 +23,13 @@ func FuzzBody(f *testing.F) {
 func TestErrorsOfABodyNameTheCause(t *testing.T) {
 	op := operation{fields: []string{"key", "keys", "name"}}
 	for body, want := range map[string]string{
-		`{"key":null,"key":"k"}`:      "is given twice",
+		`{"key":null,"key":"k"}`:     "is given twice",
 		`{"key":"a","k\u0065y":"b"}`: "is given twice",
 		`{"keys":["a","\udc00"]}`:    "must be valid UTF-8",
-		`{"key":"k",}`:                "must be a JSON object: invalid character",
-		`{"key":"k"`:                  "must be a JSON object: unexpected EOF",
-		`{"name":1,"key":2}`:          "is 2: must be a string", // the first field by name
+		`{"key":{"a":1,"a":2}}`:      "must not contain an object",
+		`{"key":"k",}`:               "must be a JSON object: invalid character",
+		`{"key":"k"`:                 "must be a JSON object: unexpected EOF",
+		`{"name":1,"key":2}`:         "is 2: must be a string", // the first field by name
 	} {
 		err := new(request).parse([]byte(body), op)
 		if err == nil || !strings.Contains(err.Error(), want) {

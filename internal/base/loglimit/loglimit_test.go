@@ -20,6 +20,18 @@ func TestOneLinePerInterval(t *testing.T) {
 	}
 }
 
+func TestAllowReadsTheClock(t *testing.T) {
+	var limit Limit
+	limit.Allow(time.Millisecond)
+	time.Sleep(time.Millisecond)
+	if _, ok := limit.Allow(time.Hour); !ok {
+		t.Error("an event after the interval gets no line, want one")
+	}
+	if _, ok := limit.Allow(time.Hour); ok {
+		t.Error("an event within the interval gets a line, want none")
+	}
+}
+
 func TestEveryConcurrentEventIsCounted(t *testing.T) {
 	const workers, each = 4, 10000
 	var limit Limit
