@@ -16,8 +16,10 @@ import (
 // not exist yet, or its file system has no locks, Lock succeeds without locking; each node has its own lock
 // too.
 func Lock(dir string) (unlock func(), err error) {
-	lock := flock.New(dir, flock.SetFlag(os.O_RDONLY)) // leaves no file, and needs no right to write
-	if runtime.GOOS == "windows" {                     // it locks only files
+	// Locking the directory itself leaves no file, and needs no right to write. After an I/O error, flock would reopen
+	// it for writing and return that failure instead, unless the directory lacks a bit of the given mode.
+	lock := flock.New(dir, flock.SetFlag(os.O_RDONLY), flock.SetPermissions(os.ModeSymlink))
+	if runtime.GOOS == "windows" { // it locks only files
 		lock = flock.New(filepath.Join(dir, ".lock"))
 	}
 	locked, err := lock.TryLock()
