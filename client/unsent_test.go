@@ -260,7 +260,10 @@ func TestClient_2_5_ACutAnywhereBehindTheFirstByte(t *testing.T) {
 				wantDuration(t, res.returnedAt, 0)
 				r.sleepUntil(60 * sec)
 				r.wantOpenConns(1)
-				r.wantTotalConns(2)
+				// A takeover that finishes before the cut session is removed counts as surplus, so a third may follow.
+				if made := len(r.srv.Conns()); made != 2 && made != 3 {
+					t.Fatalf("%d connections were made, want 2 or 3", made)
+				}
 				if sent := r.srv.Frames(); sent[len(sent)-1].Op != codec.OpCancel || len(r.receivedFrames(codec.OpAcquire)) > 1 {
 					t.Fatalf("the server has received %+v, want at most one acquire, and then its cancel", sent)
 				}
