@@ -51,7 +51,10 @@ func TestRefusalsSayWhatToDoInABrowser(t *testing.T) {
 	s := newServer(t, soundSource("job"))
 	s.hasSecret = true
 	const throughProxy = `window.fetch = (url, options) => realFetch(url, { ...options, headers: { ...options.headers, "X-Forwarded-For": "192.0.2.7" } });`
-	const signIn = throughProxy + `await shown("#login:not([hidden])"); note(document.body.innerText.match(/this node has a secret.*/i));`
+	const signIn = throughProxy + `await shown("#login:not([hidden])");
+	  const refusal = () => document.body.innerText.match(/this node has a secret.*/i);
+	  await until(refusal);
+	  note(refusal());`
 	wantReading(t, s, "", signIn, "(?i).* through a proxy need the admin token, and the node has none: set ADMIN_TOKEN_FILE there.*")
 
 	s.token = []byte("sesame")
