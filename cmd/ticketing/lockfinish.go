@@ -57,7 +57,7 @@ func (c *lockCmd) jobFailure(program string, report guard.Report) error {
 func (c *lockCmd) releaseOrKeep(ctx context.Context, p *process, cl *client.Client, all tickets) error {
 	ends := make([]jobEnd, len(all))
 	for i, t := range all {
-		ends[i] = noteJobEnd(ctx, cl, t, time.Duration(c.Keep))
+		ends[i] = c.noteJobEnd(ctx, cl, t)
 		if ends[i].lost {
 			all.releaseAndReport(ctx, p)
 			return reportLoss(p, t)
@@ -99,7 +99,8 @@ type jobEnd struct {
 
 // noteJobEnd asks the server if MAX_HOLD may allow no keep. The lease alone then keeps the key, and no other
 // request would reveal a loss in time.
-func noteJobEnd(ctx context.Context, cl *client.Client, t *client.Ticket, keep time.Duration) jobEnd {
+func (c *lockCmd) noteJobEnd(ctx context.Context, cl *client.Client, t *client.Ticket) jobEnd {
+	keep := time.Duration(c.Keep)
 	end := jobEnd{held: t.Held(), expiry: t.Deadline()}
 	if keep == 0 || cl.Unavailable() != nil { // a finished job does not wait for the server
 		return end
@@ -109,7 +110,9 @@ func noteJobEnd(ctx context.Context, cl *client.Client, t *client.Ticket, keep t
 	}
 	if info, err := cl.Inspect(ctx, t.Keys()[0]); err == nil {
 		knowsAllHolders := !info.Paused && info.Holders <= codec.MaxInspected
-		end.confirmed, end.lost = info.Own, knowsAllHolders && !info.Own && t.Held()
+		// A later connection may have another user's secret. The server then takes this client for another.
+		mayBeOwn := info.Own || info.Holders > 0 && cl.Stats().Connects > c.connectsAtGrant
+		end.confirmed, end.lost = info.Own, knowsAllHolders && !mayBeOwn && t.Held()
 	}
 	return end
 }

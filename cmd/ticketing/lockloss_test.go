@@ -156,6 +156,30 @@ func TestLockSucceedsIfAKeyThatItsLeaseKeepsMayBeHeld(t *testing.T) {
 	}
 }
 
+// A client's id depends on its user, so an inspect no longer shows the job as the holder.
+func TestLockKeepsItsKeyAfterMovingToATeamsSecret(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	write := func(name, text string) string {
+		path := filepath.Join(dir, name)
+		need.Require(t, os.WriteFile(path, []byte(text), 0o600))
+		return path
+	}
+	write("team", "team\n")
+	users := write("users.toml", "[users.team]\nsecret_file = 'team'\nprefixes = ['k']\n")
+	s := start(t, []string{"AUTH_SECRET_FILE=" + write("shared", "old\n"), "ACCESS_FILE=" + users})
+	secret := "--secret-file=" + write("client", "old\n")
+	job := startGatedJob(t, s, secret+" --keep=24h")
+	write("client", "team\n")
+	write("shared", "new\n")
+	servertest.StartJob(t, servertest.ClientCommand(s, nil, "reload")).Exits(exitOK)
+	s.Logs(0, "the reload has revoked its secret")
+	s.AwaitMetric("ticketing_connections", 1)
+	job.finish(0)
+	job.Exits(exitOK)
+	servertest.StartJob(t, servertest.ClientCommand(s, nil, "acquire", "k", "--wait=0s", secret)).Exits(exitTimeout)
+}
+
 // The restarted server has forgotten the lock, but grants the key to nobody.
 func TestLockSucceedsInThePauseAfterACrash(t *testing.T) {
 	t.Parallel()
