@@ -156,9 +156,9 @@ func TestLockSucceedsIfAKeyThatItsLeaseKeepsMayBeHeld(t *testing.T) {
 	}
 }
 
-// A client's id depends on its user, so an inspect no longer shows the job as the holder.
-func TestLockKeepsItsKeyAfterMovingToATeamsSecret(t *testing.T) {
-	t.Parallel()
+// startMovableServer starts a server whose clients connect with the flag secret. move gives them a team's secret in
+// place of the shared one, and waits for one client to reconnect.
+func startMovableServer(t *testing.T) (s *servertest.Server, secret string, move func()) {
 	dir := t.TempDir()
 	write := func(name, text string) string {
 		path := filepath.Join(dir, name)
@@ -167,17 +167,54 @@ func TestLockKeepsItsKeyAfterMovingToATeamsSecret(t *testing.T) {
 	}
 	write("team", "team\n")
 	users := write("users.toml", "[users.team]\nsecret_file = 'team'\nprefixes = ['k']\n")
-	s := start(t, []string{"AUTH_SECRET_FILE=" + write("shared", "old\n"), "ACCESS_FILE=" + users})
-	secret := "--secret-file=" + write("client", "old\n")
+	s = start(t, []string{"AUTH_SECRET_FILE=" + write("shared", "old\n"), "ACCESS_FILE=" + users})
+	return s, "--secret-file=" + write("client", "old\n"), func() {
+		write("client", "team\n")
+		write("shared", "new\n")
+		servertest.StartJob(t, servertest.ClientCommand(s, nil, "reload")).Exits(exitOK)
+		s.Logs(0, "the reload has revoked its secret")
+		s.AwaitMetric("ticketing_connections", 1)
+	}
+}
+
+// A client's id depends on its user, so an inspect no longer shows the job as the holder.
+func TestLockKeepsItsKeyAfterMovingToATeamsSecret(t *testing.T) {
+	t.Parallel()
+	s, secret, move := startMovableServer(t)
 	job := startGatedJob(t, s, secret+" --keep=24h")
-	write("client", "team\n")
-	write("shared", "new\n")
-	servertest.StartJob(t, servertest.ClientCommand(s, nil, "reload")).Exits(exitOK)
-	s.Logs(0, "the reload has revoked its secret")
-	s.AwaitMetric("ticketing_connections", 1)
+	move()
 	job.finish(0)
 	job.Exits(exitOK)
 	servertest.StartJob(t, servertest.ClientCommand(s, nil, "acquire", "k", "--wait=0s", secret)).Exits(exitTimeout)
+}
+
+// The job's two keys are granted to different users.
+func TestLockKeepsItsKeysAfterMovingToATeamsSecretBetweenThem(t *testing.T) {
+	t.Parallel()
+	s, secret, move := startMovableServer(t)
+	servertest.StartJob(t, servertest.ClientCommand(s, nil, "acquire", "k2", "--lease=250s", secret)).Exits(exitOK)
+	job := servertest.StartJob(t, servertest.ClientCommand(s, nil, "lock", "k1", "--also=k2", "--keep=24h", "--wait=10m", secret, "--", "true"))
+	s.AwaitMetric("ticketing_waiters", 1)
+	move()
+	servertest.StartJob(t, servertest.ClientCommand(s, nil, "keys", "free", "k2")).Exits(exitOK)
+	job.Exits(exitOK)
+	for _, key := range []string{"k1", "k2"} {
+		servertest.StartJob(t, servertest.ClientCommand(s, nil, "acquire", key, "--wait=0s", secret)).Exits(exitTimeout)
+	}
+}
+
+// A connection from before the grant, as to a follower, is no reason to take another holder for the job.
+func TestLockFailsIfItsKeyIsLostAfterARedirect(t *testing.T) {
+	t.Parallel()
+	for _, flags := range []string{"", "--also=z", "--also=z --atomic"} {
+		s := start(t, []string{"MAX_HOLD=0s"})
+		follower := newPeer(t, nil, scripted.Moved(s.Client))
+		job := startGatedJob(t, s, flags+" --keep=250s --addr="+follower.addr)
+		servertest.StartJob(t, servertest.ClientCommand(s, nil, "keys", "free", "k")).Exits(exitOK)
+		servertest.StartJob(t, servertest.ClientCommand(s, nil, "acquire", "k", "--lease=250s")).Exits(exitOK)
+		job.finish(0)
+		job.Exits(exitLeaseExpired)
+	}
 }
 
 // The restarted server has forgotten the lock, but grants the key to nobody.
