@@ -2,6 +2,7 @@ package main
 
 import (
 	"os"
+	"regexp"
 	"strings"
 	"syscall"
 	"testing"
@@ -53,6 +54,44 @@ func TestBenchRefusesAFullDisk(t *testing.T) {
 	exitsSaying(t, rehearse(t, nil, "--addr="+servertest.FreeAddr(), "--json="+dir+"/new.json"), exitSetting, benchDiskFull)
 }
 
+// The new report needs more room than the old one has.
+func TestBenchKeepsAnOldResultOnAFullDisk(t *testing.T) {
+	need.Slow(t)
+	t.Parallel()
+	dir, old := smallDisk(t, "2m"), "the old report"
+	path, modified := dir+"/report.html", time.Unix(1e9, 0)
+	writeFile(t, path, old)
+	need.Require(t, os.Chtimes(path, modified, modified))
+	_ = os.WriteFile(dir+"/filler", make([]byte, 2<<20), 0o644)
+	exitsSaying(t, benchOnce(t, nil, "--report="+path), exitFailure, "no space left on device", "verified")
+	wantUnchanged(t, path, old, modified)
+
+	need.Require(t, os.Remove(dir+"/filler"))
+	need.Require(t, os.Symlink(path, dir+"/link"))
+	benchOnce(t, nil, "--report="+dir+"/link").Exits(exitOK)
+	got, err := os.ReadFile(path)
+	need.Require(t, err)
+	if !wholeReport.Match(got) {
+		t.Errorf("with room, the file is %.40q...%q, want a whole report", got, got[max(len(got)-20, 0):])
+	}
+}
+
+var wholeReport = regexp.MustCompile(`(?is)^<!doctype html>.*</html>\s*$`)
+
+func wantUnchanged(t *testing.T, path, content string, modified time.Time) {
+	t.Helper()
+	got, err := os.ReadFile(path)
+	need.Require(t, err)
+	if string(got) != content {
+		t.Errorf("the file has %d bytes, %.20q, want the %d old ones", len(got), got, len(content))
+	}
+	info, err := os.Stat(path)
+	need.Require(t, err)
+	if got := info.ModTime(); !got.Equal(modified) {
+		t.Errorf("the file's time is %v, want the old %v", got, modified)
+	}
+}
+
 // A new file keeps its room while the disk fills.
 func TestBenchReservesRoom(t *testing.T) {
 	need.Slow(t)
@@ -76,31 +115,17 @@ func TestBenchReservesRoom(t *testing.T) {
 func TestBenchOverAnOldFile(t *testing.T) {
 	t.Parallel()
 	path, old := t.TempDir()+"/result.json", strings.Repeat("old ", 10_000)
-	content := func() string {
-		text, err := os.ReadFile(path)
-		if err != nil {
-			t.Fatal(err)
-		}
-		return string(text)
-	}
 	writeFile(t, path, old)
 	modified := time.Unix(1e9, 0)
 	if err := os.Chtimes(path, modified, modified); err != nil {
 		t.Fatal(err)
 	}
 	benchOnce(t, nil, "--json="+path, "--addr="+servertest.FreeAddr()).Exits(exitNoSession)
-	if got := content(); got != old {
-		t.Errorf("after a run without a result the file has %d bytes, want the %d old ones", len(got), len(old))
-	}
-	info, err := os.Stat(path)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if got := info.ModTime(); !got.Equal(modified) {
-		t.Errorf("after a run without a result the file's time is %v, want the old %v", got, modified)
-	}
+	wantUnchanged(t, path, old, modified)
 	benchOnce(t, nil, "--json="+path).Exits(exitOK)
-	if got := content(); !strings.HasSuffix(got, "}\n") {
+	got, err := os.ReadFile(path)
+	need.Require(t, err)
+	if !strings.HasSuffix(string(got), "}\n") {
 		t.Errorf("the file ends with %q, want the end of the JSON", got[max(len(got)-20, 0):])
 	}
 }
