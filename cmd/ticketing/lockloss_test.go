@@ -1,6 +1,7 @@
 package main
 
 import (
+	"encoding/binary"
 	"fmt"
 	"io"
 	"os"
@@ -230,6 +231,25 @@ func TestLockSucceedsInThePauseAfterACrash(t *testing.T) {
 			t.Errorf("with %q, stderr is %q, want it to name the failed release", flags, stderr)
 		}
 	}
+}
+
+// Nobody else has had the key, so the job has not lost it. But after the pause, another host would run the job again.
+func TestLockIsIndeterminateIfItsKeepIsRefusedInThePause(t *testing.T) {
+	t.Parallel()
+	s := newPeer(t, nil, scripted.Choose(func(f scripted.Frame) scripted.Order {
+		switch {
+		case f.Op == codec.OpExtend && f.Keep:
+			return scripted.NotHeld()
+		case f.Op == codec.OpInspect:
+			paused := codec.AppendInspection(nil, &codec.Inspection{Paused: true})
+			reply := binary.BigEndian.AppendUint64([]byte{byte(codec.OpInspected)}, f.ID)
+			return scripted.Raw(slices.Concat(reply, paused, []byte("\n")))
+		}
+		return scripted.Honest()
+	}))
+	s.MaxHold(time.Hour)
+	job := servertest.StartJob(t, servertest.ClientCommand(nil, []string{"TICKETING_ADDR=" + s.addr}, "lock", "k", "--keep=10m", "--", "true"))
+	exitsSaying(t, job, exitIndeterminate, "its key may not stay locked")
 }
 
 func TestLockSucceedsIfItsReleaseIsInDoubt(t *testing.T) {
