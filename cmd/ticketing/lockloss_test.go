@@ -100,16 +100,14 @@ func TestLockFailsIfItsKeepFindsTheKeyLost(t *testing.T) {
 // With no extensions, lock releases the key when the keep time is over. The job had ended before the key was freed.
 func TestLockSucceedsIfItsKeyIsFreedAfterTheJob(t *testing.T) {
 	t.Parallel()
-	s := start(t, []string{"MAX_HOLD=0s"})
-	servertest.Conclusive(t, func() bool { // on a busy machine, the key can be freed before lock has seen the job's end
-		job := startGatedJob(t, s, "--keep=4s")
-		job.finish(0)
-		time.Sleep(time.Second)
-		servertest.StartJob(t, servertest.ClientCommand(s, nil, "keys", "free", "k")).AwaitExit()
-		job.AwaitExit()
-		t.Logf("exit code %d, want 0", job.Cmd.ProcessState.ExitCode())
-		return job.Cmd.ProcessState.Success()
-	})
+	s := newPeer(t, nil, scripted.Choose(func(f scripted.Frame) scripted.Order {
+		if f.Op == codec.OpRelease {
+			return scripted.Freed()
+		}
+		return scripted.Honest()
+	}))
+	job := servertest.StartJob(t, servertest.ClientCommand(nil, []string{"TICKETING_ADDR=" + s.addr}, "lock", "k", "--keep=1s", "--", "true"))
+	exitsSaying(t, job, exitOK, "the token did not hold the key")
 }
 
 // MAX_HOLD allows no keep, and the lease ends with the keep time. So neither a keep nor a release is sent.
