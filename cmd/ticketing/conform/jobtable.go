@@ -228,10 +228,23 @@ func (m model) mayBeUnfinished() bool {
 // mayOutlastExpiry reports whether the ticket has expired, but a doubtful keep may still lock the key.
 func (m model) mayOutlastExpiry() bool { return m.expired && m.mayHaveKept }
 
+// sendsKeep reports whether the client keeps the key for work whose last step is end.
+func (m model) sendsKeep(end string) bool {
+	finished := end == stepReturn && !m.mayBeUnfinished()
+	return m.keeps && finished && slices.Contains(protected, m.state)
+}
+
+// lockHidesLoss reports whether the form lock succeeds after a loss.
+func (m model) lockHidesLoss() bool {
+	serverConfirmsRelease := m.expired && !m.mayOutlastExpiry()
+	onlyWorkGetsError := m.lossReported && !m.has(lockRepeatsError)
+	return serverConfirmsRelease || onlyWorkGetsError
+}
+
 // finalRequest returns what the client sends when the work has ended: stepKeep, stepRelease or "".
 func (m model) finalRequest(end string) string {
 	switch {
-	case m.keeps && end == stepReturn && slices.Contains(protected, m.state) && !m.mayBeUnfinished():
+	case m.sendsKeep(end):
 		return stepKeep
 	case m.state == stateHeld, m.state == stateDoubtfulRelease:
 		return stepRelease
@@ -244,8 +257,6 @@ func (m model) finalRequest(end string) string {
 func (m model) outcome(end string, failed bool) string {
 	lost := m.state == stateLost
 	interruptsLead := m.form == formLead && m.has(interruptEndsLead)
-	// The form lock succeeds after a loss if the server confirms the release, or if the work has had the error.
-	lockHidesLoss := m.expired && !m.mayOutlastExpiry() || m.lossReported && !m.has(lockRepeatsError)
 	switch {
 	case m.form == formLead && m.leadsAgain(end):
 		return candidateAgain
@@ -257,7 +268,7 @@ func (m model) outcome(end string, failed bool) string {
 		return done
 	case m.mayBeUnfinished() && (!lost || m.isLock()):
 		return cancelled
-	case lost && m.isLock() && lockHidesLoss:
+	case lost && m.isLock() && m.lockHidesLoss():
 		return done
 	case lost && !m.isLock() && !m.has(releaseReportsLoss):
 		return leaseExpired
