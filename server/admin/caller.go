@@ -66,6 +66,14 @@ func isFromOperator(r *http.Request) (bool, error) {
 	return user == 0 || user == uint64(os.Geteuid()), nil
 }
 
+// operatorsOf names the users that isFromOperator accepts on a server that runs as serverUser.
+func operatorsOf(serverUser int) string {
+	if serverUser == overflowUser {
+		return "root"
+	}
+	return "root or the server's own user"
+}
+
 // ownerOfSocket returns the user whose socket is connected from one address of this machine to another.
 func ownerOfSocket(from, to netip.AddrPort) (uint64, error) {
 	proc, err := procfs.NewDefaultFS()

@@ -66,6 +66,14 @@ func TestRefusalsSayWhatToDoInABrowser(t *testing.T) {
 		`.* through a proxy need the admin token \| false`)
 }
 
+func TestARefusalNamesOnlyUsersThatGetIn(t *testing.T) {
+	for serverUser, want := range map[int]string{1000: "root or the server's own user", overflowUser: "root"} {
+		if got := operatorsOf(serverUser); got != want {
+			t.Errorf("a server of user %d asks for %q, want %q", serverUser, got, want)
+		}
+	}
+}
+
 // The kernel lists a closed socket as root's, so a caller could send a change and hang up.
 func TestOnlyAnOpenSocketHasAnOwner(t *testing.T) {
 	for _, addr := range []string{"127.0.0.1:0", "[::1]:0"} {

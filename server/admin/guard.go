@@ -239,7 +239,7 @@ func (s *Server) refuseOrdinaryUser(r *http.Request) (code int, why string) {
 	case err != nil:
 		why = fmt.Sprintf("the node cannot tell which user is calling (%v), so this change needs the admin token", err)
 	default:
-		why = "this node has a secret, so a change needs root or the server's own user (use sudo), or else the admin token"
+		why = "this node has a secret, so a change needs " + operatorsOf(os.Geteuid()) + " (use sudo), or else the admin token"
 	}
 	if len(s.token) == 0 {
 		return http.StatusForbidden, why + "; the node has none until you set ADMIN_TOKEN_FILE"
