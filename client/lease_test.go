@@ -190,8 +190,8 @@ func TestTicketHeld(t *testing.T) {
 	})
 	inVirtualTime(t, nil, func(r *rig) {
 		ticket := r.mustAcquire("k")
-		r.srv.Conns()[0].Cut()
 		r.srv.Otherwise(scripted.Silent())
+		r.srv.Conns()[0].Cut()
 		ch := r.startRelease(r.ctx, ticket)
 		for _, d := range []time.Duration{0, 2 * sec, 10 * sec} { // also when it was not answered
 			r.sleepUntil(d)
