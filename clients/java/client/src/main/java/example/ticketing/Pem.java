@@ -34,6 +34,7 @@ import javax.net.ssl.TrustManagerFactory;
  */
 final class Pem {
   private static final Map<String, String> SIGNATURES = Map.of("EC", "SHA256withECDSA", "RSA", "SHA256withRSA");
+  private static final String ANY_CERTIFICATE = "(X509 |TRUSTED )?CERTIFICATE"; // a pattern for labels
   private static final int DER_SEQUENCE = 0x30;
   private static final char[] NO_PASSWORD = {};
 
@@ -109,7 +110,7 @@ final class Pem {
    */
   private static List<Certificate> certificates(PemFile path, byte[] file, boolean isChain)
       throws GeneralSecurityException {
-    if (PemBlock.hasDamaged(file, "CERTIFICATE")) {
+    if (PemBlock.hasDamaged(file, ANY_CERTIFICATE)) {
       throw new IllegalArgumentException(path + " has a certificate that is cut short or is not base64: remove it");
     }
     List<PemBlock> blocks = PemBlock.parse(file).stream().filter(block -> isChain || !block.hasHeaders()).toList();
@@ -122,7 +123,9 @@ final class Pem {
     }
     if (found.isEmpty()) { // given the whole text, the factory would take a block of any label for a certificate
       for (PemBlock block : blocks) {
-        if (block.label().matches("(X509|TRUSTED) CERTIFICATE|PKCS ?#?7.*|CMS")) {
+        if (block.label().matches(ANY_CERTIFICATE)) {
+          found.add(factory.generateCertificate(block.stream())); // ignores the trust settings that may follow
+        } else if (block.label().matches("PKCS ?#?7.*|CMS")) {
           found.addAll(factory.generateCertificates(block.stream()));
         }
       }

@@ -33,11 +33,11 @@ record PemBlock(String label, String headers, byte[] bytes) {
     return blocks;
   }
 
-  /** Reports whether the file begins a block of this label that parse does not return. */
-  static boolean hasDamaged(byte[] file, String label) {
-    String begin = "-----BEGIN " + label + "-----";
-    long begun = textOf(file).lines().filter(line -> line.stripTrailing().equals(begin)).count();
-    return begun > parse(file).stream().filter(block -> block.label().equals(label)).count();
+  /** Reports whether the file begins a block whose label matches this pattern, and that parse does not return. */
+  static boolean hasDamaged(byte[] file, String labels) {
+    Pattern begin = Pattern.compile("-----BEGIN (" + labels + ")-----\\s*");
+    long begun = textOf(file).lines().filter(begin.asMatchPredicate()).count();
+    return begun > parse(file).stream().filter(block -> block.label().matches(labels)).count();
   }
 
   private static String textOf(byte[] file) {

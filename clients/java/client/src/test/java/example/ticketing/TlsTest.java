@@ -19,6 +19,7 @@ import java.security.cert.CertificateFactory;
 import java.util.ArrayList;
 import java.util.Arrays;
 import java.util.Base64;
+import java.util.HexFormat;
 import java.util.List;
 import java.util.concurrent.CompletableFuture;
 import javax.net.ssl.SSLContext;
@@ -86,11 +87,17 @@ class TlsTest {
     byte[] pkcs7 = factory.generateCertPath(List.of(root)).getEncoded("PKCS7");
     lock(builder().tls(Files.write(dir.resolve("ca.p7b"), pkcs7), cert, key));
     String pem = Files.readString(ca);
-    for (String text : List.of(pem.replace("CERT", "TRUSTED CERT"), pem.replace("CERT", "X509 CERT"),
-        "-----BEGIN PKCS7-----\n" + Base64.getMimeEncoder().encodeToString(pkcs7) + "\n-----END PKCS7-----\n")) {
+    // As openssl x509 -addtrust serverAuth writes it.
+    byte[] trusted = HexFormat.of().parseHex(HexFormat.of().formatHex(root.getEncoded()) + "300c300a06082b06010505070301");
+    for (String text : List.of(block("TRUSTED CERTIFICATE", trusted), pem.replace("CERT", "X509 CERT"),
+        block("PKCS7", pkcs7))) {
       lock(builder().tls(Files.writeString(dir.resolve("other.pem"), text), cert, key));
       lock(builder().tls(Files.writeString(dir.resolve("marked.pem"), "\ufeff" + text), cert, key));
     }
+  }
+
+  private static String block(String label, byte[] der) {
+    return "-----BEGIN %s-----\n%s\n-----END %1$s-----\n".formatted(label, Base64.getMimeEncoder().encodeToString(der));
   }
 
   @Test
@@ -106,8 +113,11 @@ class TlsTest {
     String end = "\n-----END CERTIFICATE-----\n";
     for (String rest : List.of("AAAA" + end, "AAA" + end, "AA!A" + end, "AAAA\n")) {
       String damaged = "-----BEGIN CERTIFICATE-----\n" + rest;
-      Path file = Files.writeString(dir.resolve("damaged.pem"), damaged + Files.readString(ca));
-      assertSays("damaged.pem", assertThrows(IllegalArgumentException.class, () -> builder().tls(file, cert, key)));
+      for (String label : List.of("CERT", "X509 CERT", "TRUSTED CERT")) {
+        String text = (damaged + Files.readString(ca)).replace(" CERT", " " + label);
+        Path file = Files.writeString(dir.resolve("damaged.pem"), text);
+        assertSays("damaged.pem", assertThrows(IllegalArgumentException.class, () -> builder().tls(file, cert, key)));
+      }
     }
   }
 
