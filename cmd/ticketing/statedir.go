@@ -26,7 +26,7 @@ func (c *serveCmd) addStateDir(cfg *node.Config, environ []string) error {
 	dir := filepath.Join(base, "ticketing", strconv.Itoa(port))
 	if cfg.Cluster != nil {
 		// A member stores nothing there, but must not grant the keys of a single node that it replaces.
-		if _, err := os.Stat(dir); err == nil && base != "" && cfg.Cluster.NeedsInit() {
+		if _, err := os.Stat(dir); err == nil && base != "" {
 			cfg.Cluster.StateDir = dir
 		}
 		return nil

@@ -23,7 +23,8 @@ client() { echo "$host:$((5224 + ${1#n}))"; }
 http() { case $host in 127.* | localhost | '[::1]') echo "$host:$((5269 + ${1#n}))" ;; esac; }
 admin() { echo "$host:$((5279 + ${1#n}))"; }
 
-# settings NODE prints the settings of a node, one a line.
+# settings NODE prints the settings of a node, one a line. The empty STATE_DIR
+# lets it start although a single server has used its port.
 settings() {
 	cat <<-END
 		LISTEN_ADDR=$(client "$1")
@@ -33,6 +34,7 @@ settings() {
 		CLUSTER_NAME=local
 		CLUSTER_PEERS=n1=$host:5290,n2=$host:5291,n3=$host:5292
 		CLUSTER_DATA_DIR=$dir/$1
+		STATE_DIR=
 	END
 }
 

@@ -96,7 +96,6 @@ func TestMemberHasNoDefaultStateDir(t *testing.T) {
 	start(t, plainServe(t, "", "CLUSTER_NODE_ID=n1", "CLUSTER_PEERS=n1="+servertest.FreeAddr(), "CLUSTER_DATA_DIR="+servertest.DataDir(t)))
 }
 
-// A cluster on loopback, as in the tutorial, replaces no server.
 func TestNewClusterIsRefusedBesideTheDefaultStateDir(t *testing.T) {
 	t.Parallel()
 	home := servertest.StateDir(t)
@@ -107,7 +106,8 @@ func TestNewClusterIsRefusedBesideTheDefaultStateDir(t *testing.T) {
 	wantRefusal(t, 1, plainServe(t, home, append(member, "HTTP_ADDR=0.0.0.0:0", "ALLOW_INSECURE=true")...), "cluster import --state-dir="+home)
 	behindProxy := append(slices.Clip(member), "CLUSTER_PEERS=n1=192.0.2.1:5290", "CLUSTER_LISTEN="+servertest.FreeAddr(), "ALLOW_INSECURE=true")
 	wantRefusal(t, 1, plainServe(t, home, behindProxy...), "cluster import --state-dir="+home)
-	start(t, plainServe(t, home, member...))
+	wantRefusal(t, 1, plainServe(t, home, member...), "cluster import --state-dir="+home)
+	start(t, plainServe(t, home, append(member, "STATE_DIR=")...)) // as make cluster does
 }
 
 func TestUnusableDefaultStateDir(t *testing.T) {
