@@ -202,18 +202,29 @@ func TestLockKeepsItsKeysAfterMovingToATeamsSecretBetweenThem(t *testing.T) {
 	}
 }
 
-// A connection from before the grant, as to a follower, is no reason to take another holder for the job.
-func TestLockFailsIfItsKeyIsLostAfterARedirect(t *testing.T) {
+// A new connection of the same user is no reason to take another holder for the job.
+func TestLockFailsIfItsKeyIsLostAfterARestart(t *testing.T) {
 	t.Parallel()
-	for _, flags := range []string{"", "--also=z", "--also=z --atomic"} {
-		s := start(t, []string{"MAX_HOLD=0s"})
-		follower := newPeer(t, nil, scripted.Moved(s.Client))
-		job := startGatedJob(t, s, flags+" --keep=250s --addr="+follower.addr)
-		servertest.StartJob(t, servertest.ClientCommand(s, nil, "keys", "free", "k")).Exits(exitOK)
-		servertest.StartJob(t, servertest.ClientCommand(s, nil, "acquire", "k", "--lease=250s")).Exits(exitOK)
-		job.finish(0)
-		job.Exits(exitLeaseExpired)
-	}
+	s := start(t, []string{"MAX_HOLD=0s", "STATE_DIR=" + servertest.StateDir(t)})
+	job := startGatedJob(t, s, "--keep=250s")
+	s.Signal(syscall.SIGTERM)
+	s.Exits(exitOK)
+	s = s.Restart()
+	s.AwaitMetric("ticketing_connections", 1)
+	servertest.StartJob(t, servertest.ClientCommand(s, nil, "keys", "free", "k")).Exits(exitOK)
+	servertest.StartJob(t, servertest.ClientCommand(s, nil, "acquire", "k", "--lease=250s")).Exits(exitOK)
+	job.finish(0)
+	job.Exits(exitLeaseExpired)
+}
+
+func TestLockFailsIfItsKeyIsFreeAfterMovingToATeamsSecret(t *testing.T) {
+	t.Parallel()
+	s, secret, move := startMovableServer(t)
+	job := startGatedJob(t, s, secret+" --keep=24h")
+	move()
+	servertest.StartJob(t, servertest.ClientCommand(s, nil, "keys", "free", "k")).Exits(exitOK)
+	job.finish(0)
+	job.Exits(exitLeaseExpired)
 }
 
 // The restarted server has forgotten the lock, but grants the key to nobody.

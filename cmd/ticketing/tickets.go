@@ -30,7 +30,7 @@ func (f *attemptFlags) acquireInTurn(ctx context.Context, cl *client.Client, key
 			return nil, err
 		}
 		if i == 0 {
-			f.connectsAtGrant = cl.Stats().Connects
+			f.userAtGrant = cl.User()
 		}
 		all = append(all, t)
 		if i < len(keys)-1 { // its lease runs while the other keys are awaited
