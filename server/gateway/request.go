@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"maps"
 	"math"
 	"net/http"
 	"slices"
@@ -65,18 +64,50 @@ func (g *Gateway) readBody(w http.ResponseWriter, r *http.Request, req *request)
 	return body, nil
 }
 
+// object is the members of a JSON object, in their order, or nil for any other value. A map would take twice as long
+// to parse, and lose the order that decides which error a body gets.
+type object []member
+
+type member struct {
+	name  string
+	value jsontext.Value
+}
+
+// UnmarshalJSONFrom implements json.UnmarshalerFrom.
+func (o *object) UnmarshalJSONFrom(dec *jsontext.Decoder) error {
+	if dec.PeekKind() != '{' {
+		return dec.SkipValue()
+	}
+	if _, err := dec.ReadToken(); err != nil {
+		return err
+	}
+	*o = make(object, 0, 4) // enough for most requests
+	for {
+		token, err := dec.ReadToken()
+		if err != nil || token.Kind() == '}' {
+			return err
+		}
+		name := token.String()
+		value, err := dec.ReadValue()
+		if err != nil {
+			return err
+		}
+		*o = append(*o, member{name, value.Clone()})
+	}
+}
+
 // parse needs version 2 of package json. The first ignores case, lets the last duplicate win and replaces bad
 // Unicode: each of these could lock a different key than the caller meant.
 func (req *request) parse(body []byte, op operation) error {
 	body = bytes.TrimPrefix(body, []byte("\ufeff"))
-	var members map[string]jsontext.Value
+	var members object
 	if err := json.Unmarshal(body, &members); err != nil || members == nil {
 		return refuseBody(body, err)
 	}
-	var given []string
-	var emptyKeys []byte                                      // an empty "keys" counts as absent, because generated clients send an unset array as []
-	for _, field := range slices.Sorted(maps.Keys(members)) { // so that a body always gets the same error
-		value := members[field]
+	given := make([]string, 0, 4)
+	var emptyKeys []byte // an empty "keys" counts as absent, because generated clients send an unset array as []
+	for _, m := range members {
+		field, value := m.name, m.value
 		switch {
 		case !slices.Contains(op.fields, field):
 			return badField(field, "is unknown: must be one of "+strings.Join(op.fields, ", "))
@@ -95,7 +126,7 @@ func (req *request) parse(body []byte, op operation) error {
 	return req.validate(given, op)
 }
 
-// refuseBody says why a body is no JSON object. err is what json.Unmarshal has returned, which is nil for null.
+// refuseBody says why a body is no JSON object. err is what json.Unmarshal has returned, which is nil for JSON of another kind.
 func refuseBody(body []byte, err error) error {
 	syntax, ok := errors.AsType[*jsontext.SyntacticError](err)
 	if !ok {

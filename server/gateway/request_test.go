@@ -29,7 +29,11 @@ func TestErrorsOfABodyNameTheCause(t *testing.T) {
 		`{"key":{"a":1,"a":2}}`:      "must not contain an object",
 		`{"key":"k",}`:               "must be a JSON object: invalid character",
 		`{"key":"k"`:                 "must be a JSON object: unexpected EOF",
-		`{"name":1,"key":2}`:         "is 2: must be a string", // the first field by name
+		`{"name":1,"key":2}`:         "is 1: must be a string", // the first field
+		`[{"key":"k"}]`:              "must be a JSON object",
+		`null`:                       "must be a JSON object",
+		`{"key":"k"}{}`:              "must be a JSON object: invalid character",
+		`{"key":}`:                   "must be a JSON object: ",
 	} {
 		err := new(request).parse([]byte(body), op)
 		if err == nil || !strings.Contains(err.Error(), want) {
