@@ -111,6 +111,18 @@ func TestClient_4_CloseWaitsForAReleaseButNotForAWaiter(t *testing.T) {
 		_ = r.client.Close()
 		wantDuration(t, r.elapsed(), 0)
 	})
+	// A cancel does: its acquire may have been granted.
+	withMaxHold(t, func(r *rig) {
+		r.srv.Script(scripted.Silent(), scripted.After(200*ms, scripted.Honest()))
+		ctx, cancel := context.WithCancel(r.ctx)
+		waits := r.startAcquire(ctx, "k")
+		r.sleepUntil(0)
+		cancel()
+		r.sleepUntil(0)
+		_ = r.client.Close()
+		wantDuration(t, r.elapsed(), 200*ms)
+		wantReturned(t, waits)
+	})
 	// A grant that comes while Close waits for the answer to a release is released, too.
 	inVirtualTime(t, nil, func(r *rig) {
 		r.srv.Script(scripted.Grant(7), scripted.After(100*ms, scripted.Grant(8)), scripted.After(200*ms, scripted.Released()))
