@@ -75,7 +75,9 @@ func (t *table) inspect(c *Conn, f Frame, send func([]byte)) {
 
 // isAbandoned reports whether a is an exclusive hold that could be kept but is not, and whose client has none of conns open.
 func (t *table) isAbandoned(a *attempt, conns []*Conn) bool {
-	if a.conn == nil || a.conn.channel == nil || a.Limit > 1 || a.kept || time.Duration(a.Lease)*time.Second > t.maxHold {
+	knowsClient := a.conn != nil && a.conn.channel != nil
+	canBeKept := a.Limit <= 1 && time.Duration(a.Lease)*time.Second <= t.maxHold
+	if !knowsClient || !canBeKept || a.kept {
 		return false
 	}
 	return !slices.ContainsFunc(conns, func(c *Conn) bool { return c.client == a.conn.client && !c.Ended() })
