@@ -111,7 +111,7 @@ func (c *lockCmd) noteJobEnd(ctx context.Context, cl *client.Client, t *client.T
 	if info, err := cl.Inspect(ctx, t.Keys()[0]); err == nil {
 		knowsAllHolders := !info.Paused && info.Holders <= codec.MaxInspected
 		// A later connection may have another user's secret. The server then takes this client for another.
-		mayBeOwn := info.Own || info.Holders > 0 && cl.User() != c.userAtGrant
+		mayBeOwn := info.Own || info.Holders > 0 && cl.User() != c.grantedTo[t]
 		end.confirmed, end.lost = info.Own, knowsAllHolders && !mayBeOwn && t.Held()
 	}
 	return end

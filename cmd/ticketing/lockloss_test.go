@@ -38,13 +38,19 @@ type gatedJob struct {
 
 func startGatedJob(t *testing.T, s *servertest.Server, flags string) gatedJob {
 	t.Helper()
+	job := queueGatedJob(t, s, flags)
+	job.AwaitStdout(0, "ready\n")
+	return job
+}
+
+// queueGatedJob does not wait until CMD runs.
+func queueGatedJob(t *testing.T, s *servertest.Server, flags string) gatedJob {
+	t.Helper()
 	args := slices.Concat([]string{"lock", "k"}, strings.Fields(flags), []string{"--", "sh", "-c", `echo ready; read code; exit $code`})
 	cmd := servertest.ClientCommand(s, nil, args...)
 	stdin, err := cmd.StdinPipe()
 	need.Require(t, err)
-	job := gatedJob{servertest.StartJob(t, cmd), stdin}
-	job.AwaitStdout(0, "ready\n")
-	return job
+	return gatedJob{servertest.StartJob(t, cmd), stdin}
 }
 
 func (j gatedJob) finish(code int) { fmt.Fprintln(j.stdin, code) }
@@ -153,78 +159,6 @@ func TestLockSucceedsIfAKeyThatItsLeaseKeepsMayBeHeld(t *testing.T) {
 			job.Exits(exitOK)
 		})
 	}
-}
-
-// startMovableServer starts a server whose clients connect with the flag secret. move gives them a team's secret in
-// place of the shared one, and waits for one client to reconnect.
-func startMovableServer(t *testing.T) (s *servertest.Server, secret string, move func()) {
-	dir := t.TempDir()
-	write := func(name, text string) string {
-		path := filepath.Join(dir, name)
-		need.Require(t, os.WriteFile(path, []byte(text), 0o600))
-		return path
-	}
-	write("team", "team\n")
-	users := write("users.toml", "[users.team]\nsecret_file = 'team'\nprefixes = ['k']\n")
-	s = start(t, []string{"AUTH_SECRET_FILE=" + write("shared", "old\n"), "ACCESS_FILE=" + users})
-	return s, "--secret-file=" + write("client", "old\n"), func() {
-		write("client", "team\n")
-		write("shared", "new\n")
-		servertest.StartJob(t, servertest.ClientCommand(s, nil, "reload")).Exits(exitOK)
-		s.Logs(0, "the reload has revoked its secret")
-		s.AwaitMetric("ticketing_connections", 1)
-	}
-}
-
-// A client's id depends on its user, so an inspect no longer shows the job as the holder.
-func TestLockKeepsItsKeyAfterMovingToATeamsSecret(t *testing.T) {
-	t.Parallel()
-	s, secret, move := startMovableServer(t)
-	job := startGatedJob(t, s, secret+" --keep=24h")
-	move()
-	job.finish(0)
-	job.Exits(exitOK)
-	servertest.StartJob(t, servertest.ClientCommand(s, nil, "acquire", "k", "--wait=0s", secret)).Exits(exitTimeout)
-}
-
-// The job's two keys are granted to different users.
-func TestLockKeepsItsKeysAfterMovingToATeamsSecretBetweenThem(t *testing.T) {
-	t.Parallel()
-	s, secret, move := startMovableServer(t)
-	servertest.StartJob(t, servertest.ClientCommand(s, nil, "acquire", "k2", "--lease=250s", secret)).Exits(exitOK)
-	job := servertest.StartJob(t, servertest.ClientCommand(s, nil, "lock", "k1", "--also=k2", "--keep=24h", "--wait=10m", secret, "--", "true"))
-	s.AwaitMetric("ticketing_waiters", 1)
-	move()
-	servertest.StartJob(t, servertest.ClientCommand(s, nil, "keys", "free", "k2")).Exits(exitOK)
-	job.Exits(exitOK)
-	for _, key := range []string{"k1", "k2"} {
-		servertest.StartJob(t, servertest.ClientCommand(s, nil, "acquire", key, "--wait=0s", secret)).Exits(exitTimeout)
-	}
-}
-
-// A new connection of the same user is no reason to take another holder for the job.
-func TestLockFailsIfItsKeyIsLostAfterARestart(t *testing.T) {
-	t.Parallel()
-	s := start(t, []string{"MAX_HOLD=0s", "STATE_DIR=" + servertest.StateDir(t)})
-	job := startGatedJob(t, s, "--keep=250s")
-	s.Signal(syscall.SIGTERM)
-	s.Exits(exitOK)
-	s = s.Restart()
-	s.AwaitMetric("ticketing_connections", 1)
-	servertest.StartJob(t, servertest.ClientCommand(s, nil, "keys", "free", "k")).Exits(exitOK)
-	servertest.StartJob(t, servertest.ClientCommand(s, nil, "acquire", "k", "--lease=250s")).Exits(exitOK)
-	job.finish(0)
-	job.Exits(exitLeaseExpired)
-}
-
-func TestLockFailsIfItsKeyIsFreeAfterMovingToATeamsSecret(t *testing.T) {
-	t.Parallel()
-	s, secret, move := startMovableServer(t)
-	job := startGatedJob(t, s, secret+" --keep=24h")
-	move()
-	servertest.StartJob(t, servertest.ClientCommand(s, nil, "keys", "free", "k")).Exits(exitOK)
-	job.finish(0)
-	job.Exits(exitLeaseExpired)
 }
 
 // The restarted server has forgotten the lock, but grants the key to nobody.

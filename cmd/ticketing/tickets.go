@@ -29,9 +29,7 @@ func (f *attemptFlags) acquireInTurn(ctx context.Context, cl *client.Client, key
 			all.startRelease()
 			return nil, err
 		}
-		if i == 0 {
-			f.userAtGrant = cl.User()
-		}
+		f.noteGrant(cl, t)
 		all = append(all, t)
 		if i < len(keys)-1 { // its lease runs while the other keys are awaited
 			_ = t.AutoExtend(ctx) // without MAX_HOLD, the check below notices a lease that is used up
