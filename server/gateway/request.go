@@ -75,7 +75,11 @@ type member struct {
 
 // UnmarshalJSONFrom implements json.UnmarshalerFrom.
 func (o *object) UnmarshalJSONFrom(dec *jsontext.Decoder) error {
-	if dec.PeekKind() != '{' {
+	switch dec.PeekKind() {
+	case '{':
+	case '[': // a fault inside it would pass for that of a field
+		return errors.New("an array is no object")
+	default:
 		return dec.SkipValue()
 	}
 	if _, err := dec.ReadToken(); err != nil {
@@ -126,7 +130,7 @@ func (req *request) parse(body []byte, op operation) error {
 	return req.validate(given, op)
 }
 
-// refuseBody says why a body is no JSON object. err is what json.Unmarshal has returned, which is nil for JSON of another kind.
+// refuseBody says why a body is no JSON object. err is what json.Unmarshal has returned, which may be nil.
 func refuseBody(body []byte, err error) error {
 	syntax, ok := errors.AsType[*jsontext.SyntacticError](err)
 	if !ok {

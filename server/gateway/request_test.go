@@ -31,6 +31,7 @@ func TestErrorsOfABodyNameTheCause(t *testing.T) {
 		`{"key":"k"`:                 "must be a JSON object: unexpected EOF",
 		`{"name":1,"key":2}`:         "is 1: must be a string", // the first field
 		`[{"key":"k"}]`:              "must be a JSON object",
+		`[{"key":"a","key":"b"}]`:    "the body must be a JSON object",
 		`null`:                       "must be a JSON object",
 		`{"key":"k"}{}`:              "must be a JSON object: invalid character",
 		`{"key":}`:                   "must be a JSON object: ",
