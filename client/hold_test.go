@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"os"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"testing/cryptotest"
 	"time"
@@ -132,8 +133,13 @@ func TestClient_8_4_ATimeoutIsPlainOnlyIfTheCancelIsConfirmed(t *testing.T) {
 		withMaxHold(t, func(r *rig) {
 			r.srv.Hold("k", time.Hour)
 			r.srv.Script(scripted.CutAfter())
-			r.srv.Script(cancel, scripted.Busy())
-			r.srv.Otherwise(onlyForOp(codec.OpCancel, cancel))
+			var wasBusy atomic.Bool
+			r.srv.Otherwise(scripted.Choose(func(f scripted.Frame) scripted.Order { // the next attempt may precede the cancel
+				if f.Op == codec.OpAcquire && !wasBusy.Swap(true) {
+					return scripted.Busy()
+				}
+				return onlyForOp(codec.OpCancel, cancel)
+			}))
 			err := r.client.Hold(r.ctx, "k", noWork)
 			if client.ClassOf(err) != class || errors.Is(err, client.ErrHeld) != (class == client.ClassNotGranted) || r.elapsed() < 30*sec {
 				r.Errorf("after %v: %v, want %v", r.elapsed(), err, class)
