@@ -62,6 +62,9 @@ func (c *lockCmd) releaseOrKeep(ctx context.Context, p *process, cl *client.Clie
 			all.releaseAndReport(ctx, p)
 			return reportLoss(p, t)
 		}
+		if ends[i].unclear {
+			p.printError(fmt.Errorf("the job has reconnected as another user, so it cannot tell whether it still holds %q", t.Key()))
+		}
 	}
 	var errs []error
 	if c.Keep == 0 {
@@ -95,6 +98,7 @@ type jobEnd struct {
 	held            bool // by the client's clock
 	expiry          time.Time
 	confirmed, lost bool // by the server, if it was asked and knows
+	unclear         bool // the key has a holder, which may be the job under its earlier user
 }
 
 // noteJobEnd asks the server if MAX_HOLD may allow no keep. The lease alone then keeps the key, and no other
@@ -111,8 +115,9 @@ func (c *lockCmd) noteJobEnd(ctx context.Context, cl *client.Client, t *client.T
 	if info, err := cl.Inspect(ctx, t.Keys()[0]); err == nil {
 		knowsAllHolders := !info.Paused && info.Holders <= codec.MaxInspected
 		// A later connection may have another user's secret. The server then takes this client for another.
-		mayBeOwn := info.Own || info.Holders > 0 && cl.User() != c.grantedTo[t]
-		end.confirmed, end.lost = info.Own, knowsAllHolders && !mayBeOwn && t.Held()
+		end.confirmed, end.unclear = info.Own, !info.Own && info.Holders > 0 && cl.User() != c.grantedTo[t]
+		mayBeOwn := end.confirmed || end.unclear
+		end.lost = knowsAllHolders && !mayBeOwn && t.Held()
 	}
 	return end
 }

@@ -4,6 +4,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"strings"
 	"syscall"
 	"testing"
 
@@ -14,8 +15,8 @@ import (
 // Where MAX_HOLD allows no keep, lock learns of a loss from an inspect. That shows the job as a holder only while it
 // has the user who got the key, because a client's id depends on its user.
 
-// keepByLease are flags with which only the lease keeps the keys.
-const keepByLease = " --keep=250s --wait=200s "
+// With this setting and these flags, only the lease keeps the keys.
+const noMaxHold, keepByLease = "MAX_HOLD=0s", " --keep=250s --wait=200s "
 
 // teamServer has the users "shared" and "team", who may use all keys that begin with k.
 type teamServer struct {
@@ -25,12 +26,12 @@ type teamServer struct {
 }
 
 // startTeamServer gives the clients the secret of user.
-func startTeamServer(t *testing.T, user string) teamServer {
+func startTeamServer(t *testing.T, user string, settings ...string) teamServer {
 	s := teamServer{t: t, dir: t.TempDir()}
 	s.write("team", "team")
 	s.write("client", user)
 	users := s.write("users.toml", "[users.team]\nsecret_file = 'team'\nprefixes = ['k']\n")
-	s.Server = start(t, []string{"MAX_HOLD=0s", "AUTH_SECRET_FILE=" + s.write("shared", "shared"), "ACCESS_FILE=" + users})
+	s.Server = start(t, append(settings, "AUTH_SECRET_FILE="+s.write("shared", "shared"), "ACCESS_FILE="+users))
 	return s
 }
 
@@ -78,20 +79,34 @@ func awaitJobConnection(t *testing.T, s *servertest.Server, old string) (number 
 	return number
 }
 
+// finishesWithALoss ends a job that has just reconnected, and requires exit code 15. It returns false for exit code 0:
+// a job that has yet to read the reply to its hello sends no inspect.
+func (j gatedJob) finishesWithALoss() (isConclusive bool) {
+	j.finish(0)
+	j.AwaitExit()
+	if j.Cmd.ProcessState.Success() {
+		return false
+	}
+	j.Exits(exitLeaseExpired)
+	return true
+}
+
 func TestLockKeepsItsKeyAfterAChangeOfUser(t *testing.T) {
 	t.Parallel()
-	s := startTeamServer(t, "shared")
-	job := startGatedJob(t, s.Server, keepByLease+s.secretFlag())
-	s.move("shared", "team")
-	job.finish(0)
-	job.Exits(exitOK)
-	s.run(exitTimeout, "acquire", "k", "--wait=0s", s.secretFlag())
+	for flags, settings := range map[string][]string{keepByLease: {noMaxHold}, "--keep=24h ": nil} {
+		s := startTeamServer(t, "shared", settings...)
+		job := startGatedJob(t, s.Server, flags+s.secretFlag())
+		s.move("shared", "team")
+		job.finish(0)
+		job.Exits(exitOK)
+		s.run(exitTimeout, "acquire", "k", "--wait=0s", s.secretFlag())
+	}
 }
 
 func TestLockKeepsKeysThatWereGrantedToDifferentUsers(t *testing.T) {
 	t.Parallel()
 	for _, movesBack := range []bool{false, true} {
-		s := startTeamServer(t, "shared")
+		s := startTeamServer(t, "shared", noMaxHold)
 		s.run(exitOK, "acquire", "k2", "--lease=250s", s.secretFlag())
 		job := queueGatedJob(t, s.Server, "--also=k2"+keepByLease+s.secretFlag())
 		s.AwaitMetric("ticketing_waiters", 1)
@@ -111,18 +126,34 @@ func TestLockKeepsKeysThatWereGrantedToDifferentUsers(t *testing.T) {
 
 func TestLockFailsIfItsKeyIsFreeAfterAChangeOfUser(t *testing.T) {
 	t.Parallel()
-	s := startTeamServer(t, "shared")
-	job := startGatedJob(t, s.Server, keepByLease+s.secretFlag())
-	s.move("shared", "team")
-	s.run(exitOK, "keys", "free", "k")
-	job.finish(0)
-	job.Exits(exitLeaseExpired)
+	servertest.Conclusive(t, func() bool {
+		s := startTeamServer(t, "shared", noMaxHold)
+		job := startGatedJob(t, s.Server, keepByLease+s.secretFlag())
+		s.move("shared", "team")
+		s.run(exitOK, "keys", "free", "k")
+		return job.finishesWithALoss()
+	})
+}
+
+// The holder may be the job itself, so the job is kept.
+func TestLockSaysThatItCannotTellTheHolderAfterAChangeOfUser(t *testing.T) {
+	t.Parallel()
+	servertest.Conclusive(t, func() bool {
+		s := startTeamServer(t, "shared", noMaxHold)
+		job := startGatedJob(t, s.Server, keepByLease+s.secretFlag())
+		s.move("shared", "team")
+		s.run(exitOK, "keys", "free", "k")
+		s.run(exitOK, "acquire", "k", "--lease=250s", s.secretFlag())
+		job.finish(0)
+		_, stderr := job.Exits(exitOK)
+		return strings.Contains(stderr, `cannot tell whether it still holds "k"`) // or it has sent no inspect
+	})
 }
 
 func TestLockFailsIfATeamsKeyIsLost(t *testing.T) {
 	t.Parallel()
 	for _, flags := range []string{"", "--also=k2 --atomic"} {
-		s := startTeamServer(t, "team")
+		s := startTeamServer(t, "team", noMaxHold)
 		job := startGatedJob(t, s.Server, flags+keepByLease+s.secretFlag())
 		s.run(exitOK, "keys", "free", "k")
 		s.run(exitOK, "acquire", "k", "--lease=250s", s.secretFlag())
@@ -134,14 +165,15 @@ func TestLockFailsIfATeamsKeyIsLost(t *testing.T) {
 // A new connection of the same user is no reason to take another holder for the job.
 func TestLockFailsIfItsKeyIsLostAfterARestart(t *testing.T) {
 	t.Parallel()
-	s := start(t, []string{"MAX_HOLD=0s", "STATE_DIR=" + servertest.StateDir(t)})
-	job := startGatedJob(t, s, keepByLease)
-	s.Signal(syscall.SIGTERM)
-	s.Exits(exitOK)
-	s = s.Restart()
-	awaitJobConnection(t, s, "")
-	servertest.StartJob(t, servertest.ClientCommand(s, nil, "keys", "free", "k")).Exits(exitOK)
-	servertest.StartJob(t, servertest.ClientCommand(s, nil, "acquire", "k", "--lease=250s")).Exits(exitOK)
-	job.finish(0)
-	job.Exits(exitLeaseExpired)
+	servertest.Conclusive(t, func() bool {
+		s := start(t, []string{noMaxHold, "STATE_DIR=" + servertest.StateDir(t)})
+		job := startGatedJob(t, s, keepByLease)
+		s.Signal(syscall.SIGTERM)
+		s.Exits(exitOK)
+		s = s.Restart()
+		awaitJobConnection(t, s, "")
+		servertest.StartJob(t, servertest.ClientCommand(s, nil, "keys", "free", "k")).Exits(exitOK)
+		servertest.StartJob(t, servertest.ClientCommand(s, nil, "acquire", "k", "--lease=250s")).Exits(exitOK)
+		return job.finishesWithALoss()
+	})
 }
