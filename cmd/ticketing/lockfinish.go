@@ -62,9 +62,6 @@ func (c *lockCmd) releaseOrKeep(ctx context.Context, p *process, cl *client.Clie
 			all.releaseAndReport(ctx, p)
 			return reportLoss(p, t)
 		}
-		if ends[i].unclear {
-			p.printError(fmt.Errorf("the job has reconnected as another user, so it cannot tell whether it still holds %q", t.Key()))
-		}
 	}
 	var errs []error
 	if c.Keep == 0 {
@@ -83,6 +80,9 @@ func (c *lockCmd) releaseOrKeep(ctx context.Context, p *process, cl *client.Clie
 	if slices.ContainsFunc(errs, isKeepFailure) {
 		p.printError(errors.New("CMD has exited 0, but its key may not stay locked"))
 		return silentExit(exitIndeterminate)
+	}
+	if i := slices.IndexFunc(ends, func(end jobEnd) bool { return end.unclear }); i >= 0 {
+		p.printError(fmt.Errorf("the job has reconnected as another user, so it cannot tell whether it still holds %q", all[i].Key()))
 	}
 	return nil
 }

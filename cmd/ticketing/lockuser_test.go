@@ -7,6 +7,7 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"time"
 
 	"ticketing.example/internal/test/need"
 	"ticketing.example/internal/test/servertest"
@@ -79,16 +80,35 @@ func awaitJobConnection(t *testing.T, s *servertest.Server, old string) (number 
 	return number
 }
 
-// finishesWithALoss ends a job that has just reconnected, and requires exit code 15. It returns false for exit code 0:
-// a job that has yet to read the reply to its hello sends no inspect.
-func (j gatedJob) finishesWithALoss() (isConclusive bool) {
-	j.finish(0)
-	j.AwaitExit()
-	if j.Cmd.ProcessState.Success() {
-		return false
+// wantAfterReconnect requires an exit code and a text on stderr of a job that has just reconnected. A job that has yet
+// to read the reply to its hello sends no inspect, and exits 0 in silence. So it is repeated with ever more time.
+func wantAfterReconnect(t *testing.T, code int, text string, reconnected func() gatedJob) {
+	t.Helper()
+	for pause := time.Millisecond; ; pause *= 8 {
+		job := reconnected()
+		time.Sleep(pause)
+		job.finish(0)
+		job.AwaitExit()
+		hasText := strings.Contains(job.Err.String(), text)
+		sentNoInspect := job.Cmd.ProcessState.Success() && !hasText
+		if sentNoInspect && pause < time.Second {
+			continue
+		}
+		if _, stderr := job.Exits(code); !hasText {
+			t.Errorf("stderr is %q, want %q in it", stderr, text)
+		}
+		return
 	}
-	j.Exits(exitLeaseExpired)
-	return true
+}
+
+func TestLockKeepsATeamsKeyInSilence(t *testing.T) {
+	t.Parallel()
+	s := startTeamServer(t, "team", noMaxHold)
+	job := startGatedJob(t, s.Server, keepByLease+s.secretFlag())
+	job.finish(0)
+	if _, stderr := job.Exits(exitOK); stderr != "" {
+		t.Errorf("stderr is %q, want nothing", stderr)
+	}
 }
 
 func TestLockKeepsItsKeyAfterAChangeOfUser(t *testing.T) {
@@ -126,27 +146,25 @@ func TestLockKeepsKeysThatWereGrantedToDifferentUsers(t *testing.T) {
 
 func TestLockFailsIfItsKeyIsFreeAfterAChangeOfUser(t *testing.T) {
 	t.Parallel()
-	servertest.Conclusive(t, func() bool {
+	wantAfterReconnect(t, exitLeaseExpired, "was lost", func() gatedJob {
 		s := startTeamServer(t, "shared", noMaxHold)
 		job := startGatedJob(t, s.Server, keepByLease+s.secretFlag())
 		s.move("shared", "team")
 		s.run(exitOK, "keys", "free", "k")
-		return job.finishesWithALoss()
+		return job
 	})
 }
 
 // The holder may be the job itself, so the job is kept.
 func TestLockSaysThatItCannotTellTheHolderAfterAChangeOfUser(t *testing.T) {
 	t.Parallel()
-	servertest.Conclusive(t, func() bool {
+	wantAfterReconnect(t, exitOK, `cannot tell whether it still holds "k"`, func() gatedJob {
 		s := startTeamServer(t, "shared", noMaxHold)
 		job := startGatedJob(t, s.Server, keepByLease+s.secretFlag())
 		s.move("shared", "team")
 		s.run(exitOK, "keys", "free", "k")
 		s.run(exitOK, "acquire", "k", "--lease=250s", s.secretFlag())
-		job.finish(0)
-		_, stderr := job.Exits(exitOK)
-		return strings.Contains(stderr, `cannot tell whether it still holds "k"`) // or it has sent no inspect
+		return job
 	})
 }
 
@@ -165,7 +183,7 @@ func TestLockFailsIfATeamsKeyIsLost(t *testing.T) {
 // A new connection of the same user is no reason to take another holder for the job.
 func TestLockFailsIfItsKeyIsLostAfterARestart(t *testing.T) {
 	t.Parallel()
-	servertest.Conclusive(t, func() bool {
+	wantAfterReconnect(t, exitLeaseExpired, "was lost", func() gatedJob {
 		s := start(t, []string{noMaxHold, "STATE_DIR=" + servertest.StateDir(t)})
 		job := startGatedJob(t, s, keepByLease)
 		s.Signal(syscall.SIGTERM)
@@ -174,6 +192,6 @@ func TestLockFailsIfItsKeyIsLostAfterARestart(t *testing.T) {
 		awaitJobConnection(t, s, "")
 		servertest.StartJob(t, servertest.ClientCommand(s, nil, "keys", "free", "k")).Exits(exitOK)
 		servertest.StartJob(t, servertest.ClientCommand(s, nil, "acquire", "k", "--lease=250s")).Exits(exitOK)
-		return job.finishesWithALoss()
+		return job
 	})
 }
