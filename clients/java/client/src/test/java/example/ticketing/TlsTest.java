@@ -88,7 +88,8 @@ class TlsTest {
     lock(builder().tls(Files.write(dir.resolve("ca.p7b"), pkcs7), cert, key));
     String pem = Files.readString(ca);
     // As openssl x509 -addtrust serverAuth writes it.
-    byte[] trusted = HexFormat.of().parseHex(HexFormat.of().formatHex(root.getEncoded()) + "300c300a06082b06010505070301");
+    String trustSettings = "300c300a06082b06010505070301";
+    byte[] trusted = HexFormat.of().parseHex(HexFormat.of().formatHex(root.getEncoded()) + trustSettings);
     for (String text : List.of(block("TRUSTED CERTIFICATE", trusted), pem.replace("CERT", "X509 CERT"),
         block("PKCS7", pkcs7))) {
       lock(builder().tls(Files.writeString(dir.resolve("other.pem"), text), cert, key));
