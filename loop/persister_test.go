@@ -263,14 +263,15 @@ func TestTokensAfterAnOldState(t *testing.T) {
 	})
 }
 
-// Without a state directory a server begins far above the tokens of the one before.
+// Without a state directory a server begins at the nanoseconds since 1970, and so above the tokens of the one before.
 func TestTokensWithoutState(t *testing.T) {
 	last := uint64(0)
 	for range 3 {
 		t.Run("life", func(t *testing.T) {
+			least := max(last+1, uint64(time.Now().UnixNano()))
 			p := dial(t, startServer(t, nil))
-			if token := p.mustAcquire(0, 5, "a"); token < last+1_000_000 || token > 1<<63-1 {
-				t.Errorf("token %d after %d", token, last)
+			if token := p.mustAcquire(0, 5, "a"); token < least || token > 1<<63-1 {
+				t.Errorf("the token is %d, want at least %d, and below 2^63", token, least)
 			} else {
 				last = token
 			}
