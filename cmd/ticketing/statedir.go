@@ -3,7 +3,6 @@ package main
 import (
 	"cmp"
 	"net"
-	"os"
 	"path/filepath"
 	"strconv"
 	"strings"
@@ -26,7 +25,7 @@ func (c *serveCmd) addStateDir(cfg *node.Config, environ []string) error {
 	dir := filepath.Join(base, "ticketing", strconv.Itoa(port))
 	if cfg.Cluster != nil {
 		// A member stores nothing there, but must not grant the keys of a single node that it replaces.
-		if _, err := os.Stat(dir); err == nil && base != "" {
+		if base != "" {
 			cfg.Cluster.StateDir = dir
 		}
 		return nil

@@ -3,6 +3,7 @@ package node
 import (
 	"os"
 	"os/exec"
+	"path/filepath"
 	"slices"
 	"strings"
 	"syscall"
@@ -108,6 +109,16 @@ func TestNewClusterIsRefusedBesideTheDefaultStateDir(t *testing.T) {
 	wantRefusal(t, 1, plainServe(t, home, behindProxy...), "cluster import --state-dir="+home)
 	wantRefusal(t, 1, plainServe(t, home, member...), "cluster import --state-dir="+home)
 	start(t, plainServe(t, home, append(member, "STATE_DIR=")...)) // as make cluster does
+}
+
+func TestNewClusterIsRefusedIfTheDefaultStateDirCannotBeRead(t *testing.T) {
+	t.Parallel()
+	home := servertest.StateDir(t)
+	if err := os.Symlink(".local", filepath.Join(home, ".local")); err != nil {
+		t.Fatal(err)
+	}
+	wantRefusal(t, 1, plainServe(t, home, "LISTEN_ADDR="+servertest.FreeAddr(), "CLUSTER_NODE_ID=n1", "CLUSTER_PEERS=n1="+servertest.FreeAddr(),
+		"CLUSTER_DATA_DIR="+servertest.DataDir(t)), home, "too many levels of symbolic links")
 }
 
 func TestUnusableDefaultStateDir(t *testing.T) {
