@@ -18,9 +18,11 @@ nodes="n1 n2 n3"
 
 [ -x "$bin" ] || { echo "$bin is not there: make build" >&2; exit 1; }
 
+is_loopback() { case $host in 127.* | localhost | '[::1]') ;; *) false ;; esac; }
+
 # client NODE, http NODE and admin NODE print where a node listens.
 client() { echo "$host:$((5224 + ${1#n}))"; }
-http() { case $host in 127.* | localhost | '[::1]') echo "$host:$((5269 + ${1#n}))" ;; esac; }
+http() { ! is_loopback || echo "$host:$((5269 + ${1#n}))"; }
 admin() { echo "$host:$((5279 + ${1#n}))"; }
 
 # settings NODE prints the settings of a node, one a line. The empty STATE_DIR
@@ -78,6 +80,8 @@ until "$bin" cluster status --json --admin-addr="$admins" 2>/dev/null | grep -q 
 		stop
 		exit 1
 	done
+	# Beyond loopback, a new cluster waits for this order. One that has data refuses it.
+	is_loopback || "$bin" cluster init --timeout=1s --admin-addr="$admins" >/dev/null 2>&1 || true
 	sleep 0.1
 done
 

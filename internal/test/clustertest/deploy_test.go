@@ -118,6 +118,25 @@ func TestQuickStart(t *testing.T) {
 	}
 }
 
+// Such a cluster waits for an order to bootstrap, which the script must give, and only at its first start.
+func TestQuickStartBeyondLoopback(t *testing.T) {
+	t.Parallel()
+	need.Tool(t, "ip")
+	if !servertest.Isolate(t) {
+		return
+	}
+	need.Require(t, exec.Command("ip", "address", "add", "10.0.0.5/32", "dev", "lo").Run())
+	env := append(os.Environ(), "MAX_CONNECTIONS=100", "ALLOW_INSECURE=true", "BIN="+servertest.Program(t), "DIR="+t.TempDir(), "HOST=10.0.0.5")
+	for range 2 {
+		cmd := exec.Command(localScript)
+		cmd.Env = env
+		script := servertest.StartJob(t, cmd)
+		script.AwaitStdout(0, "Ctrl-C")
+		script.Signal(syscall.SIGTERM)
+		script.Exits(0)
+	}
+}
+
 var (
 	composeSetting = regexp.MustCompile(`^ +([A-Z_]+): (.+)$`)
 	composeService = regexp.MustCompile(`^  (n\d):$`)
