@@ -3,7 +3,9 @@ package admin
 import (
 	"cmp"
 	"crypto/subtle"
+	"errors"
 	"fmt"
+	"io/fs"
 	"mime"
 	"net"
 	"net/http"
@@ -237,9 +239,12 @@ func (s *Server) refuseOrdinaryUser(r *http.Request) (code int, why string) {
 	case isOperator:
 		return 0, ""
 	case err != nil:
+		if errors.Is(err, fs.ErrNotExist) {
+			err = fmt.Errorf("%w; if its systemd unit has ProcSubset=pid, delete that", err)
+		}
 		why = fmt.Sprintf("the node cannot tell which user is calling (%v), so this change needs the admin token", err)
 	default:
-		why = "this node has a secret, so a change needs " + operatorsOf(os.Geteuid()) + " (use sudo), or else the admin token"
+		why = "this node has a secret, so a change needs " + operatorsOf(os.Geteuid()) + " (run ticketing with sudo), or else the admin token"
 	}
 	if len(s.token) == 0 {
 		return http.StatusForbidden, why + "; the node has none until you set ADMIN_TOKEN_FILE"
