@@ -183,4 +183,9 @@ func TestImportAndInstallHostByHost(t *testing.T) {
 	s.each(first, "systemctl is-enabled ticketing")
 	s.hosts[3].run("ticketing cluster init")
 	s.eventually("ticketing acquire k --secret-file=prod/secrets" + client)
+
+	// No run has seen that cluster. Its nodes lose their data, and one of them starts again by itself.
+	s.each(first, wipe)
+	s.hosts[1].run("systemctl start ticketing")
+	s.fails(apply, "^n2: stopped; .*second cluster.*recover.md", "!: start$", "!bootstrap the cluster")
 }

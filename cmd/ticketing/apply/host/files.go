@@ -37,6 +37,9 @@ type record struct {
 	Files        []string      `json:"files"`        // the files that the agent has installed, and may therefore remove
 	Loaded       loadedFiles   `json:"loaded"`
 
+	// MemberID is the one that the data directory had when it was last seen. A node has it from its first start.
+	MemberID string `json:"member_id,omitempty"`
+
 	// Fallback has the settings that the member last ran with, in case a restart fails. It is saved before the
 	// restart, and cleared once that succeeds.
 	Fallback prepare.Settings `json:"fallback,omitempty"`
@@ -88,7 +91,8 @@ func (h *Host) recordObservation(obs *observation, bootstrapped bool) error {
 	if h.DryRun || h.record.Revision.Number == 0 {
 		return nil
 	}
-	h.record.Bootstrapped = h.record.Bootstrapped || bootstrapped || obs.HasData
+	h.record.Bootstrapped = obs.Bootstrapped || bootstrapped || obs.HasData
+	h.record.MemberID = obs.MemberID
 	if obs.Ready {
 		h.record.Fallback = nil
 	}

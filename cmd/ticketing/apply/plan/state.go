@@ -54,7 +54,7 @@ type Revision struct {
 type Report struct {
 	Revision     Revision `json:"revision"`
 	OtherCA      bool     `json:"other_ca"`     // the node trusts none of the folder's CAs for peers
-	Bootstrapped bool     `json:"bootstrapped"` // the node has seen the cluster
+	Bootstrapped bool     `json:"bootstrapped"` // the node has seen the cluster, or may have
 	Joins        bool     `json:"joins"`        // the installed settings cannot bootstrap a cluster
 	Answers
 
