@@ -118,7 +118,7 @@ func TestQuickStart(t *testing.T) {
 	}
 }
 
-// Such a cluster waits for an order to bootstrap, which the script must give, and only at its first start.
+// Such a cluster waits for an order to bootstrap, which the script must give. At the second start, the nodes refuse it.
 func TestQuickStartBeyondLoopback(t *testing.T) {
 	t.Parallel()
 	need.Tool(t, "ip")

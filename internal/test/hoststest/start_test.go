@@ -184,8 +184,13 @@ func TestImportAndInstallHostByHost(t *testing.T) {
 	s.hosts[3].run("ticketing cluster init")
 	s.eventually("ticketing acquire k --secret-file=prod/secrets" + client)
 
-	// No run has seen that cluster. Its nodes lose their data, and one of them starts again by itself.
+	// No run has seen that cluster, and its nodes lose their data. The second run finds them all waiting.
 	s.each(first, wipe)
-	s.hosts[1].run("systemctl start ticketing")
-	s.fails(apply, "^n2: stopped; .*second cluster.*recover.md", "!: start$", "!bootstrap the cluster")
+	const leftToYou = "^n2: not ready; .*cluster init.*recover.md"
+	s.fails(apply+" --dry-run", leftToYou)
+	s.fails(apply, leftToYou, "!bootstrap the cluster")
+	s.hosts[1].eventually("curl -s 127.0.0.1:5280/cluster | grep ready_for_init")
+	s.fails(apply, leftToYou, "!bootstrap the cluster", "!waiting")
+	s.hosts[1].run("ticketing cluster init")
+	s.run(apply, allServe)
 }

@@ -36,9 +36,7 @@ type record struct {
 	Bootstrapped bool          `json:"bootstrapped"` // the cluster is known to exist
 	Files        []string      `json:"files"`        // the files that the agent has installed, and may therefore remove
 	Loaded       loadedFiles   `json:"loaded"`
-
-	// MemberID is the one that the data directory had when it was last seen. A node has it from its first start.
-	MemberID string `json:"member_id,omitempty"`
+	LeavesInit   bool          `json:"leaves_init,omitempty"` // see plan.Report
 
 	// Fallback has the settings that the member last ran with, in case a restart fails. It is saved before the
 	// restart, and cleared once that succeeds.
@@ -91,8 +89,7 @@ func (h *Host) recordObservation(obs *observation, bootstrapped bool) error {
 	if h.DryRun || h.record.Revision.Number == 0 {
 		return nil
 	}
-	h.record.Bootstrapped = obs.Bootstrapped || bootstrapped || obs.HasData
-	h.record.MemberID = obs.MemberID
+	h.record.Bootstrapped = h.record.Bootstrapped || bootstrapped || obs.HasData
 	if obs.Ready {
 		h.record.Fallback = nil
 	}
@@ -168,6 +165,7 @@ func (h *Host) recordInstall(obs *observation) error {
 	m, r := &h.bundle.Manifest, &h.record
 	r.Revision = plan.Revision{Number: len(m.Revisions), ID: m.Revisions[len(m.Revisions)-1]}
 	r.Bootstrapped = r.Bootstrapped || m.Bootstrapped || obs.HasData
+	r.LeavesInit = r.LeavesInit || h.LocalOnly
 	r.Files = slices.Compact(slices.Sorted(slices.Values(slices.AppendSeq(r.Files, maps.Keys(h.bundle.Files)))))
 	if obs.Running {
 		r.Loaded = obs.loaded

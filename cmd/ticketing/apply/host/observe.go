@@ -71,9 +71,8 @@ func (h *Host) observe() (*observation, error) {
 		return nil, err
 	}
 	obs.Revision, obs.Changed = h.record.Revision, h.changedFiles()
-	// After "cluster init", an emptied directory may have had a cluster that no run has seen.
-	wasEmptied := h.record.MemberID != "" && h.record.MemberID != obs.MemberID
-	obs.Bootstrapped, obs.Answers = h.record.Bootstrapped || wasEmptied, h.answers
+	obs.Bootstrapped, obs.Answers = h.record.Bootstrapped, h.answers
+	obs.LeavesInit = h.record.LeavesInit
 	obs.Joins = !obs.installed.Bootstraps()
 	obs.Running = obs.process["CLUSTER_NODE_ID"] == h.wanted["CLUSTER_NODE_ID"]
 	if obs.Running {

@@ -147,13 +147,18 @@ func (s *planner) start() []Step {
 // initialize bootstraps a cluster that neither the directory nor any host knows of, once its nodes have found each
 // other. A run on one host cannot tell that, so it leaves the order to the operator.
 func (s *planner) initialize() []Step {
-	if s.Bootstrapped || s.LocalOnly || s.nodesWhere(func(_ Node, state *State) bool { return state.Initialized }) != nil {
+	if s.Bootstrapped || s.LocalOnly || s.leavesInit() || s.nodesWhere(func(_ Node, state *State) bool { return state.Initialized }) != nil {
 		return nil
 	}
 	ready := s.nodesWhere(func(_ Node, state *State) bool {
 		return state.isUsable() && state.Status != nil && state.Status.ReadyForInit
 	})
 	return stepsFor(ready[:min(len(ready), 1)], Step{Action: Init})
+}
+
+// leavesInit reports whether a run on all hosts must leave the order to the operator, as the runs before it did.
+func (s *planner) leavesInit() bool {
+	return !s.LocalOnly && s.nodesWhere(func(_ Node, state *State) bool { return state.LeavesInit }) != nil
 }
 
 // installJoin writes CLUSTER_JOIN on the members that need no restart, so that they refuse "cluster init" after
@@ -187,6 +192,8 @@ func (s *planner) awaitReady() (steps []Step) {
 		case state.Status != nil && state.Status.QuorumLost && (s.LocalOnly || len(running) <= len(s.voters())/2):
 			continue // this run cannot restore the quorum
 		case s.Bootstrapped: // a normal wait
+		case s.leavesInit():
+			continue
 		case s.LocalOnly: // a new cluster, whose other hosts this run does not see
 			step.Brief = n.InitialMembers != nil
 		case slices.ContainsFunc(n.InitialMembers, func(other string) bool { return !slices.Contains(running, other) }):

@@ -14,10 +14,11 @@ func TestOnlyANewClusterIsInitialized(t *testing.T) {
 		change func(*world)
 		want   bool
 	}{
-		"a new cluster":           {func(*world) {}, true},
-		"the directory knows one": {func(w *world) { w.Bootstrapped = true }, false},
-		"a run on one host":       {(*world).alone, false},
-		"the order is given":      {func(w *world) { w.node("n2").Initialized = true }, false},
+		"a new cluster":             {func(*world) {}, true},
+		"the directory knows one":   {func(w *world) { w.Bootstrapped = true }, false},
+		"a run on one host":         {(*world).alone, false},
+		"the order is given":        {func(w *world) { w.node("n2").Initialized = true }, false},
+		"install has run on a host": {func(w *world) { w.node("n2").LeavesInit = true }, false},
 	} {
 		w := healthy(3)
 		w.each("n1 n2 n3", func(s *State) {

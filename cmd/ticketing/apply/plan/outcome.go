@@ -116,6 +116,10 @@ func (s *planner) localProblem(n Node) string {
 	case state.Changed != nil:
 		return condition + "its files differ: " + strings.Join(state.Changed, ", ")
 	case !state.Ready && !s.waitsForOthers(n, state):
+		if !s.Bootstrapped && s.leavesInit() {
+			return condition + "it has no data, and cluster install has left the bootstrap to you: if the cluster is new, " +
+				"run ticketing cluster init on one node; if it has lost its data, see " + seeRecover
+		}
 		if !s.Bootstrapped {
 			return condition + "the cluster bootstraps once all of " + strings.Join(n.InitialMembers, ", ") + " run and reach each other's peer port"
 		}

@@ -54,9 +54,13 @@ type Revision struct {
 type Report struct {
 	Revision     Revision `json:"revision"`
 	OtherCA      bool     `json:"other_ca"`     // the node trusts none of the folder's CAs for peers
-	Bootstrapped bool     `json:"bootstrapped"` // the node has seen the cluster, or may have
+	Bootstrapped bool     `json:"bootstrapped"` // the node has seen the cluster
 	Joins        bool     `json:"joins"`        // the installed settings cannot bootstrap a cluster
 	Answers
+
+	// LeavesInit is set once "cluster install" has run on the host. The operator may then have bootstrapped a cluster
+	// that no run has seen.
+	LeavesInit bool `json:"leaves_init"`
 
 	MemberID string `json:"disk"`     // the member ID in the data directory, if any
 	HasData  bool   `json:"has_data"` // false while the node waits for its cluster, although it has an ID
