@@ -45,7 +45,7 @@ func checkVariables(app *kong.Node, environ []string) error {
 	for _, entry := range environ {
 		name, _, _ := strings.Cut(entry, "=")
 		if strings.HasPrefix(name, "TICKETING_") && !slices.Contains(known, name) && !isNoSetting(name) {
-			return settingFailed(fmt.Errorf("unknown variable %s: settings have no prefix, as in MAX_KEYS; with one there are only %s", name, strings.Join(known, ", ")))
+			return settingFailed(fmt.Errorf("unknown variable %s: must be one of %s; the server's settings have no prefix, as in MAX_KEYS", name, strings.Join(known, ", ")))
 		}
 	}
 	return nil
