@@ -119,14 +119,13 @@ func TestAFirstSnapshotThatWasGivenUpStaysOut(t *testing.T) {
 	servertest.Run(t, 10, "acquire", "k", "--wait=0s", "--addr="+joinClientAddrs(c))
 }
 
-// The first node would bootstrap by itself, as it does in the last release.
 func TestTheLastReleaseWaitsForInitToo(t *testing.T) {
 	t.Parallel()
 	c := servertest.NewCluster(t, 3, forOtherHosts...)
 	c.Nodes[1].Start()
 	c.Nodes[2].Start()
 	startWithProgram(t, c.Nodes[0], servertest.ReleasedProgram(t, servertest.LastRelease))
-	c.Nodes[0].Logs(0, "node n2: this node has no data, and waits for `ticketing cluster init`")
+	c.Nodes[0].Logs(0, "this node has no data, and waits for `ticketing cluster init`")
 	startInit(t, c.Nodes[2]).Exits(0)
 	c.AwaitLeader()
 }
