@@ -37,7 +37,7 @@ type Config struct {
 	V3Addr          string          // host:port of protocol 3; empty: it is not served
 	ClusterName     string          // part of the cluster fingerprint in protocol 3
 	LegacyClients   bool            // read a first acquire that is legal in both formats as a 0.3 client's (§1.11)
-	FirstToken      uint64          // a single node's first token, unless its stored counter is higher; 0: Unix time in nanoseconds
+	FirstToken      uint64          // a single node's first token, unless its stored counter is higher; 0: from the clock
 	Observer        Observer        // may be nil
 	Groups          *keygroup.Table // the key groups to count by; may be nil
 

@@ -15,8 +15,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"ticketing.example/codec"
+	"ticketing.example/internal/replica"
 	"ticketing.example/internal/statedir"
-	"ticketing.example/internal/test/need"
 	"ticketing.example/lease"
 	"ticketing.example/shard"
 )
@@ -252,7 +252,7 @@ func TestBusyWhenNoTokensCanBeReserved(t *testing.T) {
 
 // Tokens start at the wall clock if the stored counter is lower. A server may have run without the directory meanwhile.
 func TestTokensAfterAnOldState(t *testing.T) {
-	path, begun := newStateDir(t), uint64(time.Now().UnixNano())
+	path, begun := newStateDir(t), replica.ClockTokens(time.Now())
 	if err := mustOpenState(t, path).Write(statedir.Plan{Tokens: 1}, nil); err != nil {
 		t.Fatal(err)
 	}
@@ -261,22 +261,6 @@ func TestTokensAfterAnOldState(t *testing.T) {
 			t.Errorf("token %d, want at least %d", token, begun)
 		}
 	})
-}
-
-// Without a state directory a server begins at the nanoseconds since 1970, and so above the tokens of the one before.
-func TestTokensWithoutState(t *testing.T) {
-	last := uint64(0)
-	for range 3 {
-		t.Run("life", func(t *testing.T) {
-			least := max(last+1, uint64(time.Now().UnixNano()))
-			p := dial(t, startServer(t, nil))
-			if token := p.mustAcquire(0, 5, "a"); token < least || token > 1<<63-1 {
-				t.Errorf("the token is %d, want at least %d, and below 2^63", token, least)
-			} else {
-				last = token
-			}
-		})
-	}
 }
 
 // A state that cannot be read keeps the server from starting, and is not touched.
@@ -322,34 +306,6 @@ func TestNoLocksAreSavedAfterAPanic(t *testing.T) {
 	if want := 60 * time.Second; plan.Pause != want {
 		t.Errorf("the next start pauses grants for %v, want the held lock's lease of %v", plan.Pause, want)
 	}
-}
-
-// A panic may have damaged a shard, so that it only seems idle.
-func TestPanicVoidsTheIdlePage(t *testing.T) {
-	runtimeDir, err := os.MkdirTemp("/dev/shm", "ticketing-test-")
-	need.Require(t, err)
-	defer os.RemoveAll(runtimeDir)
-	path := newStateDir(t)
-	dir := mustOpenState(t, path)
-	dir.RuntimeDir = runtimeDir
-	cfg := Defaults()
-	cfg.State = dir
-	srv, err := New(cfg)
-	if err != nil {
-		t.Fatal(err)
-	}
-	ctx, stop := context.WithCancel(t.Context())
-	served := make(chan error, 1)
-	go func() { served <- srv.Serve(ctx) }()
-	defer func() { stop(); <-served }()
-	awaitTrue(t, "the server is ready", srv.Ready)
-	plan, _, err := mustOpenState(t, copyAsIfCrashed(t, path)).Read(func(statedir.Lock) {})
-	if err != nil {
-		t.Fatal(err)
-	}
-	awaitTrue(t, "the page says idle", func() bool { return dir.WasIdle(plan) })
-	srv.loops[0].do(func() { panic("of a command") })
-	awaitTrue(t, "the page is void", func() bool { return !dir.WasIdle(plan) })
 }
 
 // A loop that does not end may still change its locks.

@@ -10,20 +10,22 @@ import (
 	"golang.org/x/sys/unix"
 
 	"ticketing.example/codec"
+	"ticketing.example/shard/holdlist"
 )
 
 // BenchmarkTurn is what a loop does for a client between its read and
 // its write: 1, 16 or 64 requests, acquires and releases in turns.
-// The floor beside it parses the same bytes, appends the same replies and
+// "listed" also keeps the list of holds. The floor beside it parses the same bytes, appends the same replies and
 // does nothing else.
 func BenchmarkTurn(b *testing.B) {
 	for _, depth := range []int{1, 16, 64} {
-		b.Run(fmt.Sprintf("loop/%d", depth), func(b *testing.B) {
-			srv := startServer(b, func(c *Config) { c.Loops = 1 })
+		serve := func(b *testing.B, list *holdlist.List) {
+			srv := startServer(b, func(c *Config) { c.Loops, c.FirstToken = 1, 1 })
 			dial(b, srv)
 			l, done := srv.loops[0], make(chan struct{})
 			l.do(func() {
 				defer close(done)
+				l.shard.SetList(list)
 				s := l.slots[0].session
 				runTurns(b, depth, srv.budgets.Tokens.Last(), l.in.buf[l.in.read:], func(n int) {
 					l.now = srv.clock()
@@ -36,7 +38,9 @@ func BenchmarkTurn(b *testing.B) {
 				}
 			})
 			<-done
-		})
+		}
+		b.Run(fmt.Sprintf("loop/%d", depth), func(b *testing.B) { serve(b, nil) })
+		b.Run(fmt.Sprintf("listed/%d", depth), func(b *testing.B) { serve(b, holdlist.New(make([]byte, holdlist.Size(1)))) })
 		b.Run(fmt.Sprintf("floor/%d", depth), func(b *testing.B) {
 			var in [readBuffer]byte
 			var out []byte

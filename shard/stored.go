@@ -41,6 +41,7 @@ func (s *Shard) Revert(now lease.Instant, c *Change) {
 			e.flags |= kept
 		}
 		s.setDeadline(i, e, c.Former)
+		s.relist(now, i, e)
 		s.store(i, e, c.Former, c.WasKept)
 	}
 }

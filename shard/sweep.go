@@ -16,12 +16,14 @@ const (
 	sweepStep       = sweepBatch / 16  // entries scanned between two checks of sweepFrees
 )
 
-// Advance does the work that is due at now: timeouts, grants to waiters after an expiry, and a batch of the sweep.
+// Advance does the work that is due at now: timeouts, grants to waiters after an expiry, a batch of the sweep,
+// and the clock in the list of holds.
 func (s *Shard) Advance(now lease.Instant) {
 	s.catchUp(now)
 	if s.index.count != 0 && now >= s.sweepAt {
 		s.sweep(now)
 	}
+	s.updateList(now)
 }
 
 // Next returns when Advance next has work, or lease.Never if the shard is empty. The deadline of a wait, or of a
@@ -30,7 +32,7 @@ func (s *Shard) Next() lease.Instant {
 	if s.index.count == 0 {
 		return lease.Never
 	}
-	return min(s.sweepAt, s.retryAt, s.wheel.Next(), s.expiries.nextWakeup())
+	return min(s.sweepAt, s.retryAt, s.wheel.Next(), s.expiries.nextWakeup(), s.listing.due())
 }
 
 // catchUp runs at the start of each command, such as Acquire.

@@ -66,7 +66,7 @@ func TestFailoverLosesNoLeaseInThePauseAfterACrash(t *testing.T) {
 	s := start(t, []string{"MAX_HOLD=1h", "STATE_DIR=" + t.TempDir()})
 	job := rehearse(t, s, "--lease=250s")
 	job.AwaitStderr(rehearsalReady)
-	s.Kill()
+	s.CrashHost()
 	s.Restart().AwaitMetric("ticketing_waiters", 6)
 	job.Signal(syscall.SIGINT)
 	exitsSaying(t, job, exitNoSession, "no lease was lost", "verified: ")

@@ -35,7 +35,7 @@ func TestHealthOfASingleNode(t *testing.T) {
 	servertest.Run(t, exitOK, "acquire", "k", "--lease=250s", "--addr="+s.Client)
 	want(exitHealthWarning, "raise MAX_KEYS", token)
 
-	s.Kill()
+	s.CrashHost()
 	want(exitHealthUnknown, "connection refused; the server on this host is down", token)
 	s = s.Restart()
 	want(exitHealthCritical, "wait for the pause to end; only if no client still works under a lock, `ticketing resume` cancels the pause", token)

@@ -40,7 +40,7 @@ func TestFreeInThePauseNamesTheNewHolder(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	s.Kill()
+	s.CrashHost()
 	s = s.Restart()
 	renew := func() bool {
 		return holder.ExtendWith(t.Context(), []string{"k"}, ticket.Token(), 250*time.Second, client.Limit(1)) == nil
@@ -73,7 +73,7 @@ func TestFreeInThePausePrintsTheCommandForTheUnknownHolder(t *testing.T) {
 	if err := ticket.Keep(t.Context(), time.Hour); err != nil {
 		t.Fatal(err)
 	}
-	s.Kill()
+	s.CrashHost()
 	s = s.Restart()
 	waiter := servertest.StartJob(t, servertest.ClientCommand(s, nil, "acquire", "--wait=200s", "--lease=250s", "--name=next", "--", key))
 	s.AwaitMetric("ticketing_waiters", 1)
@@ -119,7 +119,7 @@ func TestFreeOfASetInThePausePrintsACommandForEachKey(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	s.Kill()
+	s.CrashHost()
 	s = s.Restart()
 	for set := range sets {
 		out := servertest.Run(t, exitOK, "keys", "free", fmt.Sprint(set, "/0"), "--admin-addr="+s.Admin)

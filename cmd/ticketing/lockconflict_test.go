@@ -32,7 +32,7 @@ func TestOnlyAConflictIsQuiet(t *testing.T) {
 	lock(exitTimeout, "", "free", "-E0", "--", "sh", "-c", "exit 10")
 	lock(exitTimeout, "enclosing", "free", "--", "ticketing", "lock", "free", "--wait=0s", "-E0", "--", "true")
 	lock(exitTimeout, "lease", "short", "-E0", "--lease=5s", "--min-work-budget=5s", "--", "true")
-	s.Kill()
+	s.CrashHost()
 	lock(exitNoSession, "could not connect", "k", "-E0", "--wait=1s", "--", "true")
 	s = s.Restart()
 	lock(exitNoSession, "paused after a crash", "free", "-E0", "--", "true")

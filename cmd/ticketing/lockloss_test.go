@@ -143,7 +143,7 @@ func TestLockSucceedsIfAKeyThatItsLeaseKeepsMayBeHeld(t *testing.T) {
 	}{
 		"many holders":        {"--limit=99", codec.MaxInspected, func(*servertest.Server) {}},
 		"an outage":           {"", 0, func(s *servertest.Server) { s.Kill() }},
-		"a crash":             {"", 0, func(s *servertest.Server) { s.Kill(); restart(s) }},
+		"a crash":             {"", 0, func(s *servertest.Server) { s.CrashHost(); restart(s) }},
 		"a planned restart":   {"", 0, func(s *servertest.Server) { stop(s); restart(s) }},
 		"a set and a restart": {"--also=a --atomic", 0, func(s *servertest.Server) { stop(s); restart(s) }},
 	} {
@@ -167,7 +167,7 @@ func TestLockSucceedsInThePauseAfterACrash(t *testing.T) {
 	for _, flags := range []string{"", "--also=a", "--also=a --atomic"} {
 		s := start(t, []string{"MAX_HOLD=0s", "STATE_DIR=" + servertest.StateDir(t)})
 		job := startGatedJob(t, s, flags)
-		s.Kill()
+		s.CrashHost()
 		s.Restart()
 		job.finish(0)
 		if _, stderr := job.Exits(exitOK); !strings.Contains(stderr, "release") {

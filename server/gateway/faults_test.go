@@ -125,7 +125,7 @@ func TestHoldersExtendAfterACrash(t *testing.T) {
 		`"key":"pool","limit":2`, `"key":"pool","limit":2`, `"key":"read","shared":true,"name":"Jane"`, `"key":"read","shared":true`} {
 		holds[c.want("ok", "acquire", `{%s,"lease_seconds":250}`, hold).Token] = hold
 	}
-	s.Kill()
+	s.CrashHost()
 	s.Restart()
 	for token, hold := range holds {
 		c.want("ok", "extend", `{%s,"token":"%d","lease_seconds":250}`, hold, token)

@@ -212,7 +212,7 @@ func TestRestartAndCrash(t *testing.T) {
 	c.want("ok", "extend", `{"key":"k","token":"%d","lease_seconds":200}`, held.Token)
 	c.want("ok", "release", `{"key":"k","token":"%d"}`, held.Token)
 	c.want("ok", "acquire", `{"key":"k","lease_seconds":250}`)
-	s.Kill()
+	s.CrashHost()
 	s.Restart()
 	c.want("unavailable", "acquire", `{"key":"other"}`)
 }

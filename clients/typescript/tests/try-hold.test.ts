@@ -146,6 +146,7 @@ describe("tryHold", { concurrency: 4, timeout: 120_000 }, () => {
     const first = await start(t, { STATE_DIR: directory });
     await occupy(first.other, "before-the-crash");
     await first.crashServer();
+    rmSync(`${directory}/run`); // loses the page of holds, as a reboot does
     const { client, stopServer } = await start(t, { STATE_DIR: directory });
     await assert.rejects(client.tryHold("k", forbidden), errors.PausedError);
     await assert.rejects(client.tryHold("k", { waitMs: 1000 }, forbidden), errors.PausedError);

@@ -61,7 +61,7 @@ func TestAPauseAfterACrashIsNoProof(t *testing.T) {
 	t.Parallel()
 	crashed := servertest.Start(t, "STATE_DIR="+servertest.StateDir(t))
 	servertest.Run(t, 0, "acquire", "k", "--lease=250s", "--addr="+crashed.Client)
-	crashed.Kill()
+	crashed.CrashHost()
 	crashed = crashed.Restart()
 	finds(t, at(crashed.Client), "critical: unavailable")
 	finds(t, at(crashed.Client, servertest.Start(t).Client), "warning: unavailable ok")

@@ -3,48 +3,59 @@ package sys
 import (
 	"errors"
 	"fmt"
-	"io"
 	"os"
 
 	"golang.org/x/sys/unix"
 )
 
-// CreatePage creates a file of zeros on tmpfs, and maps it. What is stored in the mapping outlives this process, and
-// waits for no disk.
-func CreatePage(path string, size int) (mapped []byte, err error) {
+// CreatePage creates a file of zeros on tmpfs, locks it, and maps it. What is stored in the mapping outlives this process,
+// and waits for no disk. The lock lasts until the file is closed.
+func CreatePage(path string, size int) (_ *os.File, mapped []byte, err error) {
 	f, err := os.OpenFile(path, os.O_CREATE|os.O_EXCL|os.O_RDWR, 0o600)
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
-	defer f.Close()
 	defer func() {
 		if err != nil {
+			f.Close()
 			os.Remove(path)
 		}
 	}()
-	if err := checkPage(f); err != nil {
-		return nil, err
+	if err := errors.Join(checkPage(f), Lock(f, true)); err != nil {
+		return nil, nil, err
 	}
-	if _, err := f.Write(make([]byte, size)); err != nil { // a store into a hole would crash on a full tmpfs
-		return nil, err
+	if err := fill(f, size); err != nil {
+		return nil, nil, err
 	}
-	return unix.Mmap(int(f.Fd()), 0, size, unix.PROT_READ|unix.PROT_WRITE, unix.MAP_SHARED)
+	mapped, err = unix.Mmap(int(f.Fd()), 0, size, unix.PROT_READ|unix.PROT_WRITE, unix.MAP_SHARED)
+	return f, mapped, err
+}
+
+// fill writes size zeros, because a store into a hole would crash on a full tmpfs.
+func fill(f *os.File, size int) error {
+	zeros := make([]byte, min(size, 64<<10))
+	for ; size > 0; size -= len(zeros) {
+		if _, err := f.Write(zeros[:min(size, len(zeros))]); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // UnmapPage ends the mapping of CreatePage.
 func UnmapPage(mapped []byte) error { return unix.Munmap(mapped) }
 
-// ReadPage returns the contents of a file that CreatePage has made.
-func ReadPage(path string) ([]byte, error) {
+// OpenPage opens a file that CreatePage has made, for reading.
+func OpenPage(path string) (*os.File, error) {
 	f, err := os.OpenFile(path, os.O_RDONLY|unix.O_NOFOLLOW|unix.O_NONBLOCK, 0)
 	if err != nil {
 		return nil, err
 	}
-	defer f.Close()
 	if err := checkPage(f); err != nil {
+		f.Close()
 		return nil, err
 	}
-	return io.ReadAll(f)
+	return f, nil
 }
 
 // checkPage fails if another user can write the file, or if it is on a disk. After a power cut, a disk would show

@@ -6,6 +6,8 @@ import (
 	"math"
 	"os"
 	"path/filepath"
+	"strconv"
+	"strings"
 	"syscall"
 	"time"
 
@@ -66,6 +68,30 @@ func FileSystemOf(dir string) FileSystem {
 		return OverlayFS
 	}
 	return OtherFS
+}
+
+// OnRootMount reports whether a directory is on the same mount as /, or would be created there. It is false in doubt.
+func OnRootMount(dir string) bool {
+	id, err := mountID(dir)
+	if parent := filepath.Dir(dir); errors.Is(err, unix.ENOENT) && parent != dir {
+		return OnRootMount(parent)
+	}
+	root, _ := mountID("/")
+	return id != "" && id == root
+}
+
+// mountID tells mounts apart even if they are of one device, as a volume and its container can be. statx does that only
+// since Linux 5.8. The ID is empty if /proc does not have it.
+func mountID(path string) (string, error) {
+	fd, err := unix.Open(path, unix.O_PATH|unix.O_CLOEXEC, 0)
+	if err != nil {
+		return "", err
+	}
+	defer unix.Close(fd)
+	info, _ := os.ReadFile("/proc/self/fdinfo/" + strconv.Itoa(fd))
+	_, rest, _ := strings.Cut(string(info), "mnt_id:")
+	id, _, _ := strings.Cut(rest, "\n")
+	return id, nil
 }
 
 // RaiseFileLimit raises the limit of open files as far as the machine allows, and returns it.

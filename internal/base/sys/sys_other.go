@@ -20,6 +20,7 @@ func CreateUnnamed(string) (*os.File, error)              { return nil, errors.E
 func Owner(fs.FileInfo) (uid, gid int)                    { return -1, -1 }
 func SpaceOf(string) Space                                { return Space{} }
 func FileSystemOf(string) FileSystem                      { return OtherFS }
+func OnRootMount(string) bool                             { return false }
 func Extents(*os.File) ([]Extent, error)                  { return nil, errors.ErrUnsupported }
 func OverwritesInPlace(string) bool                       { return false }
 func DisableReadahead(*os.File) error                     { return nil }
@@ -35,7 +36,7 @@ func HungUp(int) bool                                     { return false }
 func Unread(int) int                                      { return 0 }
 func ReadNow(int, []byte) bool                            { return false }
 
-func CreatePage(string, int) ([]byte, error) { return nil, errors.ErrUnsupported }
-func UnmapPage([]byte) error                 { return nil }
-func ReadPage(string) ([]byte, error)        { return nil, errors.ErrUnsupported }
-func FileID(*os.File) (string, error)        { return "", errors.ErrUnsupported }
+func CreatePage(string, int) (*os.File, []byte, error) { return nil, nil, errors.ErrUnsupported }
+func UnmapPage([]byte) error                           { return nil }
+func OpenPage(string) (*os.File, error)                { return nil, errors.ErrUnsupported }
+func FileID(*os.File) (string, error)                  { return "", errors.ErrUnsupported }

@@ -21,7 +21,7 @@ var faults = []fault{
 	{name: "reset", single: true, inject: resets},
 	{name: "pause", single: true, inject: pause},
 	{name: "pause all", inject: pauseAll},
-	{name: "kill", inject: kill},
+	{name: "kill", single: true, inject: kill},
 	{name: "kill all", inject: killAll},
 	{name: "restart", inject: restart},
 	{name: "full disk", inject: fullDisk},

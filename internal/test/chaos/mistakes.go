@@ -3,8 +3,8 @@ package chaos
 // mistakes lists the planted bugs that a chaos run must detect (broken.go).
 var mistakes = []mistake{
 	{
-		Name:   "a shard with a hold calls itself idle",
-		Edits:  []edit{{"shard/entry.go", "s.markBusy()", ""}},
+		Name:   "the page of holds lacks one holder of a shared key",
+		Edits:  []edit{{"shard/holdlist/read.go", "if h.Deadline > clock {", "if h.Deadline > clock && (h.Terms.Limit != 2 || h.Token%2 == 0) {"}},
 		Single: true, Quiet: true,
 	},
 	{

@@ -25,7 +25,7 @@ type Config struct {
 	Single   bool          // run a single node instead of a cluster
 	Only     []string      // names of the faults to inject; empty means all
 	Workers  int           // 0 means 48
-	Quiet    bool          // run no workers at all; a single node then gets the idleFaults
+	Quiet    bool          // run no workers at all; a single node then gets the crashFaults
 	Clients  int           // 0 means 6
 	Busy     bool          // the machine has other work, so timeouts are generous
 }
@@ -135,7 +135,7 @@ func (r *run) prepare(ctx context.Context) error {
 	}
 	r.nemesis = newNemesis(r.cluster, r.watch, r.cfg.Seed, r.cfg.Clients, r.cfg.Only, r.say)
 	if r.cfg.Single && r.cfg.Quiet {
-		r.nemesis.deck = idleFaults
+		r.nemesis.deck = crashFaults
 	}
 	r.nemesis.busy, r.nemesis.grants = r.cfg.Busy, r.grants
 	if r.probe, err = r.load.newProbe(r.cluster.clientAddrs()); err != nil {

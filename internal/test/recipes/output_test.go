@@ -88,8 +88,8 @@ func TestOutputOfASingleNode(t *testing.T) {
 	example{check, manual.Blocks(t, "operating/install.md", "Package", "text")[0]}.await(t, nil)
 
 	servertest.Run(t, 0, "acquire", "k", "--lease=250s", "--addr="+s.Client)
-	s.Kill()
-	pause := manual.Blocks(t, "operating/restart.md", "After a crash", "text")[0]
+	s.CrashHost()
+	pause := manual.Blocks(t, "operating/restart.md", "The pause", "text")[0]
 	example{"ticketing status", "...\n" + pause + "...\n"}.await(t, s.Restart())
 }
 

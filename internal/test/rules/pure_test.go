@@ -15,7 +15,8 @@ var pure = map[string][]string{
 	"lease":                       {},
 	"codec":                       {},
 	"auth":                        {},
-	"shard":                       {"sync/atomic"}, // the budgets that all shards share
+	"shard":                       {"sync/atomic"},                            // the budgets that all shards share
+	"shard/holdlist":              {"unsafe", "github.com/cespare/xxhash/v2"}, // for memory that outlives the process
 	"cluster/state":               {},
 	"internal/replica":            {},
 	"cmd/ticketing/apply/plan":    {},

@@ -47,14 +47,20 @@ func StartCommand(t testing.TB, cmd *exec.Cmd) *Server {
 	s := &Server{p, t}
 	t.Cleanup(func() {
 		s.Kill()
-		removeIdlePage(cmd)
+		removeHoldPage(cmd)
 		s.checkLog()
 	})
 	return s
 }
 
-// removeIdlePage removes the file that a killed single node leaves in memory for its next start.
-func removeIdlePage(cmd *exec.Cmd) {
+// CrashHost kills a single node as a crash of its host would: its page of holds is lost, so the next start pauses.
+func (s *Server) CrashHost() {
+	s.Kill()
+	removeHoldPage(s.Cmd)
+}
+
+// removeHoldPage removes the file that a killed single node leaves in memory for its next start.
+func removeHoldPage(cmd *exec.Cmd) {
 	for _, variable := range cmd.Env {
 		dir, isState := strings.CutPrefix(variable, "STATE_DIR=")
 		if !isState || dir == "" {

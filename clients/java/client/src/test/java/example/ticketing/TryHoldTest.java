@@ -103,6 +103,7 @@ class TryHoldTest extends Rig {
     try (Server durable = new Server("MAX_HOLD=1h", "STATE_DIR=" + dir)) {
       durable.client().acquire("before-the-crash", ZERO, LONG);
       durable.kill();
+      Files.delete(dir.resolve("run")); // loses the page of holds, as a reboot does
       durable.start();
       TicketingClient locks = durable.client();
       for (Options options : List.of(DEFAULTS, DEFAULTS.waitUpTo(ofSeconds(1)))) {

@@ -1,0 +1,146 @@
+package loop
+
+import (
+	"context"
+	"errors"
+	"os"
+	"testing"
+	"time"
+
+	"ticketing.example/codec"
+	"ticketing.example/internal/statedir"
+	"ticketing.example/internal/test/need"
+	"ticketing.example/lease"
+	"ticketing.example/shard/holdlist"
+)
+
+// pageRig runs one server after another on a state directory, with a page of holds.
+type pageRig struct {
+	t                *testing.T
+	path, runtimeDir string
+	srv              *Server
+	stop             func()
+}
+
+func newPageRig(t *testing.T) *pageRig {
+	runtimeDir, err := os.MkdirTemp("/dev/shm", "ticketing-test-")
+	need.Require(t, err)
+	r := &pageRig{t: t, path: newStateDir(t), runtimeDir: runtimeDir}
+	r.start()
+	t.Cleanup(func() {
+		r.stop()
+		os.RemoveAll(runtimeDir)
+	})
+	return r
+}
+
+func (r *pageRig) start() {
+	cfg := Defaults()
+	cfg.State, cfg.Loops, cfg.MaxHold, cfg.DrainTimeout = mustOpenState(r.t, r.path), 2, 24*time.Hour, 0
+	cfg.ListenAddr, cfg.State.RuntimeDir = "127.0.0.1:0", r.runtimeDir
+	enableV3(&cfg)
+	srv, err := New(cfg)
+	if err != nil {
+		r.t.Fatal(err)
+	}
+	ctx, cancel := context.WithCancel(context.Background())
+	served := make(chan error, 1)
+	go func() { served <- srv.Serve(ctx) }()
+	r.srv, r.stop = srv, func() { cancel(); <-served; cfg.State.Close() }
+	awaitTrue(r.t, "the server is ready", srv.Ready)
+}
+
+// crash runs last while the disk fails, so that neither it nor the stop is saved. It then starts the next server.
+func (r *pageRig) crash(last func()) {
+	repair := failDiskWrites(r.t, r.path)
+	last()
+	r.stop()
+	repair()
+	r.start()
+}
+
+func (r *pageRig) wantPause(want bool) {
+	r.t.Helper()
+	if got := r.srv.pauseLeft() > 0; got != want {
+		r.t.Fatalf("the server pauses: %v, want %v; the page's error is %v", got, want, r.srv.persister.pauseReason)
+	}
+}
+
+func (r *pageRig) wantKeys(want int) {
+	r.t.Helper()
+	if got := r.srv.budgets.Keys.Used(); got != want {
+		r.t.Errorf("%d keys are held, want %d", got, want)
+	}
+}
+
+func TestHoldersGoOnAfterACrash(t *testing.T) {
+	r := newPageRig(t)
+	const owner = 7
+	dialLevel2(t, r.srv, "worker").exchange(acquireFrame(owner, 0, 2, "pool"), codec.OpGranted)
+	token := dialV3(t, r.srv).exchange(acquireFrameV3(1, 0, "three"), "A 1 0")
+	r.crash(func() {})
+	r.wantPause(false)
+	r.wantKeys(2)
+	dialLevel2(t, r.srv, "worker").exchange(codec.AppendCancel(nil, owner, "pool"), codec.OpCancelled)
+	dialV3(t, r.srv).exchange(releaseFrameV3(2, token, "three"), "R 2 0")
+	r.wantKeys(0)
+}
+
+func TestALeaseThatOnlyTheDiskHasIsOver(t *testing.T) {
+	r := newPageRig(t)
+	p := dialLevel2(t, r.srv, "worker")
+	token := p.mustAcquire(0, 5, "long")
+	p.sendExtend(token, 3600, "long")
+	p.wantReply(codec.OpExtended)
+	state, leases := mustReadFile(t, r.path+"/state"), mustReadFile(t, r.path+"/leases")
+	r.crash(func() {
+		p.exchange(codec.AppendRelease(nil, token, "long"), codec.OpReleased)
+		awaitTrue(t, "the write has failed", r.srv.persister.failing.Load)
+		need.Require(t, errors.Join(os.WriteFile(r.path+"/state", state, 0o600), os.WriteFile(r.path+"/leases", leases, 0o600)))
+	})
+	r.wantPause(false)
+	r.wantKeys(0)
+	if _, _, err := mustOpenState(t, copyAsIfCrashed(t, r.path)).Read(func(l statedir.Lock) { t.Errorf("the disk has %s, want no lock", l.Key) }); err != nil {
+		t.Fatal(err)
+	}
+}
+
+func mustReadFile(t *testing.T, path string) []byte {
+	t.Helper()
+	data, err := os.ReadFile(path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return data
+}
+
+// A panic may have damaged a shard, so that its list only seems complete.
+func TestPanicVoidsThePage(t *testing.T) {
+	r := newPageRig(t)
+	dial(t, r.srv).mustAcquire(0, 100, "k")
+	r.srv.loops[0].do(func() { panic("of a command") })
+	awaitTrue(t, "the panic is recovered", func() bool { return r.srv.panics.Load() > 0 })
+	r.crash(func() {})
+	r.wantPause(true)
+}
+
+func TestAPageThatCannotBeTrueGivesThePause(t *testing.T) {
+	for name, forge := range map[string]func(h *holdlist.Hold){
+		"a second holder":   func(h *holdlist.Hold) { h.Token-- },
+		"an unissued token": func(h *holdlist.Hold) { h.Keys, h.Token = []byte("other"), h.Token+2*tokenBlock },
+	} {
+		t.Run(name, func(t *testing.T) {
+			r := newPageRig(t)
+			key := keysOnLoop(r.srv.loops[0], 1)[0]
+			h := holdlist.Hold{Keys: []byte(key), Token: dial(t, r.srv).mustAcquire(0, 100, key), Deadline: lease.Instant(time.Minute)}
+			forge(&h)
+			r.crash(func() {
+				list := holdlist.New(r.srv.persister.page.List(1)) // that shard is idle
+				list.Add(&h)
+				list.SetComplete(true)
+			})
+			r.wantPause(true)
+			r.wantKeys(0)
+		})
+	}
+}
