@@ -55,6 +55,7 @@ func TestKubernetesSchemas(t *testing.T) {
 
 // A second pod of single.yaml would be an independent server, which grants the same keys.
 func TestServicesOfASingleServerSelectOnePod(t *testing.T) {
+	want := map[string]any{"app": "ticketing", "apps.kubernetes.io/pod-index": "0"} // no pod's name, which kustomize may change
 	services := 0
 	for document := range strings.SplitSeq(source(t, "", "deploy/kubernetes/single.yaml"), "\n---\n") {
 		var object struct {
@@ -68,8 +69,8 @@ func TestServicesOfASingleServerSelectOnePod(t *testing.T) {
 			continue
 		}
 		services++
-		if got := object.Spec.Selector["statefulset.kubernetes.io/pod-name"]; got != "ticketing-0" {
-			t.Errorf("service %d selects the pod %v, want ticketing-0", services, got)
+		if got := object.Spec.Selector; !maps.Equal(got, want) {
+			t.Errorf("service %d has the selector %v, want %v", services, got, want)
 		}
 	}
 	if services != 2 {

@@ -1,6 +1,7 @@
 package release
 
 import (
+	"fmt"
 	"regexp"
 	"strings"
 	"testing"
@@ -82,6 +83,18 @@ func TestPodmanImage(t *testing.T) {
 	if out := m.run("docker", "exec", "ticketing", "/ticketing", "inspect", "nightly"); !strings.Contains(out, "keeper") {
 		t.Errorf("the lock is lost: %s", out)
 	}
+}
+
+// The storage driver vfs gives a container a plain directory of the host's disk, which goes with the container.
+func TestPodmanImageWithoutAVolume(t *testing.T) {
+	m := bootPodman(t)
+	m.run("sh", "-ec", "podman rmi -af; mkdir /var/lib/containers-vfs; sed -i s,/tmp/storage,/var/lib/containers-vfs, /etc/containers/storage.conf; docker load -i /tmp/image.tar")
+	const check = "docker run --rm -e AUTH_SECRET=s3cret %s ticketing serve --check"
+	if out, err := m.try("sh", "-c", fmt.Sprintf(check, "")); err == nil || !strings.Contains(out, "not on a volume") {
+		t.Errorf("without a volume, the check returns %v, want a refusal that says so:\n%s", err, out)
+	}
+	m.run("sh", "-ec", fmt.Sprintf(check, "-v locks:/data"))
+	m.run("sh", "-ec", fmt.Sprintf(check, "-e STATE_DIR=/dev/null"))
 }
 
 // The commands in the header of compose.yaml give a cluster that grants locks over TLS and HTTP.

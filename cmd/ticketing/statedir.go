@@ -12,6 +12,10 @@ import (
 	"ticketing.example/server/node"
 )
 
+// noStateDir means the same as an empty STATE_DIR, which some environments cannot pass, such as a service container of
+// GitHub Actions.
+const noStateDir = "/dev/null"
+
 // addStateDir tells cfg where a single node keeps its locks: in STATE_DIR, or else in the default directory.
 func (c *serveCmd) addStateDir(cfg *node.Config, environ []string) error {
 	cfg.RuntimeDir = cmp.Or(firstDirectory(environ, "RUNTIME_DIRECTORY"), "/dev/shm")

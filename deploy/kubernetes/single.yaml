@@ -1,11 +1,11 @@
-# One server with a volume. docs/operating/kubernetes.md says how to install it.
+# One server with a volume, for Kubernetes 1.28 or later. docs/operating/kubernetes.md says how to install it.
 apiVersion: v1
 kind: Service
 metadata:
   name: ticketing
   labels: {app: ticketing}
 spec:
-  selector: {app: ticketing, statefulset.kubernetes.io/pod-name: ticketing-0}
+  selector: {app: ticketing, apps.kubernetes.io/pod-index: "0"}
   ports:
     - {name: client, port: 5225}
 ---
@@ -15,7 +15,7 @@ metadata:
   name: ticketing-http # answers once settings.yaml is applied
   labels: {app: ticketing}
 spec:
-  selector: {app: ticketing, statefulset.kubernetes.io/pod-name: ticketing-0}
+  selector: {app: ticketing, apps.kubernetes.io/pod-index: "0"}
   ports:
     - {name: http, port: 5270, appProtocol: tcp} # by its name, Istio would read TLS as plain HTTP
 ---

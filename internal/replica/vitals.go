@@ -57,6 +57,7 @@ const (
 	NoDirectory Volatility = "no_directory"
 	InMemory    Volatility = "memory"
 	OnOverlay   Volatility = "overlay"
+	InContainer Volatility = "container"
 )
 
 // VolatileCure cites the manual, because the move to a disk can itself lose the locks.
@@ -66,11 +67,13 @@ const VolatileCure = "set it to a directory on a persistent disk or volume; see 
 func (v Volatility) Predicate() string {
 	switch v {
 	case NoDirectory:
-		return "is empty"
+		return "is /dev/null or empty"
 	case InMemory:
 		return "is in memory (tmpfs)"
 	case OnOverlay:
 		return "is on an overlay, as in a container without a volume"
+	case InContainer:
+		return "is part of the container, and not on a volume"
 	}
 	return "is not persistent" // a value of a later release
 }

@@ -173,6 +173,10 @@ func archive(binary, licences string, modified time.Time) ([]byte, error) {
 			return nil, err
 		}
 	}
+	// By this mark the server knows that / is a container's, and refuses to keep its locks there.
+	if err := add(tar.Header{Name: ".ticketing-image", Typeflag: tar.TypeReg, Mode: 0o644}, nil); err != nil {
+		return nil, err
+	}
 	// A new volume that is mounted at /data inherits this owner.
 	if err := add(tar.Header{Name: "data/", Typeflag: tar.TypeDir, Mode: 0o700, Uid: user, Gid: user}, nil); err != nil {
 		return nil, err

@@ -113,7 +113,7 @@ func Run(ctx context.Context, cfg Config) error {
 // run opens the node's ports and data, serves, and closes the ports. stop delivers the first SIGTERM or SIGINT.
 func (n *node) run(ctx context.Context, stop <-chan os.Signal) error {
 	cfg := &n.Config
-	if err := n.refuseDirectory(); err != nil {
+	if err := n.refuseStart(); err != nil {
 		return err
 	}
 	n.certificates.init(cfg)

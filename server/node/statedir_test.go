@@ -116,6 +116,7 @@ func TestFullStateDir(t *testing.T) {
 	}{{syscall.SIGKILL, -1}, {syscall.SIGTERM, 0}} {
 		s.Signal(end.signal)
 		s.Exits(end.code)
+		s.CrashHost() // so that only the disk has the locks
 		fill()
 		servertest.Run(t, 0, "serve", "--check", "--state-dir="+dir)
 		s.Server = s.Restart()
@@ -148,7 +149,7 @@ func TestStateDirWithoutMemoryMaps(t *testing.T) {
 		}
 		key := fmt.Sprint("key-", life)
 		held[key] = mustKeep(t, s.client(), key)
-		s.Kill()
+		s.CrashHost()
 	}
 }
 
@@ -163,7 +164,7 @@ func TestStateDirErrors(t *testing.T) {
 		dir:         "STATE_DIR " + dir + ": another server uses it: stop that server, or use another directory",
 		damaged:     `STATE_DIR ` + damaged + `: its file "state" is damaged or incomplete: `,
 		"/proc/no":  "STATE_DIR /proc/no: ",
-		"/dev/null": "use a directory",
+		"/dev/zero": "use a directory",
 	} {
 		if stderr := failsToStart(t, command(t, nil, "--state-dir="+path), 1); !strings.Contains(stderr, want) {
 			t.Errorf("with --state-dir=%s, stderr is %q, want it to contain %q", path, stderr, want)

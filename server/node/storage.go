@@ -7,23 +7,25 @@ import (
 	"path/filepath"
 	"strconv"
 	"syscall"
+	"time"
 
 	"ticketing.example/cluster"
 	"ticketing.example/internal/base/files"
 	"ticketing.example/internal/base/inflight"
 	"ticketing.example/internal/config/setting"
+	"ticketing.example/internal/replica"
 	"ticketing.example/internal/statedir"
 )
 
 // StateDirAdvice says how to do without the default directory.
-const StateDirAdvice = "set STATE_DIR to a directory for the locks, or empty it (STATE_DIR=) to forget them at each stop"
+const StateDirAdvice = "set STATE_DIR to a directory for the locks, or to /dev/null to forget them at each stop"
 
 // maxExactToken is the greatest token up to which a double has every integer.
 const maxExactToken = 1 << 53
 
 // CheckStorage returns the error that a start would get from the node's directory. It changes nothing.
 func (c *Config) CheckStorage() error {
-	err := c.refuseDirectory()
+	err := c.refuseStart()
 	switch {
 	case err != nil:
 	case c.Cluster != nil:
@@ -42,7 +44,30 @@ func (c *Config) directory() (name, dir string) {
 	return "STATE_DIR", c.State
 }
 
-// refuseDirectory refuses a directory that works, but would give wrong results. It must precede each write there.
+// refuseStart refuses a directory or a clock that would give wrong results. It must precede each write to the directory.
+func (c *Config) refuseStart() error {
+	if err := c.refuseDirectory(); err != nil {
+		return err
+	}
+	return c.refuseUnsetClock(time.Now())
+}
+
+// refuseUnsetClock refuses a single node whose first token would come from a clock that is not set.
+func (c *Config) refuseUnsetClock(now time.Time) error {
+	clockErr := replica.CheckClock(now)
+	if clockErr == nil || c.Cluster != nil || c.Server.FirstToken != 0 {
+		return nil
+	}
+	if c.State != "" {
+		stored, err := statedir.LastToken(c.State)
+		if err != nil || stored != 0 { // opening the directory reports that error
+			return nil
+		}
+	}
+	return clockErr
+}
+
+// refuseDirectory refuses a directory that works, but would give wrong results.
 func (c *Config) refuseDirectory() error {
 	_, dir := c.directory()
 	if dir == "" {
@@ -63,7 +88,7 @@ func (c *Config) refuseVolatile() error {
 		return nil
 	}
 	name, dir := c.directory()
-	stored, cure := "state", "mount a volume there, or use another directory; or set STATE_DIR= to store nothing"
+	stored, cure := "state", "mount a volume there, or use another directory; or set STATE_DIR=/dev/null to store nothing"
 	if c.Cluster != nil {
 		stored, cure = "wal", "mount a volume there, or use another directory; only for tests, set ALLOW_INSECURE=true"
 	}
@@ -74,8 +99,8 @@ func (c *Config) refuseVolatile() error {
 	return setting.Refuse(name, dir, "it "+volatility.Predicate()+", so this node could forget its locks, and grant held keys again: "+cure)
 }
 
-// refuseHighTokens keeps an earlier run in the default directory from overriding a FIRST_TOKEN that was chosen for a
-// fence of doubles.
+// refuseHighTokens keeps a stored counter of 19 digits in the default directory from overriding a FIRST_TOKEN that was
+// chosen for a fence of doubles.
 func (c *Config) refuseHighTokens() error {
 	first := c.Server.FirstToken
 	if !c.StateIsDefault || first == 0 || first >= maxExactToken {

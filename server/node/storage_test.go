@@ -1,6 +1,7 @@
 package node
 
 import (
+	"crypto/rand"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -8,9 +9,11 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"time"
 
 	"ticketing.example/internal/test/need"
 	"ticketing.example/internal/test/servertest"
+	"ticketing.example/loop"
 )
 
 // plainServe returns `ticketing serve` without STATE_DIR, for a user with this home.
@@ -127,15 +130,66 @@ func TestUnusableDefaultStateDir(t *testing.T) {
 	wantRefusal(t, 1, plainServe(t, os.DevNull), "/dev/null/.local/state/ticketing/", StateDirAdvice)
 }
 
-func TestLowFirstTokenAfterAPlainRun(t *testing.T) {
+func TestLowFirstTokenBelowAStoredCounterOf19Digits(t *testing.T) {
 	t.Parallel()
 	home, addr := servertest.StateDir(t), "LISTEN_ADDR="+servertest.FreeAddr()
 	for range 2 {
 		start(t, plainServe(t, home, addr, "FIRST_TOKEN=1")).stop()
 	}
 	start(t, plainServe(t, home, addr)).stop()
+	start(t, plainServe(t, home, addr, "FIRST_TOKEN=1")).stop() // the step before a downgrade
+	start(t, plainServe(t, home, addr, "FIRST_TOKEN=1800000000000000000")).stop()
 	wantRefusal(t, 2, plainServe(t, home, addr, "FIRST_TOKEN=9007199254740991"), "FIRST_TOKEN", home+"/.local/state/ticketing/")
 	start(t, plainServe(t, home, addr, "FIRST_TOKEN=9007199254740992")).stop()
+}
+
+func TestUnsetClock(t *testing.T) {
+	t.Parallel()
+	used := servertest.StateDir(t)
+	start(t, servertest.Command(servertest.Program(t), "STATE_DIR="+used)).stop()
+	set := time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
+	unset := set.Add(-time.Second)
+	for name, c := range map[string]struct {
+		cfg     Config
+		now     time.Time
+		refused bool
+	}{
+		"no directory":     {Config{}, unset, true},
+		"a new directory":  {Config{State: t.TempDir() + "/new"}, unset, true},
+		"a set clock":      {Config{}, set, false},
+		"a stored counter": {Config{State: used}, unset, false},
+		"FIRST_TOKEN":      {Config{Server: loop.Config{FirstToken: 1}}, unset, false},
+	} {
+		if err := c.cfg.refuseUnsetClock(c.now); (err != nil) != c.refused {
+			t.Errorf("%s: the error is %v, want one: %v", name, err, c.refused)
+		}
+	}
+}
+
+func TestTokensOfASingleNode(t *testing.T) {
+	t.Parallel()
+	const advice = "the tokens are ahead of the clock"
+	run := func(settings ...string) (token uint64, isAhead bool) {
+		s := start(t, servertest.Command(servertest.Program(t), settings...))
+		ticket, err := s.client().Acquire(t.Context(), rand.Text(), 0)
+		if err != nil {
+			t.Fatal(err)
+		}
+		s.stop()
+		return ticket.Token(), strings.Contains(s.Log.String(), advice)
+	}
+	dir, last := "STATE_DIR="+servertest.StateDir(t), uint64(0)
+	for _, setting := range []string{"STATE_DIR=/dev/null", "STATE_DIR=/dev/null", dir, dir} {
+		token, isAhead := run(setting)
+		if token <= last || token > maxExactToken || isAhead {
+			t.Errorf("%s: the token is %d, and logged as ahead: %v; want %d..2^53, and false", setting, token, isAhead, last+1)
+		}
+		last = token
+	}
+	last, _ = run(dir, "FIRST_TOKEN=1800000000000000000")
+	if token, isAhead := run(dir); token <= last || !isAhead {
+		t.Errorf("the token is %d, and logged as ahead: %v; want more than the stored %d, and true", token, isAhead, last)
+	}
 }
 
 func TestVolumeThatAMemberHasLeft(t *testing.T) {

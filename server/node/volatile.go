@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"ticketing.example/cluster"
+	"ticketing.example/internal/base/files"
 	"ticketing.example/internal/base/inflight"
 	"ticketing.example/internal/base/sys"
 	"ticketing.example/internal/replica"
@@ -53,5 +54,17 @@ func (c *Config) volatility() replica.Volatility {
 	case sys.OverlayFS:
 		return replica.OnOverlay
 	}
+	if isInOurImage() && sys.OnRootMount(dir) { // storage drivers such as vfs, btrfs and zfs use no overlay
+		return replica.InContainer
+	}
 	return ""
+}
+
+// imageMark is a file that only our container image has (release/image). The marks of container engines prove nothing:
+// virtual machines that are made from an image have them too.
+const imageMark = "/.ticketing-image"
+
+func isInOurImage() bool {
+	found, _ := files.Exists(imageMark) // in doubt, the directory counts as persistent
+	return found
 }

@@ -2,12 +2,14 @@ package node
 
 import (
 	"os"
+	"os/exec"
 	"strings"
 	"syscall"
 	"testing"
 
 	"golang.org/x/sys/unix"
 
+	"ticketing.example/internal/base/sys"
 	"ticketing.example/internal/test/need"
 	"ticketing.example/internal/test/servertest"
 )
@@ -54,7 +56,7 @@ func wantVolatileStateDir(t *testing.T, reason, parent string) {
 	t.Helper()
 	const open = "LISTEN_ADDR=0.0.0.0:0"
 	dir := "STATE_DIR=" + parent + "/new"
-	wantRefusal(t, 2, servertest.Command(servertest.Program(t), open, dir, "ALLOW_INSECURE=true"), reason, "a volume", "STATE_DIR= ")
+	wantRefusal(t, 2, servertest.Command(servertest.Program(t), open, dir, "ALLOW_INSECURE=true"), reason, "a volume", "STATE_DIR=/dev/null ")
 	wantEmpty(t, parent)
 	wantVolatile(t, "", dir)
 	wantVolatile(t, "STATE_DIR "+reason, open, dir)
@@ -66,9 +68,10 @@ func TestVolatileNode(t *testing.T) {
 	}
 	const open = "LISTEN_ADDR=0.0.0.0:0"
 	wantVolatile(t, "")
-	wantVolatile(t, "STATE_DIR is empty", open)
-	wantVolatile(t, "STATE_DIR is empty", "HTTP_ADDR=0.0.0.0:0")
-	wantVolatile(t, "STATE_DIR is empty", "V3_ADDR=0.0.0.0:0")
+	wantVolatile(t, "STATE_DIR is /dev/null or empty", open)
+	wantVolatile(t, "STATE_DIR is /dev/null or empty", open, "STATE_DIR=/dev/null")
+	wantVolatile(t, "STATE_DIR is /dev/null or empty", "HTTP_ADDR=0.0.0.0:0")
+	wantVolatile(t, "STATE_DIR is /dev/null or empty", "V3_ADDR=0.0.0.0:0")
 
 	memory, link := mount(t, "tmpfs", ""), t.TempDir()+"/link"
 	if err := os.Symlink(memory, link); err != nil {
@@ -111,5 +114,35 @@ func TestVolatileNode(t *testing.T) {
 				t.Errorf("with %q, the log contains %q: %v, want %v; the log is:\n%s", settings, warning, got, c.warns, log)
 			}
 		}
+	}
+}
+
+// Some storage drivers give a container a directory of the host's disk, and a volume is another one of that disk.
+func TestImageWithoutAVolume(t *testing.T) {
+	if !servertest.Isolate(t) {
+		return
+	}
+	root, volume := t.TempDir(), t.TempDir()
+	if sys.FileSystemOf(root) != sys.OtherFS {
+		need.Missing(t, "TMPDIR is not on a disk")
+	}
+	need.Require(t, exec.Command("install", "-m755", servertest.Program(t), root+"/ticketing").Run())
+	for dir, source := range map[string]string{"/proc": "/proc", "/volume": volume} {
+		need.Require(t, os.Mkdir(root+dir, 0o755))
+		need.Require(t, unix.Mount(source, root+dir, "", unix.MS_BIND|unix.MS_REC, ""))
+		t.Cleanup(func() { unix.Unmount(root+dir, unix.MNT_DETACH) })
+	}
+	serve := func(dir string) *exec.Cmd {
+		cmd := servertest.Command("/ticketing", "LISTEN_ADDR=0.0.0.0:0", "ALLOW_INSECURE=true", "STATE_DIR="+dir)
+		cmd.Dir, cmd.SysProcAttr = "/", &syscall.SysProcAttr{Chroot: root}
+		return cmd
+	}
+	need.Require(t, os.WriteFile(root+"/.dockerenv", nil, 0o644))
+	start(t, serve("/old")).stop() // as in a virtual machine
+
+	need.Require(t, os.WriteFile(root+imageMark, nil, 0o644))
+	wantRefusal(t, 2, serve("/data/new"), "not on a volume", "STATE_DIR=/dev/null")
+	for _, dir := range []string{"/volume/new", "/old", "/dev/null"} {
+		start(t, serve(dir)).stop()
 	}
 }

@@ -11,9 +11,10 @@ func TestStateDirOfThePackage(t *testing.T) {
 	host, check := s.hosts[1], strings.TrimSpace(blocks(t, "install.md", "Package")[1])
 	host.run("systemctl start ticketing; ticketing lock k -- true")
 
-	host.run("sleep 1; systemctl kill --signal=KILL ticketing")
+	host.run("ticketing acquire held; systemctl kill --signal=KILL ticketing")
 	host.eventually("journalctl -u ticketing | grep 'unclean shutdown'")
-	host.run("journalctl -u ticketing", "no key was held")
+	host.run("journalctl -u ticketing", "all locks are restored")
+	host.fails("ticketing lock held --wait=0s -- true", "timed out")
 	host.run("ticketing lock k -- true")
 
 	const unitsLimit = "may write only to /var/lib/ticketing"
@@ -35,4 +36,17 @@ func TestStateDirOfThePackage(t *testing.T) {
 	host.run(use("/srv/locks")+check, "^ok: ")
 	host.run("ticketing lock k --keep=1h -- true; systemctl restart ticketing")
 	host.fails("ticketing lock k --wait=0s -- true", "timed out")
+}
+
+// A new file system belongs to root, until systemd gives it to the service at its start.
+func TestFreshVolume(t *testing.T) {
+	const mountVolume = `volume=$(mktemp -d -p /var/lib); chmod 755 $volume; mkdir -m 700 $volume/lost+found
+		mkdir -p /var/lib/ticketing; mount --bind $volume /var/lib/ticketing`
+	s := newSite(t, 1, 2, 3)
+	s.each(first, mountVolume)
+	single := s.hosts[1]
+	single.run(strings.TrimSpace(blocks(t, "install.md", "Package")[1]), "^ok: ")
+	single.run("ticketing lock k -- true; systemctl stop ticketing; umount /var/lib/ticketing; " + mountVolume)
+
+	s.run(prepare+three+"; "+apply, allServe)
 }

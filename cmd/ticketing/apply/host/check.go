@@ -10,12 +10,14 @@ import (
 	"maps"
 	"os"
 	"os/exec"
+	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
 	"syscall"
 
 	"ticketing.example/cmd/ticketing/prepare"
+	"ticketing.example/internal/base/sys"
 )
 
 // This file validates a bundle, the configuration files that "cluster prepare" generated for this node, before
@@ -89,10 +91,27 @@ func (h *Host) check() (warnings []string, err error) {
 		h.queryPeers(settings, obs.MemberID)
 	}
 	settings["LOG_FORMAT"], settings["LOG_LEVEL"] = "json", "warn"
-	if h.NoStart { // the data directory may still have a single server's state, which is imported later
+	// With NoStart, the data directory may still have a single server's state, which is imported later.
+	if h.NoStart || h.isFreshVolume(obs.unit, settings["CLUSTER_DATA_DIR"]) {
 		settings["CLUSTER_DATA_DIR"], settings["STATE_DIR"] = noDataDir, ""
 	}
 	return h.runCheck(obs.unit, settings)
+}
+
+// isFreshVolume reports whether dir is the unit's StateDirectory, is empty, and still belongs to another user. The
+// service's user cannot check it, but systemd gives it to that user at the start.
+func (h *Host) isFreshVolume(u unit, dir string) bool {
+	if filepath.Clean(dir) != filepath.Join("/var/lib", u["StateDirectory"]) {
+		return false
+	}
+	info, statErr := os.Stat(dir)
+	entries, readErr := os.ReadDir(dir)
+	if statErr != nil || readErr != nil {
+		return false
+	}
+	owner, _ := sys.Owner(info)
+	hasFiles := slices.ContainsFunc(entries, func(e os.DirEntry) bool { return e.Name() != "lost+found" })
+	return owner != int(h.account.Uid) && !hasFiles
 }
 
 func (h *Host) runCheck(u unit, settings prepare.Settings) (warnings []string, err error) {

@@ -61,7 +61,7 @@ type unit map[string]string
 
 func showUnit() (unit, error) {
 	out, err := runWithTimeout("systemctl", "show", unitName, "--property=LoadState,ActiveState,SubState,UnitFileState,MainPID,InvocationID,"+
-		"User,Group,Environment,EnvironmentFiles,LimitNOFILE,ExecMainStartTimestamp,ExecMainStartTimestampMonotonic")
+		"User,Group,Environment,EnvironmentFiles,LimitNOFILE,StateDirectory,ExecMainStartTimestamp,ExecMainStartTimestampMonotonic")
 	u := unit{}
 	for line := range strings.Lines(out) {
 		name, value, _ := strings.Cut(line, "=")
