@@ -148,7 +148,7 @@ func appendV3Result(dst []byte, r *Result) []byte {
 		return appendV3Head(dst, Op(r.Tag), 0, r.ID)
 	case StatusTimedOut, StatusUnavailable:
 		return appendV3Head(dst, OpTimeout, 0, r.ID)
-	case StatusBusy, StatusUnsupported:
+	case StatusBusy:
 		return appendV3Head(dst, OpBusy, 0, r.ID)
 	case StatusNotHeld:
 		return appendV3Head(dst, OpNotHeld, 0, r.ID)

@@ -77,11 +77,6 @@ func Unavailable() Order {
 	return reply(func(f Frame) []byte { return answer(codec.StatusUnavailable, f) })
 }
 
-// Unsupported answers that a member of the cluster does not support the request (V).
-func Unsupported() Order {
-	return reply(func(f Frame) []byte { return answer(codec.StatusUnsupported, f) })
-}
-
 func answer(status codec.Status, f Frame) []byte {
 	encoder := codec.Wire{Protocol: codec.Protocol1Extended}
 	return encoder.AppendResult(nil, &codec.Result{Status: status, ID: f.ID, Keys: []byte(f.Key)})

@@ -36,8 +36,11 @@ type attempt struct {
 
 func (f Frame) keys() []string { return strings.Split(f.Key, " ") }
 
+// defaultMaxHold is the default of a real server.
+const defaultMaxHold = 24 * time.Hour
+
 func newTable() *table {
-	return &table{queues: make(map[string][]*attempt), grants: make(map[string]int)}
+	return &table{queues: make(map[string][]*attempt), grants: make(map[string]int), maxHold: defaultMaxHold}
 }
 
 // acquire queues an attempt, and grants it at once if possible (protocol §3).
@@ -192,7 +195,7 @@ func (t *table) cancel(c *Conn, f Frame, send func([]byte)) {
 	send(answer(codec.StatusCancelled, f))
 }
 
-// MaxHold sets MAX_HOLD, the longest total time of an extended hold. The default, 0, disables lease extensions.
+// MaxHold sets MAX_HOLD, the longest total time of an extended hold. The default is 24 h; 0 disables lease extensions.
 func (s *Server) MaxHold(d time.Duration) {
 	t := s.table
 	t.mu.Lock()

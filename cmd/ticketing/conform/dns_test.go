@@ -104,7 +104,6 @@ func (n *namedServer) start(withTLS bool) {
 		wraps = append(wraps, func(conn net.Conn) net.Conn { return tls.Server(conn, n.config.Load()) })
 	}
 	n.s = n.server(wraps...)
-	n.s.MaxHold(time.Hour)
 	n.publish()
 	q.Addresses = []string{strings.Replace(n.s.addr, "127.0.0.1", n.host, 1)}
 	n.openJobs(q)

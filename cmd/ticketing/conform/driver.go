@@ -44,11 +44,11 @@ type request struct {
 	Shared   bool    `json:"shared,omitempty"`
 	LongWait seconds `json:"long_wait,omitempty"`
 
-	// run, which also takes the fields of acquire
+	// hold and job, which also take the fields of acquire
 	Keys []string `json:"keys,omitempty"`
 	Keep seconds  `json:"keep,omitempty"` // how long the keys stay locked after the work
 
-	Form string `json:"form,omitempty"` // job: hold, try_hold, lock, lead or candidate
+	Form string `json:"form,omitempty"` // job: hold, try_hold, lead or candidate
 	Step string `json:"step,omitempty"` // step: the work's next action; Call is the job's ID
 
 	Interval *seconds `json:"interval,omitempty"` // job: the time between two calls of a candidate's work

@@ -14,9 +14,9 @@ func (r *run) acquireExtended(key string, lease seconds) *call {
 	return r.dispatch(request{Do: "acquire", Key: &key, Wait: &wait, Lease: &lease, Budget: &budget, Extend: true}, "acquire with extend")
 }
 
-// extendingServer starts a server that allows lease extensions, and answers the first ones as orders prescribes.
+// extendingServer starts a server that answers the first lease extensions as orders prescribes.
 func (r *run) extendingServer(orders ...scripted.Order) *server {
-	s := r.serverWithMaxHold()
+	s := r.server()
 	s.Otherwise(inSequence(codec.OpExtend, orders...))
 	return s
 }
@@ -81,7 +81,9 @@ var extensionCases = []Case{
 		Rule: "protocol.md §4.6",
 		Why:  "It closes the connection on which it is asked to extend a lease. All other calls on it would be lost.",
 		run: func(r *run) {
-			s := r.serve()
+			s := r.server()
+			s.MaxHold(0)
+			r.open(s.addr)
 			s.holdFirst("waiting", time.Second)
 			waiting := r.acquire("waiting")
 			r.awaitFirst(s, codec.OpAcquire, "waiting")
@@ -108,7 +110,7 @@ var extensionCases = []Case{
 		Rule: "client-rules.md §5.2",
 		Why:  "Threads that share a connection read in turns. If each leaves it to the other, the lease expires during the work.",
 		run: func(r *run) {
-			s := r.serverWithMaxHold()
+			s := r.server()
 			var waiting atomic.Uint64 // the owner ID of the second acquire
 			s.Otherwise(scripted.Choose(func(f scripted.Frame) scripted.Order {
 				switch {

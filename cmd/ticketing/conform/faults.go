@@ -149,7 +149,7 @@ var faultCases = []Case{
 		Rule: "client-rules.md §4",
 		Why:  "Otherwise its next short wait is over before it has reached the server that is up.",
 		run: func(r *run) {
-			s := r.serverWithMaxHold()
+			s := r.server()
 			var toRefuse atomic.Int64
 			toRefuse.Store(math.MaxInt64)
 			var addresses []string

@@ -135,7 +135,7 @@ var holdCases = []Case{
 		Rule: "client-rules.md §2.13",
 		Why:  "A host that has vanished closes no connection, and the cluster has a new leader within seconds.",
 		run: func(r *run) {
-			old, next := r.serverWithMaxHold(), r.serverWithMaxHold()
+			old, next := r.server(), r.server()
 			old.Otherwise(on(codec.OpAcquire, scripted.Hang()))
 			r.openLevel2("", old.addr, next.addr)
 			r.hold(request{}, 1200, 30).wantWithin(9*time.Second, granted)

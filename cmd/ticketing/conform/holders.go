@@ -68,7 +68,7 @@ var holderCases = []Case{
 		Why:  "A line break would end the frame.",
 		run: func(r *run) {
 			for _, name := range []string{"a\nb", strings.Repeat("é", codec.MaxName/2+1)} {
-				s := r.serverWithMaxHold()
+				s := r.server()
 				r.openJobs(request{Addresses: []string{s.addr}})
 				r.hold(request{Name: name}, 30, 30).want(notExecuted)
 				if r.acquires("k") > 0 {

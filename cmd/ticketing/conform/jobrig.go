@@ -72,7 +72,7 @@ type job struct {
 
 // newJob opens the client, and a server with level 2 of the protocol extensions. f selects the client's API.
 func (r *run) newJob(f form) *job {
-	j := r.jobOn(r.serverWithMaxHold(), f)
+	j := r.jobOn(r.server(), f)
 	j.server.Otherwise(scripted.Choose(j.nextAnswer))
 	j.differences = r.openFor(f, request{Addresses: []string{j.server.addr}})
 	return j

@@ -259,18 +259,39 @@ var jobCases = []Case{
 		}, formHold),
 	},
 	{
-		Name: "a second keep does not count on the lease that the first has shortened",
-		Rule: "client-rules.md §9.1",
-		Why:  "It would succeed, and the key would be free at the end of the first keep.",
+		Name: "a keep above MAX_HOLD is refused, even if the lease would cover it",
+		Rule: "client-rules.md §5.4, §8.2",
+		Why:  "Without an extension, the server never learns that the job is done, and the client never learns of a freed key.",
 		run: func(r *run) {
 			j := r.newJob(formHold)
 			j.server.MaxHold(100 * time.Second)
+			j.begin(request{Keep: 200}, 250)
+			j.queue(request{Step: stepReturn}) // for a client that runs the work
+			j.want(notExecuted)
+			j.wantMessage("MAX_HOLD")
+			if r.acquires("k") > 0 {
+				r.fail("an acquire has arrived")
+			}
+
+			j = r.newJob(formHold)
+			j.server.MaxHold(100 * time.Second)
 			j.begin(request{}, 250)
-			j.wantStep(request{Step: stepKeep, Keep: 90}, done)
-			j.model, _ = j.after(keepConfirmed)
-			_, result := j.after(keepTooLong)
-			j.wantStep(request{Step: stepKeep, Keep: 200}, result) // above MAX_HOLD, but within the original lease
+			j.wantStep(request{Step: stepKeep, Keep: 200}, notExecuted)
 			j.end(stepReturn, done)
+			j.awaitFree("k")
+		},
+	},
+	{
+		Name: "a keep in the last second of MAX_HOLD releases the key",
+		Rule: "client-rules.md §5.4",
+		Why:  "No extension is possible, and the lease would lock the key for much longer than the keep time.",
+		run: func(r *run) {
+			j := r.newJob(formHold)
+			j.server.MaxHold(3 * time.Second)
+			j.begin(request{Keep: 3, Wait: new(seconds)}, 250)
+			j.step(request{Step: stepSleep, Wait: new(seconds(2.2))})
+			j.end(stepReturn, done)
+			j.awaitFree("k")
 		},
 	},
 }

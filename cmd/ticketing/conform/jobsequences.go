@@ -27,7 +27,7 @@ var workCalls = map[event]struct {
 	answers []scripted.Order // nil: the answer does not matter
 }{
 	keepConfirmed:     {stepKeep, keepTime, []scripted.Order{scripted.Honest()}},
-	keepTooLong:       {stepKeep, 7200, nil},
+	keepTooLong:       {stepKeep, 2 * 24 * 3600, nil},
 	keepRefused:       {stepKeep, keepTime, []scripted.Order{denied}},
 	keepNotHeld:       {stepKeep, keepTime, []scripted.Order{scripted.Freed()}},
 	keepUnanswered:    {stepKeep, keepTime, unanswered},
@@ -88,9 +88,7 @@ func (j *job) expire() {
 	j.setAnswers(stepRelease, scripted.Then(scripted.Hold(scripted.Honest()), scripted.Released()))
 	frames := j.server.Frames()
 	lease := shortLease.duration()
-	if !j.isLock() {
-		lease -= lease / 10 // the other forms stop the work this much before the lease ends
-	}
+	lease -= lease / 10 // the work is stopped this much before the lease ends
 	time.Sleep(time.Until(frames[len(frames)-1].At.Add(lease)))
 	if j.step(request{Step: stepLook}).Held {
 		j.r.fail("the ticket is held %v after its last renewal, with a lease of %v", lease, shortLease.duration())
@@ -244,9 +242,6 @@ func tableCases() (all []Case) {
 // runSequences first asks the client under test for its declared deviations from the table.
 func (r *run) runSequences(m model, first event) {
 	m.differences = r.openJobs(request{Addresses: []string{unreachable}})
-	if m.isLock() && m.has(noLockForm) {
-		return
-	}
 	for i, s := range sequences(m, first) {
 		var kind request
 		if m.call == formHold.call {

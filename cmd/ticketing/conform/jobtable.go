@@ -76,27 +76,23 @@ var transitions = []transition{
 // A driver may declare these deviations from the table, which published clients have. §9.8 describes each.
 const (
 	heldAfterKeep      = "held_after_keep"
-	lockRepeatsError   = "lock_repeats_error"
 	cancelEndsHeld     = "cancel_ends_held"
-	lockCancelsWait    = "lock_cancels_wait"
 	stopsByException   = "stops_by_exception"
 	noCancel           = "no_cancel"
-	noLockForm         = "no_lock_form"
 	firstEndCounts     = "first_end_counts"
 	releaseReportsLoss = "release_reports_loss"
 	interruptEndsLead  = "interrupt_ends_lead"
 )
 
 var knownDifferences = []string{
-	heldAfterKeep, lockRepeatsError, cancelEndsHeld, lockCancelsWait,
-	stopsByException, noCancel, noLockForm, firstEndCounts, releaseReportsLoss, interruptEndsLead,
+	heldAfterKeep, cancelEndsHeld, stopsByException, noCancel, firstEndCounts, releaseReportsLoss, interruptEndsLead,
 }
 
 type differences []string
 
 func (d differences) has(name string) bool { return slices.Contains(d, name) }
 
-// form is the client API that runs the work: hold, try_hold, lock (the block form of acquire) or lead (leader election).
+// form is the client API that runs the work: hold, try_hold or lead (leader election).
 type form struct {
 	call  string
 	keeps bool // the call has the keep option
@@ -105,16 +101,12 @@ type form struct {
 var (
 	formHold     = form{call: "hold"}
 	formHoldKeep = form{call: "hold", keeps: true}
-	formLock     = form{call: "lock"}
-	formLockKeep = form{call: "lock", keeps: true}
 	formLead     = form{call: "lead"}
 	formTry      = form{call: "try_hold"}
 	formTryKeep  = form{call: "try_hold", keeps: true}
 
-	forms = []form{formHold, formHoldKeep, formLock, formLead} // those that play the whole table
+	forms = []form{formHold, formHoldKeep, formLead} // those that play the whole table
 )
-
-func (f form) isLock() bool { return f.call == formLock.call }
 
 func (f form) String() string {
 	if f.keeps {
@@ -151,11 +143,10 @@ type model struct {
 	differences
 	state state
 
-	stopSignals  int // how often the work may have been told to stop
-	cancelled    bool
-	mayHaveKept  bool
-	expired      bool // the lease expired by the client's clock, but the server would confirm a release
-	lossReported bool // the work's own release has reported the loss
+	stopSignals int // how often the work may have been told to stop
+	cancelled   bool
+	mayHaveKept bool
+	expired     bool // the lease expired by the client's clock, but the server would confirm a release
 }
 
 func (m model) possibleEvents() (all []event) {
@@ -191,26 +182,23 @@ func (m model) after(e event) (model, string) {
 	m.cancelled = m.cancelled || e == cancellation
 	m.mayHaveKept = m.mayHaveKept || e == keepConfirmed || e == keepUnanswered
 	m.expired = m.expired || e == expiry
-	releaseFoundLoss := t.result == notHeld && (e == releaseNotHeld || e == releaseAgain)
-	m.lossReported = m.lossReported || releaseFoundLoss
 	return m, t.result
 }
 
 // held reports whether the ticket should say that it is held.
 func (m model) held() bool {
-	if m.cancelled && m.has(cancelEndsHeld) && !m.isLock() {
+	if m.cancelled && m.has(cancelEndsHeld) {
 		return false
 	}
 	return m.state == stateHeld || m.has(heldAfterKeep) && slices.Contains(unreleased, m.state)
 }
 
 // possibleEndings returns the steps that can end the work. stepStop needs exactly one stop signal, from a cancel
-// or a loss. A loss counts only in hold and lead, and only if no keep may have been executed.
+// or a loss. A loss counts only if no keep may have been executed.
 func (m model) possibleEndings() []string {
 	lost := m.state == stateLost
-	lossCounts := !m.isLock() && !m.mayHaveKept
 	stoppedByCancel := m.cancelled && !lost
-	stoppedByLoss := !m.cancelled && lost && lossCounts
+	stoppedByLoss := !m.cancelled && lost && !m.mayHaveKept
 	if m.stopSignals == 1 && (stoppedByCancel || stoppedByLoss) {
 		return []string{stepReturn, stepFail, stepStop}
 	}
@@ -219,7 +207,7 @@ func (m model) possibleEndings() []string {
 
 // mayBeUnfinished reports whether work that returns must not count as done, because it was cancelled (§9.3).
 func (m model) mayBeUnfinished() bool {
-	if m.has(stopsByException) || m.isLock() && m.has(lockCancelsWait) {
+	if m.has(stopsByException) {
 		return false
 	}
 	return m.keeps && m.cancelled && !m.mayHaveKept
@@ -232,13 +220,6 @@ func (m model) mayOutlastExpiry() bool { return m.expired && m.mayHaveKept }
 func (m model) sendsKeep(end string) bool {
 	finished := end == stepReturn && !m.mayBeUnfinished()
 	return m.keeps && finished && slices.Contains(protected, m.state)
-}
-
-// lockHidesLoss reports whether the form lock succeeds after a loss.
-func (m model) lockHidesLoss() bool {
-	serverConfirmsRelease := m.expired && !m.mayOutlastExpiry()
-	onlyWorkGetsError := m.lossReported && !m.has(lockRepeatsError)
-	return serverConfirmsRelease || onlyWorkGetsError
 }
 
 // finalRequest returns what the client sends when the work has ended: stepKeep, stepRelease or "".
@@ -266,11 +247,9 @@ func (m model) outcome(end string, failed bool) string {
 		return workFailed
 	case m.form == formLead:
 		return done
-	case m.mayBeUnfinished() && (!lost || m.isLock()):
+	case m.mayBeUnfinished() && !lost:
 		return cancelled
-	case lost && m.isLock() && m.lockHidesLoss():
-		return done
-	case lost && !m.isLock() && !m.has(releaseReportsLoss):
+	case lost && !m.has(releaseReportsLoss):
 		return leaseExpired
 	case lost || failed:
 		return releaseFailed

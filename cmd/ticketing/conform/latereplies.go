@@ -34,7 +34,7 @@ var lateReplyCases = []Case{
 		Why:  "Counted from the request, it would be over too early, and a late host would run the job again.",
 		run: func(r *run) {
 			const keep = 100
-			s := r.serverWithMaxHold()
+			s := r.server()
 			var grantedAt atomic.Pointer[time.Time]
 			s.Otherwise(on(codec.OpAcquire, scripted.After(2*time.Second, scripted.Choose(func(scripted.Frame) scripted.Order {
 				grantedAt.Store(new(time.Now()))
@@ -76,7 +76,7 @@ type lateRenewal struct {
 func (l lateRenewal) run(r *run) {
 	network := &relay{}
 	r.closers = append(r.closers, network.shutDown)
-	s := r.serverWithMaxHold(network.wrap)
+	s := r.server(network.wrap)
 	var copies atomic.Int64
 	s.Otherwise(on(codec.OpExtend, scripted.Choose(func(scripted.Frame) scripted.Order {
 		n := copies.Add(1)

@@ -18,7 +18,7 @@ func (r *run) openLevel1(s *server, name string) {
 }
 
 func (r *run) serveLevel1() *server {
-	s := r.serverWithMaxHold()
+	s := r.server()
 	r.openLevel1(s, "")
 	return s
 }
@@ -125,7 +125,7 @@ var level1Cases = []Case{
 		Rule: "client-rules.md §7.1",
 		Why:  "The caller would believe in a guarantee that it does not have.",
 		run: func(r *run) {
-			s := r.serverWithMaxHold()
+			s := r.server()
 			s.NoExtensions()
 			r.openLevel1(s, "")
 			for _, q := range []request{{Limit: new(2)}, {Shared: true}, {LongWait: 256}, {Keys: []string{"a", "b"}}} {
@@ -141,7 +141,7 @@ var level1Cases = []Case{
 		Rule: "client-rules.md §7.1",
 		Why:  "The caller must learn that the key is still locked, and why.",
 		run: func(r *run) {
-			s := r.serverWithMaxHold()
+			s := r.server()
 			s.NoExtensions()
 			r.openLevel1(s, "")
 			release := r.dispatch(request{Do: "release", Key: new("k"), Token: "7"}, "release by token")
@@ -208,17 +208,12 @@ var level1Cases = []Case{
 		},
 	},
 	{
-		Name: "U and V are not timeouts",
+		Name: "U is not a timeout",
 		Rule: "client-rules.md §7.5",
 		Why:  "A timeout means that another client does the work.",
 		run: func(r *run) {
 			s := r.serveLevel1()
-			s.Otherwise(on(codec.OpAcquire, scripted.Choose(func(f scripted.Frame) scripted.Order {
-				if f.Limit > 1 {
-					return scripted.Unsupported()
-				}
-				return scripted.Unavailable()
-			})))
+			s.Otherwise(on(codec.OpAcquire, scripted.Unavailable()))
 			r.acquire("k").want(notExecuted)
 			r.acquireWith(request{Shared: true}).want(notExecuted)
 		},
@@ -228,9 +223,11 @@ var level1Cases = []Case{
 		Rule: "client-rules.md §7.4",
 		Why:  "The key would be free after one lease, and the job would run again.",
 		run: func(r *run) {
-			s := r.serveLevel1()
+			s := r.serveLevel2()
 			s.Otherwise(on(codec.OpExtend, scripted.After(4*time.Second, scripted.Honest())))
-			r.runEmptyWork(request{Keys: []string{"k"}, Keep: 600}, 30).wantWithin(2*defaultTimeout, done)
+			job := r.hold(request{Keep: 600}, 30, 30)
+			job.want(granted)
+			r.release(job).wantWithin(2*defaultTimeout, released)
 			if !slices.ContainsFunc(s.Frames(), func(f scripted.Frame) bool { return f.Keep && f.Seconds > 590 }) {
 				r.fail("no X with keep and some 600 s has arrived")
 			}

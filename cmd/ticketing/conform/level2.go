@@ -156,7 +156,7 @@ var level2Cases = []Case{
 		run: func(r *run) {
 			const name = "Zoë at work"
 			inspect := request{Do: "inspect", Key: new("k")}
-			s := r.serverWithMaxHold()
+			s := r.server()
 			r.openLevel2(name, s.addr)
 			r.lock("k", defaultParams)
 			r.openLevel2("", s.addr)

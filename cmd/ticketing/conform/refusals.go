@@ -53,7 +53,7 @@ var refusalCases = []Case{
 		run: func(r *run) {
 			var down atomic.Bool // new connections are closed; open ones get no replies
 			var lastDial atomic.Pointer[time.Time]
-			s := r.serverWithMaxHold()
+			s := r.server()
 			accept := func(conn net.Conn) {
 				lastDial.Store(new(time.Now()))
 				if down.Load() {

@@ -47,7 +47,7 @@ type relayedConn struct {
 func (r *run) serveRelayed() (*server, *relay) {
 	n := &relay{}
 	r.closers = append(r.closers, n.shutDown)
-	s := r.serverWithMaxHold(n.wrap)
+	s := r.server(n.wrap)
 	r.openLevel2("", s.addr)
 	return s, n
 }

@@ -1,12 +1,16 @@
 package conform
 
 import (
+	"fmt"
 	"slices"
 	"time"
 
 	"ticketing.example/client/scripted"
 	"ticketing.example/codec"
 )
+
+// manyTickets exceeds the limit on the releases of grants that no caller got (§3.3).
+const manyTickets = 1100
 
 // acquireRenewing takes a ticket as a framework's adapter does, which locks in one place and unlocks in another: the
 // wait survives a failover, and the lease is renewed. By default its key is k.
@@ -16,7 +20,7 @@ func (r *run) acquireRenewing(q request, lease seconds) *call {
 	q.LongWait = 30
 	q.Lease = &lease
 	q.Budget = new(seconds(0))
-	if q.Keys == nil {
+	if q.Key == nil && q.Keys == nil {
 		q.Key = new("k")
 	}
 	ticket := r.dispatch(q, "a renewing acquire")
@@ -54,7 +58,7 @@ var renewingCases = []Case{
 		},
 	},
 	{
-		Name: "the release of every kind of renewing ticket is resent, also in lock",
+		Name: "the release of every kind of renewing ticket is resent",
 		Rule: "client-rules.md §3.1, §9.3",
 		Why:  "A semaphore, a reader or a set blocks others just as one key does.",
 		run: func(r *run) {
@@ -64,12 +68,32 @@ var renewingCases = []Case{
 				j.awaitFree("k")
 				j.awaitFree("a")
 			}
-			j := r.newJob(formLock)
-			if !j.has(noLockForm) {
-				j.begin(request{}, 250)
-				j.checkTicket()
-				j.endUnanswered(scripted.Honest())
-				j.awaitFree("k")
+		},
+	},
+	{
+		Name: "the releases of all renewing tickets are resent, however many there are",
+		Rule: "client-rules.md §3.3, §9.3",
+		Why:  "After a restart of the server, a busy program's keys would stay locked for their lease.",
+		run: func(r *run) {
+			j := r.newTicketJob()
+			var keys []string
+			var tickets, releases []*call
+			for i := range manyTickets {
+				keys = append(keys, fmt.Sprint("k", i))
+				tickets = append(tickets, r.acquireRenewing(request{Key: &keys[i]}, 250))
+			}
+			j.setAnswers(stepRelease, noLeader)
+			for _, ticket := range tickets {
+				releases = append(releases, r.release(ticket))
+			}
+			for _, release := range releases {
+				release.want(indeterminate)
+			}
+			j.setAnswers(stepRelease)
+			r.clearTranscript() // a failure would show thousands of lines
+			r.servers = nil
+			for _, key := range keys {
+				r.until("the key "+key+" is released in the background", func() bool { return j.server.Held(key) == 0 })
 			}
 		},
 	},

@@ -87,11 +87,7 @@ var resendCases = []Case{
 		Why:  "Work that is done once in total would run again.",
 		run: func(r *run) {
 			var jobs []*job
-			forms := []form{formHold, formLead}
-			if !r.newJob(formLock).has(noLockForm) {
-				forms = append(forms, formLock)
-			}
-			for _, f := range forms {
+			for _, f := range []form{formHold, formLead} {
 				for _, events := range [][]event{{keepConfirmed}, {keepUnanswered}, {keepConfirmed, releaseUnanswered}, {keepUnanswered, releaseUnanswered}} {
 					j := r.startJob(f, 30)
 					for _, e := range events {

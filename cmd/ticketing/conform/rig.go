@@ -69,13 +69,6 @@ func (r *run) server(wraps ...func(net.Conn) net.Conn) *server {
 	return s
 }
 
-// serverWithMaxHold starts a server that allows lease extensions.
-func (r *run) serverWithMaxHold(wraps ...func(net.Conn) net.Conn) *server {
-	s := r.server(wraps...)
-	s.MaxHold(time.Hour)
-	return s
-}
-
 // serve starts a server, and has the driver open a client for it.
 func (r *run) serve(wraps ...func(net.Conn) net.Conn) *server {
 	s := r.server(wraps...)
@@ -83,9 +76,9 @@ func (r *run) serve(wraps ...func(net.Conn) net.Conn) *server {
 	return s
 }
 
-// serveLevel2 is serve for a client with level 2, hold and inspect. The server allows lease extensions.
+// serveLevel2 is serve for a client with level 2, hold and inspect.
 func (r *run) serveLevel2() *server {
-	s := r.serverWithMaxHold()
+	s := r.server()
 	r.openLevel2("", s.addr)
 	return s
 }

@@ -148,7 +148,7 @@ func (f *failover) node(belowTLS func(net.Conn) net.Conn) *server {
 	if f.caFile != "" {
 		layers = append(layers, f.ca.wrap)
 	}
-	return f.r.serverWithMaxHold(layers...)
+	return f.r.server(layers...)
 }
 
 // frozen starts a node that accepts connections and sends nothing, and returns its address.

@@ -43,7 +43,7 @@ var stallCases = []Case{
 // wantReleaseThrough stops the driver when its release arrives, and calls stall, which must resume it. The server is
 // silent until stall calls answer. The release must succeed with one request, and without another connection.
 func (r *run) wantReleaseThrough(stall func(answer func())) {
-	s := r.serverWithMaxHold()
+	s := r.server()
 	mayAnswer := make(chan struct{}, 1)
 	defer close(mayAnswer)
 	s.Otherwise(once(codec.OpRelease, scripted.Choose(func(scripted.Frame) scripted.Order {

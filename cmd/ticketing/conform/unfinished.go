@@ -45,13 +45,46 @@ var unfinishedCases = []Case{
 		},
 	},
 	{
-		Name: "try-hold and lock do not keep cancelled work",
+		Name: "try-hold with keep waits for a slow answer about the holder",
+		Rule: "client-rules.md §8.6, §8.8",
+		Why:  "That answer decides the result. Without it, the retry of a killed job would be skipped in silence.",
+		run: func(r *run) {
+			const delay = 3 * time.Second // for all keys together
+			for _, keys := range [][]string{{"k"}, {"a", "k"}} {
+				j := r.newJob(formTryKeep)
+				j.server.HoldDisconnected("k", time.Hour)
+				j.setAnswers(otherRequests, on(codec.OpInspect, scripted.After(delay/time.Duration(len(keys)), scripted.Honest())))
+				j.begin(request{Keys: keys, Wait: new(seconds)}, 30)
+				rep := j.report(defaultTimeout)
+				if took := time.Since(j.startedAt); rep.Result == skipped && took >= 5*time.Second {
+					r.failSlow("the job is skipped after %v", took)
+				}
+				j.wantNotGranted("timeout")
+				j.wantMessage("has disconnected")
+			}
+		},
+	},
+	{
+		Name: "without keep, a timeout does not wait long for an answer about the holder",
+		Rule: "client-rules.md §8.6",
+		Why:  "That answer only improves the message.",
+		run: func(r *run) {
+			j := r.newJob(formTry)
+			j.server.Hold("k", time.Hour)
+			j.setAnswers(otherRequests, on(codec.OpInspect, scripted.Silent()))
+			j.begin(request{Wait: new(seconds)}, 30)
+			j.want(skipped)
+			if took := time.Since(j.startedAt); took > 3*time.Second {
+				r.failSlow("the job is skipped after %v, want about 1 s at most", took)
+			}
+		},
+	},
+	{
+		Name: "try-hold does not keep cancelled work",
 		Rule: "client-rules.md §9.3",
 		Why:  "It may be half done, and its replacement would skip it.",
 		run: func(r *run) {
-			for _, f := range []form{formTryKeep, formLockKeep} {
-				r.runSequences(model{form: f, state: stateHeld}, cancellation)
-			}
+			r.runSequences(model{form: formTryKeep, state: stateHeld}, cancellation)
 		},
 	},
 	{
@@ -75,17 +108,15 @@ var unfinishedCases = []Case{
 		Why:  "A second host would wait until the key is free, and run the job again.",
 		run: func(r *run) {
 			wait := new(seconds(10))
-			for _, f := range []form{formHold, formTry, formLock} {
+			for _, f := range []form{formHold, formTry} {
 				j := r.newJob(f)
-				if f.isLock() && j.has(noLockForm) {
-					continue
+				refused := []request{
+					{Wait: wait, Keep: 10},
+					{Wait: wait, Keep: 9},
+					{Wait: wait, Keep: 10, Shared: true},
+					{Wait: wait, Keep: 10, Keys: []string{"a", "b"}},
 				}
-				refused := []request{{Wait: wait, Keep: 10}, {Wait: wait, Keep: 9}}
-				accepted := []request{{Wait: wait, Keep: 11}}
-				if !f.isLock() {
-					refused = append(refused, request{Wait: wait, Keep: 10, Shared: true}, request{Wait: wait, Keep: 10, Keys: []string{"a", "b"}})
-					accepted = append(accepted, request{Wait: wait, Keep: 5, Limit: new(1)}, request{Wait: wait, Keep: 5, Limit: new(2)})
-				}
+				accepted := []request{{Wait: wait, Keep: 11}, {Wait: wait, Keep: 5, Limit: new(1)}, {Wait: wait, Keep: 5, Limit: new(2)}}
 				for _, q := range refused {
 					j.wantRefusal(q)
 					j.wantMessage("wait")

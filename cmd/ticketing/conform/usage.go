@@ -5,14 +5,6 @@ import (
 	"ticketing.example/codec"
 )
 
-// runEmptyWork runs work that does nothing under q's keys. Budget 0 accepts any remaining lease.
-func (r *run) runEmptyWork(q request, lease seconds) *call {
-	q.Do = "run"
-	q.Lease = &lease
-	q.Budget = new(seconds)
-	return r.dispatch(q, "run")
-}
-
 // usageCases test conveniences of a client's API.
 var usageCases = []Case{
 	{
@@ -20,8 +12,10 @@ var usageCases = []Case{
 		Rule: "client-rules.md §5.4",
 		Why:  "A caller that outwaits the kept key runs the job again.",
 		run: func(r *run) {
-			s := r.serve()
-			r.runEmptyWork(request{Keys: []string{"k"}, Keep: 10}, 30).want(done)
+			s := r.serveLevel2()
+			job := r.dispatch(request{Do: "hold", Keys: []string{"k"}, Keep: 10, Lease: new(seconds(30))}, "hold")
+			job.want(granted)
+			r.release(job).want(released)
 			if wait := r.awaitFirst(s, codec.OpAcquire, "k").Wait; wait > 3 {
 				r.fail("the wait is %d s with a keep of 10 s, want 3 s at most", wait)
 			}

@@ -10,7 +10,7 @@ import (
 )
 
 // differences are the Go client's deviations from the rules for jobs (docs/reference/client-rules.md §9.8).
-var differences = []string{"held_after_keep", "lock_repeats_error"}
+var differences = []string{"held_after_keep"}
 
 var errWork = errors.New("the work has failed")
 
@@ -26,8 +26,6 @@ func (d *driver) job(ctx context.Context, c *client.Client, q *request) report {
 			return report{Result: "skipped"}
 		}
 		return outcome(err)
-	case "lock":
-		return outcome(c.Do(ctx, q.Keys[0], 0, work, append(q.options(), client.AutoExtend())...))
 	}
 	return outcome(c.HoldSet(ctx, q.Keys, work, q.options()...))
 }

@@ -200,11 +200,6 @@ func (d *driver) call(ctx context.Context, c *client.Client, q *request) report 
 			return failed(err)
 		}
 		return report{Result: "ok", Names: info.Names, Holders: info.Holders, Waiters: info.Waiters}
-	case q.Do == "run":
-		if err := c.DoSet(ctx, q.Keys, duration(q.Budget), func(context.Context, *client.Ticket) error { return nil }, q.options()...); err != nil {
-			return failed(err)
-		}
-		return report{Result: "ok"}
 	case q.Do == "acquire":
 		t, err := q.acquire(ctx, c)
 		if err != nil {
