@@ -24,7 +24,6 @@ func TestClient_11_CandidatesLeadForDays(t *testing.T) {
 		cfg.Logger = slog.New(slog.NewTextHandler(&log, &slog.HandlerOptions{Level: slog.LevelError}))
 	}
 	inVirtualTime(t, logged, func(r *rig) {
-		r.srv.MaxHold(24 * time.Hour)
 		steps := make(chan uint64, 100)
 		work := func(_ context.Context, ticket *client.Ticket) error {
 			steps <- ticket.Token()
@@ -51,7 +50,6 @@ func TestClient_11_CandidatesLeadForDays(t *testing.T) {
 
 func TestClient_11_ContextStopsTheCandidate(t *testing.T) {
 	inVirtualTime(t, nil, func(r *rig) {
-		r.srv.MaxHold(time.Hour)
 		ctx, cancel := context.WithTimeout(r.ctx, time.Minute)
 		defer cancel()
 		r.startCandidate(ctx, func(_ context.Context, ticket *client.Ticket) error {
@@ -70,7 +68,6 @@ func TestClient_11_ClosedStandbyDoesNotBlameTheLeader(t *testing.T) {
 	var log strings.Builder
 	logged := func(cfg *client.Config) { cfg.Logger = slog.New(slog.NewTextHandler(&log, nil)) }
 	inVirtualTime(t, logged, func(r *rig) {
-		r.srv.MaxHold(time.Hour)
 		r.srv.Hold("k", time.Hour)
 		standby := r.startCandidate(r.ctx, func(context.Context, *client.Ticket) error { return nil })
 		time.Sleep(sec)
@@ -88,7 +85,6 @@ func TestClient_11_WorkThatWaitsForItselfIsLogged(t *testing.T) {
 		var log strings.Builder
 		logged := func(cfg *client.Config) { cfg.Logger = slog.New(slog.NewTextHandler(&log, nil)) }
 		inVirtualTime(t, logged, func(r *rig) {
-			r.srv.MaxHold(time.Hour)
 			self := make(chan *client.Candidate, 1)
 			self <- r.startCandidate(r.ctx, func(context.Context, *client.Ticket) error {
 				go (<-self).Close()
@@ -138,7 +134,6 @@ func TestClient_11_KeptKeyIsNoLoss(t *testing.T) {
 		var log strings.Builder
 		logged := func(cfg *client.Config) { cfg.Logger = slog.New(slog.NewTextHandler(&log, nil)) }
 		inVirtualTime(t, logged, func(r *rig) {
-			r.srv.MaxHold(time.Hour)
 			var mute atomic.Bool
 			r.srv.Otherwise(scripted.Choose(func(scripted.Frame) scripted.Order {
 				if mute.Load() {

@@ -99,20 +99,19 @@ func TestClient_4_CloseWaitsForAReleaseButNotForAWaiter(t *testing.T) {
 	})
 	// Neither does a key that stays locked after the work, or a lease that is extended.
 	inVirtualTime(t, nil, func(r *rig) {
-		if err := r.client.Do(r.ctx, "k", 0, func(context.Context, *client.Ticket) error { return nil }, client.Lease(100*sec), client.Keep(60*sec)); err != nil {
+		if err := r.client.Hold(r.ctx, "k", func(context.Context, *client.Ticket) error { return nil }, client.Lease(100*sec), client.Keep(60*sec)); err != nil {
 			t.Fatal(err)
 		}
 		_ = r.client.Close()
 		wantDuration(t, r.elapsed(), 0)
 	})
 	inVirtualTime(t, nil, func(r *rig) {
-		r.srv.MaxHold(time.Hour)
 		r.mustAcquire("k", client.AutoExtend())
 		_ = r.client.Close()
 		wantDuration(t, r.elapsed(), 0)
 	})
 	// A cancel does: its acquire may have been granted.
-	withMaxHold(t, func(r *rig) {
+	inVirtualTime(t, nil, func(r *rig) {
 		r.srv.Script(scripted.Silent(), scripted.After(200*ms, scripted.Honest()))
 		ctx, cancel := context.WithCancel(r.ctx)
 		waits := r.startAcquire(ctx, "k")
@@ -144,7 +143,7 @@ func TestClient_4_CloseWaitsForAReleaseButNotForAWaiter(t *testing.T) {
 }
 
 func TestClient_4_CloseInterruptsMaxHold(t *testing.T) {
-	withMaxHold(t, func(r *rig) {
+	inVirtualTime(t, nil, func(r *rig) {
 		r.srv.HangDials(1)
 		time.AfterFunc(sec, func() { r.client.Close() })
 		if _, err := r.client.MaxHold(r.ctx); !errors.Is(err, client.ErrClosed) {
@@ -318,7 +317,7 @@ func TestClient_5_ADialTimeoutIsNotAContextError(t *testing.T) {
 
 // Close interrupts an extension that waits to be resent. Its first copy may have been executed.
 func TestClient_4_CloseLeavesASentExtensionIndeterminate(t *testing.T) {
-	withMaxHold(t, func(r *rig) {
+	inVirtualTime(t, nil, func(r *rig) {
 		r.srv.Script(scripted.Honest(), scripted.CutAfter())
 		ticket := r.mustAcquire("k")
 		r.srv.HangDials(1)

@@ -35,7 +35,6 @@ func startDirectReadClientMaybeTLS(t *testing.T, secure bool, answer func(script
 		l, cfg.TLS = tls.NewListener(l, web.TLS), web.Client().Transport.(*http.Transport).TLSClientConfig
 	}
 	srv := scripted.New()
-	srv.MaxHold(time.Hour)
 	srv.Otherwise(scripted.Choose(answer))
 	go srv.Serve(l)
 	c, err := New(cfg)

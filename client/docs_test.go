@@ -8,7 +8,6 @@ import (
 	"regexp"
 	"strings"
 	"testing"
-	"time"
 
 	"ticketing.example/client/scripted"
 	"ticketing.example/internal/test/need"
@@ -33,7 +32,6 @@ func TestClient_DocumentedProgramRuns(t *testing.T) {
 		t.Fatal(err)
 	}
 	srv := scripted.New()
-	srv.MaxHold(time.Hour)
 	served := make(chan error, 1)
 	go func() { served <- srv.Serve(l) }()
 	defer func() {

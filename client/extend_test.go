@@ -18,19 +18,19 @@ import (
 // all the time, and released at the end.
 func TestClient_5_2_AutoExtend(t *testing.T) {
 	inVirtualTime(t, nil, func(r *rig) {
-		r.srv.MaxHold(time.Hour)
-		err := r.client.Do(r.ctx, "k", 0, func(ctx context.Context, t *client.Ticket) error {
-			if err := t.AutoExtend(ctx); err != nil { // renewals are enabled already
-				return err
+		ticket := r.mustAcquire("k", client.AutoExtend())
+		ctx, cancel := ticket.Context(r.ctx)
+		defer cancel()
+		if err := ticket.AutoExtend(ctx); err != nil { // renewals are enabled already
+			t.Fatal(err)
+		}
+		for range 595 {
+			time.Sleep(sec)
+			if r.srv.Held("k") != ticket.Token() || !ticket.Held() || ctx.Err() != nil {
+				t.Fatalf("after %v: held %v, %v", r.elapsed(), ticket.Held(), context.Cause(ctx))
 			}
-			for range 595 {
-				time.Sleep(sec)
-				if r.srv.Held("k") != t.Token() || !t.Held() || ctx.Err() != nil {
-					r.Fatalf("after %v: held %v, %v", r.elapsed(), t.Held(), context.Cause(ctx))
-				}
-			}
-			return nil
-		}, client.AutoExtend())
+		}
+		err := ticket.Release(r.ctx)
 		if err != nil || r.srv.Held("k") != 0 {
 			t.Errorf("%v; held by %d", err, r.srv.Held("k"))
 		}
@@ -65,6 +65,7 @@ func TestClient_5_3_AnExtensionThatIsSentLate(t *testing.T) {
 // connection do not notice its refusal.
 func TestClient_5_1_NoExtensions(t *testing.T) {
 	inVirtualTime(t, nil, func(r *rig) {
+		r.srv.MaxHold(0)
 		r.srv.Hold("busy", 20*sec)
 		waiting := r.startAcquire(r.ctx, "busy")
 		synctest.Wait()
@@ -88,7 +89,6 @@ func TestClient_5_1_NoExtensions(t *testing.T) {
 // away for some seconds are harmless.
 func TestClient_5_2_RenewalsSurviveBriefFaults(t *testing.T) {
 	inVirtualTime(t, nil, func(r *rig) {
-		r.srv.MaxHold(time.Hour)
 		n := 0
 		r.srv.Otherwise(scripted.Choose(func(f scripted.Frame) scripted.Order {
 			if f.Op != codec.OpExtend {
@@ -140,7 +140,6 @@ func TestClient_5_3_TheContextEndsInTime(t *testing.T) {
 		"an error":                    {scripted.Honest(), scripted.Error("bad_request"), 40 * sec},
 	} {
 		inVirtualTime(t, nil, func(r *rig) {
-			r.srv.MaxHold(time.Hour)
 			r.srv.Otherwise(scripted.Choose(func(f scripted.Frame) scripted.Order {
 				switch {
 				case f.Op != codec.OpExtend:
@@ -176,50 +175,33 @@ func TestClient_5_4_Keep(t *testing.T) {
 		{time.Hour, 10 * sec, 5 * sec, nil, 10 * sec},
 		{time.Hour, 10 * sec, 15 * sec, nil, 15 * sec},
 		{time.Hour, time.Hour, 5 * sec, nil, time.Hour},
-		{100 * sec, 200 * sec, 5 * sec, nil, 200 * sec}, // the lease alone covers the keep
-		{0, 250 * sec, 5 * sec, nil, 250 * sec},
-		{0, 10 * sec, 5 * sec, nil, 10 * sec},
-		{0, 10 * sec, 15 * sec, nil, 15 * sec},
-		{0, 10 * sec, 5 * sec, failed, 5 * sec},
+		{10 * sec, 10 * sec, 5 * sec, nil, 10 * sec},
 	} {
-		options := map[string][]client.Option{"": {client.Keep(c.keep)}}
-		if c.maxHold > 0 {
-			options["extended"] = []client.Option{client.Keep(c.keep), client.AutoExtend()}
-		}
-		for name, opts := range options {
-			inVirtualTime(t, nil, func(r *rig) {
-				r.srv.MaxHold(c.maxHold)
-				err := r.client.Do(r.ctx, "k", 0, func(context.Context, *client.Ticket) error {
-					time.Sleep(c.work)
-					return c.err
-				}, opts...)
-				if !errors.Is(err, c.err) || r.elapsed() != c.work {
-					t.Errorf("%+v %s: after %v: %v", c, name, r.elapsed(), err)
+		inVirtualTime(t, nil, func(r *rig) {
+			r.srv.MaxHold(c.maxHold)
+			err := r.client.Hold(r.ctx, "k", func(context.Context, *client.Ticket) error {
+				time.Sleep(c.work)
+				return c.err
+			}, client.Keep(c.keep))
+			if !errors.Is(err, c.err) || r.elapsed() != c.work {
+				t.Errorf("%+v: after %v: %v", c, r.elapsed(), err)
+			}
+			if c.free > c.work {
+				r.sleepUntil(c.free - ms)
+				if r.srv.Held("k") == 0 {
+					t.Errorf("%+v: free too early", c)
 				}
-				if c.free > c.work {
-					r.sleepUntil(c.free - ms)
-					if r.srv.Held("k") == 0 {
-						t.Errorf("%+v %s: free too early", c, name)
-					}
-				}
-				r.sleepUntil(c.free + ms)
-				if r.srv.Held("k") != 0 {
-					t.Errorf("%+v %s: held too long", c, name)
-				}
-			})
-		}
+			}
+			r.sleepUntil(c.free + ms)
+			if r.srv.Held("k") != 0 {
+				t.Errorf("%+v: held too long", c)
+			}
+		})
 	}
-	inVirtualTime(t, nil, func(r *rig) { // an explicit Keep without MAX_HOLD blocks until its context is done
-		ctx, cancel := context.WithTimeout(r.ctx, sec)
-		defer cancel()
-		if err := r.mustAcquire("k").Keep(ctx, 20*sec); err != nil || r.elapsed() != sec || r.srv.Held("k") == 0 {
-			t.Errorf("after %v: %v; held by %d", r.elapsed(), err, r.srv.Held("k"))
-		}
-	})
-	for maxHold, keep := range map[time.Duration]time.Duration{0: 251 * sec, 300 * sec: 301 * sec} {
+	for maxHold, keep := range map[time.Duration]time.Duration{0: sec, 300 * sec: 301 * sec} {
 		inVirtualTime(t, nil, func(r *rig) {
 			r.srv.MaxHold(maxHold)
-			err := r.client.Do(r.ctx, "k", 0, func(context.Context, *client.Ticket) error {
+			err := r.client.Hold(r.ctx, "k", func(context.Context, *client.Ticket) error {
 				t.Error("the work has begun, though the key cannot be kept")
 				return nil
 			}, client.Keep(keep))
@@ -236,7 +218,6 @@ func TestClient_5_4_KeepAfterAnUnansweredExtension(t *testing.T) {
 	const extension = 250*sec - 2*250*sec/3
 	for i := range 20 {
 		inVirtualTime(t, func(cfg *client.Config) { cfg.Sessions = 2 }, func(r *rig) {
-			r.srv.MaxHold(time.Hour)
 			var hung atomic.Bool
 			r.srv.Otherwise(scripted.Choose(func(f scripted.Frame) scripted.Order {
 				if f.Op == codec.OpExtend && hung.CompareAndSwap(false, true) {
@@ -248,10 +229,9 @@ func TestClient_5_4_KeepAfterAnUnansweredExtension(t *testing.T) {
 			busy := r.startAcquire(r.ctx, "busy") // calls overlap: there are two sessions
 			r.mustAcquire("other")
 			<-busy
-			err := r.client.Do(r.ctx, "k", 0, func(context.Context, *client.Ticket) error {
-				time.Sleep(extension + time.Duration(i%2)*500*ms)
-				return nil
-			}, client.AutoExtend(), client.Keep(30*time.Minute))
+			ticket := r.mustAcquire("k", client.Lease(250*sec), client.AutoExtend())
+			time.Sleep(extension + time.Duration(i%2)*500*ms)
+			err := ticket.Keep(r.ctx, 30*time.Minute)
 			r.sleepUntil(30 * time.Minute)
 			if err != nil || r.srv.Held("k") == 0 {
 				t.Errorf("%v; held by %d", err, r.srv.Held("k"))
@@ -263,7 +243,6 @@ func TestClient_5_4_KeepAfterAnUnansweredExtension(t *testing.T) {
 // Keep succeeds although it must wait for a renewal that is answered just before the lease expires.
 func TestClient_5_4_KeepAfterALateExtension(t *testing.T) {
 	inVirtualTime(t, nil, func(r *rig) {
-		r.srv.MaxHold(time.Hour)
 		took := 600 * ms
 		r.srv.Otherwise(scripted.Choose(func(f scripted.Frame) scripted.Order {
 			if f.Op == codec.OpExtend {
@@ -284,7 +263,7 @@ func TestClient_5_4_KeepAfterALateExtension(t *testing.T) {
 
 // Keep succeeds, and the key is freed, if the time to keep is over or nearly over.
 func TestClient_5_4_KeepSucceedsWhenItsTimeIsNearlyOver(t *testing.T) {
-	for _, maxHold := range []time.Duration{0, 10 * sec, time.Hour} {
+	for _, maxHold := range []time.Duration{10 * sec, time.Hour} {
 		for _, left := range []time.Duration{500 * ms, 1500 * ms} {
 			inVirtualTime(t, func(cfg *client.Config) { cfg.DialContext = delayDials(sec, cfg.DialContext) }, func(r *rig) {
 				r.srv.MaxHold(maxHold)
@@ -300,15 +279,36 @@ func TestClient_5_4_KeepSucceedsWhenItsTimeIsNearlyOver(t *testing.T) {
 	}
 }
 
+// A server that refuses every extension because of MAX_HOLD does not make Keep free the key long before its time.
+func TestClient_5_4_ARefusedKeepIsNoRelease(t *testing.T) {
+	inVirtualTime(t, nil, func(r *rig) {
+		r.srv.Otherwise(onlyForOp(codec.OpExtend, scripted.Refuse(codec.RefusalMaxHold)))
+		err := r.mustAcquire("k").Keep(r.ctx, 10*sec)
+		if class := client.ClassOf(err); class != client.ClassNotExecuted {
+			t.Errorf("the class of %v is %v, want not executed", err, class)
+		}
+		r.wantLocked(true)
+	})
+}
+
+// Only a ticket that does not renew needs a lease as long as its keep time.
+func TestClient_5_4_TheLeaseOfAnAcquireWithKeep(t *testing.T) {
+	for want, renewal := range map[time.Duration]client.Option{100 * sec: {}, 5 * sec: client.AutoExtend()} {
+		inVirtualTime(t, nil, func(r *rig) {
+			ticket := r.mustAcquire("k", client.Lease(5*sec), client.Keep(100*sec), renewal)
+			wantDuration(t, time.Until(ticket.Deadline()), want)
+		})
+	}
+}
+
 // After a wait, too, the time of Keep counts from the grant. The lease counts from before it.
 func TestClient_5_4_KeepAfterAWait(t *testing.T) {
-	for _, maxHold := range []time.Duration{0, 250 * sec, time.Hour} {
+	for _, maxHold := range []time.Duration{250 * sec, time.Hour} {
 		for _, keep := range []time.Duration{60 * sec, 250 * sec} {
 			inVirtualTime(t, nil, func(r *rig) {
 				r.srv.MaxHold(maxHold)
 				r.srv.Hold("k", 19*sec)
-				err := r.client.Do(r.ctx, "k", 0, func(context.Context, *client.Ticket) error { return nil },
-					client.Lease(250*sec), client.Keep(keep))
+				err := r.client.Hold(r.ctx, "k", noWork, client.Wait(30*sec), client.Lease(250*sec), client.Keep(keep))
 				r.sleepUntil(19*sec + keep - ms)
 				early := r.srv.Held("k") == 0
 				r.sleepUntil(19*sec + keep + ms)
@@ -323,7 +323,6 @@ func TestClient_5_4_KeepAfterAWait(t *testing.T) {
 // Keep sends no extension once the lease has expired. A server that has crashed could not tell that it has.
 func TestClient_5_4_KeepAfterTheLease(t *testing.T) {
 	inVirtualTime(t, nil, func(r *rig) {
-		r.srv.MaxHold(time.Hour)
 		ticket := r.mustAcquire("k", client.Lease(sec))
 		r.sleepUntil(2 * sec)
 		err := ticket.Keep(r.ctx, 600*sec)
@@ -333,7 +332,6 @@ func TestClient_5_4_KeepAfterTheLease(t *testing.T) {
 		}
 	})
 	inVirtualTime(t, nil, func(r *rig) { // the server does not answer, and the lease ends
-		r.srv.MaxHold(time.Hour)
 		r.srv.Otherwise(scripted.Choose(func(f scripted.Frame) scripted.Order {
 			if f.Op == codec.OpExtend {
 				return scripted.Silent()
@@ -365,7 +363,6 @@ func (r *rig) answerWithErrorBetween(reason string, from, to time.Duration, matc
 func TestClient_5_2_ALockSurvivesSecondsOfFailedRenewals(t *testing.T) {
 	for _, reason := range []string{"no_leader", "auth_failed"} {
 		inVirtualTime(t, nil, func(r *rig) {
-			r.srv.MaxHold(time.Hour)
 			r.answerWithErrorBetween(reason, 10*sec, 16*sec, func(f scripted.Frame) bool { return f.Op == codec.OpExtend })
 			ticket := r.mustAcquire("k", client.AutoExtend())
 			r.sleepUntil(60 * sec)
@@ -377,18 +374,17 @@ func TestClient_5_2_ALockSurvivesSecondsOfFailedRenewals(t *testing.T) {
 }
 
 // Keep fails because there is no leader. The key is free when its lease ends: the client does not
-// go on extending it after Do has returned.
+// go on extending it after Hold has returned.
 func TestClient_5_4_KeepWithoutALeader(t *testing.T) {
 	inVirtualTime(t, nil, func(r *rig) {
-		r.srv.MaxHold(time.Hour)
 		r.answerWithErrorBetween("no_leader", 10*sec, 35*sec, func(scripted.Frame) bool { return true })
 		r.mustAcquire("other", client.AutoExtend())
-		err := r.client.Do(r.ctx, "k", 0, func(context.Context, *client.Ticket) error {
+		err := r.client.Hold(r.ctx, "k", func(context.Context, *client.Ticket) error {
 			r.sleepUntil(16 * sec)
 			return nil
-		}, client.AutoExtend(), client.Keep(200*sec))
+		}, client.Lease(200*sec), client.Keep(200*sec))
 		if _, failed := errors.AsType[*client.ReleaseError](err); !failed {
-			t.Errorf("Do returned %v", err)
+			t.Errorf("Hold returned %v", err)
 		}
 		r.sleepUntil(700 * sec)
 		if r.srv.Held("k") != 0 {
@@ -401,7 +397,6 @@ func TestClient_5_4_KeepWithoutALeader(t *testing.T) {
 func TestClient_5_4_KeepEndsTheTicketEarlier(t *testing.T) {
 	for name, opts := range map[string][]client.Option{"": nil, "extended": {client.AutoExtend()}} {
 		inVirtualTime(t, nil, func(r *rig) {
-			r.srv.MaxHold(time.Hour)
 			ticket := r.mustAcquire("k", opts...)
 			ctx, cancel := ticket.Context(r.ctx)
 			defer cancel()
@@ -425,7 +420,6 @@ func TestClient_5_4_KeepEndsTheTicketEarlier(t *testing.T) {
 func TestClient_5_3_NoExtensionAfterTheRelease(t *testing.T) {
 	for _, breaks := range []bool{false, true} {
 		inVirtualTime(t, nil, func(r *rig) {
-			r.srv.MaxHold(time.Hour)
 			r.srv.Otherwise(scripted.Choose(func(f scripted.Frame) scripted.Order {
 				if f.ID != 0 && (f.Op == codec.OpExtend || f.Op == codec.OpRelease && breaks && f.Conn == 1) {
 					return scripted.Silent()
@@ -450,14 +444,14 @@ func TestClient_5_3_NoExtensionAfterTheRelease(t *testing.T) {
 	}
 }
 
-// The error of a Keep that is too long names MAX_HOLD as the limit, or the lease if the server has no MAX_HOLD.
+// The error of a Keep that is too long names MAX_HOLD as the limit, even if the lease would cover the time.
 func TestClient_5_4_KeepNamesItsTrueLimit(t *testing.T) {
-	for maxHold, limit := range map[time.Duration]time.Duration{0: 30 * sec, 60 * sec: 60 * sec} {
+	for _, maxHold := range []time.Duration{0, 60 * sec} {
 		inVirtualTime(t, nil, func(r *rig) {
 			r.srv.MaxHold(maxHold)
 			var refusal *client.MaxHoldError
-			if err := r.mustAcquire("k", client.Lease(30*sec)).Keep(r.ctx, 120*sec); !errors.As(err, &refusal) || refusal.Limit != limit {
-				t.Errorf("MAX_HOLD %v: %v, want a limit of %v", maxHold, err, limit)
+			if err := r.mustAcquire("k", client.Lease(250*sec)).Keep(r.ctx, 120*sec); !errors.As(err, &refusal) || refusal.Limit != maxHold {
+				t.Errorf("error is %v, want a limit of %v", err, maxHold)
 			}
 		})
 	}
@@ -466,7 +460,6 @@ func TestClient_5_4_KeepNamesItsTrueLimit(t *testing.T) {
 // If work goes on after Keep until its lease expires, Hold's error says that Keep has stopped the renewals.
 func TestClient_9_4_WorkThatOutlastsItsLeaseAfterAKeep(t *testing.T) {
 	inVirtualTime(t, nil, func(r *rig) {
-		r.srv.MaxHold(time.Hour)
 		err := r.client.Hold(r.ctx, "k", func(ctx context.Context, ticket *client.Ticket) error {
 			defer func() { <-ctx.Done() }()
 			return ticket.Keep(ctx, 600*sec)

@@ -16,7 +16,7 @@ import (
 )
 
 func TestClient_7_ALongWaitIsOneAttempt(t *testing.T) {
-	withMaxHold(t, func(r *rig) {
+	inVirtualTime(t, nil, func(r *rig) {
 		r.srv.Hold("k", 20*time.Minute)
 		ctx, cancel := context.WithTimeout(r.ctx, time.Hour)
 		defer cancel()
@@ -34,7 +34,7 @@ func TestClient_7_ALongWaitIsOneAttempt(t *testing.T) {
 }
 
 func TestClient_7_EachAcquireHasItsName(t *testing.T) {
-	withMaxHold(t, func(r *rig) {
+	inVirtualTime(t, nil, func(r *rig) {
 		long := strings.Repeat("é ", 32)
 		r.mustAcquire("a", client.Name(long))
 		r.mustAcquire("b")
@@ -56,7 +56,7 @@ func TestClient_7_EachAcquireHasItsName(t *testing.T) {
 
 // After a crash, the server learns a holder's name from its extension.
 func TestClient_7_AnExtensionHasTheNameOfItsAcquire(t *testing.T) {
-	withMaxHold(t, func(r *rig) {
+	inVirtualTime(t, nil, func(r *rig) {
 		for _, name := range []string{"a", "b", "", "c", "d"} {
 			r.mustAcquire("key"+name, client.Name(name), client.Lease(3*time.Second), client.AutoExtend())
 		}
@@ -75,7 +75,7 @@ func TestClient_7_AnExtensionHasTheNameOfItsAcquire(t *testing.T) {
 
 // A set is extended and released by its token and all its keys. An extension with only one of the keys fails.
 func TestClient_7_ASetByItsToken(t *testing.T) {
-	withMaxHold(t, func(r *rig) {
+	inVirtualTime(t, nil, func(r *rig) {
 		keys := []string{"b", "a"}
 		set, err := r.client.AcquireSet(r.ctx, keys, 0)
 		if err != nil || !slices.Equal(set.Keys(), []string{"a", "b"}) {
@@ -93,7 +93,7 @@ func TestClient_7_ASetByItsToken(t *testing.T) {
 }
 
 func TestClient_7_ACancellationOutlastsAnElection(t *testing.T) {
-	withMaxHold(t, func(r *rig) {
+	inVirtualTime(t, nil, func(r *rig) {
 		r.srv.Script(scripted.Honest(), scripted.CutReply(0, scripted.Honest()))
 		r.mustAcquire("connected")
 		r.srv.RefuseDials(20)
@@ -106,7 +106,7 @@ func TestClient_7_ACancellationOutlastsAnElection(t *testing.T) {
 }
 
 func TestClient_7_AnUnansweredHelloLeadsToAnotherConnection(t *testing.T) {
-	withMaxHold(t, func(r *rig) {
+	inVirtualTime(t, nil, func(r *rig) {
 		r.srv.Script(scripted.Stall(0))
 		r.mustAcquire("k", client.Shared())
 		r.wantTotalConns(2)
@@ -121,7 +121,7 @@ func TestClient_7_1_AServerWithoutExtensionsIsRefused(t *testing.T) {
 			srv.Greeting("none no_nonce\nH\x00\x00\x00\x00\x00\x00\x0e\x101\n" + string(codec.AppendNotHeld(nil, codec.Hello2Token, "0")))
 		},
 	} {
-		withMaxHold(t, func(r *rig) {
+		inVirtualTime(t, nil, func(r *rig) {
 			prepare(r.srv)
 			_, inspectErr := r.client.Inspect(r.ctx, "k")
 			_, maxHoldErr := r.client.MaxHold(r.ctx)

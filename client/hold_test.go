@@ -20,7 +20,7 @@ import (
 // Hold waits through a lost connection, and renews the lease until cancelled work has
 // returned.
 func TestClient_8_HoldWaitsAndRenewsThroughALongJob(t *testing.T) {
-	withMaxHold(t, func(r *rig) {
+	inVirtualTime(t, nil, func(r *rig) {
 		r.srv.Hold("k", 900*sec)
 		time.AfterFunc(100*sec, func() { r.srv.Conns()[0].Cut() })
 		ctx, cancel := context.WithCancel(r.ctx)
@@ -42,12 +42,12 @@ func TestClient_8_HoldWaitsAndRenewsThroughALongJob(t *testing.T) {
 	})
 }
 
-// Hold and Do fail without sending an acquire if MAX_HOLD is unset, or too short for Keep.
+// Hold and Acquire send no acquire if MAX_HOLD is 0, or too short for Keep, even if the lease would cover that.
 func TestClient_8_2_RefusedBeforeSending(t *testing.T) {
-	for maxHold, keep := range map[time.Duration]time.Duration{0: 0, 100 * sec: 101 * sec} {
-		withMaxHold(t, func(r *rig) {
+	for maxHold, keep := range map[time.Duration]time.Duration{0: 0, 10 * sec: 11 * sec, 100 * sec: 101 * sec} {
+		inVirtualTime(t, nil, func(r *rig) {
 			r.srv.MaxHold(maxHold)
-			for _, err := range []error{r.client.Hold(r.ctx, "k", noWork, client.Keep(keep)), r.client.Do(r.ctx, "k", 0, noWork, client.Keep(600*sec))} {
+			for _, err := range []error{r.client.Hold(r.ctx, "k", noWork, client.Keep(keep)), r.acquire(r.ctx, "k", client.Keep(200*sec)).err} {
 				wantError(r, err, client.ErrNoExtensions, client.ClassNotExecuted)
 				if !strings.Contains(err.Error(), "MAX_HOLD") || len(r.srv.Frames()) > 0 {
 					r.Errorf("%v, after %+v", err, r.srv.Frames())
@@ -58,15 +58,15 @@ func TestClient_8_2_RefusedBeforeSending(t *testing.T) {
 	}
 }
 
-// Inside a Hold, another Hold or Do of the same key fails with ErrNested, if either is exclusive.
+// Inside a Hold, another Hold or Acquire of the same key fails with ErrNested, if either is exclusive.
 func TestClient_8_3_ANestedHoldIsRefused(t *testing.T) {
-	withMaxHold(t, func(r *rig) {
+	inVirtualTime(t, nil, func(r *rig) {
 		err := r.client.HoldSet(r.ctx, []string{"a", "b"}, func(ctx context.Context, _ *client.Ticket) error {
 			return r.client.Hold(ctx, "read", func(ctx context.Context, _ *client.Ticket) error {
 				wantError(r, r.client.Hold(ctx, "b", noWork), client.ErrNested, client.ClassNotExecuted)
 				wantError(r, r.client.Hold(ctx, "read", noWork), client.ErrNested, client.ClassNotExecuted)
 				wantDuration(r, r.elapsed(), 0)
-				wantError(r, r.client.Do(ctx, "a", 0, noWork), client.ErrNested, client.ClassNotGranted)
+				wantError(r, r.acquire(ctx, "a").err, client.ErrNested, client.ClassNotGranted)
 				return r.client.Hold(ctx, "read", noWork, client.Shared())
 			}, client.Shared())
 		})
@@ -78,7 +78,7 @@ func TestClient_8_3_ANestedHoldIsRefused(t *testing.T) {
 
 // A Hold inside another of the same key is allowed on another server, or after the outer ticket is released.
 func TestClient_8_3_AnInnerHoldThatCannotDeadlockIsAllowed(t *testing.T) {
-	withMaxHold(t, func(r *rig) {
+	inVirtualTime(t, nil, func(r *rig) {
 		r.srvB.MaxHold(time.Hour)
 		elsewhere, err := client.New(client.Config{Addrs: []string{"b:1"}, DialContext: r.servers.DialContext})
 		if err != nil {
@@ -106,7 +106,7 @@ func TestClient_8_4_AttemptsThatAreNotRepeated(t *testing.T) {
 		"little of its lease is left": {scripted.After(3500*ms, scripted.Honest()), 0, client.ErrIndeterminate, client.ClassIndeterminate},
 		"its cancel is unanswered":    {scripted.CutAfter(), 0, client.ErrIndeterminate, client.ClassIndeterminate},
 	} {
-		withMaxHold(t, func(r *rig) {
+		inVirtualTime(t, nil, func(r *rig) {
 			r.srv.Script(c.first)
 			r.srv.Otherwise(onlyForOp(codec.OpCancel, scripted.Silent()))
 			wantError(r, r.client.Hold(r.ctx, "k", noWork, client.Wait(c.wait), client.Lease(4*sec)), c.want, c.class)
@@ -118,7 +118,7 @@ func TestClient_8_4_AttemptsThatAreNotRepeated(t *testing.T) {
 }
 
 func TestClient_8_4_AnAttemptIsCancelledAfterBadRequest(t *testing.T) {
-	withMaxHold(t, func(r *rig) {
+	inVirtualTime(t, nil, func(r *rig) {
 		r.srv.Otherwise(onlyForOp(codec.OpAcquire, scripted.Error("bad_request")))
 		wantError(r, r.client.Hold(r.ctx, "k", noWork, client.Wait(2*sec)), client.ErrIndeterminate, client.ClassIndeterminate)
 		attempts, cancels := r.receivedFrames(codec.OpAcquire), r.receivedFrames(codec.OpCancel)
@@ -130,7 +130,7 @@ func TestClient_8_4_AnAttemptIsCancelledAfterBadRequest(t *testing.T) {
 
 func TestClient_8_4_ATimeoutIsPlainOnlyIfTheCancelIsConfirmed(t *testing.T) {
 	for class, cancel := range map[client.Class]scripted.Order{client.ClassNotGranted: scripted.Honest(), client.ClassIndeterminate: scripted.Silent()} {
-		withMaxHold(t, func(r *rig) {
+		inVirtualTime(t, nil, func(r *rig) {
 			r.srv.Hold("k", time.Hour)
 			r.srv.Script(scripted.CutAfter())
 			var wasBusy atomic.Bool
@@ -152,7 +152,7 @@ func TestClient_8_4_ATimeoutIsPlainOnlyIfTheCancelIsConfirmed(t *testing.T) {
 // for that, they ask for 250 s at once.
 func TestClient_8_5_AShortFirstLease(t *testing.T) {
 	for maxHold, first := range map[time.Duration]uint8{time.Hour: 30, 250 * sec: 250} {
-		withMaxHold(t, func(r *rig) {
+		inVirtualTime(t, nil, func(r *rig) {
 			r.srv.MaxHold(maxHold)
 			work := func(_ context.Context, ticket *client.Ticket) error {
 				wantDuration(r, time.Until(ticket.Deadline()), 249500*ms)
@@ -173,7 +173,7 @@ func TestClient_8_5_AShortFirstLease(t *testing.T) {
 }
 
 func TestClient_8_5_AFirstLeaseThatIsNotExtendedIsReleased(t *testing.T) {
-	withMaxHold(t, func(r *rig) {
+	inVirtualTime(t, nil, func(r *rig) {
 		r.srv.Otherwise(onlyForOp(codec.OpExtend, scripted.NotHeld()))
 		if res := r.acquire(r.ctx, "k", client.Lease(250*sec), client.ShortFirstLease()); res.err == nil || len(r.receivedReleases()) != 1 {
 			r.Errorf("%v; released %v", res.err, r.receivedReleases())
@@ -181,21 +181,10 @@ func TestClient_8_5_AFirstLeaseThatIsNotExtendedIsReleased(t *testing.T) {
 	})
 }
 
-// A Keep within the default lease of 30 s needs no extension, so it may exceed MAX_HOLD.
-func TestClient_8_2_AKeepThatFitsInTheLease(t *testing.T) {
-	withMaxHold(t, func(r *rig) {
-		r.srv.MaxHold(10 * sec)
-		wantError(r, r.client.Hold(r.ctx, "k", noWork, client.Keep(31*sec)), client.ErrNoExtensions, client.ClassNotExecuted)
-		if err := r.client.Hold(r.ctx, "k", noWork, client.Keep(30*sec)); err != nil {
-			r.Fatal(err)
-		}
-		wantDuration(r, r.acquire(r.ctx, "k", client.LongWait(time.Hour)).returnedAt, 30*sec)
-	})
-}
-
 func TestClient_9_3_ALostLockFailsHold(t *testing.T) {
 	for reason, at := range map[string]time.Duration{"MAX_HOLD of 1h": time.Hour, "was freed": 11 * sec} {
-		withMaxHold(t, func(r *rig) {
+		inVirtualTime(t, nil, func(r *rig) {
+			r.srv.MaxHold(time.Hour)
 			var cause error
 			err := r.client.Hold(r.ctx, "k", func(ctx context.Context, ticket *client.Ticket) error {
 				if reason == "was freed" {
@@ -222,7 +211,7 @@ func TestClient_9_3_ALostLockFailsHold(t *testing.T) {
 
 // Close does not wait for work whose context is not cancelled. That work runs until shortly before its lease expires.
 func TestClient_9_5_CloseDoesNotWaitForOtherWork(t *testing.T) {
-	withMaxHold(t, func(r *rig) {
+	inVirtualTime(t, nil, func(r *rig) {
 		_ = r.client.Hold(r.ctx, "k", func(ctx context.Context, _ *client.Ticket) error {
 			r.client.Close()
 			wantDuration(r, r.elapsed(), 0)
@@ -235,7 +224,7 @@ func TestClient_9_5_CloseDoesNotWaitForOtherWork(t *testing.T) {
 
 func TestClient_9_5_CloseWaitsForCancelledWork(t *testing.T) {
 	for takes, released := range map[time.Duration]bool{900 * ms: true, 2 * sec: false} {
-		withMaxHold(t, func(r *rig) {
+		inVirtualTime(t, nil, func(r *rig) {
 			ctx, cancel := context.WithCancel(r.ctx)
 			work := func(ctx context.Context, _ *client.Ticket) error {
 				<-ctx.Done()
@@ -244,12 +233,11 @@ func TestClient_9_5_CloseWaitsForCancelledWork(t *testing.T) {
 			}
 			go r.client.Lead(ctx, "lead", work)
 			go r.client.Hold(ctx, "hold", work)
-			go r.client.Do(ctx, "do", 0, work)
 			r.sleepUntil(5 * sec)
 			cancel()
 			r.client.Close()
 			wantDuration(r, r.elapsed(), 5*sec+min(takes, sec))
-			if got := r.receivedReleases(); len(got) != map[bool]int{true: 3}[released] {
+			if got := r.receivedReleases(); len(got) != map[bool]int{true: 2}[released] {
 				r.Errorf("work of %v: released %v", takes, got)
 			}
 			time.Sleep(takes)
@@ -258,7 +246,7 @@ func TestClient_9_5_CloseWaitsForCancelledWork(t *testing.T) {
 }
 
 func TestClient_9_6_APanicReleases(t *testing.T) {
-	withMaxHold(t, func(r *rig) {
+	inVirtualTime(t, nil, func(r *rig) {
 		defer func() {
 			if recover() == nil || r.srv.Held("k") != 0 {
 				r.Errorf("held by %d", r.srv.Held("k"))
@@ -270,11 +258,15 @@ func TestClient_9_6_APanicReleases(t *testing.T) {
 
 // The error for a duration that is out of range says what to use instead.
 func TestClient_1_RangeErrorsSayWhatToUseInstead(t *testing.T) {
-	withMaxHold(t, func(r *rig) {
+	inVirtualTime(t, nil, func(r *rig) {
+		withBudget := func(budget time.Duration) error {
+			_, err := r.client.Acquire(r.ctx, "k", budget)
+			return err
+		}
 		for want, err := range map[string]error{
-			"LongWait":           r.client.Do(r.ctx, "k", 0, noWork, client.Wait(600*sec)),
-			"use Hold":           r.client.Do(r.ctx, "k", 600*sec, noWork),
-			"use a longer lease": r.client.Do(r.ctx, "k", 31*sec, noWork),
+			"LongWait":           r.acquire(r.ctx, "k", client.Wait(600*sec)).err,
+			"use Hold":           withBudget(600 * sec),
+			"use a longer lease": withBudget(31 * sec),
 		} {
 			if !strings.Contains(fmt.Sprint(err), want) {
 				r.Errorf("%v, want %q", err, want)
@@ -285,12 +277,12 @@ func TestClient_1_RangeErrorsSayWhatToUseInstead(t *testing.T) {
 
 // When Hold refuses a call, the error says what is wrong or how to fix it.
 func TestClient_8_HoldExplainsItsRefusals(t *testing.T) {
-	withMaxHold(t, func(r *rig) {
+	inVirtualTime(t, nil, func(r *rig) {
 		r.srv.MaxHold(0)
 		for want, err := range map[string]error{
-			"set it, such as MAX_HOLD=24h, or use Do": r.client.Hold(r.ctx, "k", noWork),
-			"client.Key makes a key of any text":      r.client.Hold(r.ctx, "Jane Doe", noWork),
-			"given twice (certainly not executed)":    r.client.HoldSet(r.ctx, []string{"k", "k"}, noWork),
+			"set it, such as MAX_HOLD=24h":         r.client.Hold(r.ctx, "k", noWork),
+			"client.Key makes a key of any text":   r.client.Hold(r.ctx, "Jane Doe", noWork),
+			"given twice (certainly not executed)": r.client.HoldSet(r.ctx, []string{"k", "k"}, noWork),
 		} {
 			if !strings.HasSuffix(fmt.Sprint(err), want) || client.ClassOf(err) != client.ClassNotExecuted {
 				r.Errorf("%v, want %q", err, want)
@@ -317,7 +309,7 @@ func TestClient_10_AnyTextAsAKey(t *testing.T) {
 
 // A snapshot of a process whose client is unused must contain no id, or all its copies would share it.
 func TestClient_7_1_TheIDIsDrawnAtTheFirstConnection(t *testing.T) {
-	withMaxHold(t, func(r *rig) {
+	inVirtualTime(t, nil, func(r *rig) {
 		r.srv.MaxHold(time.Hour)
 		ids := [][16]byte{r.client.ID()}
 		for i := range 2 {
@@ -338,7 +330,7 @@ func TestClient_7_1_ClonesGetDifferentIDs(t *testing.T) {
 	var ids [2][16]byte
 	for i := range ids {
 		cryptotest.SetGlobalRandom(t, 1)
-		withMaxHold(t, func(r *rig) {
+		inVirtualTime(t, nil, func(r *rig) {
 			time.Sleep(time.Duration(i) * time.Nanosecond)
 			ids[i] = r.client.DrawID()
 		})
@@ -349,7 +341,7 @@ func TestClient_7_1_ClonesGetDifferentIDs(t *testing.T) {
 }
 
 func TestClient_8_5_TheFullLeaseCountsFromItsRequest(t *testing.T) {
-	withMaxHold(t, func(r *rig) {
+	inVirtualTime(t, nil, func(r *rig) {
 		lateReply := scripted.Then(scripted.Hold(scripted.Honest()), scripted.After(700*ms, scripted.Flush(scripted.Silent())))
 		r.srv.Otherwise(onlyForOp(codec.OpExtend, lateReply))
 		ticket := r.mustAcquire("k", client.Lease(250*sec), client.ShortFirstLease())

@@ -25,10 +25,6 @@ func (r *rig) keepingForms() map[string]func(context.Context, work, ...client.Op
 		"HoldSet": func(ctx context.Context, w work, o ...client.Option) error {
 			return r.client.HoldSet(ctx, set, w, o...)
 		},
-		"Do": func(ctx context.Context, w work, o ...client.Option) error { return r.client.Do(ctx, "k", 0, w, o...) },
-		"DoSet": func(ctx context.Context, w work, o ...client.Option) error {
-			return r.client.DoSet(ctx, set, 0, w, o...)
-		},
 	}
 }
 
@@ -36,7 +32,7 @@ func (r *rig) keepingForms() map[string]func(context.Context, work, ...client.Op
 func forEachKeepingForm(t *testing.T, f func(r *rig, call func(context.Context, work, ...client.Option) error)) {
 	for name := range new(rig).keepingForms() {
 		t.Run(name, func(t *testing.T) {
-			withMaxHold(t, func(r *rig) { f(r, r.keepingForms()[name]) })
+			inVirtualTime(t, nil, func(r *rig) { f(r, r.keepingForms()[name]) })
 		})
 	}
 }
@@ -61,21 +57,6 @@ func TestWorkPastItsDeadlineIsNotKept(t *testing.T) {
 			r.Errorf("error is %v, want one that matches the context's error and its cause", err)
 		}
 		r.wantLocked(false)
-	})
-}
-
-func TestCancelledWorkFailsAlthoughItsLateReleaseIsConfirmed(t *testing.T) {
-	withMaxHold(t, func(r *rig) {
-		r.srv.Otherwise(onlyForOp(codec.OpRelease, scripted.Released())) // the server's lease lasts a moment longer
-		ctx, cancel := context.WithCancel(r.ctx)
-		err := r.client.Do(ctx, "k", 0, func(_ context.Context, ticket *client.Ticket) error {
-			cancel()
-			time.Sleep(time.Until(ticket.Deadline()) + sec)
-			return nil
-		}, client.Keep(10*sec))
-		if !errors.Is(err, context.Canceled) {
-			r.Errorf("error is %v, want the cancellation", err)
-		}
 	})
 }
 
@@ -127,7 +108,7 @@ func TestKeepWithoutAUnitIsRefused(t *testing.T) {
 }
 
 func TestAcquireRefusesAWaitThatRoundsUpToTheKeepTime(t *testing.T) {
-	withMaxHold(t, func(r *rig) {
+	inVirtualTime(t, nil, func(r *rig) {
 		for _, wait := range []client.Option{client.Wait(9*sec + 1), client.LongWait(10 * sec)} {
 			_, err := r.client.Acquire(r.ctx, "k", 0, wait, client.Keep(10*sec))
 			if want := "a wait of 10s is not below the keep time of 10s"; !errors.Is(err, client.ErrNotExecuted) || !strings.Contains(err.Error(), want) {

@@ -104,16 +104,18 @@ func TestClient_6_1_LeadReturnsPermanentErrors(t *testing.T) {
 		}
 		wantError(t, leadWithNoWork(r, "k"), client.ErrUnavailable, client.ClassNotExecuted)
 	})
-	inVirtualTime(t, nil, func(r *rig) { // MAX_HOLD is 0
+	inVirtualTime(t, nil, func(r *rig) {
+		r.srv.MaxHold(0)
 		wantError(t, leadWithNoWork(r, "k", client.AutoExtend()), client.ErrNoExtensions, client.ClassNotExecuted)
 	})
 }
 
-// Many servers do not extend leases. Leadership then lasts for one lease, without a warning.
+// On a server that extends no lease, leadership lasts for one lease, without a warning.
 func TestClient_6_1_NoExtensionsAreNoWarning(t *testing.T) {
 	var log bytes.Buffer
 	warnings := slog.New(slog.NewTextHandler(&log, &slog.HandlerOptions{Level: slog.LevelWarn}))
-	inVirtualTime(t, func(cfg *client.Config) { cfg.Logger = warnings }, func(r *rig) { // MAX_HOLD is 0
+	inVirtualTime(t, func(cfg *client.Config) { cfg.Logger = warnings }, func(r *rig) {
+		r.srv.MaxHold(0)
 		if err := leadWithNoWork(r, "k"); err != nil {
 			t.Error(err)
 		}

@@ -61,10 +61,10 @@ func TestClient_5_3_AnExtensionResentBeyondMaxHold(t *testing.T) {
 
 // Each connection reports MAX_HOLD, so the client sends no query, and notices a restart without that setting.
 func TestClient_5_1_MaxHoldComesWithEachConnection(t *testing.T) {
-	withMaxHold(t, func(r *rig) {
+	inVirtualTime(t, nil, func(r *rig) {
 		r.mustAcquire("a", client.AutoExtend())
-		if maxHold, err := r.client.MaxHold(r.ctx); maxHold != time.Hour || err != nil {
-			t.Errorf("MaxHold returns %v and %v, want 1h and no error", maxHold, err)
+		if maxHold, err := r.client.MaxHold(r.ctx); maxHold != 24*time.Hour || err != nil {
+			t.Errorf("MaxHold returns %v and %v, want 24h and no error", maxHold, err)
 		}
 		if sent := r.srv.Frames(); len(sent) != 1 {
 			t.Errorf("the server has received %+v, want only the acquire", sent)
@@ -112,7 +112,7 @@ func TestClient_5_1_TheContextEndsMaxHold(t *testing.T) {
 		"no greeting":   func(r *rig) { r.srv.Greeting("") },
 		"no answer":     func(r *rig) { r.srv.Script(scripted.Stall(0)) },
 	} {
-		withMaxHold(t, func(r *rig) {
+		inVirtualTime(t, nil, func(r *rig) {
 			silent(r)
 			ctx, cancel := context.WithTimeout(r.ctx, sec)
 			defer cancel()
@@ -125,13 +125,13 @@ func TestClient_5_1_TheContextEndsMaxHold(t *testing.T) {
 }
 
 func TestClient_5_1_InAnOutageMaxHoldReturnsThePreviousValue(t *testing.T) {
-	withMaxHold(t, func(r *rig) {
+	inVirtualTime(t, nil, func(r *rig) {
 		r.mustAcquire("k")
 		r.srv.HangDials(math.MaxInt8)
 		r.srv.Conns()[0].Cut()
 		synctest.Wait()
-		if maxHold, err := r.client.MaxHold(r.ctx); maxHold != time.Hour || err != nil {
-			t.Errorf("MaxHold returns %v and %v, want 1h and no error", maxHold, err)
+		if maxHold, err := r.client.MaxHold(r.ctx); maxHold != 24*time.Hour || err != nil {
+			t.Errorf("MaxHold returns %v and %v, want 24h and no error", maxHold, err)
 		}
 	})
 }

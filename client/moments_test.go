@@ -22,7 +22,7 @@ var holdAndLead = map[string]func(*client.Client, context.Context, string, func(
 // A queued renewal is not sent after its ticket's release has failed. The server returns after the release's timeout (5
 // s), and before the renewal's (15 s).
 func TestClient_5_3_AQueuedRenewalEndsWithAFailedRelease(t *testing.T) {
-	withMaxHold(t, func(r *rig) {
+	inVirtualTime(t, nil, func(r *rig) {
 		ticket := r.mustAcquire("k", client.AutoExtend())
 		r.sleepUntil(9 * sec)
 		r.srv.HangDials(2) // for 5 s each
@@ -41,7 +41,7 @@ func TestClient_5_3_AQueuedRenewalEndsWithAFailedRelease(t *testing.T) {
 // After a lost grant and a redirect, the cancel still precedes the next attempt. Otherwise that attempt would time out
 // behind the client's own grant.
 func TestClient_8_4_AnAttemptDoesNotPassItsCancelAfterARedirect(t *testing.T) {
-	withMaxHold(t, func(r *rig) {
+	inVirtualTime(t, nil, func(r *rig) {
 		r.servers["leader:1"] = r.srv
 		r.srv.Script(scripted.CutReply(0, scripted.Honest()))
 		r.srv.Script(scripted.After(100*ms, scripted.Moved("leader:1")), scripted.Silent())
@@ -54,9 +54,6 @@ func TestClient_8_4_AnAttemptDoesNotPassItsCancelAfterARedirect(t *testing.T) {
 
 func TestClient_2_13_AFrozenFormerLeaderKeepsNothingWaiting(t *testing.T) {
 	inVirtualTime(t, func(cfg *client.Config) { cfg.Addrs = []string{"a:1", "b:1"} }, func(r *rig) {
-		for _, srv := range r.servers {
-			srv.MaxHold(time.Hour)
-		}
 		r.srv.Script(scripted.Hang())
 		if err := r.client.Hold(r.ctx, "k", noWork, client.Wait(time.Hour)); err != nil {
 			r.Fatal(err)
@@ -75,7 +72,7 @@ func TestClient_9_6_ACancellationBetweenGrantAndWorkReleases(t *testing.T) {
 	for _, job := range holdAndLead {
 		for _, lease := range []time.Duration{30 * sec, 250 * sec} {
 			for errCalls := range 8 {
-				withMaxHold(t, func(r *rig) {
+				inVirtualTime(t, nil, func(r *rig) {
 					_ = job(r.client, &cancelAfterErrCalls{r.ctx, errCalls}, "k", noWork, client.Lease(lease))
 					if r.sleepUntil(0); r.srv.Held("k") != 0 {
 						r.Errorf("lease %v, cancelled after %d calls of Err: the key stays locked", lease, errCalls)
@@ -88,7 +85,7 @@ func TestClient_9_6_ACancellationBetweenGrantAndWorkReleases(t *testing.T) {
 
 func TestClient_8_5_ACancellationDoesNotWaitForTheFirstExtension(t *testing.T) {
 	for _, job := range holdAndLead {
-		withMaxHold(t, func(r *rig) {
+		inVirtualTime(t, nil, func(r *rig) {
 			ctx, cancel := context.WithCancel(r.ctx)
 			defer cancel()
 			r.srv.Otherwise(onlyForOp(codec.OpExtend, scripted.Func(func(*scripted.Conn, scripted.Frame) { cancel() })))
@@ -111,7 +108,6 @@ func TestClient_4_AClosedClientOpensNoConnection(t *testing.T) {
 		}
 	}
 	inVirtualTime(t, count, func(r *rig) {
-		r.srv.MaxHold(time.Hour)
 		ticket := r.mustAcquire("k")
 		r.client.Close()
 		_, queryErr := r.client.MaxHold(r.ctx)

@@ -292,7 +292,6 @@ func TestClient_4_CallersThatWereAnsweredTogetherShareAWrite(t *testing.T) {
 // delay that caller for long.
 func TestClient_4_ARenewalWaitsForNoOtherCaller(t *testing.T) {
 	inVirtualTime(t, nil, func(r *rig) {
-		r.srv.MaxHold(time.Hour)
 		ticket := r.mustAcquire("k", client.AutoExtend())
 		r.sleepUntil(sec) // the writer is idle
 		defer r.client.SlowCaller()()
@@ -322,7 +321,6 @@ func (doneWithReplyContext) Done() <-chan struct{} {
 // A caller that takes its answer after its context has ended must not hold up later calls.
 func TestClient_4_AnAnswerAndTheEndOfAContextCoincide(t *testing.T) {
 	inVirtualTime(t, nil, func(r *rig) {
-		r.srv.MaxHold(time.Hour)
 		r.mustAcquire("warm", client.AutoExtend())
 		ctx := doneWithReplyContext{r.ctx}
 		for range 40 { // select chooses at random

@@ -328,10 +328,10 @@ func TestClient_3_3_CompensationsAreBoundedAndTheDroppedAreVisible(t *testing.T)
 	})
 }
 
-// Callers have their error after 5 s, and the queue's limit applies to what is resent.
-func TestClient_9_3_ResentReleasesAreBounded(t *testing.T) {
+// Callers have their error after 5 s, and all their releases are resent, beyond the limit for grants that nobody got.
+func TestClient_9_3_AllReleasesAreResent(t *testing.T) {
 	const jobs = client.MaxCompensations + 10
-	withMaxHold(t, func(r *rig) {
+	inVirtualTime(t, nil, func(r *rig) {
 		r.srv.Otherwise(scripted.Choose(func(scripted.Frame) scripted.Order {
 			if r.elapsed() > sec && r.elapsed() < 20*sec {
 				return scripted.Error("no_leader")
@@ -356,8 +356,8 @@ func TestClient_9_3_ResentReleasesAreBounded(t *testing.T) {
 				held++
 			}
 		}
-		if st := r.client.Stats(); held != 10 || st.CompensationsDropped != 10 {
-			r.Errorf("%d keys are held; %+v", held, st)
+		if held != 0 {
+			r.Errorf("%d keys are held, want 0; %+v", held, r.client.Stats())
 		}
 	})
 }
@@ -370,20 +370,18 @@ func TestClient_9_3_TheReleaseOfARenewingTicketOutlastsAnOutage(t *testing.T) {
 		wantFree bool
 	}{
 		"acquire": {func(r *rig) error { return r.mustAcquire("k", client.AutoExtend()).Release(r.ctx) }, true},
-		"Do":      {func(r *rig) error { return r.client.Do(r.ctx, "k", 0, noWork, client.AutoExtend()) }, true},
 		"a context that is done": {func(r *rig) error {
 			ctx, cancel := context.WithCancel(r.ctx)
 			cancel()
 			return r.mustAcquire("k", client.AutoExtend()).Release(ctx)
 		}, true},
 		"plain acquire": {func(r *rig) error { return r.mustAcquire("k").Release(r.ctx) }, false},
-		"plain Do":      {func(r *rig) error { return r.client.Do(r.ctx, "k", 0, noWork) }, false},
 		"after a keep": {func(r *rig) error {
 			ticket := r.mustAcquire("k", client.AutoExtend())
 			return errors.Join(ticket.Keep(r.ctx, time.Minute), ticket.Release(r.ctx))
 		}, false},
 	} {
-		withMaxHold(t, func(r *rig) {
+		inVirtualTime(t, nil, func(r *rig) {
 			r.answerWithErrorBetween("no_leader", 0, 7*sec, func(f scripted.Frame) bool { return f.Op == codec.OpRelease })
 			if err := c.release(r); !errors.Is(err, client.ErrIndeterminate) || r.elapsed() > 5*sec {
 				r.Errorf("%s: the release returns %v after %v, want ErrIndeterminate within 5s", name, err, r.elapsed())
@@ -399,8 +397,7 @@ func TestClient_9_3_TheReleaseOfARenewingTicketOutlastsAnOutage(t *testing.T) {
 // Go's clock and timers stop while the machine is suspended, but the lease keeps running.
 func TestClient_9_3_NoReleaseIsResentAfterASuspensionThatOutlastsTheLease(t *testing.T) {
 	for suspended, wantReleased := range map[time.Duration]bool{10 * sec: true, 30 * sec: false} {
-		withMaxHold(t, func(r *rig) {
-			r.srv.MaxHold(time.Hour)
+		inVirtualTime(t, nil, func(r *rig) {
 			r.srv.Otherwise(scripted.Choose(func(f scripted.Frame) scripted.Order {
 				if f.Op == codec.OpRelease && f.Key == "k" && r.elapsed() < 7*sec {
 					return scripted.Error("no_leader")

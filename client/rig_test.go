@@ -19,7 +19,7 @@ const (
 )
 
 // rig is a client and two scripted servers on an in-memory network. A server behaves like a real one, unless the test
-// scripts its replies. It starts without MAX_HOLD.
+// scripts its replies.
 type rig struct {
 	*testing.T
 	ctx    context.Context
@@ -49,14 +49,6 @@ func inVirtualTime(t *testing.T, change func(*client.Config), f func(r *rig)) {
 		defer c.Close()
 		f(&rig{T: t, ctx: t.Context(), srv: servers["a:1"], srvB: servers["b:1"], client: c,
 			start: time.Now(), servers: servers})
-	})
-}
-
-// withMaxHold is like inVirtualTime, but a:1 has a MAX_HOLD of one hour.
-func withMaxHold(t *testing.T, f func(r *rig)) {
-	inVirtualTime(t, nil, func(r *rig) {
-		r.srv.MaxHold(time.Hour)
-		f(r)
 	})
 }
 
@@ -125,5 +117,5 @@ func (r *rig) startRelease(ctx context.Context, ticket *client.Ticket) <-chan ca
 	return ch
 }
 
-// noWork is work for Hold, Do or Lead that succeeds at once.
+// noWork is work for Hold or Lead that succeeds at once.
 func noWork(context.Context, *client.Ticket) error { return nil }

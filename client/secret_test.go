@@ -108,7 +108,6 @@ func TestClient_4_1_ASuccessorIsFoundWithTheAcceptedSecret(t *testing.T) {
 		}
 	}, func(r *rig) {
 		for _, srv := range r.servers {
-			srv.MaxHold(time.Hour)
 			srv.Secret(testSecret)
 		}
 		r.srv.Script(scripted.Honest(), scripted.Hang())

@@ -134,7 +134,6 @@ func TestClient_8_4_AnyWaitSurvivesSeveralDroppedSessions(t *testing.T) {
 	for _, wait := range []time.Duration{0, sec, 7 * sec} {
 		inVirtualTime(t, func(cfg *client.Config) { cfg.Sessions = 3 }, func(r *rig) {
 			var dropped atomic.Int64 // the connections up to this one
-			r.srv.MaxHold(time.Hour)
 			r.srv.Otherwise(scripted.Choose(func(f scripted.Frame) scripted.Order {
 				if int64(f.Conn) <= dropped.Load() {
 					return scripted.Hang()

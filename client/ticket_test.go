@@ -59,19 +59,16 @@ func TestClient_5_TicketContextEndsWithTheLease(t *testing.T) {
 	}
 }
 
-// Do runs its function only with the key held, and sends the release however the function exits.
-func TestClient_5_Do(t *testing.T) {
+// Hold runs its function only with the key held, and sends the release however the function exits.
+func TestClient_9_HoldEndsItsJob(t *testing.T) {
 	failed := errors.New("fn failed")
 	inVirtualTime(t, nil, func(r *rig) {
 		for _, want := range []error{nil, failed} {
 			ran := false
-			err := r.client.Do(r.ctx, "k", sec, func(ctx context.Context, ticket *client.Ticket) error {
+			err := r.client.Hold(r.ctx, "k", func(_ context.Context, ticket *client.Ticket) error {
 				ran = true
 				if r.srv.Held("k") != ticket.Token() {
 					t.Error("fn runs without the key")
-				}
-				if deadline, ok := ctx.Deadline(); !ok || !deadline.Equal(ticket.Deadline()) {
-					t.Error("fn's context does not end with the lease")
 				}
 				return want
 			}, client.Lease(2*sec))
@@ -89,7 +86,7 @@ func TestClient_5_Do(t *testing.T) {
 				}
 				return scripted.Honest()
 			}))
-			if err := r.client.Do(r.ctx, "k", 0, func(ctx context.Context, _ *client.Ticket) error { held = ctx; return nil }); err != nil {
+			if err := r.client.Hold(r.ctx, "k", func(ctx context.Context, _ *client.Ticket) error { held = ctx; return nil }); err != nil {
 				t.Error(err)
 			}
 		})
@@ -97,7 +94,7 @@ func TestClient_5_Do(t *testing.T) {
 	t.Run("not granted, not run", func(t *testing.T) {
 		inVirtualTime(t, nil, func(r *rig) {
 			r.mustAcquire("k")
-			err := r.client.Do(r.ctx, "k", 0, func(context.Context, *client.Ticket) error {
+			err := r.client.Hold(r.ctx, "k", func(context.Context, *client.Ticket) error {
 				t.Error("fn has run")
 				return nil
 			}, client.Wait(0))
@@ -107,25 +104,12 @@ func TestClient_5_Do(t *testing.T) {
 			}
 		})
 	})
-	t.Run("panic", func(t *testing.T) {
-		inVirtualTime(t, nil, func(r *rig) {
-			defer func() {
-				if got := recover(); got != "boom" {
-					t.Fatalf("recovered %v", got)
-				}
-				if r.srv.Held("k") != 0 {
-					t.Fatal("the key is still held")
-				}
-			}()
-			_ = r.client.Do(r.ctx, "k", 0, func(context.Context, *client.Ticket) error { panic("boom") }, client.Keep(60*sec))
-		})
-	})
 	t.Run("Goexit", func(t *testing.T) {
 		inVirtualTime(t, nil, func(r *rig) {
 			done := make(chan struct{})
 			go func() {
 				defer close(done)
-				_ = r.client.Do(r.ctx, "k", 0, func(context.Context, *client.Ticket) error { runtime.Goexit(); return nil })
+				_ = r.client.Hold(r.ctx, "k", func(context.Context, *client.Ticket) error { runtime.Goexit(); return nil })
 			}()
 			<-done
 			if r.srv.Held("k") != 0 {
@@ -136,7 +120,7 @@ func TestClient_5_Do(t *testing.T) {
 	t.Run("cancelled", func(t *testing.T) {
 		inVirtualTime(t, nil, func(r *rig) {
 			ctx, cancel := context.WithCancel(r.ctx)
-			err := r.client.Do(ctx, "k", 0, func(ctx context.Context, _ *client.Ticket) error {
+			err := r.client.Hold(ctx, "k", func(ctx context.Context, _ *client.Ticket) error {
 				cancel()
 				<-ctx.Done()
 				return ctx.Err()
@@ -146,22 +130,9 @@ func TestClient_5_Do(t *testing.T) {
 			}
 		})
 	})
-	t.Run("the lease expires first", func(t *testing.T) {
-		inVirtualTime(t, nil, func(r *rig) {
-			err := r.client.Do(r.ctx, "k", 0, func(ctx context.Context, _ *client.Ticket) error {
-				<-ctx.Done()
-				time.Sleep(sec)
-				return context.Cause(ctx)
-			}, client.Lease(2*sec))
-			released, ok := errors.AsType[*client.ReleaseError](err)
-			if !ok || !errors.Is(err, client.ErrLeaseExpired) || !errors.Is(released, client.ErrNotHeld) {
-				t.Fatalf("error is %v, want ErrLeaseExpired and a ReleaseError with ErrNotHeld", err)
-			}
-		})
-	})
 	t.Run("fn released it", func(t *testing.T) {
 		inVirtualTime(t, nil, func(r *rig) {
-			err := r.client.Do(r.ctx, "k", 0, func(ctx context.Context, ticket *client.Ticket) error { return ticket.Release(ctx) })
+			err := r.client.Hold(r.ctx, "k", func(ctx context.Context, ticket *client.Ticket) error { return ticket.Release(ctx) })
 			if err != nil || len(r.receivedReleases()) != 1 {
 				t.Fatalf("error %v, released %v", err, r.receivedReleases())
 			}
@@ -171,7 +142,7 @@ func TestClient_5_Do(t *testing.T) {
 		inVirtualTime(t, nil, func(r *rig) {
 			r.srv.Script(scripted.Grant(7), scripted.Silent())
 			r.srv.Otherwise(scripted.Silent())
-			err := r.client.Do(r.ctx, "k", 0, func(context.Context, *client.Ticket) error { return nil })
+			err := r.client.Hold(r.ctx, "k", func(context.Context, *client.Ticket) error { return nil })
 			if _, ok := errors.AsType[*client.ReleaseError](err); !ok {
 				t.Fatalf("error is %v, want a ReleaseError", err)
 			}
@@ -196,12 +167,13 @@ func (p *childCountingContext) AfterFunc(func()) (stop func() bool) {
 	return func() bool { p.children--; return true }
 }
 
-func TestClient_5_DoLeaksNoChildContext(t *testing.T) {
+func TestClient_9_HoldLeaksNoChildContext(t *testing.T) {
 	inVirtualTime(t, nil, func(r *rig) {
 		ctx := &childCountingContext{Context: r.ctx, done: make(chan struct{})}
-		err := r.client.Do(ctx, "k", 0, func(context.Context, *client.Ticket) error {
+		err := r.client.Hold(ctx, "k", func(held context.Context, _ *client.Ticket) error {
+			_ = held.Done() // the context registers with its parent only when it is used
 			if ctx.children == 0 {
-				t.Error("fn's context is not below that of Do")
+				t.Error("fn's context is not below that of Hold")
 			}
 			return nil
 		})

@@ -17,25 +17,7 @@ func TestLockOfOtherSystems(t *testing.T) {
 	if out, err := exec.Command("go", "-C", "..", "build", "-tags=plainlock", "-o", program, "./cmd/ticketing").CombinedOutput(); err != nil {
 		t.Fatalf("%v: %s", err, out)
 	}
-	server := exec.Command(program, "serve", "--listen-addr=127.0.0.1:0", "--admin-addr=", "--max-hold=0s")
-	server.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
-	out, err := server.StdoutPipe()
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := server.Start(); err != nil {
-		t.Fatal(err)
-	}
-	defer server.Wait()
-	defer server.Process.Kill()
-	line, err := bufio.NewReader(out).ReadString('\n')
-	if err != nil {
-		t.Fatalf("reading the server's first line failed after %q: %v", line, err)
-	}
-	address, ok := strings.CutPrefix(strings.TrimSpace(line), "client ")
-	if !ok {
-		t.Fatalf("the server's first line is %q, want %q and its address", line, "client ")
-	}
+	address := serveWithMaxHold(t, program, "0s") // so that leases expire
 	limited := exec.Command(program, "lock", "k", "--addr="+address, "--max-runtime=1h", "--", "true")
 	said, _ := limited.CombinedOutput()
 	if limited.ProcessState.ExitCode() != 2 || !strings.Contains(string(said), "--max-runtime needs Linux") {
@@ -62,6 +44,7 @@ func TestLockOfOtherSystems(t *testing.T) {
 			t.Errorf("%s: exit code %d, want %d\n%s", c.command, code, c.code, said)
 		}
 	}
+	address = serveWithMaxHold(t, program, "24h")
 	// The jobs share a key, so the last would find it locked if a stopped one had kept it.
 	for _, c := range []struct {
 		keep, signal string
@@ -74,4 +57,30 @@ func TestLockOfOtherSystems(t *testing.T) {
 			t.Errorf("SIG%s with --keep=%s: exit code %d, want %d\n%s", c.signal, c.keep, code, c.code, said)
 		}
 	}
+}
+
+// serveWithMaxHold runs a server until the test ends, and returns its address.
+func serveWithMaxHold(t *testing.T, program, maxHold string) string {
+	server := exec.Command(program, "serve", "--listen-addr=127.0.0.1:0", "--admin-addr=", "--state-dir=", "--max-hold="+maxHold)
+	server.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
+	out, err := server.StdoutPipe()
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := server.Start(); err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() {
+		server.Process.Kill()
+		server.Wait()
+	})
+	line, err := bufio.NewReader(out).ReadString('\n')
+	if err != nil {
+		t.Fatalf("reading the server's first line failed after %q: %v", line, err)
+	}
+	address, ok := strings.CutPrefix(strings.TrimSpace(line), "client ")
+	if !ok {
+		t.Fatalf("the server's first line is %q, want %q and its address", line, "client ")
+	}
+	return address
 }

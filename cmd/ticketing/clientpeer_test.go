@@ -129,6 +129,7 @@ func TestCommandsRefuseAServerWithoutExtensions(t *testing.T) {
 func TestLockWhoseReleaseIsNotAnswered(t *testing.T) {
 	t.Parallel()
 	p := newPeer(t, nil, scripted.Silent())
+	p.MaxHold(0) // so that the release is the second request
 	p.Script(scripted.Grant(7))
 	r := servertest.StartJob(t, servertest.ClientCommand(nil, []string{"TICKETING_ADDR=" + p.addr}, "lock", "k", "--", "sh", "-c", "echo ready; exec sleep 60"))
 	r.AwaitStdout(0, "ready\n")

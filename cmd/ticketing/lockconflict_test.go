@@ -6,7 +6,10 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"time"
 
+	"ticketing.example/client/scripted"
+	"ticketing.example/codec"
 	"ticketing.example/internal/test/need"
 	"ticketing.example/internal/test/servertest"
 )
@@ -80,10 +83,9 @@ func TestARetryBesideAKilledJobFails(t *testing.T) {
 	}
 }
 
-// If MAX_HOLD is below the keep time, the lease alone keeps the key, and the server has seen no keep.
 func TestARetryBesideAFinishedJobIsSkipped(t *testing.T) {
 	t.Parallel()
-	for maxHold, keep := range map[string]string{"24h": "10m", "250s": "250s", "0s": "250s", "1m": "250s"} {
+	for maxHold, keep := range map[string]string{"24h": "10m", "250s": "250s", "1m": "1m"} {
 		for _, keys := range []string{"", "--also=a", "--also=a --atomic"} {
 			s := start(t, []string{"MAX_HOLD=" + maxHold})
 			flags := keys + " --keep=" + keep
@@ -94,6 +96,20 @@ func TestARetryBesideAFinishedJobIsSkipped(t *testing.T) {
 			wantSilentSkip(t, s, flags)
 		}
 	}
+}
+
+// The answer about the holder decides between a silent skip and a failure, so lock waits for it.
+func TestARetryBesideAKilledJobFailsOnASlowServer(t *testing.T) {
+	t.Parallel()
+	s := newPeer(t, nil, scripted.Choose(func(f scripted.Frame) scripted.Order {
+		if f.Op == codec.OpInspect {
+			return scripted.After(1500*time.Millisecond, scripted.Honest())
+		}
+		return scripted.Honest()
+	}))
+	s.HoldDisconnected("k", time.Hour)
+	cmd := servertest.ClientCommand(nil, []string{"TICKETING_ADDR=" + s.addr}, "lock", "k", "--keep=10m", "--wait=0s", "-E0", "--", "true")
+	exitsSaying(t, servertest.StartJob(t, cmd), exitTimeout, "has disconnected")
 }
 
 func TestWaitingLineNamesTheHolder(t *testing.T) {

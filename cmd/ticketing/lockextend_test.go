@@ -122,50 +122,48 @@ func TestLockSaysHowLongACommandMayTake(t *testing.T) {
 // the job has ended. After a failure the other one tries.
 func TestLockKeep(t *testing.T) {
 	t.Parallel()
-	for _, setting := range []string{"MAX_HOLD=0s", "MAX_HOLD=1h"} {
-		servertest.Conclusive(t, func() bool {
-			s := start(t, []string{setting})
-			path := t.TempDir() + "/runs"
-			host := func(key, script string, environ ...string) *servertest.Job {
-				return servertest.StartJob(t, servertest.ClientCommand(s, environ, "lock", key, "--lease=250s", "--keep=9s", "--", "sh", "-c", "echo ready; "+script, path))
-			}
-			begun := time.Now()
-			first := host("ok", `echo ran >> "$0"`)
-			first.AwaitStdout(0, "ready\n")
-			late := host("ok", `echo ran again >> "$0"`)
-			<-late.Ended // any error will do: a busy server answers too late
-			if time.Since(begun) >= 9*time.Second {
-				return false
-			}
-			first.Exits(0)
-			if err := servertest.ClientCommand(s, nil, "acquire", "ok", "--wait=60s").Run(); err != nil {
-				t.Fatal(err)
-			}
-			if kept := time.Since(begun); kept < 9*time.Second {
-				t.Errorf("%s: the key was free after %v", setting, kept)
-			}
+	servertest.Conclusive(t, func() bool {
+		s := start(t, nil)
+		path := t.TempDir() + "/runs"
+		host := func(key, script string, environ ...string) *servertest.Job {
+			return servertest.StartJob(t, servertest.ClientCommand(s, environ, "lock", key, "--lease=250s", "--keep=9s", "--", "sh", "-c", "echo ready; "+script, path))
+		}
+		begun := time.Now()
+		first := host("ok", `echo ran >> "$0"`)
+		first.AwaitStdout(0, "ready\n")
+		late := host("ok", `echo ran again >> "$0"`)
+		<-late.Ended // any error will do: a busy server answers too late
+		if time.Since(begun) >= 9*time.Second {
+			return false
+		}
+		first.Exits(0)
+		if err := servertest.ClientCommand(s, nil, "acquire", "ok", "--wait=60s").Run(); err != nil {
+			t.Fatal(err)
+		}
+		if kept := time.Since(begun); kept < 9*time.Second {
+			t.Errorf("the key was free after %v, want 9s", kept)
+		}
 
-			failing := host("fails", "exit 3")
-			failing.AwaitStdout(0, "ready\n")
-			second := host("fails", `echo tried >> "$0"`, "TICKETING_WAIT=8s")
-			failing.Exits(3)
-			second.Exits(0)
-			if out, err := os.ReadFile(path); string(out) != "ran\ntried\n" {
-				t.Errorf("%s: the jobs wrote %q (read error: %v), want %q", setting, out, err, "ran\ntried\n")
-			}
-			return true
-		})
-	}
+		failing := host("fails", "exit 3")
+		failing.AwaitStdout(0, "ready\n")
+		second := host("fails", `echo tried >> "$0"`, "TICKETING_WAIT=8s")
+		failing.Exits(3)
+		second.Exits(0)
+		if out, err := os.ReadFile(path); string(out) != "ran\ntried\n" {
+			t.Errorf("the jobs wrote %q (read error: %v), want %q", out, err, "ran\ntried\n")
+		}
+		return true
+	})
 }
 
-// The lease is as long as --keep, as far as it can be, and the wait is much shorter.
+// The wait is much shorter than --keep, which does not change the lease.
 func TestLockKeepDefaults(t *testing.T) {
 	for _, tc := range []struct{ keep, lease, wantWait, wantLease time.Duration }{
 		{0, 0, 30 * time.Second, 250 * time.Second},
 		{0, 10 * time.Second, 30 * time.Second, 10 * time.Second},
-		{60 * time.Second, 10 * time.Second, 20 * time.Second, 60 * time.Second},
+		{60 * time.Second, 10 * time.Second, 20 * time.Second, 10 * time.Second},
 		{20 * time.Second, 30 * time.Second, 6 * time.Second, 30 * time.Second},
-		{time.Hour, 10 * time.Second, 30 * time.Second, 250 * time.Second},
+		{time.Hour, 10 * time.Second, 30 * time.Second, 10 * time.Second},
 	} {
 		c := lockCmd{Keep: setting.Span(tc.keep)}
 		c.Lease = setting.OptionalSeconds{Given: tc.lease != 0, Value: setting.Seconds(tc.lease)}
@@ -176,10 +174,20 @@ func TestLockKeepDefaults(t *testing.T) {
 	}
 }
 
+// The lease is how long a dead host blocks the key.
+func TestLockAsksForItsLeaseWhateverItKeeps(t *testing.T) {
+	t.Parallel()
+	s := newPeer(t, nil, scripted.Honest())
+	cmd := servertest.ClientCommand(nil, []string{"TICKETING_ADDR=" + s.addr}, "lock", "k", "--keep=10m", "--lease=100s", "--wait=0s", "--", "true")
+	servertest.StartJob(t, cmd).Exits(exitOK)
+	if lease := s.Frames()[0].Lease; lease != 100 {
+		t.Errorf("the acquire asks for %d s, want 100 s", lease)
+	}
+}
+
 func TestLockFailsIfTheKeyIsNotKept(t *testing.T) {
 	t.Parallel()
 	s := newPeer(t, nil, scripted.Silent())
-	s.MaxHold(time.Hour)
 	s.Script(scripted.Honest(), scripted.Honest()) // the acquire, and the extension of its first lease
 	r := servertest.StartJob(t, servertest.ClientCommand(nil, []string{"TICKETING_ADDR=" + s.addr}, "lock", "k", "--keep=10m", "--", "true"))
 	if _, stderr := r.Exits(exitIndeterminate); !strings.Contains(stderr, "may not stay locked") {
@@ -196,8 +204,8 @@ func TestLockKeepErrors(t *testing.T) {
 	}{
 		`TICKETING_WAIT (--wait) is "10s": must be at most 9s, less than --keep, or a waiting host would run the job again`:  {"0s", []string{"--keep=10s", "--wait=10s"}},
 		`TICKETING_WAIT (--wait) is "9.5s": must be at most 9s, less than --keep, or a waiting host would run the job again`: {"0s", []string{"--keep=10s", "--wait=9.5s"}},
-		`TICKETING_KEEP (--keep) is "10m0s": must be at most 4m10s, the longest lease or the server's MAX_HOLD`:              {"0s", []string{"--keep=10m"}},
-		`TICKETING_KEEP (--keep) is "10m0s": must be at most 5m0s, the longest lease or the server's MAX_HOLD`:               {"5m", []string{"--keep=10m"}},
+		`TICKETING_KEEP (--keep) is "10s": must be at most 0s, the server's MAX_HOLD`:                                        {"0s", []string{"--keep=10s"}},
+		`TICKETING_KEEP (--keep) is "10m0s": must be at most 5m0s, the server's MAX_HOLD`:                                    {"5m", []string{"--keep=10m"}},
 	} {
 		s := start(t, []string{"MAX_HOLD=" + c.most})
 		args := append([]string{"lock", "k"}, c.flags...)

@@ -10,7 +10,6 @@ import (
 
 	"ticketing.example/client"
 	"ticketing.example/cmd/ticketing/guard"
-	"ticketing.example/codec"
 	"ticketing.example/internal/base/signals"
 )
 
@@ -28,7 +27,7 @@ func (c *lockCmd) finish(ctx context.Context, p *process, cl *client.Client, all
 	if !report.Unfinished {
 		return c.releaseOrKeep(ctx, p, cl, all)
 	}
-	p.printError(errors.New("CMD has exited 0, but its job is unfinished: processes that it left running were terminated"))
+	p.printError(errors.New("CMD has exited 0, but its job is unfinished: processes that it left running were terminated; if the job does not need them, use --linger=0s"))
 	if err := c.releaseOrKeep(ctx, p, cl, all); err == nil && c.Keep != 0 { // it prints its errors
 		p.printError(errors.New("--keep still applies, so other runs skip the job, and this is the only report"))
 	}
@@ -57,11 +56,7 @@ func (c *lockCmd) jobFailure(program string, report guard.Report) error {
 func (c *lockCmd) releaseOrKeep(ctx context.Context, p *process, cl *client.Client, all tickets) error {
 	ends := make([]jobEnd, len(all))
 	for i, t := range all {
-		ends[i] = c.noteJobEnd(ctx, cl, t)
-		if ends[i].lost {
-			all.releaseAndReport(ctx, p)
-			return reportLoss(p, t)
-		}
+		ends[i] = jobEnd{held: t.Held(), expiry: t.Deadline()}
 	}
 	var errs []error
 	if c.Keep == 0 {
@@ -74,57 +69,26 @@ func (c *lockCmd) releaseOrKeep(ctx context.Context, p *process, cl *client.Clie
 			if c.Keep != 0 {
 				all.release(ctx) // or a retry would skip the job, because the other keys are kept
 			}
-			return reportLoss(p, t)
+			p.printError(fmt.Errorf("CMD has exited 0, but the lock on %q was lost, so another client may have run beside it", t.Key()))
+			return silentExit(exitLeaseExpired)
 		}
 	}
 	if slices.ContainsFunc(errs, isKeepFailure) {
 		p.printError(errors.New("CMD has exited 0, but its key may not stay locked"))
 		return silentExit(exitIndeterminate)
 	}
-	if i := slices.IndexFunc(ends, func(end jobEnd) bool { return end.unclear }); i >= 0 {
-		p.printError(fmt.Errorf("the job has reconnected as another user, so it cannot tell whether it still holds %q", all[i].Key()))
-	}
 	return nil
-}
-
-// reportLoss says that the job has run without one of its keys, and returns the error that sets the exit code.
-func reportLoss(p *process, t *client.Ticket) error {
-	p.printError(fmt.Errorf("CMD has exited 0, but the lock on %q was lost, so another client may have run beside it", t.Key()))
-	return silentExit(exitLeaseExpired)
 }
 
 // jobEnd is what is known of a key when its job is over.
 type jobEnd struct {
-	held            bool // by the client's clock
-	expiry          time.Time
-	confirmed, lost bool // by the server, if it was asked and knows
-	unclear         bool // the key has a holder, which may be the job under its earlier user
-}
-
-// noteJobEnd asks the server if MAX_HOLD may allow no keep. The lease alone then keeps the key, and no other
-// request would reveal a loss in time.
-func (c *lockCmd) noteJobEnd(ctx context.Context, cl *client.Client, t *client.Ticket) jobEnd {
-	keep := time.Duration(c.Keep)
-	end := jobEnd{held: t.Held(), expiry: t.Deadline()}
-	if keep == 0 || cl.Unavailable() != nil { // a finished job does not wait for the server
-		return end
-	}
-	if maxHold, err := cl.MaxHold(ctx); err != nil || keep+time.Second <= maxHold { // a keep has whole seconds
-		return end
-	}
-	if info, err := cl.Inspect(ctx, t.Keys()[0]); err == nil {
-		knowsAllHolders := !info.Paused && info.Holders <= codec.MaxInspected
-		// A later connection may have another user's secret. The server then takes this client for another.
-		end.confirmed, end.unclear = info.Own, !info.Own && info.Holders > 0 && cl.User() != c.grantedTo[t]
-		mayBeOwn := end.confirmed || end.unclear
-		end.lost = knowsAllHolders && !mayBeOwn && t.Held()
-	}
-	return end
+	held   bool // by the client's clock
+	expiry time.Time
 }
 
 // mayHaveLostLater reports whether a key that the server no longer knows may still have been held to the job's end.
 func (e jobEnd) mayHaveLostLater() bool {
-	return e.confirmed || e.held && !time.Now().Before(e.expiry)
+	return e.held && !time.Now().Before(e.expiry)
 }
 
 // isPaused reports whether the server pauses after a crash. It then has forgotten the lock, but has granted the

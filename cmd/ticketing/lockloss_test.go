@@ -62,15 +62,12 @@ func TestLockFailsIfItsReleaseFindsTheKeyLost(t *testing.T) {
 		flags      string
 		code, want int
 	}{
-		"one key":               {"", 0, exitLeaseExpired},
-		"one of several":        {"--also=a --also=z", 0, exitLeaseExpired},
-		"a set":                 {"--also=a --atomic", 0, exitLeaseExpired},
-		"a permit":              {"--limit=2", 0, exitLeaseExpired},
-		"a reader":              {"--shared", 0, exitLeaseExpired},
-		"the keep time is over": {"--keep=1ms", 0, exitLeaseExpired},
-		"a keep by the lease":   {"--keep=3s", 0, exitLeaseExpired},
-		"a keep to the expiry":  {"--keep=9990ms --lease=10s", 0, exitLeaseExpired},
-		"CMD fails":             {"", 3, 3},
+		"one key":        {"", 0, exitLeaseExpired},
+		"one of several": {"--also=a --also=z", 0, exitLeaseExpired},
+		"a set":          {"--also=a --atomic", 0, exitLeaseExpired},
+		"a permit":       {"--limit=2", 0, exitLeaseExpired},
+		"a reader":       {"--shared", 0, exitLeaseExpired},
+		"CMD fails":      {"", 3, 3},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -89,9 +86,17 @@ func TestLockFailsIfItsReleaseFindsTheKeyLost(t *testing.T) {
 // The job ends before its first renewal, so only the keep reveals the loss.
 func TestLockFailsIfItsKeepFindsTheKeyLost(t *testing.T) {
 	t.Parallel()
-	for _, flags := range []string{"", "--also=a --also=z", "--also=a --atomic", "--limit=2"} {
+	for _, flags := range []string{
+		"--keep=1ms", // the keep time is over
+		"--keep=10m",
+		"--keep=24h", // all of MAX_HOLD
+		"--keep=10m --also=a --also=z",
+		"--keep=10m --also=a --atomic",
+		"--keep=10m --limit=2",
+		"--keep=10m --shared",
+	} {
 		s := start(t, nil)
-		job := startGatedJob(t, s, flags+" --keep=10m")
+		job := startGatedJob(t, s, flags)
 		servertest.StartJob(t, servertest.ClientCommand(s, nil, "keys", "free", "k")).Exits(exitOK)
 		job.finish(0)
 		if _, stderr := job.Exits(exitLeaseExpired); !strings.Contains(stderr, "was lost") {
@@ -100,64 +105,6 @@ func TestLockFailsIfItsKeepFindsTheKeyLost(t *testing.T) {
 		if stdout, _ := servertest.StartJob(t, servertest.ClientCommand(s, nil, "keys")).Exits(exitOK); strings.Contains(stdout, "kept") {
 			t.Errorf("with %q, the keys are %q, want none kept, so that a retry runs", flags, stdout)
 		}
-	}
-}
-
-// With no extensions, lock releases the key when the keep time is over. The job had ended before the key was freed.
-func TestLockSucceedsIfItsKeyIsFreedAfterTheJob(t *testing.T) {
-	t.Parallel()
-	s := newPeer(t, nil, scripted.Choose(func(f scripted.Frame) scripted.Order {
-		if f.Op == codec.OpRelease {
-			return scripted.Freed()
-		}
-		return scripted.Honest()
-	}))
-	job := servertest.StartJob(t, servertest.ClientCommand(nil, []string{"TICKETING_ADDR=" + s.addr}, "lock", "k", "--keep=1s", "--", "true"))
-	exitsSaying(t, job, exitOK, "the token did not hold the key")
-}
-
-// MAX_HOLD allows no keep, and the lease ends with the keep time. So neither a keep nor a release is sent.
-func TestLockFailsIfAKeyThatItsLeaseKeepsIsLost(t *testing.T) {
-	t.Parallel()
-	for _, flags := range []string{"", "--also=a --also=z", "--also=a --atomic", "--limit=2", "--shared"} {
-		s := start(t, []string{"MAX_HOLD=0s"})
-		job := startGatedJob(t, s, flags+" --keep=250s")
-		servertest.StartJob(t, servertest.ClientCommand(s, nil, "keys", "free", "k")).Exits(exitOK)
-		servertest.StartJob(t, servertest.ClientCommand(s, nil, "acquire", "k")).Exits(exitOK)
-		job.finish(0)
-		if _, stderr := job.Exits(exitLeaseExpired); !strings.Contains(stderr, "was lost") {
-			t.Errorf("with %q, stderr is %q, want it to name the loss", flags, stderr)
-		}
-	}
-}
-
-// The job has not lost its key, although an inspect may not show it as a holder.
-func TestLockSucceedsIfAKeyThatItsLeaseKeepsMayBeHeld(t *testing.T) {
-	t.Parallel()
-	restart := func(s *servertest.Server) { s.Restart().AwaitMetric("ticketing_connections", 1) }
-	stop := func(s *servertest.Server) { s.Signal(syscall.SIGTERM); s.Exits(exitOK) }
-	for name, c := range map[string]struct {
-		flags     string
-		older     int
-		meanwhile func(*servertest.Server)
-	}{
-		"many holders":        {"--limit=99", codec.MaxInspected, func(*servertest.Server) {}},
-		"an outage":           {"", 0, func(s *servertest.Server) { s.Kill() }},
-		"a crash":             {"", 0, func(s *servertest.Server) { s.CrashHost(); restart(s) }},
-		"a planned restart":   {"", 0, func(s *servertest.Server) { stop(s); restart(s) }},
-		"a set and a restart": {"--also=a --atomic", 0, func(s *servertest.Server) { stop(s); restart(s) }},
-	} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			s := start(t, []string{"MAX_HOLD=0s", "STATE_DIR=" + servertest.StateDir(t)})
-			for range c.older {
-				servertest.StartJob(t, servertest.ClientCommand(s, nil, "acquire", "k", "--limit=99", "--lease=250s")).Exits(exitOK)
-			}
-			job := startGatedJob(t, s, "--keep=250s "+c.flags)
-			c.meanwhile(s)
-			job.finish(0)
-			job.Exits(exitOK)
-		})
 	}
 }
 
@@ -190,7 +137,6 @@ func TestLockIsIndeterminateIfItsKeepIsRefusedInThePause(t *testing.T) {
 		}
 		return scripted.Honest()
 	}))
-	s.MaxHold(time.Hour)
 	job := servertest.StartJob(t, servertest.ClientCommand(nil, []string{"TICKETING_ADDR=" + s.addr}, "lock", "k", "--keep=10m", "--", "true"))
 	exitsSaying(t, job, exitIndeterminate, "its key may not stay locked")
 }
@@ -202,6 +148,7 @@ func TestLockSucceedsIfItsReleaseIsInDoubt(t *testing.T) {
 		"is not confirmed": {scripted.CutAfter(), scripted.NotHeld()},
 	} {
 		s := newPeer(t, nil, c.later)
+		s.MaxHold(0) // so that the release is the second request
 		s.Script(scripted.Honest(), c.first)
 		job := servertest.StartJob(t, servertest.ClientCommand(nil, []string{"TICKETING_ADDR=" + s.addr}, "lock", "k", "--", "true"))
 		if _, stderr := job.Exits(exitOK); !strings.Contains(stderr, says) {
@@ -214,6 +161,7 @@ func TestLockSucceedsIfItsReleaseIsInDoubt(t *testing.T) {
 func TestLockSucceedsIfItsLeaseExpiresAfterTheJob(t *testing.T) {
 	t.Parallel()
 	s := newPeer(t, nil, scripted.After(3*time.Second, scripted.NotHeld()))
+	s.MaxHold(0)
 	s.Script(scripted.Honest())
 	job := servertest.StartJob(t, servertest.ClientCommand(nil, []string{"TICKETING_ADDR=" + s.addr}, "lock", "k", "--lease=3s", "--grace=0s", "--", "true"))
 	if _, stderr := job.Exits(exitOK); !strings.Contains(stderr, "release") {
@@ -289,10 +237,11 @@ func checkErrorAfterNewMaxHold(t *testing.T, maxHold time.Duration, advice strin
 	}
 }
 
-// The server has no MAX_HOLD. A command that began with so little of its lease would be killed at once.
+// A command that began with so little of its lease would be killed at once.
 func TestLockWaitsAgainAfterALateGrant(t *testing.T) {
 	t.Parallel()
 	s := newPeer(t, nil, scripted.Honest())
+	s.MaxHold(0)
 	s.Script(scripted.Choose(func(scripted.Frame) scripted.Order {
 		time.Sleep(7700 * time.Millisecond)
 		return scripted.Honest()

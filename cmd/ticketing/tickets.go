@@ -29,7 +29,6 @@ func (f *attemptFlags) acquireInTurn(ctx context.Context, cl *client.Client, key
 			all.startRelease()
 			return nil, err
 		}
-		f.noteGrant(cl, t)
 		all = append(all, t)
 		if i < len(keys)-1 { // its lease runs while the other keys are awaited
 			_ = t.AutoExtend(ctx) // without MAX_HOLD, the check below notices a lease that is used up

@@ -117,6 +117,7 @@ func TestKeysOfATryLockShareOneTimeout(t *testing.T) {
 
 func TestEveryKeyHasItsBudgetLeftInTheEnd(t *testing.T) {
 	inVirtualTime(t, func(t *testing.T, srv *scripted.Server, cl *client.Client) {
+		srv.MaxHold(0) // so that the first lease runs down
 		srv.Hold("b", 9*time.Second)
 		_, err := takeKeys(t, cl, "a,b", 30*time.Second, 10*time.Second, 5*time.Second)
 		if short, ok := errors.AsType[*client.InsufficientLeaseError](err); !ok || short.Left != time.Second || !isRetryable(err) {
@@ -144,7 +145,6 @@ func TestAllKeysAreCheckedBeforeTheFirstIsTaken(t *testing.T) {
 // After a failure, the keys that were granted are not renewed. So they expire even if their release is lost.
 func TestKeysOfAFailedWaitExpire(t *testing.T) {
 	inVirtualTime(t, func(t *testing.T, srv *scripted.Server, cl *client.Client) {
-		srv.MaxHold(time.Hour)
 		srv.Otherwise(scripted.Choose(func(f scripted.Frame) scripted.Order {
 			if f.Op == codec.OpRelease && f.ID != 0 {
 				return scripted.Silent()

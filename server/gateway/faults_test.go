@@ -28,7 +28,6 @@ func withLeader(t *testing.T, f func(t *testing.T, leader *scripted.Server, post
 	synctest.Test(t, func(t *testing.T) {
 		leader := scripted.New()
 		defer leader.Close()
-		leader.MaxHold(time.Hour)
 		g := New(Config{Connections: 100, Waiters: 100, Dial: func(ctx context.Context) (net.Conn, error) { return leader.DialContext(ctx, "", "") }})
 		if err := g.connect(); err != nil {
 			t.Fatal(err)

@@ -8,7 +8,6 @@ import (
 	"net/http/httptest"
 	"testing"
 	"testing/synctest"
-	"time"
 
 	"ticketing.example/client"
 	"ticketing.example/client/scripted"
@@ -22,7 +21,6 @@ func TestOnlyASentRequestIsIndeterminate(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				leader := scripted.New()
 				defer leader.Close()
-				leader.MaxHold(time.Hour)
 				alive, kill := context.WithCancel(t.Context())
 				defer kill()
 				leader.Otherwise(scripted.Choose(func(scripted.Frame) scripted.Order {

@@ -47,7 +47,6 @@ func (r *rig) startServer() {
 		r.Fatal(err)
 	}
 	r.server = scripted.New()
-	r.server.MaxHold(time.Hour)
 	r.Cleanup(r.server.Close)
 	r.Cleanup(func() { listener.Close() })
 	go r.server.Serve(listener)

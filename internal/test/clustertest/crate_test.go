@@ -152,7 +152,7 @@ func wantBankTransfersBalance(t *testing.T, env []string, cfg client.Config, dis
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
-		for !errors.Is(locks.Do(t.Context(), filepath.Base(account(rand.IntN(accounts))), 0, deposit), client.ErrClosed) {
+		for !errors.Is(locks.Hold(t.Context(), filepath.Base(account(rand.IntN(accounts))), deposit), client.ErrClosed) {
 		}
 	}()
 	job := startCrateProgram(t, env, "transfers", bank)

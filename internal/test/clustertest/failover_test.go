@@ -198,7 +198,11 @@ func (f failoverTrial) start(b *testing.B, program string, held heldKeys) (measu
 		}
 		defer locks.Close()
 		acquireAndRelease := func(ctx context.Context, key string) error {
-			return locks.Do(ctx, key, 0, func(context.Context, *client.Ticket) error { return nil }, client.LongWait(time.Minute), client.Lease(time.Second))
+			ticket, err := locks.Acquire(ctx, key, 0, client.LongWait(time.Minute), client.Lease(time.Second))
+			if err != nil {
+				return err
+			}
+			return ticket.Release(context.WithoutCancel(ctx))
 		}
 		ctx, stop := context.WithCancel(b.Context())
 		var load sync.WaitGroup
