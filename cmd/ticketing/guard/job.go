@@ -33,10 +33,14 @@ type Report struct {
 	Overran      bool           // CMD still ran after Job.MaxRuntime
 	Unfinished   bool           // CMD has exited 0, but its workers were terminated after Job.Linger
 	Interrupted  bool           // Ctrl-C was typed while CMD had the foreground
+	LongOver     bool           // with Job.Keep: CMD and its workers have been gone for a second, so a further signal stops nothing
 }
 
-// noteSignals sets StoppedBy if it is unset, and one of the signals asks a job to stop.
+// noteSignals sets StoppedBy if it is unset, and one of the signals asks a job to stop that is not long over.
 func (r *Report) noteSignals(all ...syscall.Signal) {
+	if r.LongOver {
+		return
+	}
 	for _, s := range all {
 		if r.StoppedBy == 0 && slices.Contains(signals.Stopping, s) {
 			r.StoppedBy = s

@@ -9,8 +9,6 @@ import (
 	"slices"
 	"sync"
 	"syscall"
-
-	"golang.org/x/sys/unix"
 )
 
 // descendant is a process below this one. It may be hidden: with the mount option hidepid, /proc shows neither the
@@ -71,23 +69,6 @@ func descendantsWithZombies(excluded []int) map[int]descendant {
 	}
 	add(view.self, children)
 	return all
-}
-
-// hasWorkers reports whether a descendant does part of the job, and would be cut short by a signal from this
-// process. A daemon, such as ssh-agent, is no worker: it has left this process's session.
-func hasWorkers() bool {
-	own, _ := unix.Getsid(0)
-	for _, d := range descendants(nil) {
-		if d.pid == 0 || syscall.Kill(d.pid, 0) != nil {
-			continue
-		}
-		session, err := unix.Getsid(d.pid)
-		isDaemon := err == nil && session != own
-		if !isDaemon && err != syscall.ESRCH {
-			return true
-		}
-	}
-	return false
 }
 
 // entryOf returns the entry of a descendant, or unlistedEntry if /proc does not tell it.

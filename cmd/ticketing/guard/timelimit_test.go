@@ -15,7 +15,7 @@ const saysOverran = "CMD still runs after --max-runtime"
 
 func TestTimeLimitReachesEachDescendantOnce(t *testing.T) {
 	t.Parallel()
-	s := servertest.Start(t, noRenewals)
+	s := servertest.Start(t)
 	// The limit leaves the job as much time to get ready as shortLease does.
 	d := startDeployment(t, s, "trap 'exit 0' TERM; ", "--max-runtime=10s", "--grace=1m", "--linger=0s", "--keep=200s", "-E0")
 	d.allSay("SIGTERM")

@@ -5,6 +5,7 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"time"
 
 	"ticketing.example/internal/test/need"
 	"ticketing.example/internal/test/servertest"
@@ -13,7 +14,7 @@ import (
 // These tests are about jobs that may be unfinished although CMD has exited 0.
 
 // afterCMD is a script's worker that says "ready" once the script has exited, and then stays.
-const afterCMD = `(while kill -0 $$ 2>/dev/null; do sleep 0.01; done; echo ready; exec sleep 600) &`
+const afterCMD = `(while kill -0 $$ 2>/dev/null; do sleep 0.01; done; echo ready; exec tail -f /dev/null) &`
 
 // daemonAfterCMD is like afterCMD, but has a session of its own.
 const daemonAfterCMD = `setsid sh -c 'while kill -0 $0 2>/dev/null; do sleep 0.01; done; echo ready; exec sleep 600' $$ &`
@@ -173,9 +174,12 @@ func TestAnUnfinishedJobIsNotKeptIfLockIsKilled(t *testing.T) {
 func TestLeftoversThatAreTerminated(t *testing.T) {
 	t.Parallel()
 	const (
-		worker = `sleep 600 & echo ready;`
-		daemon = `setsid sh -c 'sleep 600 & (sleep 600 &)'; echo ready;`
-		group  = `bash -c 'set -m; sleep 600 &'; echo ready;`
+		worker = `tail -f /dev/null & echo ready;`
+		daemon = `setsid sh -c 'tail -f /dev/null & (tail -f /dev/null &)'; echo ready;`
+		group  = `bash -c 'set -m; tail -f /dev/null &'; echo ready;`
+
+		// The script kills its progress loop, whose sleep remains.
+		progress = `while sleep 600; do echo working; done & until grep -q . /proc/$!/task/$!/children; do sleep 0.01; done; kill $!; wait; echo ready;`
 	)
 	need.Tool(t, "bash")
 	for name, c := range map[string]struct {
@@ -183,14 +187,18 @@ func TestLeftoversThatAreTerminated(t *testing.T) {
 		want          int
 		kept          bool
 	}{
-		"a worker":                  {"--linger=100ms", worker, exitOverran, false},
-		"a worker in another group": {"--linger=100ms", group, exitOverran, false},
-		"a worker and daemons":      {"--linger=100ms", daemon + worker, exitOverran, false},
-		"with --keep":               {"--linger=100ms --keep=10m", worker, exitOverran, true},
-		"a set with --keep":         {"--linger=100ms --keep=10m --atomic", worker, exitOverran, true},
-		"only daemons":              {"--linger=100ms --keep=10m", daemon, 0, true},
-		"--linger is 0":             {"--linger=0s --keep=10m", worker, 0, true},
-		"CMD fails":                 {"--linger=100ms --keep=10m", worker + "exit 3", 3, false},
+		"a worker":                          {"--linger=100ms", worker, exitOverran, false},
+		"a worker in another group":         {"--linger=100ms", group, exitOverran, false},
+		"a worker and daemons":              {"--linger=100ms", daemon + worker, exitOverran, false},
+		"with --keep":                       {"--linger=100ms --keep=10m", worker, exitOverran, true},
+		"a set with --keep":                 {"--linger=100ms --keep=10m --atomic", worker, exitOverran, true},
+		"only daemons":                      {"--linger=100ms --keep=10m", daemon, 0, true},
+		"an orphaned sleep":                 {"--linger=1s --keep=10m", progress, 0, true},
+		"a sleep and a worker":              {"--linger=100ms", progress + worker, exitOverran, false},
+		"a shell waits for a sleep":         {"--linger=100ms", "(sleep 600; echo late) & echo ready", exitOverran, false},
+		"a pipe's reader waits for a sleep": {"--linger=100ms", "sleep 600 | cat & echo ready", exitOverran, false},
+		"--linger is 0":                     {"--linger=0s --keep=10m", worker, 0, true},
+		"CMD fails":                         {"--linger=100ms --keep=10m", worker + "exit 3", 3, false},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -198,6 +206,9 @@ func TestLeftoversThatAreTerminated(t *testing.T) {
 			_, stderr := lockUp(t, s, strings.Fields("-E0 --also=other "+c.flags), "sh", "-c", c.script).Exits(c.want)
 			if says, want := strings.Contains(stderr, "this is the only report"), c.kept && c.want != 0; says != want {
 				t.Errorf("stderr %q says that no run follows: %v, want %v", stderr, says, want)
+			}
+			if says, want := strings.Contains(stderr, "use --linger=0s"), c.want == exitOverran; says != want {
+				t.Errorf("stderr %q advises --linger=0s: %v, want %v", stderr, says, want)
 			}
 			wantLocked(t, s, c.kept, "k", "other")
 		})
@@ -207,7 +218,7 @@ func TestLeftoversThatAreTerminated(t *testing.T) {
 // CMD answers the signal with exit code 0, and leaves a worker that ignores it.
 func TestLeftoversOfAStoppedJob(t *testing.T) {
 	t.Parallel()
-	const script = `trap "exit 0" TERM INT; (trap "" TERM INT; echo $$ ready; exec sleep 600) & wait`
+	const script = `trap "exit 0" TERM INT; (trap "" TERM INT; echo $$ ready; exec tail -f /dev/null) & wait`
 	for keep, want := range map[string]int{"0s": 0, "10m": exitSignal + int(syscall.SIGTERM)} {
 		s := servertest.Start(t)
 		r := lockUp(t, s, []string{"--keep=" + keep, "--linger=100ms", "--grace=0s"}, "sh", "-c", script)
@@ -226,7 +237,73 @@ func TestAWorkerThatIsStoppedWhileItLingersIsNotKept(t *testing.T) {
 	t.Parallel()
 	s := servertest.Start(t)
 	r := lockUp(t, s, []string{"--keep=10m", "--linger=1h"}, "sh", "-c", afterCMD)
+	awaitLongOver(1)
 	r.Signal(syscall.SIGTERM)
+	r.Exits(exitSignal + int(syscall.SIGTERM))
+	wantLocked(t, s, false, "k")
+}
+
+// awaitLongOver gives the guard the time to notice that no worker is left. It needs more on a busy machine.
+func awaitLongOver(try int) { time.Sleep(time.Duration(try) * 3 * endTicks * endTick) }
+
+func TestAFinishedJobIsKeptIfItIsStoppedMuchLater(t *testing.T) {
+	t.Parallel()
+	for name, c := range map[string]struct {
+		script string
+		signal syscall.Signal
+	}{
+		"a daemon":                {daemonAfterCMD, syscall.SIGTERM},
+		"a daemon after a worker": {`setsid tail -f /dev/null & (sleep 1; echo ready) &`, syscall.SIGHUP},
+		"an orphaned sleep":       {`sleep 600 & echo ready`, syscall.SIGTERM},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			try := 0
+			servertest.Conclusive(t, func() bool {
+				s := servertest.Start(t)
+				r := lockUp(t, s, []string{"--keep=10m", "--linger=1h"}, "sh", "-c", c.script)
+				try++
+				awaitLongOver(try)
+				r.Signal(c.signal)
+				r.AwaitExit()
+				if !r.Cmd.ProcessState.Success() && try == 1 {
+					return false
+				}
+				r.Exits(0)
+				wantLocked(t, s, true, "k")
+				return true
+			})
+		})
+	}
+}
+
+// The signal may have reached CMD first.
+func TestAJobThatIsStoppedRightAfterItsEndIsNotKept(t *testing.T) {
+	t.Parallel()
+	servertest.Conclusive(t, func() bool {
+		s := servertest.Start(t)
+		begun := time.Now()
+		r := lockUp(t, s, []string{"--keep=10m", "--linger=1h"}, "sh", "-c", daemonAfterCMD)
+		r.Signal(syscall.SIGTERM)
+		r.AwaitExit()
+		if r.Cmd.ProcessState.Success() && time.Since(begun) >= time.Second {
+			return false
+		}
+		r.Exits(exitSignal + int(syscall.SIGTERM))
+		wantLocked(t, s, false, "k")
+		return true
+	})
+}
+
+// sudo can give its command a session of its own.
+func TestAJobIsNotOverWhileAProcessOfAnotherUserRuns(t *testing.T) {
+	t.Parallel()
+	s := servertest.Start(t)
+	r, input := lockForeign(t, s, foreignDaemon, "--keep=10m")
+	awaitLongOver(1)
+	r.Signal(syscall.SIGTERM)
+	servertest.Until(func() bool { return !readSignalSet(r.Cmd.Process.Pid, "ShdPnd").has(syscall.SIGTERM) })
+	input.Close()
 	r.Exits(exitSignal + int(syscall.SIGTERM))
 	wantLocked(t, s, false, "k")
 }

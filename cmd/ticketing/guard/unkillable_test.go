@@ -28,7 +28,7 @@ const (
 )
 
 // lockForeign runs script under a lock on the keys k and other. Closing input ends the other user's process.
-func lockForeign(t *testing.T, s *servertest.Server, script string) (r *servertest.Job, input *os.File) {
+func lockForeign(t *testing.T, s *servertest.Server, script string, flags ...string) (r *servertest.Job, input *os.File) {
 	t.Helper()
 	need.Tool(t, "setpriv")
 	if out, err := exec.Command("sh", "-c", withoutKill+asOtherUser+"true").CombinedOutput(); err != nil {
@@ -39,7 +39,7 @@ func lockForeign(t *testing.T, s *servertest.Server, script string) (r *serverte
 		t.Fatal(err)
 	}
 	defer read.Close()
-	cmd := exec.Command("sh", "-c", "exec "+withoutKill+`ticketing lock k --also=other --lease=250s --linger=1ms --grace=1s -- sh -c "$0"`, script)
+	cmd := exec.Command("sh", "-c", "exec "+withoutKill+`ticketing lock k --also=other --lease=250s --linger=1ms --grace=1s $1 -- sh -c "$0"`, script, strings.Join(flags, " "))
 	cmd.Env, cmd.ExtraFiles = servertest.ClientCommand(s, nil).Env, []*os.File{read}
 	r = servertest.StartJob(t, cmd)
 	t.Cleanup(func() { input.Close() })

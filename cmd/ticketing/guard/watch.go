@@ -49,6 +49,7 @@ type watcher struct {
 	exited          bool          // CMD has exited; its descendants may still run
 	lingerDeadline  time.Duration // until when those descendants may linger (run on)
 	lingerSkipped   bool          // the descendants get no time to linger, because a signal killed CMD
+	end             endDetector
 	sigterm         sigtermProgress
 	report          Report // the outcome so far
 	wasShell        bool   // CMD was an interactive shell when Ctrl-C was typed
@@ -129,6 +130,8 @@ func (w *watcher) run() Report {
 					w.forward(s)
 				}
 			}
+		case <-w.end.ticks:
+			w.report.LongOver = w.end.tick()
 		case <-w.alarm.fired:
 			if bootTime() >= w.nextStepAt {
 				w.step()
@@ -256,6 +259,9 @@ func (w *watcher) handleExit(status syscall.WaitStatus) {
 	}
 	w.tty.takeBack()
 	w.noteTerminalSignals()
+	if w.job.Keep { // otherwise a stop signal does not fail the job
+		w.end.start()
+	}
 	switch {
 	case !status.Signaled():
 	case status.Signal() != syscall.SIGTERM || w.job.Linger == 0:

@@ -76,7 +76,7 @@ var mistakes = map[string]mistake{
 	"an operator may have freed it":               {"MAX_HOLD=1h", "ticketing lock k --lease=3s -- sh -c 'ticketing keys free k; sleep 30'"},
 	"the token did not hold the key":              {"", "ticketing release k 1"},
 	"told the job to stop":                        {"", stoppedJob},
-	"terminating processes that CMD left running": {"", "ticketing lock k --linger=1s -- sh -c 'sleep 30 &'"},
+	"terminating processes that CMD left running": {"", "ticketing lock k --linger=1s -- sh -c 'tail -f /dev/null &'"},
 
 	"not loopback":           {"", "LISTEN_ADDR=0.0.0.0:5225 ticketing serve"},
 	"RLIMIT_NOFILE allows":   {"", "ulimit -n 1024; ticketing serve"},
