@@ -148,7 +148,8 @@ func testRecipes(t *testing.T, way string) {
 		},
 		"A database transaction": func(t *testing.T, k *kitchen) { k.bank() },
 		"A lock in a script": func(t *testing.T, k *kitchen) {
-			const withAcquire, withKeep = 0, 1
+			const selfLocking, withAcquire, withKeep = 0, 1, 2
+			k.locksItself(selfLocking)
 			k.script(withAcquire)
 			k.script(withKeep)
 			k.locksForAnHour(withKeep)
@@ -524,6 +525,28 @@ func (k *kitchen) script(block int) {
 			k.Fatalf("block %d, %q: the key is left locked: %v", block, c.then, err)
 		}
 		servertest.Release(k.T, nil, nil, "deployment", string(token))
+	}
+}
+
+// locksItself checks that the script's work runs once, under the lock, with the script's arguments and exit code.
+func (k *kitchen) locksItself(block int) {
+	k.program("self-locking", k.shell[block])
+	k.program("deploy", `#!/bin/sh
+ticketing acquire deployment --wait=0s
+echo "held: $?, arguments: $# $1" >> log
+exit 7
+`)
+	for _, caller := range []string{"", "ticketing lock outer -- "} {
+		writeFile(k.T, k.dir+"/log", "")
+		cmd := exec.Command("sh", "-c", caller+"./self-locking 'a b' --wait")
+		cmd.Dir, cmd.Env = k.dir, k.environ()
+		out, _ := cmd.CombinedOutput()
+		if code := cmd.ProcessState.ExitCode(); code != 7 {
+			k.Errorf("under %q, the exit code is %d, want 7: %s", caller, code, out)
+		}
+		if got, want := k.log(), "held: 10, arguments: 2 a b\n"; got != want {
+			k.Errorf("under %q, the work wrote %q, want %q", caller, got, want)
+		}
 	}
 }
 
