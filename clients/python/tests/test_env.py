@@ -54,7 +54,7 @@ class FromEnvTest(unittest.TestCase):
         self.env = {"TICKETING_ADDR": self.server.address, **FILES}
 
     def assert_locks(self, client: Client) -> None:
-        with client, client.lock("k", budget=0) as ticket:
+        with client, client.hold("k") as ticket:
             self.assertTrue(ticket.held)
 
     def succeeds(self, program: str) -> None:

@@ -62,7 +62,8 @@ class FakedTimeTest(unittest.TestCase):
 
     def test_an_expiry_cancels_the_task_while_time_is_frozen(self) -> None:
         async def main() -> None:
-            async with AsyncClient(self.server.address) as client, client.lock("k", budget=0, lease=3):
+            async with AsyncClient(self.server.address) as client, client.hold("k", lease=3):
+                self.server.process.terminate()
                 await asyncio.get_running_loop().create_future()
 
         with TOOLS["freezegun"](), self.assertRaises(LeaseExpiredError):

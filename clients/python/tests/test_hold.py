@@ -38,7 +38,7 @@ class LongHoldTest(unittest.TestCase):
     def test_extend(self) -> None:
         with Client(extending.address) as client, Client(extending.address) as other:
             self.assertEqual(client.max_hold(), 3600)
-            with client.lock("long", budget=0, lease=15, extend=True) as ticket:
+            with client.hold("long", lease=15) as ticket:
                 for _ in range(34):
                     time.sleep(0.5)
                     self.assertTrue(ticket.held)
@@ -46,17 +46,16 @@ class LongHoldTest(unittest.TestCase):
             self.assertFalse(refused(other, "long"))
 
     def test_keep(self) -> None:
-        for address in (server.address, extending.address):
-            with Client(address) as client, Client(address) as other:
-                start = time.monotonic()
-                with client.lock("nightly", budget=0, lease=1, keep=5):
-                    pass
-                self.assertTrue(refused(other, "nightly"))
-                other.acquire("nightly", budget=0, wait=20).release()
-                self.assertGreaterEqual(time.monotonic() - start, 4.9)
-                with self.assertRaises(ZeroDivisionError), client.lock("nightly", budget=0, keep=100):
-                    _ = 1 / 0
-                self.assertFalse(refused(other, "nightly"))
+        with Client(extending.address) as client, Client(extending.address) as other:
+            start = time.monotonic()
+            with client.hold("nightly", keep=5):
+                pass
+            self.assertTrue(refused(other, "nightly"))
+            other.acquire("nightly", budget=0, wait=20).release()
+            self.assertGreaterEqual(time.monotonic() - start, 4.9)
+            with self.assertRaises(ZeroDivisionError), client.hold("nightly", keep=100):
+                _ = 1 / 0
+            self.assertFalse(refused(other, "nightly"))
 
     def test_keep_without_an_answer(self) -> None:
         """The key is free when its lease ends: it is not extended any more."""
@@ -64,7 +63,7 @@ class LongHoldTest(unittest.TestCase):
             with (
                 mock.patch.object(Client, "max_hold", side_effect=UnavailableError("away")),
                 self.assertRaises(ReleaseError),
-                client.lock("kept-away", budget=0, lease=3, extend=True, keep=5),
+                client.hold("kept-away", lease=3, keep=5),
             ):
                 pass
             other.acquire("kept-away", budget=0, wait=20).release()
@@ -75,7 +74,7 @@ class LongHoldTest(unittest.TestCase):
             with (
                 mock.patch.object(Ticket, "release", side_effect=KeyboardInterrupt),
                 self.assertRaises(KeyboardInterrupt),
-                client.lock_set(["ctrl-c-a", "ctrl-c-b"], budget=0, lease=100, extend=True),
+                client.hold(["ctrl-c-a", "ctrl-c-b"], lease=100),
             ):
                 pass
             for key in ("ctrl-c-a", "ctrl-c-b"):
@@ -86,8 +85,12 @@ class LongHoldTest(unittest.TestCase):
             self.assertEqual(client.max_hold(), 0)
             with self.assertRaises(NoExtensionsError):
                 client.acquire("long", budget=0, extend=True)
-            with self.assertRaises(NoExtensionsError), client.lock("long", budget=0, keep=251):
+            with self.assertRaises(NoExtensionsError), client.hold("long"):
                 self.fail("the block has begun")
+            ticket = client.acquire("long", budget=0, lease=250)
+            with self.assertRaisesRegex(NoExtensionsError, "MAX_HOLD"):
+                ticket.keep(100)  # although the lease would cover it
+            ticket.release()
             self.assertFalse(refused(client, "long"))
 
     def test_a_server_that_has_lost_max_hold(self) -> None:
@@ -105,7 +108,7 @@ class LongHoldTest(unittest.TestCase):
 class AsyncLongHoldTest(unittest.IsolatedAsyncioTestCase):
     async def test_extend_and_keep(self) -> None:
         async with AsyncClient(extending.address) as client, AsyncClient(extending.address) as other:
-            async with client.lock("async-long", budget=0, lease=6, extend=True, keep=22) as ticket:
+            async with client.hold("async-long", lease=6, keep=22) as ticket:
                 await asyncio.sleep(7)
                 self.assertTrue(ticket.held)
             self.assertFalse(ticket.held)

@@ -115,7 +115,7 @@ class InterruptTest(unittest.TestCase):
 
     def test_a_set_beside_another_lock(self) -> None:
         def job(key: str) -> None:
-            with self.client.lock_set([key, key + "-2"], budget=0, extend=True):
+            with self.client.hold([key, key + "-2"]):
                 pass
 
         self.check(job, beside_another=True)

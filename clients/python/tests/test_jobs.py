@@ -25,7 +25,6 @@ from ticketing import (
     NestedHoldError,
     NoExtensionsError,
     NotHeldError,
-    ReleaseError,
     Ticket,
     UnavailableError,
     WaitTimeoutError,
@@ -103,7 +102,7 @@ class ThreadsTest(unittest.TestCase):
     def test_errors_say_what_to_do(self) -> None:
         wrong: Any
         for wrong in ({"budget": 600}, {"budget": 60}, {"budget": 0, "lease": 600}, {"budget": 0, "wait": 600}):
-            self.assertRaisesRegex(InvalidInputError, r"hold\(\)", self.client.lock, "k", **wrong)
+            self.assertRaisesRegex(InvalidInputError, r"hold\(\)", self.client.acquire, "k", **wrong)
         self.client.hold("k", wait=86400)
         for wrong in ({"wait": 86401}, {"limit": 2}, {"on_lost": lambda _: None}, {"on_lost": 1}):
             self.assertRaisesRegex(InvalidInputError, next(iter(wrong)), self.client.hold, ["a", "b"], **wrong)
@@ -166,16 +165,13 @@ class ThreadsTest(unittest.TestCase):
         self.assertIn("MAX_HOLD", logs.output[0])
 
     def test_the_release_after_max_hold_names_it(self) -> None:
-        with (
-            Client(short.address) as client,
-            self.assertLogs("ticketing", "WARNING") as logs,
-            self.assertRaisesRegex(ReleaseError, "MAX_HOLD"),
-            client.lock("outlasted", budget=0, lease=3, extend=True),
-        ):
+        with Client(short.address) as client, self.assertLogs("ticketing", "WARNING") as logs:
+            ticket = client.acquire("outlasted", budget=0, lease=3, extend=True)
             client.acquire("outlasted", budget=0)
             deadline = time.monotonic() + 30
             while not logs.output and time.monotonic() < deadline:  # another thread reports the loss
                 time.sleep(0.01)
+            self.assertRaisesRegex(NotHeldError, "MAX_HOLD", ticket.release)
 
     def candidate(self, key: str) -> Future[None]:
         """Begin a lead on a thread that does not keep a failed test from exiting."""

@@ -24,8 +24,7 @@ server: Server
 FORMS: list[Callable[[Any], Any]] = [
     lambda client: client.hold("k"),
     lambda client: client.hold("k", limit=3),
-    lambda client: client.lock("k", budget=0),
-    lambda client: client.lock_set(["k", "l"], budget=0),
+    lambda client: client.hold(["k", "l"]),
 ]
 
 

@@ -53,7 +53,7 @@ class ProcessTest(unittest.TestCase):
     def test_a_child_does_not_release(self) -> None:
         for fork in FORKS:
             self.succeeds(f"""
-with client, client.lock(key, budget=0) as ticket:
+with client, client.hold(key) as ticket:
     if {fork}() == 0:
         ticket.release()
         sys.exit(ticket.held)
@@ -66,7 +66,7 @@ assert ticket.release_confirmed
         for fork in FORKS:
             self.succeeds(f"""
 async def main():
-    async with async_client, async_client.lock(key, budget=0) as ticket:
+    async with async_client, async_client.hold(key) as ticket:
         if {fork}() == 0:
             sys.exit(ticket.held)
         assert os.wait()[1] == 0
@@ -139,7 +139,7 @@ client.acquire(key, budget=0).release()
 import gevent.monkey
 gevent.monkey.patch_all({options})
 def work():
-    with client.lock(key, budget=0, extend=True):
+    with client.hold(key):
         time.sleep(0.01)
 gevent.joinall([gevent.spawn(work) for _ in range(8)], raise_error=True)
 client.close()
@@ -148,7 +148,7 @@ client.close()
     def test_pickle(self) -> None:
         with (
             Client(server.address) as client,
-            client.lock("pickled", budget=0),
+            client.hold("pickled"),
             pickle.loads(pickle.dumps(client)) as copy,
         ):
             self.assertTrue(refused(copy, "pickled"))
@@ -162,7 +162,7 @@ class EventLoopTest(unittest.IsolatedAsyncioTestCase):
         self.addCleanup(done.set)
         async with (
             AsyncClient(server.address.replace("127.0.0.1", "localhost")) as client,
-            client.lock("executor", budget=0) as ticket,
+            client.hold("executor") as ticket,
         ):
             self.assertTrue(ticket.held)
 
@@ -175,9 +175,9 @@ class EventLoopTest(unittest.IsolatedAsyncioTestCase):
 
         address = server.address.replace("127.0.0.1", "slow.test")
         with mock.patch("socket.getaddrinfo", slow), mock.patch("ticketing._connector._CONNECT_TIMEOUT", SECOND):
-            with Client(address) as client, client.lock("dns", budget=0, extend=True):
+            with Client(address) as client, client.hold("dns"):
                 pass
-            async with AsyncClient(address) as async_client, async_client.lock("dns", budget=0, extend=True):
+            async with AsyncClient(address) as async_client, async_client.hold("dns"):
                 pass
             with Client("silent.test:1") as client, self.assertRaisesRegex(UnavailableError, "DNS"):
                 client.acquire("dns", budget=0, wait=1)
@@ -188,16 +188,19 @@ class InputTest(unittest.TestCase):
         minute = timedelta(minutes=1)
         with (
             Client([server.address]) as client,
-            client.lock_set(["to", "from"], budget=minute, wait=minute, lease=2 * minute) as ticket,
+            client.hold(["to", "from"], wait=minute, lease=2 * minute) as ticket,
         ):
             self.assertGreater(ticket.remaining, 60)
             self.assertEqual(ticket.keys, ["from", "to"])
 
     def test_wrong_types_are_named(self) -> None:
         wrong: Any
-        for wrong in ({"lease": "30"}, {"extend": "false"}, {"keep": None}, {"limit": "2"}, {"name": 2}):
+        for wrong in ({"lease": "30"}, {"keep": None}, {"limit": "2"}, {"name": 2}):
             with self.assertRaisesRegex(InvalidInputError, next(iter(wrong))):
-                Client(server.address).lock("k", budget=0, **wrong)
+                Client(server.address).hold("k", **wrong)
+        wrong = "false"
+        with self.assertRaisesRegex(InvalidInputError, "extend"):
+            Client(server.address).acquire("k", budget=0, extend=wrong)
 
     def test_secrets(self) -> None:
         for encoding in ("utf-8", "utf-16-le", "utf-16-be"):

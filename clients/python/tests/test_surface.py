@@ -62,7 +62,7 @@ class SurfaceTest(unittest.TestCase):
         if recording():
             BASELINE.write_text("".join(f"{fact}\n" for fact in sorted(today)))
         released = BASELINE.read_text().splitlines()
-        self.assertIn("Client.lock", released)
+        self.assertIn("Client.hold", released)
         self.assertEqual([fact for fact in released if fact not in today], [])
 
     def test_type_checkers_may_read_the_package(self) -> None:

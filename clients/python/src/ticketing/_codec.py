@@ -19,14 +19,14 @@ HELLO_2 = HELLO + 1  # the token of the second hello, which asks for level 2
 SHARED = 65535  # the holder limit that means a read lock
 
 GRANTED, TIMEOUT, BUSY, RELEASED, NOT_HELD, EXTENDED, MOVED, LEADER, ERROR = b"ATBRNKMLE"
-HELLO_REPLY, CANCELLED, UNAVAILABLE, UNSUPPORTED, INSPECTED, REFUSED = b"HCUVIF"
+HELLO_REPLY, CANCELLED, UNAVAILABLE, INSPECTED, REFUSED = b"HCUIF"
 KEEP, RENEW = 1, 2  # modes of a lease extension: set the expiry, and mark the work done; never shorten the lease
 CANNOT_STORE, ABOVE_MAX_HOLD, DENIED = 1, 2, 3  # reasons in a REFUSED reply
 NEWLINE = 10
 
 # Bytes before the text, by op.
 _HEADER_SIZES = {GRANTED: 17, TIMEOUT: 9, BUSY: 9, RELEASED: 9, NOT_HELD: 9, EXTENDED: 9, MOVED: 1, LEADER: 1, ERROR: 1}
-_HEADER_SIZES |= dict.fromkeys(b"HCUV", 9) | {INSPECTED: 26, REFUSED: 11}
+_HEADER_SIZES |= dict.fromkeys(b"HCU", 9) | {INSPECTED: 26, REFUSED: 11}
 
 _acquire = Struct(">cBBQ").pack
 _release = Struct(">cQ").pack
@@ -121,7 +121,7 @@ def parse_reply(data: bytes, start: int) -> tuple[int, int, int, bytes, int] | N
         token, owner = _grant(data, start + 1)
         if token == 0:
             raise MalformedError("a grant has token 0")
-    elif op in (TIMEOUT, BUSY, CANCELLED, UNAVAILABLE, UNSUPPORTED):
+    elif op in (TIMEOUT, BUSY, CANCELLED, UNAVAILABLE):
         (owner,) = _number(data, start + 1)
     elif head == 9:  # the op and a token
         (token,) = _number(data, start + 1)
