@@ -30,12 +30,12 @@ export class MalformedError extends Error {}
 export interface Reply {
   /**
    * A: granted, T: timeout, B: busy, R: released, N: not held, K: extended, M: moved, L: leader, E: error, newline:
-   * keep-alive. H: reply to a hello, C: cancelled, U: unavailable, V: unsupported, I: inspected, F: refused.
+   * keep-alive. H: reply to a hello, C: cancelled, U: unavailable, I: inspected, F: refused.
    */
   op: string;
   /** Set in A, R, N and K. In H, it carries MAX_HOLD, the server's limit on a lock's total duration. */
   token: string;
-  /** Set in A, T, B, C, U and V. In I and F, this field carries the request's id. */
+  /** Set in A, T, B, C and U. In I and F, this field carries the request's id. */
   owner: string;
   /** The key, the address or the reason. In I and F, all that follows the id. */
   text: string;
@@ -100,7 +100,7 @@ export function inspectFrame(id: string, key: string): string {
 /** Bytes before the text, by op. */
 const HEADER_SIZES: Record<string, number> = {
   ...{ A: 17, T: 9, B: 9, R: 9, N: 9, K: 9, M: 1, L: 1, E: 1 }, // protocol 1
-  ...{ H: 9, C: 9, U: 9, V: 9, I: 26, F: 11 }, // its extensions
+  ...{ H: 9, C: 9, U: 9, I: 26, F: 11 }, // its extensions
 };
 
 /** Return the reply at `start`, or undefined if it is incomplete. */
@@ -124,7 +124,7 @@ export function parseReply(data: string, start: number): Reply | undefined {
     reply.token = data.slice(start + 1, start + 9);
     reply.owner = data.slice(start + 9, at);
     if (reply.token === NO_TOKEN) throw new MalformedError("a grant has token 0");
-  } else if ("TBCUV".includes(op)) {
+  } else if ("TBCU".includes(op)) {
     reply.owner = data.slice(start + 1, at);
   } else if (head > 1) {
     reply.token = data.slice(start + 1, at);

@@ -104,7 +104,7 @@ export class PausedError extends UnavailableError {
   }
 }
 
-/** A member of the cluster must be upgraded before a limit, a reader or a key set can be used. */
+/** The `cause` of a `HandshakeError` if the server lacks the protocol extensions. */
 export class UnsupportedError extends NotExecutedError {
   static {
     identify(UnsupportedError, "UnsupportedError", "TICKETING_UNSUPPORTED");

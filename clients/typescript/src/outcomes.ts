@@ -16,7 +16,6 @@ import {
   RefusedError,
   type TicketingError,
   UnavailableError,
-  UnsupportedError,
   WaitTimeoutError,
 } from "./errors.js";
 import { type Call, SECOND } from "./state.js";
@@ -45,8 +44,6 @@ export function completeAcquire(core: Completer, call: Call, reply: codec.Reply)
         "the server is unavailable: paused after a crash or recovery; `ticketing status` on its host shows the time left",
       ),
     );
-  } else if (reply.op === "V") {
-    core.complete(call, new UnsupportedError("the server does not support this until every member is upgraded"));
   } else {
     core.complete(call, new BusyError("a limit of the server is reached"));
   }

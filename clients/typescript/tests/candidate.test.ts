@@ -56,7 +56,7 @@ test("the rest of a failed Promise.all has stopped when the next holder begins",
   assert.deepEqual(events, ["AbortError", "next"]);
 });
 
-test("a failure aborts no signal of hold, lead or lock", async () => {
+test("a failure aborts no signal of hold or lead", async () => {
   const signals: AbortSignal[] = [];
   const work = ({ signal }: Ticket) => {
     signals.push(signal);
@@ -64,7 +64,6 @@ test("a failure aborts no signal of hold, lead or lock", async () => {
   };
   await assert.rejects(client.hold("fails", work), RangeError);
   await assert.rejects(client.lead("fails", {}, work), RangeError);
-  await assert.rejects(client.lock("fails", { budgetMs: 0 }, work), RangeError);
   assert.ok(!signals.some((signal) => signal.aborted));
 });
 

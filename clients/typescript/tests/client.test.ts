@@ -34,7 +34,7 @@ import {
   Ticket,
   WaitTimeoutError,
 } from "../src/index.js";
-import { checkLock } from "../src/inputs.js";
+import { checkHold } from "../src/inputs.js";
 import type { Session } from "../src/session.js";
 import { IMMEDIATE_TIMEOUT, Lease } from "../src/state.js";
 import { connect, newCore } from "./sans-io.js";
@@ -42,22 +42,27 @@ import { conclusive, program, root, startServer } from "./server.js";
 
 let server: Awaited<ReturnType<typeof startServer>>;
 let client: Client;
+/** A server that extends no lease, and its client. */
+let plainServer: typeof server;
+let plain: Client;
 
 before(async () => {
-  server = await startServer({ MAX_HOLD: "0s" });
+  server = await startServer();
   client = new Client(server.address);
+  plainServer = await startServer({ MAX_HOLD: "0s" });
+  plain = new Client(plainServer.address);
 });
 
 after(async () => {
-  await client.close();
-  await server.stop();
+  await Promise.all([client.close(), plain.close()]);
+  await Promise.all([server.stop(), plainServer.stop()]);
 });
 
 test("one holder at a time", async () => {
   let inside = 0;
   const tokens: bigint[] = [];
   const work = () =>
-    client.lock("one-holder", { budgetMs: 1000 }, async (ticket) => {
+    client.hold("one-holder", async (ticket) => {
       assert.equal(++inside, 1);
       tokens.push(ticket.token);
       await sleep(0);
@@ -68,23 +73,23 @@ test("one holder at a time", async () => {
   assert.ok(tokens.every((token, i) => i === 0 || token > tokens[i - 1]!));
 });
 
-test("lock returns what the work returns, and throws what it throws", async () => {
-  assert.equal(await client.lock("result", { budgetMs: 0 }, () => 7), 7);
-  const failing = client.lock("result", { budgetMs: 0 }, () => Promise.reject(new RangeError("mine")));
+test("hold returns what the work returns, and throws what it throws", async () => {
+  assert.equal(await client.hold("result", () => 7), 7);
+  const failing = client.hold("result", () => Promise.reject(new RangeError("mine")));
   await assert.rejects(failing, RangeError);
-  await (await client.acquire("result", { budgetMs: 0, waitMs: 0 })).release(); // lock has released the key
+  await (await client.acquire("result", { budgetMs: 0, waitMs: 0 })).release(); // hold has released the key
 });
 
 test("a lease that ends within the work", async () => {
   let reason: unknown;
-  const work = () =>
-    client.lock("short", { budgetMs: 0, leaseMs: 3000 }, async (ticket) => {
-      await sleep(60_000, undefined, { signal: ticket.signal }).catch(() => {});
-      reason = ticket.signal.reason;
-      assert.ok(!ticket.held);
-      assert.equal(ticket.remainingMs, 0);
-      await (await client.acquire("short", { budgetMs: 0 })).release(); // the server's lease began a little later
-    });
+  const work = async () => {
+    await using ticket = await client.acquire("short", { budgetMs: 0, leaseMs: 3000 });
+    await sleep(60_000, undefined, { signal: ticket.signal }).catch(() => {});
+    reason = ticket.signal.reason;
+    assert.ok(!ticket.held);
+    assert.equal(ticket.remainingMs, 0);
+    await (await client.acquire("short", { budgetMs: 0 })).release(); // the server's lease began a little later
+  };
   let error: unknown;
   do error = await work().catch((error: unknown) => error);
   while (error instanceof InsufficientLeaseError); // the machine stalled for the whole lease
@@ -115,7 +120,7 @@ test("aborted at any moment: no grant is lost, which would lock its key for 100 
   for (let round = 0; round < 20; round++) {
     const work = Array.from({ length: 25 }, (_, i) => {
       const signal = AbortSignal.timeout(Math.ceil(Math.random() * 10));
-      return client.lock(keys[i % 5]!, { budgetMs: 0, leaseMs: 100_000, signal }, () => sleep(Math.random()));
+      return client.hold(keys[i % 5]!, { leaseMs: 100_000, signal }, () => sleep(Math.random()));
     });
     await Promise.allSettled(work);
   }
@@ -131,13 +136,12 @@ test("inputs", async () => {
   assert.throws(() => new Client([]), TypeError);
   assert.throws(() => new Client("127.0.0.1:1", { tls: { cert: "x", key: "x" } }));
   const keepMs = 87_600 * 3_600_000; // the longest MAX_HOLD
-  checkLock({ budgetMs: 0, keepMs });
-  for (const wrong of [keepMs + 1, -1])
-    assert.throws(() => checkLock({ budgetMs: 0, keepMs: wrong }), InvalidInputError);
+  checkHold({ keepMs });
+  for (const wrong of [keepMs + 1, -1]) assert.throws(() => checkHold({ keepMs: wrong }), InvalidInputError);
   const begun = () => assert.fail("the work has begun");
-  await assert.rejects(client.lock("a b", { budgetMs: 0 }, begun), /contains a space/);
-  await assert.rejects(client.lockSet("ab" as never, { budgetMs: 0 }, begun), /must be an array/);
-  await assert.rejects(client.lockSet(["a", "a"], { budgetMs: 0 }, begun), /each once/);
+  await assert.rejects(client.hold("a b", begun), /contains a space/);
+  await assert.rejects(client.acquireSet("ab" as never, { budgetMs: 0 }), /must be an array/);
+  await assert.rejects(client.hold(["a", "a"], begun), /each once/);
 });
 
 test("TLS asks for a certificate of a known authority", async (t) => {
@@ -174,7 +178,7 @@ test("a lease is extended", async (t) => {
   const [one, other] = [new Client(extending.address), new Client(extending.address)];
   const refused = () => assert.rejects(other.acquire("long", { budgetMs: 0, waitMs: 0 }), WaitTimeoutError);
   assert.equal(await one.maxHoldMs(), 3_600_000);
-  await one.lock("long", { budgetMs: 0, leaseMs: 15_000, extend: true }, async (ticket) => {
+  await one.hold("long", { leaseMs: 15_000 }, async (ticket) => {
     for (let i = 0; i < 34; i++) {
       await sleep(500);
       assert.ok(ticket.held && !ticket.signal.aborted);
@@ -182,27 +186,24 @@ test("a lease is extended", async (t) => {
     }
   });
   await (await other.acquire("long", { budgetMs: 0, waitMs: 0 })).release();
-  await one.lock("long", { budgetMs: 0, extend: true, keepMs: 10_000 }, () => {});
+  await one.hold("long", { keepMs: 10_000 }, () => {});
   await refused();
   await (await other.acquire("long", { budgetMs: 0 })).release();
   await Promise.all([one.close(), other.close()]);
 });
 
 test("without MAX_HOLD", async () => {
-  assert.equal(await client.maxHoldMs(), 0);
-  await assert.rejects(client.acquire("long", { budgetMs: 0, extend: true }), NoExtensionsError);
+  assert.equal(await plain.maxHoldMs(), 0);
+  await assert.rejects(plain.acquire("long", { budgetMs: 0, extend: true }), NoExtensionsError);
   const begun = () => assert.fail("the work has begun");
-  await assert.rejects(client.lock("long", { budgetMs: 0, keepMs: 251_000 }, begun), NoExtensionsError);
-  const start = performance.now();
-  await client.lock("nightly", { budgetMs: 0, leaseMs: 1000, keepMs: 5000, waitMs: 4000 }, () => {});
-  await assert.rejects(client.acquire("nightly", { budgetMs: 0, waitMs: 0 }), WaitTimeoutError);
-  await (await client.acquire("nightly", { budgetMs: 0 })).release();
-  assert.ok(performance.now() - start >= 4900);
+  await assert.rejects(plain.hold("long", begun), NoExtensionsError);
+  await using ticket = await plain.acquire("long", { budgetMs: 0, leaseMs: 250_000 });
+  await assert.rejects(ticket.keep(100_000), /NoExtensionsError.*MAX_HOLD/); // although the lease would cover it
 });
 
 test("one leader", async () => {
   const leads: bigint[] = [];
-  const result = await client.lead("leader", { leaseMs: 3000 }, async (ticket) => {
+  const result = await plain.lead("leader", { leaseMs: 3000 }, async (ticket) => {
     assert.ok(ticket.remainingMs <= 2700); // leadership ends before the lease expires
     leads.push(ticket.token);
     if (leads.length === 1) await sleep(60_000, undefined, { signal: ticket.signal });

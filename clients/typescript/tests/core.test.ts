@@ -369,15 +369,6 @@ test("a failed renewal is not retried early", () => {
   assert.ok(session.takeOutput());
 });
 
-test("a kept key is not released early", () => {
-  const [core, session] = connected();
-  core.releaseLater(new Lease("k", TOKEN, 30, 0), 10_000);
-  tick(core, 9999);
-  assert.equal(session.takeOutput(), "");
-  advance(core, 10_000);
-  assert.equal(session.takeOutput(), codec.releaseFrame(TOKEN, "k"));
-});
-
 test("an early ping keeps its deadline", () => {
   const [core, session] = connected();
   const call = Object.assign(core.acquire("k", false, 30, 10_000), { retriesIndeterminate: true });

@@ -15,15 +15,16 @@ import {
   type Candidate,
   Client,
   type ClientOptions,
+  type HoldOptions,
   IndeterminateError,
   LeaseExpiredError,
+  type LockOptions,
   NotExecutedError,
   NotGrantedError,
   NotHeldError,
   ReleaseError,
   type Ticket,
   WaitTimeoutError,
-  type WorkOptions,
 } from "../src/index.js";
 
 interface Request {
@@ -51,7 +52,7 @@ interface Request {
   ticket?: number;
   token: string;
   call: number;
-  form: "hold" | "try_hold" | "lead" | "lock" | "candidate";
+  form: "hold" | "try_hold" | "lead" | "candidate";
   interval?: number;
   step: string;
 }
@@ -144,11 +145,11 @@ async function control(request: Request): Promise<Report> {
     certificates: true,
     certificate_fallback: true,
     first_dial: true,
-    differences: ["cancel_ends_held", "lock_cancels_wait"],
+    differences: ["cancel_ends_held"],
   };
 }
 
-function terms(request: Request): WorkOptions {
+function terms(request: Request): LockOptions & HoldOptions {
   return {
     waitMs: request.wait && request.wait * 1000,
     leaseMs: request.lease * 1000,
@@ -207,14 +208,14 @@ async function job(request: Request): Promise<Report> {
   const next = queue[Symbol.asyncIterator]();
   let run = 0;
   const work = async (ticket: Ticket) => {
-    const signals = request.form === "lock" ? [ticket.signal, cancel.signal] : [ticket.signal];
+    const { signal } = ticket;
     tickets.set(request.id, ticket);
     for (run++; ; ) {
       const step = (await next.next()).value as Request;
-      const told = signals.find((signal) => signal.aborted);
+      const told = signal.aborted;
       if (step.step === "return") return;
       if (step.step === "fail") throw own;
-      if (step.step === "stop") throw told?.reason;
+      if (step.step === "stop") throw signal.reason;
       await report(step, async () => ({ ...(await take(step, ticket)), run, told: told ? 1 : 0 }));
     }
   };
@@ -237,7 +238,6 @@ async function job(request: Request): Promise<Report> {
     }
     if (request.form === "lead")
       await client.lead(key, { ...given({ keepMs, limit, shared }), ...options, name }, work);
-    if (request.form === "lock") await client.lock(key, { ...holdOptions, budgetMs: 0, extend: true }, work);
     return { result: "ok" };
   } catch (error) {
     const kinds = {
@@ -264,8 +264,6 @@ async function call(request: Request): Promise<Report> {
       tickets.set(request.id, granted);
       return { result: "granted", token: String(granted.token) };
     }
-    case "run":
-      return client.lockSet(request.keys!, terms(request), () => ({ result: "ok" }));
     case "job":
       return job(request);
     case "status": {

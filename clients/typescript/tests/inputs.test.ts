@@ -14,8 +14,6 @@ test("a wait that is not below keepMs is refused", async () => {
     () => client.hold("k", { ...tooLong, waitMs: 59_500 }, never), // rounded up
     () => client.hold("k", { ...tooLong, shared: true }, never),
     () => client.tryHold(["k", "l"], tooLong, never),
-    () => client.lock("k", { budgetMs: 0, keepMs: 60_000, longWaitMs: 60_000 }, never),
-    () => client.lockSet(["k", "l"], { ...tooLong, budgetMs: 0 }, never),
   ]) {
     await assert.rejects(call, /InvalidInputError: a wait of 60 s is not below the keep time of 60 s/, String(call));
   }

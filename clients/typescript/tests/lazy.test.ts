@@ -44,8 +44,6 @@ for (const [name, work, cure] of lazyResults) {
       () => client.hold(["k", "l"], { keepMs }, work),
       () => client.tryHold("k", { keepMs }, work),
       () => client.lead("k", {}, work),
-      () => client.lock("k", { budgetMs: 0, keepMs }, work),
-      () => client.lockSet(["k", "l"], { budgetMs: 0 }, work),
     ]) {
       await assert.rejects(call, { name: "InvalidInputError", message: cure }, String(call));
       assert.equal((await client.inspect("k")).holders, 0, String(call));

@@ -117,21 +117,19 @@ describe("outage", { concurrency: true, timeout: 120_000 }, () => {
     await using client = new Client(relay.address);
     assert.equal(await client.maxHoldMs(), 3_600_000);
     relay.to(plain.address);
-    const lock = () =>
-      client.lock("restarted", { budgetMs: 0, leaseMs: 3000, extend: true }, (ticket) =>
-        sleep(60_000, undefined, { signal: ticket.signal }),
-      );
+    const hold = () =>
+      client.hold("restarted", { leaseMs: 3000 }, (ticket) => sleep(60_000, undefined, { signal: ticket.signal }));
     // The first one notices it when its lease is to be extended. A pause of the machine may spoil that.
     let error: unknown;
-    do error = await lock().catch((error: unknown) => error);
+    do error = await hold().catch((error: unknown) => error);
     while (!(error instanceof NoExtensionsError));
   });
 
   test("keep without an answer: the key is free when its lease ends", async () => {
     await using client = new Client(extending.address);
     await using other = new Client(extending.address);
-    const options = { budgetMs: 0, leaseMs: 3000, extend: true, keepMs: 5000, waitMs: 4000 };
-    const work = client.lock("kept-away", options, () => {
+    const options = { leaseMs: 3000, keepMs: 5000, waitMs: 4000 };
+    const work = client.hold("kept-away", options, () => {
       client.maxHoldMs = () => Promise.reject(new UnavailableError("away"));
     });
     await assert.rejects(work, ReleaseError);
@@ -139,13 +137,13 @@ describe("outage", { concurrency: true, timeout: 120_000 }, () => {
   });
 
   test("close during the release behind work that failed: the keys are released", async () => {
-    const client = new Client(plain.address);
-    const work = client.lockSet(["failed-1", "failed-2"], { budgetMs: 0, leaseMs: 100_000 }, () => {
+    const client = new Client(extending.address);
+    const work = client.hold(["failed-1", "failed-2"], { leaseMs: 100_000 }, () => {
       setImmediate(() => void client.close());
       throw new RangeError("mine");
     });
     await assert.rejects(work, RangeError);
-    await using other = new Client(plain.address);
+    await using other = new Client(extending.address);
     await (await other.acquire("failed-1", { budgetMs: 0, waitMs: 20_000 })).release();
   });
 });

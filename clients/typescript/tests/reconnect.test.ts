@@ -17,7 +17,7 @@ import { conclusive, startServer } from "./server.js";
 const server = await startServer({ AUTH_SECRET: "s3cret" });
 after(() => server.stop());
 
-const use = (client: Client) => client.lock("k", { budgetMs: 0 }, () => {});
+const use = (client: Client) => client.hold("k", () => {});
 const block = () => Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 500);
 const sealed = () => {
   throw new Error("sealed");

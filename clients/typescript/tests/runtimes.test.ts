@@ -61,7 +61,7 @@ test("a leader resigns when its signal is aborted", async () => {
     ticket.signal.throwIfAborted();
   });
   await assert.rejects(leading, /shutdown/);
-  await client.lock("resigns", { budgetMs: 0, waitMs: 0 }, () => {});
+  await client.hold("resigns", { waitMs: 0 }, () => {});
 });
 
 test("a look-up may take longer than a connection", async (t) => {
@@ -70,7 +70,7 @@ test("a look-up may take longer than a connection", async (t) => {
   });
   const slow = new Client([server.address.replace("127.0.0.1", "slow.test"), "silent.test:1"]);
   await assert.rejects(slow.acquire("dns", { budgetMs: 0, waitMs: 1000 }), /DNS/);
-  await slow.lock("dns", { budgetMs: 0 }, () => {});
+  await slow.hold("dns", () => {});
   await slow.close();
 });
 
@@ -94,7 +94,7 @@ test("TLS names the server and sends without delay", async (t) => {
 
 test("the package loads from CommonJS", () => {
   const flags = ["--no-experimental-require-module"].filter((flag) => process.allowedNodeEnvironmentFlags.has(flag));
-  const script = `new (require("ticketing-client").Client)("${server.address}").lock("cjs", { budgetMs: 0 }, (t) => console.log(t.key))`;
+  const script = `new (require("ticketing-client").Client)("${server.address}").hold("cjs", (t) => console.log(t.key))`;
   const cwd = new URL("clients/typescript", root);
   assert.equal(execFileSync(process.execPath, [...flags, "-e", script], { cwd, encoding: "utf8" }), "cjs\n");
 });
@@ -122,8 +122,6 @@ test("every call refuses an unknown option, and takes no lock", async () => {
     () => client.candidate("k", wrong, begun),
     () => client.acquire("k", { budgetMs: 0, ...wrong }),
     () => client.acquireSet(["k"], { budgetMs: 0, ...wrong }),
-    () => client.lock("k", { budgetMs: 0, ...wrong }, begun),
-    () => client.lockSet(["k"], { budgetMs: 0, ...wrong }, begun),
     () => new Client(server.address, wrong),
   ];
   for (const call of calls) {
@@ -135,13 +133,13 @@ test("every call refuses an unknown option, and takes no lock", async () => {
   assert.equal((await client.inspect("k")).holders, 0);
 });
 
-test("lock names its holder", async () => {
-  const names = await client.lock("k", { budgetMs: 0, name: "job 7" }, async () => (await client.inspect("k")).names);
+test("hold names its holder", async () => {
+  const names = await client.hold("k", { name: "job 7" }, async () => (await client.inspect("k")).names);
   assert.deepEqual(names, ["job 7"]);
 });
 
 test("a set has one ticket", async () => {
-  assert.deepEqual(await client.lockSet(["to", "from"], { budgetMs: 0 }, (ticket) => ticket.keys), ["from", "to"]);
+  assert.deepEqual(await client.hold(["to", "from"], (ticket) => ticket.keys), ["from", "to"]);
   const set = await client.acquireSet(["to", "from"], { budgetMs: 0, waitMs: 0 });
   await client.release(["to", "from"], set.token);
 });

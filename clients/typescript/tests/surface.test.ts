@@ -13,7 +13,6 @@ type LeadOptions = Optional<{ leaseMs: number; signal: AbortSignal }>;
 type NamedOptions = LeadOptions & Optional<{ name: string }>;
 type Terms = { waitMs: number; extend: boolean; longWaitMs: number; limit: number; shared: boolean };
 type LockOptions = NamedOptions & { budgetMs: number } & Optional<Terms>;
-type WorkOptions = LockOptions & Optional<{ keepMs: number }>;
 type HoldTerms = Optional<{ waitMs: number; limit: number; shared: boolean; keepMs: number }>;
 type HoldOptions = NamedOptions & HoldTerms;
 type CandidateOptions = NamedOptions & Optional<{ intervalMs: number }>;
@@ -56,9 +55,7 @@ interface Client extends AsyncDisposable {
   };
   inspect: (key: string) => Promise<KeyInfo>;
   acquire: (key: string, options: LockOptions) => Promise<Ticket>;
-  lock: <T>(key: string, options: WorkOptions, work: Work<Ticket, T>) => Promise<T>;
   acquireSet: (keys: readonly string[], options: LockOptions) => Promise<Ticket>;
-  lockSet: <T>(keys: readonly string[], options: WorkOptions, work: Work<Ticket, T>) => Promise<T>;
   candidate: {
     (key: string, work: Work<Ticket, unknown>): Candidate;
     (key: string, options: CandidateOptions, work: Work<Ticket, unknown>): Candidate;
@@ -88,7 +85,6 @@ export type OptionNames = [
   Pick<api.KeyInfo, keyof KeyInfo>,
   Pick<api.LeadOptions, keyof NamedOptions>,
   Pick<api.LockOptions, keyof LockOptions>,
-  Pick<api.WorkOptions, keyof WorkOptions>,
 ];
 
 test("the released errors keep their base classes", () => {

@@ -26,7 +26,7 @@ after(async () => {
   rmSync(dir, { recursive: true });
 });
 
-const use = (client: Client) => client.lock("k", { budgetMs: 0 }, () => {});
+const use = (client: Client) => client.hold("k", () => {});
 
 function files(name: string): ConnectionOptions {
   const read = (file: string) => readFileSync(join(dir, file), "utf8");
