@@ -17,6 +17,8 @@ final class Extension extends Call {
   long seconds;
   /** Once confirmed, the lease lasts at least until this instant, whichever copy was executed last. */
   long promisedUntil = Long.MAX_VALUE;
+  /** Whether the caller has asked for more than a second beyond MAX_HOLD. */
+  boolean farAboveMaxHold;
 
   private final Lease lease;
   private final long until; // unused in a renewal, which asks for maxSeconds
@@ -60,7 +62,7 @@ final class Extension extends Call {
     // The request is silently capped at MAX_HOLD. It fails if less than a second is left, if it would shorten the
     // lease although the caller did not ask for that, or if `until` is more than a second beyond the limit.
     boolean shrinksUnasked = (renews || seconds < wanted) && end < lease.expires();
-    boolean farAboveMaxHold = !renews && until > maxExpiry + SECOND;
+    farAboveMaxHold = !renews && until > maxExpiry + SECOND;
     if (seconds < 1 || shrinksUnasked || farAboveMaxHold) {
       throw aboveMaxHold(keys, server.maxHoldNanos);
     }

@@ -2,6 +2,9 @@ package example.ticketing;
 
 import static example.ticketing.Clock.SECOND;
 
+import java.util.ArrayList;
+import java.util.List;
+
 /** What a timeout says about the holder of its key (client-rules.md §8.6). */
 record Holder(String description, boolean disconnected) {
   /** Asks the server who holds the key, and returns the timeout with the answer. */
@@ -17,14 +20,19 @@ record Holder(String description, boolean disconnected) {
     if (!wait.forJob && wait.waitNanos == 0 && (wait.options.limit == 1 || wait.options.limit == Wire.SHARED)) {
       return new Holder("", false); // acquire with wait 0 skips the extra round trip, except for a semaphore
     }
-    long deadline = Clock.now() + SECOND / 2;
+    // With a keep time, the answer decides whether tryHold skips, so it gets the time of any inspect (§8.8).
+    long deadline = Clock.now() + (wait.options.keepNanos > 0 ? Call.TIMEOUT : SECOND / 2);
+    List<Call> calls = new ArrayList<>(); // sent together, so that a set needs only one round trip
+    for (String key : wait.keys.split(" ")) {
+      calls.add(Inspection.request(wait.engine, key, deadline));
+    }
     try {
-      for (String key : wait.keys.split(" ")) {
-        Reply reply = Inspection.request(wait.engine, key, deadline);
+      for (Call call : calls) {
+        Reply reply = call.await();
         Inspection found = Inspection.of(reply);
         if (found.holders() > 0 || found.reserved()) {
           boolean disconnected = Inspection.saysDisconnected(reply);
-          String subject = key.equals(wait.keys) ? ": " : ": \"" + key + "\" is ";
+          String subject = call.keys.equals(wait.keys) ? ": " : ": \"" + call.keys + "\" is ";
           return new Holder(subject + found.explain(wait.options.limit, disconnected), disconnected);
         }
       }

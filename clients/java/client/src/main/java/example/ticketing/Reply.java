@@ -9,8 +9,8 @@ import java.util.Arrays;
 /**
  * A frame from the server: an op byte, a fixed binary header, and text (usually the keys) up to a newline.
  *
- * <p>The ops are A granted, T timed out, B busy, U unavailable, V unsupported, R released, K extended, N not held, C
- * cancelled, I inspected, H hello, F refused with a reason, M redirect, L leader hint and E error.
+ * <p>The ops are A granted, T timed out, B busy, U unavailable, R released, K extended, N not held, C cancelled,
+ * I inspected, H hello, F refused with a reason, M redirect, L leader hint and E error.
  */
 record Reply(char op, ByteBuffer header, String text) {
   // The reasons of an F reply.
@@ -33,7 +33,7 @@ record Reply(char op, ByteBuffer header, String text) {
     char op = (char) (in.get(start) & 0xff);
     int headerSize = switch (op) {
       case 'M', 'L', 'E' -> 0;
-      case 'T', 'B', 'R', 'K', 'N', 'H', 'C', 'U', 'V' -> 8;
+      case 'T', 'B', 'R', 'K', 'N', 'H', 'C', 'U' -> 8;
       case 'F' -> 10;
       case 'A' -> 16;
       case 'I' -> 25;
@@ -83,7 +83,7 @@ record Reply(char op, ByteBuffer header, String text) {
     return switch (op) {
       case 'F' -> kind == header.get(8);
       case 'N' -> kind == 'R' || kind == 'K';
-      case 'T', 'B', 'U', 'V' -> kind == 'A';
+      case 'T', 'B', 'U' -> kind == 'A';
       default -> kind == op;
     };
   }

@@ -1,6 +1,6 @@
 package example.ticketing;
 
-/** The call needs a newer server, or a larger MAX_HOLD. */
+/** The call needs a larger MAX_HOLD on the server. */
 public final class UnsupportedException extends NotExecutedException {
   private static final long serialVersionUID = 1;
 

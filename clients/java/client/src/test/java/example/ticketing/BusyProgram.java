@@ -29,7 +29,7 @@ final class BusyProgram {
 
   enum Scenario {
     MANY_TASKS, QUEUED_TO_SEND, QUEUED_TO_RUN, QUEUED_TO_GET, LONE_CALLER, BUSY_CLEANER, JUMP_UNDER_LOCK,
-    JUMP_BEFORE_LOCK, BLOCKED_CHILD_VALUE
+    JUMP_BEFORE_LOCK
   }
 
   private BusyProgram(String address) throws Exception {
@@ -57,7 +57,6 @@ final class BusyProgram {
       case BUSY_CLEANER -> disconnectBesideABusyCleaner();
       case JUMP_UNDER_LOCK -> jumpUnderTheLock();
       case JUMP_BEFORE_LOCK -> jumpBeforeTheLock();
-      case BLOCKED_CHILD_VALUE -> blockInChildValue();
       default -> throw new AssertionError(scenario);
     }
   }
@@ -112,32 +111,6 @@ final class BusyProgram {
     static {
       new Semaphore(0).acquireUninterruptibly();
     }
-  }
-
-  /** Creating the thread of onLost waits for a virtual thread, while another one calls the client. */
-  private void blockInChildValue() throws Exception {
-    Semaphore gate = new Semaphore(1);
-    ThreadLocal<String> context = new InheritableThreadLocal<>() {
-      @Override
-      protected String childValue(String parent) {
-        if (Thread.currentThread().getName().startsWith("ticketing-")) {
-          gate.acquireUninterruptibly();
-          gate.release();
-        }
-        return parent;
-      }
-    };
-    context.set("tenant");
-    CountDownLatch lost = new CountDownLatch(1);
-    Ticket ticket = Wait.toHold(new Engine(engine.settings), "k", Rig.SHORT.onLost(lost::countDown)).run();
-    gate.acquire();
-    client.release("k", ticket.token());
-    Server.until(gate::hasQueuedThreads);
-    Task<Boolean> caller = Task.startVirtual(ticket::isLost);
-    Server.until(() -> caller.isDone() || caller.thread.getState() == Thread.State.BLOCKED);
-    Task.startVirtual(Executors.callable(() -> gate.release()));
-    assertTrue(lost.await(30, TimeUnit.SECONDS), "the loss is not reported");
-    context.remove();
   }
 
   private void disconnectBesideABusyCleaner() throws Exception {

@@ -18,12 +18,14 @@ import java.util.List;
 import java.util.Map;
 import java.util.Optional;
 import java.util.Set;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.CompletionException;
 import java.util.concurrent.ConcurrentHashMap;
 
 /** The driver for ticketing conform; see docs/guide/write-a-client.md. */
 public final class Driver {
   private static final List<String> DIFFERENCES =
-      List.of("no_lock_form", "first_end_counts", "release_reports_loss", "interrupt_ends_lead");
+      List.of("first_end_counts", "release_reports_loss", "interrupt_ends_lead");
 
   private final PrintStream out = new PrintStream(System.out, true, UTF_8);
   private final Gson gson = new Gson();
@@ -31,6 +33,8 @@ public final class Driver {
   private final Map<Integer, Ticket> tickets = new ConcurrentHashMap<>();
   private final Set<Integer> jobs = ConcurrentHashMap.newKeySet();
   private final Map<Integer, DriverJob> jobsById = new ConcurrentHashMap<>();
+  /** Each lets the work of a hold return, and throws what that hold throws. */
+  private final Map<Ticket, Runnable> workEnds = new ConcurrentHashMap<>();
   private volatile TicketingClient client;
 
   /** Returns the fields of a report. */
@@ -90,6 +94,9 @@ public final class Driver {
         return granted(id, client.acquire(keys, time(q, "budget"), options(q)));
       }
       case "hold" -> {
+        if (q.has("keep")) {
+          return holdWithWork(id, keys, options(q));
+        }
         jobs.add(id);
         return granted(id, client.hold(keys, options(q)));
       }
@@ -103,6 +110,8 @@ public final class Driver {
       case "release" -> {
         if (ticket == null) {
           client.release(keys.get(0), Long.parseUnsignedLong(text(q, "token")));
+        } else if (workEnds.containsKey(ticket)) {
+          workEnds.get(ticket).run();
         } else if (jobs.contains(q.get("ticket").getAsInt())) {
           ticket.close();
         } else {
@@ -117,7 +126,6 @@ public final class Driver {
         Inspection found = client.inspect(keys.get(0));
         return Map.of("holders", found.holders(), "waiters", found.waiters(), "names", found.names());
       }
-      case "run" -> client.acquire(keys, time(q, "budget"), options(q)).close();
       case "cancel" -> cancel(q);
       case "close" -> Optional.ofNullable(client).ifPresent(TicketingClient::close);
       default -> {
@@ -125,6 +133,39 @@ public final class Driver {
       }
     }
     return Map.of();
+  }
+
+  /** Starts a hold that takes its work, as keep requires, and reports when the work has begun. */
+  private Map<String, Object> holdWithWork(int id, List<String> keys, Options options) {
+    var begun = new CompletableFuture<Ticket>();
+    var mayReturn = new CompletableFuture<Void>();
+    var ended = new CompletableFuture<Void>();
+    Threads.create("driver", () -> {
+      try {
+        client.hold(keys, options, ticket -> {
+          begun.complete(ticket);
+          mayReturn.join();
+        });
+        ended.complete(null);
+      } catch (InterruptedException | RuntimeException e) {
+        begun.completeExceptionally(e);
+        ended.completeExceptionally(e);
+      }
+    }).start();
+    Ticket ticket = resultOf(begun);
+    workEnds.put(ticket, () -> {
+      mayReturn.complete(null);
+      resultOf(ended);
+    });
+    return granted(id, ticket);
+  }
+
+  private static <T> T resultOf(CompletableFuture<T> future) {
+    try {
+      return future.join();
+    } catch (CompletionException e) {
+      throw e.getCause() instanceof RuntimeException cause ? cause : e;
+    }
   }
 
   private DriverJob job(JsonObject q) {

@@ -74,26 +74,6 @@ class MomentsTest extends Rig {
   }
 
   @Test
-  void resentReleasesAreBoundedWhileTheyAreUnanswered() throws Exception {
-    Lease filler = Wait.toHold(engine, "filler", LONG).run().lease;
-    Lease lease = Wait.toHold(engine, "k", LONG.onLost(() -> { })).run().lease;
-    engine.run(() -> {
-      filler.enter(Lease.State.DOUBTFUL_RELEASE);
-      int before = engine.session().inFlight();
-      for (int i = 0; i < 1024; i++) {
-        engine.resendRelease(filler);
-      }
-      assertEquals(before + 1024, engine.session().inFlight());
-      engine.resendRelease(lease);
-      assertEquals(before + 1024, engine.session().inFlight());
-    });
-    Server.until(() -> {
-      engine.run(() -> engine.resendRelease(lease));
-      return holders() == 0;
-    });
-  }
-
-  @Test
   void unconfirmedReleaseIsLogged() throws Exception {
     Ticket ticket = Wait.toHold(engine, "unconfirmed", LONG).run();
     other.release("unconfirmed", ticket.token());

@@ -115,7 +115,7 @@ final class StarvedProgram {
     Ticket ticket;
     do {
       key += "k";
-      ticket = client.hold(key, Rig.LONG.keep(KEEP));
+      ticket = client.hold(key, Rig.LONG.limit(1).keep(KEEP));
     } while (!failsOnFullHeap(keep, ticket));
     check(!ticket.isHeld(), "a closed ticket is held");
     awaitRenewal(client.hold("other", SHORT));

@@ -181,10 +181,6 @@ class TryHoldTest extends Rig {
       var refusal = assertThrows(IllegalArgumentException.class, () -> client.tryHold("k", options, NOTHING));
       assertSays("keep time", refusal);
     }
-    assertSays("keep time", assertThrows(IllegalArgumentException.class, client.getLock("k", KEEP)::lock));
-    FencedLock weekly = client.getLock("k", DEFAULTS.keep(ofHours(48))); // longer than one request can wait
-    assertSays("keep time", assertThrows(IllegalArgumentException.class, weekly::lock));
-    assertSays("keep time", assertThrows(IllegalArgumentException.class, weekly::lockInterruptibly));
     assertTrue(client.tryHold("shorter", KEEP.waitUpTo(ofHours(1).minusMillis(1)), NOTHING));
     assertTrue(client.tryHold("rate", DEFAULTS.limit(1).keep(ofHours(1)).waitUpTo(ofHours(1)).name("n"), NOTHING));
   }
@@ -192,7 +188,7 @@ class TryHoldTest extends Rig {
   @Test
   void tryLockWithKeepFailsBehindDisconnectedHolder() throws Exception {
     other.acquire("k", ZERO, LONG);
-    FencedLock job = client.getLock("k", KEEP);
+    FencedLock job = client.getLock("k", KEEP.limit(1));
     assertFalse(job.tryLock());
 
     other.close();
