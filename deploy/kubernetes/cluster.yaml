@@ -127,8 +127,8 @@ spec:
         resources:
           requests: {storage: 2Gi}
 ---
-# Clients reach 5225 and 5270, the nodes reach each other, and nothing else gets in: the
-# admin endpoint asks for no password. Add the pods of your monitoring. If you restrict
+# Clients reach 5225 and 5270, the nodes reach each other, and nothing else gets in. Admit the pods
+# of your monitoring to 5280, where they need the read token to see key names. If you restrict
 # 5225, admit the nodes too: they dial it to notice a dead leader.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy

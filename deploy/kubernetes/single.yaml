@@ -92,7 +92,7 @@ spec:
         resources:
           requests: {storage: 1Gi}
 ---
-# The admin endpoint asks for no password. Add the pods of your monitoring.
+# Admit the pods of your monitoring to 5280, where they need the read token to see key names.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:

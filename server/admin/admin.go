@@ -31,7 +31,7 @@ const (
 	// existing one. Package node reserves file descriptors for them.
 	MaxConnections = 64
 
-	maxScrapes      = 4 // concurrent /metrics requests, counted apart for allowed hosts and others; one more gets 503
+	maxScrapes      = 4 // concurrent /metrics requests, counted apart for those with and without key names; one more gets 503
 	maxHeaderBytes  = 16 << 10
 	headerTimeout   = 5 * time.Second  // for reading the request's headers
 	readTimeout     = 10 * time.Second // for reading the whole request
@@ -123,6 +123,7 @@ type Server struct {
 	readToken       auth.Secret
 	hasSecret       bool
 	tokenForReads   bool
+	rootForwards    bool // see rootMayForward
 	hosts           []string
 	procs           *procs.Governor
 	hung            func() bool
@@ -166,6 +167,7 @@ func New(cfg Config) (*Server, error) {
 		readToken:           bytes.TrimSpace(cfg.ReadToken),
 		hasSecret:           cfg.HasSecret,
 		tokenForReads:       cfg.TokenForReads,
+		rootForwards:        rootMayForward(),
 		hosts:               allowedHosts(cfg.Hosts),
 		procs:               cfg.Processors,
 		hung:                cfg.Hung,
@@ -200,29 +202,33 @@ func New(cfg Config) (*Server, error) {
 	return s, nil
 }
 
-// routes returns the handlers of all paths, without the access checks that guard adds.
-func (s *Server) routes() *http.ServeMux {
-	mux := http.NewServeMux()
-	if s.reload != nil {
-		mux.HandleFunc("POST /reload", s.handleReload)
+// routeTable has a handler for each pattern of an http.ServeMux.
+type routeTable map[string]http.HandlerFunc
+
+// routes returns the handlers of all paths. None checks its caller: guard does.
+func (s *Server) routes() routeTable {
+	routes := routeTable{
+		"GET /healthz":             s.handleHealth,
+		"GET /readyz":              s.handleReady,
+		"GET /status":              s.onLeaderIfRequested(s.handleStatus),
+		"GET /{$}":                 handlePage,
+		"POST /resume":             s.onLeader(s.handleResume),
+		"GET /history":             s.onLeaderIfRequested(s.handleSamples),
+		"GET /history/events":      s.handleEvents,
+		"GET /history/top":         s.handleTop,
+		"GET /keys":                s.onLeader(s.handleKeys),
+		"POST /keys/free":          s.onLeader(s.handleFree),
+		"POST /keys/free-matching": s.onLeader(s.handleFreeMatching),
+		"GET /connections":         s.onLeader(s.handleConnections),
+		"POST /connections/end":    s.onLeader(s.handleEndConnection),
+		"GET /metrics":             s.metricsHandler(),
 	}
-	mux.HandleFunc("GET /healthz", s.handleHealth)
-	mux.HandleFunc("GET /readyz", s.handleReady)
-	mux.HandleFunc("GET /status", s.onLeaderIfRequested(s.handleStatus))
-	mux.HandleFunc("GET /{$}", handlePage)
-	mux.HandleFunc("POST /resume", s.onLeader(s.handleResume))
-	mux.HandleFunc("GET /history", s.onLeaderIfRequested(s.handleSamples))
-	mux.HandleFunc("GET /history/events", s.handleEvents)
-	mux.HandleFunc("GET /history/top", s.handleTop)
-	mux.HandleFunc("GET /keys", s.onLeader(s.handleKeys))
-	mux.HandleFunc("POST /keys/free", s.onLeader(s.handleFree))
-	mux.HandleFunc("POST /keys/free-matching", s.onLeader(s.handleFreeMatching))
-	mux.HandleFunc("GET /connections", s.onLeader(s.handleConnections))
-	mux.HandleFunc("POST /connections/end", s.onLeader(s.handleEndConnection))
-	mux.Handle("GET /metrics", s.metricsHandler())
-	s.addClusterRoutes(mux)
-	addProfiles(mux)
-	return mux
+	if s.reload != nil {
+		routes["POST /reload"] = s.handleReload
+	}
+	s.addClusterRoutes(routes)
+	addProfiles(routes)
+	return routes
 }
 
 // Handler returns the endpoint's handler, for tests and for other listeners.

@@ -50,8 +50,8 @@ func parseCursor(text string) (c loop.Cursor, err error) {
 // goes on where the last one ended, so that all of them together scan the keys once.
 func (s *Server) handleFreeMatching(w http.ResponseWriter, r *http.Request) {
 	var want api.FreeMatching
-	accepted := s.acceptChange(w, r, &want)
-	if !accepted {
+	decoded := decodeChange(w, r, &want)
+	if !decoded {
 		return
 	}
 	if want.Key+want.Prefix+want.Holder == "" {

@@ -7,6 +7,7 @@ import (
 	"net/netip"
 	"os"
 	"runtime"
+	"strings"
 
 	"github.com/prometheus/procfs"
 )
@@ -17,7 +18,7 @@ import (
 var proxyHeaders = []string{"Forwarded", "X-Forwarded-For", "X-Forwarded-Host", "X-Forwarded-Proto", "X-Real-Ip", "Via"}
 
 // remoteOrigin says how a request has arrived, if it may be another machine's. It returns "" for a local request.
-func remoteOrigin(r *http.Request) string {
+func (s *Server) remoteOrigin(r *http.Request) string {
 	for _, name := range proxyHeaders {
 		if r.Header.Get(name) != "" {
 			return "through a proxy"
@@ -26,10 +27,39 @@ func remoteOrigin(r *http.Request) string {
 	if !r.ProtoAtLeast(1, 1) { // nginx proxies with HTTP/1.0 by default, and adds none of these headers
 		return "over HTTP/1.0, which may come through a proxy,"
 	}
-	if caller, node := endsOf(r); !caller.IsValid() || !caller.Addr().IsLoopback() && caller.Addr() != node.Addr() {
+	caller, node := endsOf(r)
+	if !caller.IsValid() || !caller.Addr().IsLoopback() && caller.Addr() != node.Addr() {
 		return "from other machines"
 	}
+	if !s.rootForwards {
+		return ""
+	}
+	// A forwarder's socket has no owner any more once the remote caller has closed its half of the connection.
+	if user, err := ownerOfSocket(caller, node); err != nil || user == 0 {
+		return "from the root of a rootless container, which may forward a published port,"
+	}
 	return ""
+}
+
+// rootMayForward reports whether root's sockets may carry the requests of other hosts. Rootless Podman forwards a
+// published port from inside the container, as the user who has started it, and that user is root there.
+// If the server runs as that root too, nothing tells its operator from the forwarder.
+func rootMayForward() bool {
+	userMap, err := os.ReadFile("/proc/self/uid_map")
+	if err != nil { // the system has no user namespaces
+		return false
+	}
+	return os.Geteuid() != 0 && mapsRootToOrdinaryUser(string(userMap))
+}
+
+// mapsRootToOrdinaryUser reads a uid_map. Each line begins with a range's first user inside the namespace, and outside.
+func mapsRootToOrdinaryUser(userMap string) bool {
+	for line := range strings.Lines(userMap) {
+		if fields := strings.Fields(line); len(fields) == 3 && fields[0] == "0" {
+			return fields[1] != "0"
+		}
+	}
+	return false
 }
 
 // endsOf returns the addresses of a request's connection. One that is unknown is invalid.

@@ -96,3 +96,50 @@ func TestOnlyAnOpenSocketHasAnOwner(t *testing.T) {
 		}
 	}
 }
+
+func TestASecretHidesKeyNamesFromOtherHostsScrapes(t *testing.T) {
+	const here, there, key = "127.0.0.1:5000", "192.0.2.7:5000", "import/jane@example.com"
+	for _, c := range []struct {
+		from, token      string
+		hasSecret, shown bool
+	}{
+		{there, "", true, false},
+		{there, "guess", true, false},
+		{there, "read", true, true},
+		{there, "admin", true, true},
+		{here, "", true, true},
+		{there, "", false, true},
+	} {
+		s := newServer(t, newFake())
+		s.hasSecret, s.token, s.readToken = c.hasSecret, []byte("admin"), []byte("read")
+		s.blocked.Store(&[]blockedKey{{key: key}})
+		r, w := httptest.NewRequest("GET", "http://10.0.0.1/metrics", nil), httptest.NewRecorder()
+		r.RemoteAddr = c.from
+		if c.token != "" {
+			r.Header.Set("Authorization", "Bearer "+c.token)
+		}
+		s.Handler().ServeHTTP(w, r)
+		for text, want := range map[string]bool{"\nticketing_keys 7\n": true, key: c.shown, "\nticketing_metrics_hidden 1\n": !c.shown} {
+			if got := strings.Contains(w.Body.String(), text); got != want {
+				t.Errorf("%+v: the scrape has %q: %t, want %t", c, text, got, want)
+			}
+		}
+	}
+}
+
+func TestWhoseRootIsAnOrdinaryUser(t *testing.T) {
+	for name, c := range map[string]struct {
+		userMap string
+		want    bool
+	}{
+		"no namespace":           {"         0          0 4294967295\n", false},
+		"the systemd unit":       {"0 0 1\n998 998 1\n", false},
+		"a unit of a user":       {"1000 1000 1\n", false},
+		"rootless Podman":        {"0 1000 1\n1 100000 65536\n", true},
+		"root in the later line": {"1 100000 65536\n0 1000 1\n", true},
+	} {
+		if got := mapsRootToOrdinaryUser(c.userMap); got != c.want {
+			t.Errorf("%s: root is an ordinary user outside: %t, want %t", name, got, c.want)
+		}
+	}
+}

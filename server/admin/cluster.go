@@ -27,9 +27,9 @@ type Cluster interface {
 	AskMember(ctx context.Context, name, path string) (code int, answer []byte, err error)
 }
 
-func (s *Server) addClusterRoutes(mux *http.ServeMux) {
-	mux.HandleFunc("GET /cluster", s.handleCluster)
-	mux.HandleFunc("POST /cluster/init", s.handleInit)
+func (s *Server) addClusterRoutes(routes routeTable) {
+	routes["GET /cluster"] = s.handleCluster
+	routes["POST /cluster/init"] = s.handleInit
 	for path, change := range map[string]func(context.Context, *api.ClusterChange) error{
 		"add": func(ctx context.Context, c *api.ClusterChange) error {
 			if s.cluster.Status().Leader == "" { // AddMember would refuse by a list of members that may be outdated
@@ -40,7 +40,7 @@ func (s *Server) addClusterRoutes(mux *http.ServeMux) {
 		"remove":   func(ctx context.Context, c *api.ClusterChange) error { return s.cluster.RemoveMember(ctx, c.Name) },
 		"transfer": func(ctx context.Context, c *api.ClusterChange) error { return s.cluster.Transfer(ctx, c.Name) },
 	} {
-		mux.HandleFunc("POST /cluster/"+path, s.onLeader(func(w http.ResponseWriter, r *http.Request) { s.handleChange(w, r, change) }))
+		routes["POST /cluster/"+path] = s.onLeader(func(w http.ResponseWriter, r *http.Request) { s.handleChange(w, r, change) })
 	}
 }
 
@@ -65,19 +65,13 @@ func (s *Server) handleCluster(w http.ResponseWriter, _ *http.Request) {
 }
 
 func (s *Server) handleChange(w http.ResponseWriter, r *http.Request, change func(context.Context, *api.ClusterChange) error) {
-	code, why := s.refuseChange(r)
-	var body api.ClusterChange
-	switch {
-	case code != 0:
-	case s.cluster == nil:
-		code, why = http.StatusNotFound, "this node is not in a cluster"
-	default:
-		if err := readChange(r, &body); err != nil {
-			code, why = http.StatusBadRequest, err.Error()
-		}
+	if s.cluster == nil {
+		writeError(w, http.StatusNotFound, "this node is not in a cluster")
+		return
 	}
-	if code != 0 {
-		writeError(w, code, why)
+	var body api.ClusterChange
+	decoded := decodeChange(w, r, &body)
+	if !decoded {
 		return
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), changeTimeout)

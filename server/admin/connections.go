@@ -94,8 +94,8 @@ func largestGroups(all []loop.LiveConnection, groupOf func(*loop.Connection) api
 // handleEndConnection closes a client's connection, if both its number and its address match the request.
 func (s *Server) handleEndConnection(w http.ResponseWriter, r *http.Request) {
 	var body api.EndConnection
-	accepted := s.acceptChange(w, r, &body)
-	if !accepted {
+	decoded := decodeChange(w, r, &body)
+	if !decoded {
 		return
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), changeTimeout)

@@ -22,8 +22,8 @@ const (
 // handleFree frees a key, if the fencing token that the operator has seen still holds it.
 func (s *Server) handleFree(w http.ResponseWriter, r *http.Request) {
 	var body api.FreeKey
-	accepted := s.acceptChange(w, r, &body)
-	if !accepted {
+	decoded := decodeChange(w, r, &body)
+	if !decoded {
 		return
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), changeTimeout)

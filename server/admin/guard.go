@@ -24,8 +24,13 @@ import (
 // endpoint accepts only Host names that an attacker cannot own.
 
 // guard is the middleware of all routes. It sets common headers, applies the access checks in order, and
-// turns a handler's panic into a counted and logged 500.
-func (s *Server) guard(next http.Handler) http.Handler {
+// turns a handler's panic into a counted and logged 500. Any method but GET and HEAD makes a request a change,
+// so a new route is protected without a check of its own.
+func (s *Server) guard(routes routeTable) http.Handler {
+	mux := http.NewServeMux()
+	for pattern, handler := range routes {
+		mux.HandleFunc(pattern, handler)
+	}
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		s.procs.Enter()
 		defer s.procs.Leave()
@@ -53,7 +58,7 @@ func (s *Server) guard(next http.Handler) http.Handler {
 			http.Error(w, "requests from other sites are refused: enter this address directly, or use curl", http.StatusForbidden)
 			return
 		}
-		if r.Method != http.MethodGet && r.Method != http.MethodHead && hasBearerToken(r, s.readToken) {
+		if !isRead(r) && hasBearerToken(r, s.readToken) {
 			writeError(w, http.StatusForbidden, "the read token allows no change: use the admin token")
 			return
 		}
@@ -62,8 +67,22 @@ func (s *Server) guard(next http.Handler) http.Handler {
 			writeError(w, http.StatusUnauthorized, why)
 			return
 		}
-		next.ServeHTTP(w, r)
+		if !isRead(r) && hasRoute(mux, r) {
+			if code, why := s.refuseChange(r); code != 0 {
+				writeError(w, code, why)
+				return
+			}
+		}
+		mux.ServeHTTP(w, r)
 	})
+}
+
+func isRead(r *http.Request) bool { return r.Method == http.MethodGet || r.Method == http.MethodHead }
+
+// hasRoute reports whether mux would call a handler. Otherwise its 404 or 405 says more than a refusal.
+func hasRoute(mux *http.ServeMux, r *http.Request) bool {
+	_, pattern := mux.Handler(r)
+	return pattern != ""
 }
 
 // privateSuffixes are DNS suffixes under which no name can be registered publicly.
@@ -75,7 +94,7 @@ var anyHostPaths = []string{"/healthz", "/readyz", "/metrics"}
 // isCrossSite reports whether r is a forbidden read that a page of another origin has caused. Such a page may only
 // link here, and not to a profile, which costs CPU time. refuseChange checks writes.
 func isCrossSite(r *http.Request) bool {
-	if r.Method == http.MethodPost {
+	if !isRead(r) {
 		return false
 	}
 	profile := strings.HasPrefix(r.URL.Path, "/debug/")
@@ -152,26 +171,43 @@ var publicPaths = []string{"/healthz", "/readyz", "/"}
 
 // refuseAnonymous returns why a request needs a token that it lacks, or "" if the request is allowed.
 func (s *Server) refuseAnonymous(r *http.Request) (why string) {
-	var rule string
-	switch origin := remoteOrigin(r); {
-	case isFromNode(r) || slices.Contains(publicPaths, r.URL.Path):
-		return ""
-	case s.tokenForReads:
-		rule = "this node requires the admin token"
-	case s.hasSecret && origin != "" && r.URL.Path != "/metrics":
-		rule = "this node has a secret, so requests " + origin + " need the admin token"
-	default:
+	if isFromNode(r) || slices.Contains(publicPaths, r.URL.Path) {
 		return ""
 	}
-	switch {
-	case hasBearerToken(r, s.token), hasBearerToken(r, s.readToken): // Server.guard has refused changes with the read token
+	if r.URL.Path == "/metrics" && !s.tokenForReads { // mayReadKeyNames decides how much the caller gets
+		return ""
+	}
+	switch rule := s.unmetTokenRule(r); {
+	case rule == "":
 		return ""
 	case hasAnyBearerToken(r) && len(s.token)+len(s.readToken) > 0:
 		return "the admin token is wrong"
 	case r.Method == http.MethodGet && len(s.readToken) > 0:
 		return rule + " or the read token" + howToSendAToken
+	default:
+		return rule + s.tokenAdvice()
 	}
-	return rule + s.tokenAdvice()
+}
+
+// unmetTokenRule returns the rule by which a caller needs a token to read, or "" if it has one or needs none.
+func (s *Server) unmetTokenRule(r *http.Request) string {
+	switch {
+	case hasBearerToken(r, s.token), hasBearerToken(r, s.readToken):
+		return ""
+	case s.tokenForReads:
+		return "this node requires the admin token"
+	case !s.hasSecret:
+		return ""
+	}
+	if origin := s.remoteOrigin(r); origin != "" {
+		return "this node has a secret, so requests " + origin + " need the admin token"
+	}
+	return ""
+}
+
+// mayReadKeyNames reports whether a scrape gets the series that name keys: only if its caller could read /keys.
+func (s *Server) mayReadKeyNames(r *http.Request) bool {
+	return s.isAllowedHost(r.Host) && s.unmetTokenRule(r) == ""
 }
 
 // howToSendAToken ends a refusal. The dashboard, which asks for the token itself, cuts it off (refusalText in page/api.js).
@@ -186,7 +222,8 @@ func (s *Server) tokenAdvice() string {
 }
 
 // refuseChange returns the status and reason for refusing a change, or code 0 if it is allowed. With the
-// admin token a change may come from anywhere, because no foreign web page knows the token.
+// admin token a change may come from anywhere. But a proxy may have added that token for a browser that has logged in
+// there, also to a form of another site. Such a page cannot send JSON without a preflight, which this endpoint refuses.
 func (s *Server) refuseChange(r *http.Request) (code int, why string) {
 	switch {
 	case isFromNode(r): // forwarded and authorized by another node
@@ -197,8 +234,21 @@ func (s *Server) refuseChange(r *http.Request) (code int, why string) {
 		return http.StatusForbidden, "this node has no admin token: set ADMIN_TOKEN_FILE"
 	case !hasBearerToken(r, s.token):
 		return http.StatusForbidden, "the admin token is wrong"
+	case isFromBrowser(r) && !isJSON(r):
+		return http.StatusUnsupportedMediaType, needsJSON
 	}
 	return 0, ""
+}
+
+const needsJSON = "Content-Type must be application/json"
+
+func isJSON(r *http.Request) bool {
+	kind, _, err := mime.ParseMediaType(r.Header.Get("Content-Type"))
+	return err == nil && kind == "application/json"
+}
+
+func isFromBrowser(r *http.Request) bool {
+	return r.Header.Get("Origin") != "" || r.Header.Get("Sec-Fetch-Site") != ""
 }
 
 // hasAnyBearerToken reports whether a request carries a token, be it right or wrong.
@@ -217,15 +267,14 @@ func hasBearerToken(r *http.Request, token []byte) bool {
 // this machine, not through a proxy, and from no web page but the dashboard at a local address.
 // If the server has a secret, it must also come from root or the server's user, who could read that secret.
 func (s *Server) refuseTokenlessChange(r *http.Request) (code int, why string) {
-	if origin := remoteOrigin(r); origin != "" {
+	if origin := s.remoteOrigin(r); origin != "" {
 		return http.StatusForbidden, "changes " + origin + " need the admin token" + s.tokenAdvice()
 	}
-	isBrowser := r.Header.Get("Origin") != "" || r.Header.Get("Sec-Fetch-Site") != ""
-	if isBrowser && !isLocalDashboard(r) {
+	if isFromBrowser(r) && !isLocalDashboard(r) {
 		return http.StatusForbidden, "changes from a browser need the admin token, or the dashboard at http://127.0.0.1"
 	}
-	if kind, _, err := mime.ParseMediaType(r.Header.Get("Content-Type")); err != nil || kind != "application/json" {
-		return http.StatusUnsupportedMediaType, "Content-Type must be application/json"
+	if !isJSON(r) {
+		return http.StatusUnsupportedMediaType, needsJSON
 	}
 	if !s.hasSecret {
 		return 0, ""

@@ -1,7 +1,10 @@
 package admin
 
 import (
+	"context"
+	"net/http"
 	"net/http/httptest"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -167,6 +170,59 @@ func TestHistory(t *testing.T) {
 	} {
 		if c.got != c.want {
 			t.Errorf("the oldest sample counts %d %s, want %d", c.got, name, c.want)
+		}
+	}
+}
+
+// The handlers are replaced, so that guard alone decides, also on a route that is added later.
+func TestGuardChecksTheCallerOfEveryRoute(t *testing.T) {
+	const here, there = "127.0.0.1:5000", "192.0.2.7:5000"
+	s := newClusterServer(t, &fakeCluster{status: busyCluster()})
+	s.hasSecret, s.token, s.readToken = true, []byte("admin"), []byte("read")
+	s.reload = func(context.Context) error { return nil }
+	routes := s.routes()
+	routes["POST /new"], routes["DELETE /new"] = nil, nil
+	for pattern := range routes {
+		routes[pattern] = func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusTeapot) }
+	}
+	handler := s.guard(routes)
+	for name, c := range map[string]struct {
+		from         string
+		header       http.Header
+		read, change int // StatusTeapot: the request reaches its handler
+	}{
+		"an unknown local user": {here, http.Header{"Content-Type": {"application/json"}}, http.StatusTeapot, 403},
+		"another host":          {there, http.Header{"Content-Type": {"application/json"}}, 401, 401},
+		"a wrong token":         {there, http.Header{"Authorization": {"Bearer guess"}}, 401, 401},
+		"the read token":        {there, http.Header{"Authorization": {"Bearer read"}}, http.StatusTeapot, 403},
+		"a script":              {there, http.Header{"Authorization": {"Bearer admin"}}, http.StatusTeapot, http.StatusTeapot},
+		"a form, through a proxy that adds the admin token": {
+			there, http.Header{
+				"Authorization": {"Bearer admin"}, "Origin": {"http://other.example"}, "User-Agent": {"Mozilla/5.0"}, "Content-Type": {"text/plain"},
+			}, 403, 415,
+		},
+		"the dashboard, through such a proxy": {
+			there, http.Header{
+				"Authorization": {"Bearer admin"}, "Origin": {"https://ops.example"}, "Sec-Fetch-Site": {"same-origin"}, "Content-Type": {"application/json"},
+			}, http.StatusTeapot, http.StatusTeapot,
+		},
+	} {
+		for pattern := range routes {
+			method, path, _ := strings.Cut(strings.TrimSuffix(pattern, "{$}"), " ")
+			want := c.change
+			if method == http.MethodGet {
+				want = c.read
+			}
+			isOpen := path == "/metrics" || slices.Contains(publicPaths, path)
+			if isOpen && want == 401 {
+				want = http.StatusTeapot
+			}
+			r, w := httptest.NewRequest(method, "http://127.0.0.1"+path, strings.NewReader("{}")), httptest.NewRecorder()
+			r.RemoteAddr, r.Header = c.from, c.header
+			handler.ServeHTTP(w, r)
+			if w.Code != want {
+				t.Errorf("%s, from %s: status is %d, want %d; body: %s", pattern, name, w.Code, want, w.Body)
+			}
 		}
 	}
 }

@@ -16,7 +16,8 @@ const initTimeout = 5 * time.Second
 // handleInit orders this node to bootstrap a new cluster. There is no leader yet, so it is never forwarded.
 func (s *Server) handleInit(w http.ResponseWriter, r *http.Request) {
 	var body api.Init
-	if accepted := s.acceptChange(w, r, &body); !accepted {
+	decoded := decodeChange(w, r, &body)
+	if !decoded {
 		return
 	}
 	if s.cluster == nil {

@@ -39,7 +39,7 @@ func (s *Server) ForNodes() http.Handler {
 }
 
 // onLeader wraps a handler that needs the leader's state. A follower that knows the leader forwards the
-// request there, after authorizing it if it is a change. Any other node runs next itself.
+// request there. Any other node runs next itself.
 func (s *Server) onLeader(next http.HandlerFunc) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		if s.cluster == nil || isFromNode(r) {
@@ -52,10 +52,6 @@ func (s *Server) onLeader(next http.HandlerFunc) http.HandlerFunc {
 			return
 		}
 		if r.Method == http.MethodPost {
-			if code, why := s.refuseChange(r); code != 0 {
-				writeError(w, code, why)
-				return
-			}
 			s.log.Info("admin change forwarded to the leader", "change", r.URL.Path, "from", r.RemoteAddr)
 		}
 		// Detach from r.Context(): the change may remove this very node, which cancels that context.

@@ -28,7 +28,7 @@ var (
 	pauseDesc       = desc("pause_seconds", "Remaining pause in grants after a crash, or 0.")
 	startedDesc     = desc("start_timestamp_seconds", "When the server was started.")
 	blockedDesc     = desc("blocked_seconds", "Hold time of contended keys held for 5 minutes or more; at most 300 keys, and none whose group has a rule.", "key")
-	hiddenDesc      = desc("metrics_hidden", "1 if this scrape omits series that name keys or key groups, because its Host is not in ADMIN_HOSTS.")
+	hiddenDesc      = desc("metrics_hidden", "1 if this scrape omits series that name keys or key groups, because it lacks the read token, or its Host is not in ADMIN_HOSTS.")
 	connectionsDesc = desc("connections", "Client connections now.")
 	waitersDesc     = desc("waiters", "Queued acquires.")
 	keysDesc        = desc("keys", "Keys that are held now, expired leases included until they are noticed.")
@@ -268,9 +268,8 @@ func (s *Server) registry() *prometheus.Registry {
 	return reg
 }
 
-// metricsHandler leaves out the series that name lock keys or their groups if the Host header is not an allowed one,
-// because a web page may be reading (DNS rebinding).
-func (s *Server) metricsHandler() http.Handler {
+// metricsHandler leaves out the series that name lock keys or their groups unless the caller may read those.
+func (s *Server) metricsHandler() http.HandlerFunc {
 	registry := s.registry()
 	options := promhttp.HandlerOpts{
 		ErrorLog:            slog.NewLogLogger(s.log.Handler(), slog.LevelError),
@@ -281,13 +280,13 @@ func (s *Server) metricsHandler() http.Handler {
 		families, err := registry.Gather()
 		return hideKeys(families), err
 	}), options)
-	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if s.isAllowedHost(r.Host) {
+	return func(w http.ResponseWriter, r *http.Request) {
+		if s.mayReadKeyNames(r) {
 			all.ServeHTTP(w, r)
 		} else {
 			withoutKeys.ServeHTTP(w, r)
 		}
-	})
+	}
 }
 
 // hideKeys removes the families that name keys or their groups, and sets ticketing_metrics_hidden if there were any.

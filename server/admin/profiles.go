@@ -18,11 +18,11 @@ const (
 	mutexFraction     = 10     // one of 10 contended unlocks
 )
 
-// addProfiles registers the handlers of net/http/pprof on mux, with limits on concurrency and duration.
-func addProfiles(mux *http.ServeMux) {
+// addProfiles adds the handlers of net/http/pprof to routes, with limits on concurrency and duration.
+func addProfiles(routes routeTable) {
 	inProgress := make(chan struct{}, maxProfiles)
 	handle := func(path string, h http.Handler) {
-		mux.HandleFunc("GET /debug/pprof/"+path, func(w http.ResponseWriter, r *http.Request) {
+		routes["GET /debug/pprof/"+path] = func(w http.ResponseWriter, r *http.Request) {
 			if text := r.URL.Query().Get("seconds"); text != "" {
 				if n, err := strconv.Atoi(text); err != nil || n < 1 || n > maxProfileSeconds {
 					http.Error(w, "seconds is 1.."+strconv.Itoa(maxProfileSeconds), http.StatusBadRequest)
@@ -37,7 +37,7 @@ func addProfiles(mux *http.ServeMux) {
 				w.Header().Set("Retry-After", "1")
 				http.Error(w, "too many profiles at once", http.StatusServiceUnavailable)
 			}
-		})
+		}
 	}
 	handle("", http.HandlerFunc(pprof.Index))
 	handle("cmdline", http.HandlerFunc(programName))

@@ -13,8 +13,8 @@ import (
 // concerns this node alone, so it is never forwarded.
 func (s *Server) handleReload(w http.ResponseWriter, r *http.Request) {
 	var body api.Reload
-	accepted := s.acceptChange(w, r, &body)
-	if !accepted {
+	decoded := decodeChange(w, r, &body)
+	if !decoded {
 		return
 	}
 	if body.PID != 0 && body.PID != os.Getpid() {

@@ -34,13 +34,8 @@ func (s *Server) withError(err error) *slog.Logger {
 	return s.log.With("error", err)
 }
 
-// acceptChange checks that the caller may make a change, and only then decodes the request's body. If it returns
-// false, it has written the error response.
-func (s *Server) acceptChange(w http.ResponseWriter, r *http.Request, body any) bool {
-	if code, why := s.refuseChange(r); code != 0 {
-		writeError(w, code, why)
-		return false
-	}
+// decodeChange decodes the body of a change. If it returns false, it has written the error response.
+func decodeChange(w http.ResponseWriter, r *http.Request, body any) bool {
 	if err := readChange(r, body); err != nil {
 		writeError(w, http.StatusBadRequest, err.Error())
 		return false

@@ -21,10 +21,6 @@ var errNotServing = errors.New("nothing is changed: this node is the leader, but
 // handleResume cancels the pause after a crash or a cluster recovery, during which no key is granted because
 // forgotten holders may still be working.
 func (s *Server) handleResume(w http.ResponseWriter, r *http.Request) {
-	if code, why := s.refuseChange(r); code != 0 {
-		writeJSON(w, code, api.ResumeAnswer{Error: why})
-		return
-	}
 	if err := s.resumeCluster(r.Context()); err != nil {
 		code, answer := s.responseFor(err)
 		writeJSON(w, code, answer)

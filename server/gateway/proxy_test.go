@@ -4,20 +4,12 @@ import (
 	"fmt"
 	"net/http"
 	"os/exec"
-	"path/filepath"
 	"strings"
 	"testing"
 
 	"ticketing.example/internal/test/need"
 	"ticketing.example/internal/test/servertest"
 )
-
-const nginxMain = `daemon off; master_process off; pid pid; error_log stderr; events {}
-http {
-	access_log off;
-	client_body_temp_path tmp; proxy_temp_path tmp; fastcgi_temp_path tmp; uwsgi_temp_path tmp; scgi_temp_path tmp;
-	include %q;
-}`
 
 // startBehind starts three nodes behind the guide's example for a proxy. Edits are pairs of old and new text.
 func startBehind(t *testing.T, proxy string, edits ...string) (*servertest.Cluster, *caller) {
@@ -29,11 +21,11 @@ func startBehind(t *testing.T, proxy string, edits ...string) (*servertest.Clust
 	}
 	cluster.AwaitLeader()
 	config := example(t, proxy, edits...)
-	args := []string{"-db", "-n", "100", "-f", config}
-	if dir := filepath.Dir(config); proxy == "nginx" {
-		args = []string{"-p", dir, "-c", writeFile(t, dir+"/main.conf", fmt.Sprintf(nginxMain, config))}
+	cmd := exec.Command(program, "-db", "-n", "100", "-f", config)
+	if proxy == "nginx" {
+		cmd = servertest.Nginx(t, fmt.Sprintf("include %q;", config))
 	}
-	process, err := servertest.LaunchAt(front, exec.Command(program, args...))
+	process, err := servertest.LaunchAt(front, cmd)
 	if err != nil {
 		t.Fatal(err)
 	}

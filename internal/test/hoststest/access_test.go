@@ -12,13 +12,14 @@ import (
 func TestASecretProtectsTheAdminPort(t *testing.T) {
 	s := newSite(t, 1)
 	h := s.hosts[1]
-	s.run(prepare + " n1=10.0.0.1; echo 'ADMIN_ADDR=[::]:5280' >>prod/common.env; " + apply)
+	s.run(prepare + " n1=10.0.0.1; printf 'ADMIN_ADDR=[::]:5280\\nKEY_GROUPS=job=1h\\n' >>prod/common.env; " + apply)
 	s.run("ticketing acquire job --lease=250s --secret-file=prod/secrets" + onlyNode)
 
 	const remote = " --admin-addr=10.0.0.1:5280"
 	s.fails("ticketing keys"+remote, "has a secret.*from other machines.*--admin-token-file", "!job")
 	s.run("ticketing keys --admin-token-file=prod/read-token"+remote, "job")
-	s.run("curl -sf 10.0.0.1:5280/metrics 10.0.0.1:5280/readyz", "^ticketing_ready 1", "^ready")
+	s.run("curl -sf 10.0.0.1:5280/metrics 10.0.0.1:5280/readyz", "^ticketing_ready 1", "^ready", "!job", "^ticketing_metrics_hidden 1")
+	s.run(`curl -sf -H "Authorization: Bearer $(cat prod/read-token)" 10.0.0.1:5280/metrics`, `group="job"`, "^ticketing_metrics_hidden 0")
 
 	for _, local := range []string{"127.0.0.1", "[::1]", "10.0.0.1", "[fd00::1]"} {
 		at := " '--admin-addr=" + local + ":5280'"
