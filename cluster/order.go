@@ -38,8 +38,8 @@ type bootstrapWait struct {
 	readyForInit bool   // only the order is missing
 }
 
-// Init orders this node to bootstrap a cluster, and waits until that serves. With force, a quorum of CLUSTER_PEERS is
-// enough. The order lapses with ctx. The error then says why there is no cluster, and wraps replica.ErrWaiting unless
+// Init orders this node to bootstrap a cluster, and waits until that serves. With force, one node of CLUSTER_PEERS may
+// be missing. The order lapses with ctx. The error then says why there is no cluster, and wraps replica.ErrWaiting unless
 // the order is refused.
 func (n *Node) Init(ctx context.Context, force bool) error {
 	if len(n.view.Load().Members) == 0 {

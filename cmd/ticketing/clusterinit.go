@@ -12,9 +12,12 @@ import (
 
 type clusterInitCmd struct {
 	nodesFlags
-	Force   bool         `help:"Bootstrap with only a quorum of CLUSTER_PEERS. Any locks on the missing nodes are lost."`
-	Timeout setting.Span `default:"2m" range:"1s..1h" placeholder:"DURATION" help:"How long to wait for missing nodes."`
+	Force   bool         `help:"Bootstrap although one node of CLUSTER_PEERS is missing, if the others are a quorum. Any locks on it are lost."`
+	Timeout setting.Span `default:"2m" range:"1s..1h" placeholder:"DURATION" help:"How long to wait for the nodes, also for the one that is asked."`
 }
+
+// initRetryDelay is the pause between two orders, since a node that is still starting refuses a connection at once.
+const initRetryDelay = 100 * time.Millisecond
 
 // Run repeats the order to bootstrap until the cluster serves. Each order takes some seconds, and lapses with its request.
 func (c *clusterInitCmd) Run(ctx context.Context, p *process) error {
@@ -25,13 +28,25 @@ func (c *clusterInitCmd) Run(ctx context.Context, p *process) error {
 			_, err = fmt.Fprintln(p.stdout, "the cluster serves.")
 			return err
 		}
-		refused, ok := errors.AsType[*api.Refusal](err)
-		if !ok || !refused.Waiting || time.Now().After(deadline) {
+		why := whyInitWaits(err)
+		if why == "" || ctx.Err() != nil || time.Now().After(deadline) {
 			return err
 		}
-		if refused.Error() != shown {
-			shown = refused.Error()
+		if why != shown {
+			shown = why
 			fmt.Fprintln(p.stderr, oneLine(shown))
 		}
+		time.Sleep(initRetryDelay)
 	}
+}
+
+// whyInitWaits returns why an order that has failed with err is worth repeating, or "" if it is not.
+func whyInitWaits(err error) string {
+	if _, failed := errors.AsType[*api.ConnectError](err); failed {
+		return "waiting for the node's admin endpoint (--admin-addr), which cannot be reached yet"
+	}
+	if refused, ok := errors.AsType[*api.Refusal](err); ok && refused.Waiting {
+		return refused.Error()
+	}
+	return ""
 }

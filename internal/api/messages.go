@@ -18,7 +18,7 @@ type ClusterChange struct {
 
 // Init is the body of POST /cluster/init.
 type Init struct {
-	Force bool `json:"force,omitempty"` // a quorum of CLUSTER_PEERS is enough
+	Force bool `json:"force,omitempty"` // one node of CLUSTER_PEERS may be missing
 }
 
 // Answer is the response to a change, and the body of most error responses. An empty Error means

@@ -40,6 +40,8 @@ func TestEmptyNodesWaitForInit(t *testing.T) {
 		out, _ := servertest.Output(t, "health", "--admin-addr="+c.Nodes[1].AdminAddr())
 		wantContains(t, out, "waits for `ticketing cluster init`. That is only for a new cluster")
 		c.Nodes[2].Logs(0, "docs/operating/recover.md")
+		_, readiness := c.Nodes[0].Get("/readyz")
+		wantContains(t, readiness, "not ready: this node has no data, and waits for its cluster; `ticketing cluster init` is only for a new cluster")
 
 		startInit(t, c.Nodes[2]).Exits(0)
 		token := mustAcquireByCLI(t, joinClientAddrs(c), "k")
@@ -117,6 +119,31 @@ func TestAFirstSnapshotThatWasGivenUpStaysOut(t *testing.T) {
 	three.Start()
 	c.AwaitLeader()
 	servertest.Run(t, 10, "acquire", "k", "--wait=0s", "--addr="+joinClientAddrs(c))
+}
+
+// Three of five could bootstrap twice: one of them may forget its part in a crash, and return beside the other two.
+func TestForceToleratesOnlyOneMissingNode(t *testing.T) {
+	t.Parallel()
+	c := servertest.NewCluster(t, 5, forOtherHosts...)
+	for _, n := range c.Nodes[:3] {
+		n.Start()
+	}
+	order := startInit(t, c.Nodes[0], "--force")
+	order.AwaitStderr("tolerates only one missing node, but n4, n5 cannot be reached: start what is missing; if it is lost for good, see docs/operating/recover.md")
+	c.Nodes[3].Start()
+	order.Exits(0)
+}
+
+func TestInitWaitsForItsOwnNode(t *testing.T) {
+	t.Parallel()
+	n := servertest.NewCluster(t, 1, forOtherHosts...).Nodes[0]
+	_, stderr := startInit(t, n, "--timeout=1s").Exits(14)
+	wantContains(t, stderr, "connection refused")
+
+	order := startInit(t, n)
+	order.AwaitStderr("waiting for the node's admin endpoint")
+	n.Start()
+	order.Exits(0)
 }
 
 func TestTheLastReleaseWaitsForInitToo(t *testing.T) {
