@@ -35,6 +35,10 @@ func (p *preparation) planFolders() error {
 	if err != nil {
 		return err
 	}
+	// Installed copies of an earlier form keep working, so the new form is neither a revision nor worth a warning.
+	if file := ClientFolder + "/" + EnvFile; p.isEarlierClientFile(p.record.Files[file]) {
+		p.record.Files[file] = hashes[file]
+	}
 	if len(p.record.Revisions) == 0 || len(p.Removed) > 0 || !maps.Equal(hashes, p.record.Files) {
 		p.record.Revisions = append(p.record.Revisions, p.record.nextRevision(hashes))
 	}

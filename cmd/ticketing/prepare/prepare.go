@@ -158,13 +158,17 @@ func (p *preparation) collectFiles() error {
 	for _, f := range append(slices.Clone(p.Result.Nodes), p.Client) {
 		f.files, f.complete = map[string][]byte{EnvFile: p.render(f)}, true
 		local := Settings{} // for Check: paths lead into Dir instead of Etc
+		installedAs := Etc
+		if f == p.Client {
+			installedAs = ClientEtc
+		}
 		for _, variable := range f.Settings.names() {
 			value := f.Settings[variable]
 			local[variable] = value
 			if !isFileSetting(variable) {
 				continue
 			}
-			name, inside := strings.CutPrefix(value, Etc+"/")
+			name, inside := strings.CutPrefix(value, installedAs+"/")
 			if !inside {
 				f.complete = false
 				continue

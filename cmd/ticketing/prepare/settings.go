@@ -80,11 +80,14 @@ func (p *preparation) configure() error {
 		p.updatePeers(m)
 		p.Result.Nodes[i].Settings["CLUSTER_PEERS"] = strings.Join(m.Peers, ",")
 	}
-	p.Client = &Folder{Node: Node{Name: ClientFolder}, New: len(p.record.Files) == 0, Settings: Settings{
-		"TICKETING_ADDR": strings.Join(addrs, ","), "AUTH_SECRET_FILE": Etc + "/" + SecretsFile, "TICKETING_TLS_CA": Etc + "/" + ClientsCAFile,
-	}}
+	p.Client = &Folder{Node: Node{Name: ClientFolder}, New: len(p.record.Files) == 0, Settings: clientSettings(strings.Join(addrs, ","), ClientEtc)}
 	p.noteUnusedSettings()
 	return nil
+}
+
+// clientSettings returns the settings of a client folder that is installed as dir.
+func clientSettings(addrs, dir string) Settings {
+	return Settings{"TICKETING_ADDR": addrs, "AUTH_SECRET_FILE": dir + "/" + SecretsFile, "TICKETING_TLS_CA": dir + "/" + ClientsCAFile}
 }
 
 // noteUnusedSettings warns of a file such as N1.env that matches no node, since the operator may believe that
@@ -224,24 +227,29 @@ func (s Settings) names() []string { return slices.Sorted(maps.Keys(s)) }
 
 const (
 	secretNotice = "# Its secret opens every key: do not give it to teams.\n"
-	clientHeader = "# Settings of the client commands. Install this folder as " + ClientEtc + ":\n" +
-		"# they then look there for the files that are named below.\n" + secretNotice
-	// earlierClientHeader is that of releases up to 0.11.0.
-	earlierClientHeader = "# Settings of the client commands, if this folder is installed as " + Etc + ".\n" + secretNotice
+	clientHeader = "# Settings of the client commands, and an EnvironmentFile for the libraries.\n" +
+		"# Install this folder as " + ClientEtc + ".\n" + secretNotice
 )
+
+// earlierClientHeaders are those of the releases up to 0.11.0, and up to 0.19.0. Both named the client's files in Etc.
+var earlierClientHeaders = []string{
+	"# Settings of the client commands, if this folder is installed as " + Etc + ".\n" + secretNotice,
+	"# Settings of the client commands. Install this folder as " + ClientEtc + ":\n# they then look there for the files that are named below.\n" + secretNotice,
+}
 
 // render returns a folder's environment file, which a shell and systemd read alike.
 func (p *preparation) render(f *Folder) []byte {
-	lines := f.Settings.Lines()
-	if f != p.Client {
-		return []byte(`# Written by "ticketing cluster prepare". Put changes into ` + CommonFile + " or " + f.Name + ".env, and run it again.\n" + lines)
+	if f == p.Client {
+		return []byte(clientHeader + f.Settings.Lines())
 	}
-	// A new comment alone must cause neither a revision nor the warning that clients may be cut off.
-	earlier := []byte(earlierClientHeader + lines)
-	if hashOf(earlier) == p.record.Files[ClientFolder+"/"+EnvFile] {
-		return earlier
-	}
-	return []byte(clientHeader + lines)
+	return []byte(`# Written by "ticketing cluster prepare". Put changes into ` + CommonFile + " or " + f.Name + ".env, and run it again.\n" + f.Settings.Lines())
+}
+
+// isEarlierClientFile reports whether hash is that of the client's environment file as an earlier release wrote it,
+// with the present addresses.
+func (p *preparation) isEarlierClientFile(hash string) bool {
+	lines := clientSettings(p.Client.Settings["TICKETING_ADDR"], Etc).Lines()
+	return slices.ContainsFunc(earlierClientHeaders, func(header string) bool { return hashOf([]byte(header+lines)) == hash })
 }
 
 // Lines returns the assignments of an environment file.
