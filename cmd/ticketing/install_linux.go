@@ -44,7 +44,6 @@ func (c *clusterInstallCmd) Run(p *process, command *kong.Context) error {
 		return errors.New("cluster install must run as root")
 	}
 	defer apply.Every(apply.Heartbeat, agent.ShowAlive)() // shows other runs that this one is alive
-	agent.LocalOnly = true
 	node := bundle.Node()
 	return c.run(p, apply.Config{
 		Wanted:  plan.Wanted{Nodes: []plan.Node{node}, LocalOnly: true, Revisions: bundle.Manifest.Revisions, Bootstrapped: bundle.Manifest.Bootstrapped},

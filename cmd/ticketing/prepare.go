@@ -118,6 +118,9 @@ func (c *clusterPrepareCmd) describe(out io.Writer, r *prepare.Result) {
 	}
 	fmt.Fprintf(out, "\nEach node needs the ticketing package, and by default ports 5290 and 5225 of the others. Clients need 5225 and 5270 (HTTP).\n"+
 		"To make the nodes match the directory, over ssh:\n  ticketing cluster apply --dir=%s\n", c.path())
+	if !r.Wanted().Bootstrapped {
+		fmt.Fprintln(out, "To set up a new cluster, add --init, this once.")
+	}
 }
 
 // adviseOnRemoval returns the rest of the sentence that announces a member's removal. It never advises to

@@ -30,7 +30,10 @@ const (
 )
 
 // Refusal is a node's error response. With Unknown set, it may also stand for a change that got no response.
-type Refusal struct{ Answer }
+type Refusal struct {
+	Answer
+	NeedsToken bool // the status was 401
+}
 
 func (r *Refusal) Error() string {
 	switch {
@@ -70,7 +73,7 @@ func Do(ctx context.Context, addr string, token []byte, method, path string, bod
 		if !isChange || errors.Is(err, errClientPort) {
 			return err
 		}
-		return &Refusal{Answer{Error: fmt.Sprintf("no answer, and the change may have been made: %v", err), Unknown: true}}
+		return &Refusal{Answer: Answer{Error: fmt.Sprintf("no answer, and the change may have been made: %v", err), Unknown: true}}
 	}
 	ctx, cancel := context.WithTimeoutCause(ctx, requestTimeout, errors.New("no answer within "+requestTimeout.String()))
 	defer cancel()
@@ -101,7 +104,7 @@ func Do(ctx context.Context, addr string, token []byte, method, path string, bod
 	case resp.StatusCode == http.StatusMisdirectedRequest:
 		return nil, fmt.Errorf("the answer is %s: %s", resp.Status, DescribeRefusedHost(req.URL.Hostname()))
 	}
-	var refused Refusal
+	refused := Refusal{NeedsToken: resp.StatusCode == http.StatusUnauthorized}
 	isFromNode := json.Unmarshal(answer, &refused.Answer) == nil && refused.Answer.Error != ""
 	gotNoResult := resp.StatusCode == http.StatusBadGateway || resp.StatusCode == http.StatusGatewayTimeout
 	switch {

@@ -37,6 +37,7 @@ type Request struct {
 type Options struct {
 	DryRun  bool          `json:"dry_run"`
 	NoStart bool          `json:"no_start"` // only install the files
+	Init    bool          `json:"init"`     // the operator has ordered a new cluster
 	Timeout time.Duration `json:"timeout"`  // limits each wait
 }
 

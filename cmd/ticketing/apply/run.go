@@ -20,7 +20,7 @@ const (
 
 // ErrNewInitialMembers aborts a run before any change. The caller should make all nodes initial members, which
 // bootstrap the cluster, and run again.
-var ErrNewInitialMembers = errors.New("an initial member was removed before the first start, so the present nodes bootstrap the cluster")
+var ErrNewInitialMembers = errors.New("an initial member was removed before the first start, so the present nodes become the initial members")
 
 // Config describes a run of "cluster apply" or "cluster install".
 type Config struct {
@@ -83,17 +83,12 @@ func (r *run) printf(format string, args ...any) {
 // connect connects to and locks the nodes one at a time, in order. That way ssh shows one prompt at a time,
 // and one of two concurrent runs gets all the locks.
 func (r *run) connect() error {
-	var old []string
 	for _, n := range r.Wanted.Nodes {
 		state := &plan.State{}
 		r.actual.Nodes[n.Name] = state
 		stop := r.showProgress(n.Name, func() string { return "connecting" })
 		agent, err := r.Connect(n.Name)
 		stop()
-		if errors.Is(err, ErrTooOld) {
-			old = append(old, n.Name)
-			continue
-		}
 		if err != nil {
 			state.Unreachable = err.Error()
 			r.printf("%s: unreachable: %v", n.Name, err)
@@ -106,9 +101,6 @@ func (r *run) connect() error {
 		case response.Error != "":
 			state.Unreachable = response.Error
 		}
-	}
-	if old != nil {
-		return fmt.Errorf("%s: %w. Nothing was changed: upgrade first, one node at a time; see docs/operating/upgrade.md", strings.Join(old, ", "), ErrTooOld)
 	}
 	return nil
 }
@@ -322,7 +314,9 @@ func (r *run) describe(step plan.Step) string {
 	case plan.Init:
 		text = "bootstrap the cluster"
 	case plan.Restart:
-		text += " for " + strings.Join(state.Outdated, ", ")
+		if state.Outdated != nil {
+			text += " for " + strings.Join(state.Outdated, ", ")
+		}
 		if step.Why != "" {
 			text += "; outage: " + step.Why
 		}
@@ -343,7 +337,7 @@ func (r *run) preview() error {
 		for _, o := range failed {
 			r.printf("%s: %s", o.Name, o.Text)
 		}
-		return errors.New("the plan does not bring every member to the wanted state")
+		return errors.New("the plan does not bring every member to the wanted state. " + plan.Advice(r.Wanted, r.actual))
 	}
 	return nil
 }
@@ -370,7 +364,7 @@ func (r *run) summarize(outcomes []plan.Outcome) error {
 		r.printf("open connections use an old secret, which is no longer first in its file, on: %s", strings.Join(connected, ", "))
 	}
 	if failed != nil {
-		return fmt.Errorf("not as wanted: %s. Remove the cause, and run this again", strings.Join(failed, ", "))
+		return fmt.Errorf("not as wanted: %s. %s", strings.Join(failed, ", "), plan.Advice(r.Wanted, r.actual))
 	}
 	return nil
 }

@@ -26,9 +26,6 @@ const (
 		`[ "$(id -u)" = 0 ] || set -- sudo -n; exec "$@" "$t" cluster install --stdio'`
 )
 
-// ErrTooOld means that a node's version lacks the "cluster install" command.
-var ErrTooOld = errors.New("its ticketing package is too old for cluster apply")
-
 // remoteAgent is an Agent on another host, reached through an ssh subprocess. Serve is the other side.
 type remoteAgent struct {
 	cmd         *exec.Cmd
@@ -121,15 +118,12 @@ func (r *remoteAgent) receive(within time.Duration) (message, error) {
 }
 
 func (r *remoteAgent) exitError() error {
-	const usageError = 2
 	lines := strings.FieldsFunc(r.stderr.String(), func(c rune) bool { return c == '\r' || c == '\n' })
 	lines = slices.DeleteFunc(lines, func(line string) bool { // these messages are harmless
 		return strings.HasPrefix(line, "Could not chdir to home directory") || strings.HasPrefix(line, "Warning: Permanently added")
 	})
 	last := strings.Join(lines[max(0, len(lines)-2):], " ")
 	switch {
-	case r.cmd.ProcessState.ExitCode() == usageError && strings.Contains(last, "ticketing: "):
-		return ErrTooOld
 	case last == "":
 		last = fmt.Sprintf("ssh: %v", r.cmd.ProcessState)
 	case strings.Contains(last, "Permission denied (") || strings.Contains(last, "Too many authentication failures") || strings.Contains(r.loginOutput, "login as"):

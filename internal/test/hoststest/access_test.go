@@ -4,15 +4,13 @@ import (
 	"fmt"
 	"regexp"
 	"testing"
-
-	"ticketing.example/internal/test/servertest"
 )
 
 // The packaged unit has a user namespace, in which only root and the service's user have an ID.
 func TestASecretProtectsTheAdminPort(t *testing.T) {
 	s := newSite(t, 1)
 	h := s.hosts[1]
-	s.run(prepare + " n1=10.0.0.1; printf 'ADMIN_ADDR=[::]:5280\\nKEY_GROUPS=job=1h\\n' >>prod/common.env; " + apply)
+	s.run(prepare + " n1=10.0.0.1; printf 'ADMIN_ADDR=[::]:5280\\nKEY_GROUPS=job=1h\\n' >>prod/common.env; " + applyInit)
 	s.run("ticketing acquire job --lease=250s --secret-file=prod/secrets" + onlyNode)
 
 	const remote = " --admin-addr=10.0.0.1:5280"
@@ -35,7 +33,7 @@ func TestASecretProtectsTheAdminPort(t *testing.T) {
 // A job with a secret file survives a rotation. One that has only the old secret is cut off.
 func TestOnlyAWholeCurrentSecretGetsIn(t *testing.T) {
 	s := newSite(t, first...)
-	s.run(prepare+three+"; cp prod/secrets old; cp old rotated; echo the-new-secret-of-this-test >new; "+apply, allServe)
+	s.run(prepare+three+"; cp prod/secrets old; cp old rotated; echo the-new-secret-of-this-test >new; "+applyInit, allServe)
 	for _, name := range []string{"old", "rotated"} {
 		s.run(`systemd-run --unit=` + name + ` --remain-after-exit --same-dir ticketing lock ` + name + ` --lease=15s --secret-file=` + name + client +
 			` -- sh -c 'touch ` + name + `.locked; until [ -e finish ]; do sleep 1; done'`)
@@ -55,7 +53,7 @@ func TestOnlyAWholeCurrentSecretGetsIn(t *testing.T) {
 // A company's CA signs for applications too.
 func TestAForeignCAReachesNoHost(t *testing.T) {
 	s := newSite(t, first...)
-	s.run(prepare+three+"; "+apply, allServe)
+	s.run(prepare+three+"; "+applyInit, allServe)
 	const refusal = "could act as a member; set CLUSTER_TLS_PEER_NAMES=10.0.0.1,10.0.0.2,10.0.0.3 "
 	s.fails("cat prod/clients-ca.crt >>prod/nodes-ca.crt; "+apply, refusal)
 	s.each(first, "grep -c BEGIN /etc/ticketing/nodes-ca.crt", "^1$")
@@ -89,25 +87,4 @@ func TestInstallLeavesInitToTheOperator(t *testing.T) {
 
 	s.run("echo LISTEN_ADDR=127.0.0.1:5225 >>prod/common.env; "+apply+" --dry-run", "^warning of n1, n2, n3: LISTEN_ADDR is a loopback address")
 	s.fails("echo CLUSTER_ADVERTISE_CLIENT=localhost:5225 >prod/n3.env; "+apply, "CLUSTER_ADVERTISE_CLIENT")
-}
-
-// The nodes keep the files that the last release has installed, until all have restarted.
-func TestAnAppliedClusterUpgradesWithNoStepByHand(t *testing.T) {
-	s := newSite(t, first...)
-	putEverywhere := func(program string) {
-		for _, m := range []*machine{s.machine, s.hosts[1], s.hosts[2], s.hosts[3]} {
-			m.put(program, "/usr/bin/ticketing")
-		}
-	}
-	putEverywhere(servertest.ReleasedProgram(t, servertest.LastRelease))
-	s.run(prepare+three+"; "+apply, allServe)
-	s.eventually("ticketing acquire job --lease=250s --secret-file=prod/secrets" + client)
-
-	putEverywhere(servertest.Program(t))
-	for _, n := range first {
-		s.hosts[n].run("systemctl restart ticketing")
-		s.hosts[n].eventually("curl -sf 127.0.0.1:5280/readyz")
-	}
-	s.run(apply, allServe, noRestart, "!bootstrap the cluster", "!^warning")
-	s.each(first, joins+"; ticketing keys", "^job ")
 }

@@ -4,7 +4,7 @@ import "testing"
 
 func TestChangeTheCAs(t *testing.T) {
 	s := newSite(t, 1, 2, 3)
-	s.run(prepare+three+"; cp prod/clients-ca.crt first-ca.crt; "+apply, allServe)
+	s.run(prepare+three+"; cp prod/clients-ca.crt first-ca.crt; "+applyInit, allServe)
 	s.fails(prepare+" --renew --valid=87600h", "its CA only until .*docs/operating/change-ca.md", "!move the CA away")
 
 	steps := blocks(t, "change-ca.md", "With `cluster prepare`")

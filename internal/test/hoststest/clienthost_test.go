@@ -16,11 +16,13 @@ const (
 // Hosts 2 and 3 still run servers of their own, and host 1 is a node.
 func TestAJobRunsOnceOnClientHosts(t *testing.T) {
 	s := newSite(t, 1, 2, 3)
-	s.run(prepare + " n1=10.0.0.1; " + apply + "; for n in 1 2 3; do tar -c prod/client | ssh root@10.0.0.$n tar -x; done")
+	s.run(prepare + " n1=10.0.0.1; " + applyInit + "; for n in 1 2 3; do tar -c prod/client | ssh root@10.0.0.$n tar -x; done")
 	s.each(first, addApp+`systemctl start ticketing; printf '#!/bin/sh\necho reported\n' >/tmp/report; chmod 755 /tmp/report`)
 	s.hosts[2].run(asJob+"ticketing ping", "^OK", "^address from the default: only jobs on this host share these locks")
 
 	s.each(first, "umask 077; "+blocks(t, "cluster.md", "Three hosts with TLS")[2], "10.0.0.1:5225 +ok", "^address from /etc/ticketing-cli/ticketing.env$", "!warning")
+	// A library reads the paths as they are, as a command does that has its address from the environment.
+	s.hosts[2].run("systemd-run -qP --uid=app -p EnvironmentFile=/etc/ticketing-cli/ticketing.env ticketing ping", "10.0.0.1:5225 +ok")
 	crontab := manual.Blocks(t, "guide/recipes.md", "Cron on several hosts", "crontab")[0]
 	job := regexp.MustCompile(`ticketing lock .*`).FindString(crontab)
 	s.hosts[2].run(asJob+job, "^reported$")
@@ -34,4 +36,5 @@ func TestAClientHostOfASingleServer(t *testing.T) {
 	h.run(steps[0] + `printf 'LISTEN_ADDR=0.0.0.0:5225\nAUTH_SECRET_FILE=/etc/ticketing/secrets\n' >>/etc/ticketing/ticketing.env
 		systemctl start ticketing; cp /etc/ticketing/secrets .`)
 	h.run(addApp+"umask 077; "+steps[1], "10.0.0.1:5225 +ok")
+	h.run("systemd-run -qP --uid=app -p EnvironmentFile=/etc/ticketing-cli/ticketing.env ticketing ping", "10.0.0.1:5225 +ok")
 }

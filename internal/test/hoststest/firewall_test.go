@@ -19,7 +19,7 @@ func TestANewHostWithItsOwnFirewall(t *testing.T) {
 		held      = "^n3: not removed yet: it still works, and n4 has not joined yet"
 		reachable = `curl -s 127.0.0.1:5280/metrics | grep ^ticketing_cluster_member_reachable`
 	)
-	s.run(prepare+three+"; "+apply, allServe)
+	s.run(prepare+three+"; "+applyInit, allServe)
 	s.hosts[5].run(admitOnlySSH)
 	s.fails(prepare+" --remove=n3 n4=10.0.0.5; "+apply, blamed, held, "!remove the member", "!^n[12]: .*firewall")
 	s.fails(apply+" --dry-run", blamed, held)
@@ -43,7 +43,7 @@ func TestANewHostWithItsOwnFirewall(t *testing.T) {
 // A node whose host has a new address dials out, and nobody reaches it until it restarts.
 func TestANewAddressIsNoFirewall(t *testing.T) {
 	s := newSite(t, 1, 2, 3)
-	s.run(prepare+three+"; "+apply, allServe)
+	s.run(prepare+three+"; "+applyInit, allServe)
 	s.hosts[1].eventually("ticketing cluster transfer n1")
 	s.hosts[3].run("ip addr del 10.0.0.3/24 dev eth0; ip addr add 10.0.0.6/24 dev eth0")
 	s.run("sed -i s/^10.0.0.3,/10.0.0.6,/ .ssh/known_hosts")
@@ -58,7 +58,7 @@ func TestPingNamesABrokenFollower(t *testing.T) {
 	need.Tool(t, "nft")
 	s := newSite(t, 1, 2, 3)
 	const ping = "ticketing ping --addr=10.0.0.1:5225,10.0.0.2:5225,10.0.0.3:5225 --secret-file=prod/secrets --tls-ca=prod/clients-ca.crt"
-	s.run(prepare+three+"; "+apply, allServe)
+	s.run(prepare+three+"; "+applyInit, allServe)
 	s.hosts[1].eventually("ticketing cluster transfer n1")
 	s.eventually(ping)
 

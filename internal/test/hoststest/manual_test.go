@@ -150,11 +150,11 @@ func (s *site) loseNode() {
 
 // applyUntilHeld starts a run, and returns the host whose restart it is waiting for. The restart
 // goes on when /run/hold is removed there.
-func (s *site) applyUntilHeld() (held *machine) {
+func (s *site) applyUntilHeld(command string) (held *machine) {
 	s.each(first, `mkdir -p /etc/systemd/system/ticketing.service.d; touch /run/hold; rm -f /run/held
 		printf '[Service]\nExecStartPre=+sh -c "touch /run/held; while [ -e /run/hold ]; do sleep 0.1; done"\n' >/etc/systemd/system/ticketing.service.d/hold.conf
 		systemctl daemon-reload`)
-	s.run("systemctl reset-failed; systemd-run --unit=apply --same-dir -E HOME " + apply + " --timeout=5m")
+	s.run("systemctl reset-failed; systemd-run --unit=apply --same-dir -E HOME " + command + " --timeout=5m")
 	s.await("a restart", func() bool {
 		for _, n := range first {
 			if s.hosts[n].succeeds("[ -e /run/held ]") {
@@ -168,7 +168,7 @@ func (s *site) applyUntilHeld() (held *machine) {
 
 func (s *site) interrupt() {
 	s.run("echo MAX_WAITERS=200 >>prod/common.env")
-	held := s.applyUntilHeld()
+	held := s.applyUntilHeld(apply)
 	s.fails(apply, "another cluster apply or prepare is using prod")
 	s.fails("cp -a prod copy; ticketing cluster apply --dir=copy", "another cluster apply or install is running there; nothing was changed")
 	s.eventually("journalctl -u apply | grep 'waiting for systemctl restart'")

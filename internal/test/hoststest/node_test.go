@@ -17,7 +17,7 @@ import (
 // What needs no peer is tested on a cluster of one.
 func TestOneNode(t *testing.T) {
 	s := newSite(t, 1)
-	s.run(prepare + " n1=10.0.0.1; " + apply)
+	s.run(prepare + " n1=10.0.0.1; " + applyInit)
 	for _, stage := range []func(*site){
 		(*site).checkSettings,
 		(*site).keepOldConnection, (*site).expireCertificates, (*site).installWrongFolder, (*site).revokeDuringStart, (*site).failWithoutData,

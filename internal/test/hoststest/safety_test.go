@@ -16,7 +16,7 @@ const (
 // The cluster begins with n1 alone, whose CLUSTER_PEERS never lists another node.
 func TestOneClusterKeepsItsVotes(t *testing.T) {
 	s := newSite(t, 1, 2, 3, 5)
-	s.run(prepare+" n1=10.0.0.1; "+apply, "^n1: serves", noRestart)
+	s.run(prepare+" n1=10.0.0.1; "+applyInit, "^n1: serves", noRestart)
 	s.hosts[1].run(joins)
 	s.run(prepare+three+"; "+apply, allServe, noRestart)
 	for _, stage := range []func(*site){
@@ -112,7 +112,7 @@ func (s *site) bootstrapAgain(refusal string) {
 	}
 	s.fails(apply, "^n1: not ready; .*"+refusal+".*recover.md")
 	s.each(first, "rm /etc/ticketing/installed.json")
-	s.run("rm -r prod/prepared.json prod/n? prod/client; "+prepare+three+"; "+apply, allServe)
+	s.run("rm -r prod/prepared.json prod/n? prod/client; "+prepare+three+"; "+applyInit, allServe)
 	s.each(first, joins)
 }
 
@@ -140,7 +140,7 @@ func TestDirectoryAndNodesOfThePreviousRelease(t *testing.T) {
 // Clients of protocol 3 list exactly three addresses, by slot.
 func TestReplacementUnderANewName(t *testing.T) {
 	s := newSite(t, 1, 2, 3, 5)
-	s.run(prepare+three+"; echo V3_ADDR=0.0.0.0:5226 >>prod/common.env; "+apply, allServe)
+	s.run(prepare+three+"; echo V3_ADDR=0.0.0.0:5226 >>prod/common.env; "+applyInit, allServe)
 	s.run(prepare+" --remove=n3 n4=10.0.0.5; "+apply, `(?s)^n3: remove the member.*^n4: add the member`)
 	s.hosts[1].eventually("ticketing cluster status | grep 'slots: n1=0 n2=1 n4=2$'")
 
@@ -152,7 +152,7 @@ func TestReplacementUnderANewName(t *testing.T) {
 // The first new node's CLUSTER_PEERS has the leader at an address where nothing runs yet.
 func TestLeaderAndFollowerMoveUnderTheirNames(t *testing.T) {
 	s := newSite(t, 1, 2, 3, 5, 6)
-	s.run(prepare+three+"; "+apply, allServe)
+	s.run(prepare+three+"; "+applyInit, allServe)
 	s.hosts[1].eventually("ticketing cluster transfer n3")
 	s.run(prepare+" --remove=n2 --remove=n3 n2=10.0.0.5 n3=10.0.0.6; "+apply, allServe)
 	s.hosts[1].run("ticketing cluster status", "^n2 .*10.0.0.5", "^n3 .*10.0.0.6")

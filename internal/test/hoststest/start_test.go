@@ -12,14 +12,14 @@ func TestFirstStartAndLostData(t *testing.T) {
 	s := newSite(t, 1, 2, 3)
 	// The directory has come through Git or from Windows, and is edited before all nodes have started.
 	s.run(prepare + " n1=10.0.0.1 n2=10.0.0.2 n3=10.0.0.9")
-	s.fails(apply+" --dry-run", "^n3: unreachable")
+	s.fails(applyInit, "^n3: unreachable", "n3 did not. Nothing was changed")
 	s.run(prepare + " --remove=n3 n3=10.0.0.3; echo MAX_WAITERS=7 >>prod/common.env; " + prepare + "; chmod -R a+rwX prod")
-	s.run(apply+" --dry-run", "^n1: start$", "^n3: start$")
+	s.run(applyInit+" --dry-run", "^n1: start$", "^n3: start$")
 	s.each(first, isStopped+"; ls /etc/ticketing", `\Ainactive\nticketing.env\z`)
 	s.hosts[3].occupy(5270)
-	s.fails(apply, "^n3: stopped; the start failed, and it stays stopped: .*in use", "^n1: not ready; the cluster bootstraps once all of n1, n2, n3 run")
+	s.fails(applyInit, "^n3: stopped; the start failed, and it stays stopped: .*in use", "^n1: not ready; the cluster bootstraps once all of n1, n2, n3 run", "again with --init$")
 	s.hosts[3].run(isStopped + "; systemctl stop squatter")
-	s.run("echo CLUSTER_LISTEN=0.0.0.0:5291 >>prod/common.env; "+apply, allServe)
+	s.run("echo CLUSTER_LISTEN=0.0.0.0:5291 >>prod/common.env; "+applyInit, allServe)
 	s.each(first, "systemctl is-enabled ticketing")
 	s.checkModes()
 	s.run("stat -c %a prod prod/*-ca.key", `\A700\n600\n600\z`)
@@ -55,7 +55,7 @@ func TestFirstStartAndLostData(t *testing.T) {
 	s.each(first, isStopped+"; [ ! -e /var/lib/ticketing/wal ]")
 
 	s.each(first, "rm /etc/ticketing/installed.json")
-	s.run("rm -r prod/prepared.json prod/n? prod/client; echo FIRST_TOKEN=100000000 >>prod/common.env; "+prepare+three+"; "+apply, allServe)
+	s.run("rm -r prod/prepared.json prod/n? prod/client; echo FIRST_TOKEN=100000000 >>prod/common.env; "+prepare+three+"; "+applyInit, allServe)
 	s.eventually("ticketing acquire k --secret-file=prod/secrets" + client + " >granted")
 	s.run(`read -r token _ <granted; [ "$token" -gt 100000000 ]; [ "$token" -lt $((100000000 + (1 << 24))) ]`)
 	s.run(apply, allServe, noRestart)
@@ -76,11 +76,8 @@ func TestTakeOver(t *testing.T) {
 	s.run(`chmod -R a+rwX prod; for n in 1 2 3; do tar -C prod/n$n -cf - . |
 		ssh root@10.0.0.$n 'tar -C /etc/ticketing -xof - && chgrp -R ticketing /etc/ticketing && systemctl enable --now ticketing'; done`)
 	s.hosts[1].run("ticketing cluster init")
-	s.hosts[2].run("mv /usr/bin/ticketing /tmp/new")
-	s.hosts[2].put(previous, "/usr/bin/ticketing")
-	s.fails(apply, "n2: its ticketing package is too old.*Nothing was changed")
+	s.fails(applyInit, "known to n1.*Nothing was changed")
 	s.each(first, "stat -c %a /etc/ticketing/ticketing.env", "666")
-	s.hosts[2].run("mv /tmp/new /usr/bin/ticketing")
 
 	// A member that apply has never seen is replaced by hand, on the same host.
 	s.run(prepare + " --remove=n3 n3=10.0.0.3")
@@ -107,15 +104,16 @@ func TestInterruptedRestarts(t *testing.T) {
 
 	// The first run ends before it has seen the cluster.
 	s.run(prepare + three + "; cp prod/common.env good.env")
-	s.applyUntilHeld()
+	s.applyUntilHeld(applyInit)
 	s.run("systemctl kill --signal=KILL apply")
 	s.each(first, "rm /run/hold")
-	s.run(apply, allServe, noRestart)
+	s.fails(apply, "again with --init")
+	s.run(applyInit, allServe, noRestart)
 	s.each(first, joins)
 
 	// The network fails, so that neither end sees the connection close.
 	s.run("echo MAX_WAITERS=5 >>prod/common.env")
-	held := s.applyUntilHeld()
+	held := s.applyUntilHeld(apply)
 	link := "ip link set to" + strings.TrimPrefix(held.name, "host ")
 	s.run(link + " down")
 	s.eventually(applyEnded)
@@ -130,7 +128,7 @@ func TestInterruptedRestarts(t *testing.T) {
 		s.hosts[n].occupy(8080)
 	}
 	s.run("echo HTTP_ADDR=0.0.0.0:8080 >>prod/common.env")
-	held = s.applyUntilHeld()
+	held = s.applyUntilHeld(apply)
 	held.run("systemctl kill --signal=KILL testssh")
 	s.eventually(applyEnded)
 	s.each(first, "rm /run/hold")
@@ -186,11 +184,44 @@ func TestImportAndInstallHostByHost(t *testing.T) {
 
 	// No run has seen that cluster, and its nodes lose their data. The second run finds them all waiting.
 	s.each(first, wipe)
-	const leftToYou = "^n2: not ready; .*cluster init.*recover.md"
+	const leftToYou = "again with --init.*recover.md"
 	s.fails(apply+" --dry-run", leftToYou)
 	s.fails(apply, leftToYou, "!bootstrap the cluster")
 	s.hosts[1].eventually("curl -s 127.0.0.1:5280/cluster | grep ready_for_init")
-	s.fails(apply, leftToYou, "!bootstrap the cluster", "!waiting")
+	s.fails(apply, leftToYou, "!bootstrap the cluster", "!waiting:")
 	s.hosts[1].run("ticketing cluster init")
 	s.run(apply, allServe)
+}
+
+// CI applies a checkout, and commits nothing. Then all hosts are rebuilt, so no record of the cluster is left.
+func TestOnlyAnOrderBootstraps(t *testing.T) {
+	s := newSite(t, first...)
+	const checkOut = "rm -r prod; cp -a committed prod; "
+	s.run(prepare+three+"; cp -a prod committed", "add --init")
+	s.run(applyInit, allServe, "bootstrap the cluster")
+	s.each(first, joins)
+
+	const state = "cat /etc/ticketing/*; " + invocation
+	before := s.each(first, state)
+	s.fails(applyInit, "known to the directory, n1, n2, n3. Nothing was changed. Run this without --init")
+	s.fails(checkOut+"echo MAX_WAITERS=5 >>prod/common.env; "+applyInit, "known to n1, n2, n3. Nothing was changed")
+	s.run("diff -r -x common.env committed prod")
+	if s.each(first, state) != before {
+		t.Fatal("a refused --init has changed a node")
+	}
+	s.run(checkOut+apply, allServe, noRestart)
+
+	s.each(first, wipe+"; rm -r /etc/ticketing")
+	const namesBoth = "again with --init.*recover.md"
+	s.fails(checkOut+apply, "^n1: start$", "^n3: not ready; it has no data", namesBoth)
+	s.each(first, "until curl -s 127.0.0.1:5280/cluster | grep ready_for_init; do sleep 0.1; done")
+	s.run(checkOut+apply+" || echo exit $?", namesBoth, "^exit 1$", "!bootstrap the cluster")
+
+	// The last release takes empty hosts for new ones, so the hosts refuse its order.
+	s.put(servertest.ReleasedProgram(t, servertest.LastRelease), "/tmp/ticketing")
+	s.fails(checkOut+"/tmp/"+apply+" --timeout=3s --allow-rollback", "only cluster apply --init bootstraps a cluster")
+	for _, n := range first {
+		s.hosts[n].fails(hasCluster)
+	}
+	s.run(applyInit, allServe)
 }

@@ -1,12 +1,14 @@
 package hoststest
 
 import (
+	"fmt"
 	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
 
 	"ticketing.example/internal/test/need"
+	"ticketing.example/internal/test/servertest"
 )
 
 // buildPackage packs this program as version 99.0.0, with the real package's script.
@@ -27,9 +29,9 @@ func TestUpgradeLoop(t *testing.T) {
 	need.Tool(t, "dpkg-deb")
 	s := newSite(t, first...)
 	s.buildPackage("ticketing_VERSION_amd64.deb")
-	s.run(prepare+three+"; echo ADMIN_REQUIRE_TOKEN=true >>prod/common.env; "+apply, allServe)
+	s.run(prepare+three+"; echo ADMIN_REQUIRE_TOKEN=true >>prod/common.env; "+applyInit, allServe)
 
-	loop := "set +e; " + blocks(t, "upgrade.md", "Rolling restart")[1]
+	loop := "set +e; " + blocks(t, "upgrade.md", "Upgrade the packages")[0]
 	impatient := strings.Replace(loop, "timeout 60", "timeout 3", 1)
 	const (
 		stopsAtFirst = "^stopped at 10.0.0.2"
@@ -61,4 +63,63 @@ func TestUpgradeLoop(t *testing.T) {
 	n2.run("rm " + dropIn + "; systemctl daemon-reload; systemctl start ticketing")
 	s.run(loop)
 	s.each(first, asAdmin+"ticketing status", `^ticketing v99\.0\.0 `)
+}
+
+// The nodes keep the files that the last release has installed. Only the programs are replaced.
+func TestAClusterOfTheLastReleaseUpgradesWithNoStepByHand(t *testing.T) {
+	for name, setUp := range map[string]func(*site){
+		"apply": func(s *site) { s.run(apply, allServe) },
+		"install": func(s *site) {
+			for _, n := range first {
+				s.run(fmt.Sprintf("tar -C prod -c n%d | ssh root@10.0.0.%[1]d tar -x", n))
+				s.hosts[n].run(fmt.Sprintf("ticketing cluster install --dir=n%d; grep leaves_init /etc/ticketing/installed.json", n))
+			}
+			s.hosts[1].run("ticketing cluster init")
+			s.run("for n in 1 2 3; do echo CLUSTER_JOIN=true >prod/n$n.env; done; " + prepare) // as its manual says
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := newSite(t, first...)
+			putEverywhere := func(program string) {
+				for _, m := range []*machine{s.machine, s.hosts[1], s.hosts[2], s.hosts[3]} {
+					m.put(program, "/usr/bin/ticketing")
+				}
+			}
+			putEverywhere(servertest.ReleasedProgram(t, servertest.LastRelease))
+			s.run(prepare + three)
+			setUp(s)
+			s.run("install -D -t /etc/ticketing-cli prod/client/*")
+			s.eventually("ticketing acquire job --lease=250s >token")
+
+			putEverywhere(servertest.Program(t))
+			s.run(blocks(t, "upgrade.md", "Rolling restart")[0], allServe, "^n1: restart$", "^n2: restart$", "^n3: restart$", "!bootstrap the cluster", "!^warning")
+			s.each(first, "cmp /usr/bin/ticketing /proc/$(systemctl show -P MainPID ticketing)/exe; "+joins)
+			s.run(apply, allServe, noRestart, "!install")
+			s.fails(applyInit, "without --init")
+
+			// The client folder is still the copy with the old paths.
+			s.run("grep =/etc/ticketing/secrets /etc/ticketing-cli/ticketing.env; ticketing inspect job", "held")
+			s.hosts[2].run("ticketing keys job", `\b`+strings.Fields(s.run("cat token"))[0]+`\b`)
+		})
+	}
+}
+
+func TestRestartKeepsTheQuorum(t *testing.T) {
+	s := newSite(t, first...)
+	s.run(prepare+three+"; "+applyInit, allServe)
+	s.hosts[1].eventually("ticketing cluster transfer n2")
+	before := s.each(first, invocation)
+	s.run(apply+" --restart --dry-run", `^n1: restart\nn3: restart\nn2: restart$`)
+
+	s.hosts[3].run("systemctl stop testssh")
+	s.fails(apply+" --restart", "^n1: serves; needs a restart, but there is no quorum .*--allow-outage", noRestart)
+	if after := s.each(first, invocation); after != before {
+		t.Fatalf("the processes are %q, want %q", after, before)
+	}
+	s.hosts[3].startSSH()
+
+	s.run("tar -C prod -c n1 | ssh root@10.0.0.1 tar -x")
+	before = s.hosts[1].run(invocation)
+	s.hosts[1].run("ticketing cluster install --dir=n1 --restart", "^n1: restart$", "^n1: serves")
+	s.hosts[1].run(invocation, "!"+before)
 }

@@ -10,7 +10,6 @@ import (
 	"net"
 	"net/http"
 	"slices"
-	"strconv"
 	"time"
 
 	"ticketing.example/cmd/ticketing/apply/plan"
@@ -26,15 +25,21 @@ const refusalRetryTimeout = 10 * time.Second
 // adminClient calls the admin endpoint of the server process on this host.
 type adminClient struct {
 	addr             string // empty: there is none
-	token, readToken []byte // nil unless ADMIN_REQUIRE_TOKEN is set: local requests need no token otherwise
+	token, readToken []byte // nil if the process has none
 }
 
 func newAdminClient(obs *observation) adminClient {
-	a := adminClient{addr: adminAddr(obs.process)}
-	if private, _ := strconv.ParseBool(obs.process["ADMIN_REQUIRE_TOKEN"]); private {
-		a.token, a.readToken = obs.loaded.AdminToken, readToken(obs.process["ADMIN_READ_TOKEN_FILE"])
+	return adminClient{addr: adminAddr(obs.process), token: obs.loaded.AdminToken, readToken: readToken(obs.process["ADMIN_READ_TOKEN_FILE"])}
+}
+
+// call sends the admin token only if the node asks for one, since its file may have changed since the start. Root
+// needs it with ADMIN_REQUIRE_TOKEN, and on a host that is an unprivileged container.
+func (a adminClient) call(method, path string, body []byte) ([]byte, error) {
+	answer, err := api.Do(context.Background(), a.addr, nil, method, path, body)
+	if refused, ok := errors.AsType[*api.Refusal](err); ok && refused.NeedsToken {
+		return api.Do(context.Background(), a.addr, a.token, method, path, body)
 	}
-	return a
+	return answer, err
 }
 
 // adminAddr returns the admin endpoint's address, or "" if it is unknown. It resolves the host to an IP
@@ -54,14 +59,14 @@ func adminAddr(settings prepare.Settings) string {
 	return addr.String()
 }
 
-// status fetches /status with either token. If both fail, it falls back on /readyz, which needs none.
+// status fetches /status with either token, or none. If all fail, it falls back on /readyz, which needs none.
 func (a adminClient) status() (ready bool, cluster *replica.Status) {
 	if a.addr == "" {
 		return false, nil
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
 	defer cancel()
-	for _, token := range [][]byte{a.token, a.readToken} {
+	for _, token := range [][]byte{a.token, a.readToken, nil} {
 		var status api.Status
 		if body, err := api.Do(ctx, a.addr, token, http.MethodGet, "/status", nil); err == nil && json.Unmarshal(body, &status) == nil {
 			return status.Ready && !status.Draining, status.Cluster
@@ -74,7 +79,7 @@ func (a adminClient) status() (ready bool, cluster *replica.Status) {
 // oldConnections counts the connections whose secret is being rotated out.
 func (a adminClient) oldConnections() int {
 	var all api.Connections
-	body, err := api.Do(context.Background(), a.addr, a.token, http.MethodGet, "/connections?limit=1", nil)
+	body, err := a.call(http.MethodGet, "/connections?limit=1", nil)
 	if err != nil || json.Unmarshal(body, &all) != nil || all.OldSecret == nil {
 		return 0
 	}
@@ -87,13 +92,16 @@ func (a adminClient) post(path string, request any) error {
 	}
 	body, err := json.Marshal(request)
 	if err == nil {
-		_, err = api.Do(context.Background(), a.addr, a.token, http.MethodPost, path, body)
+		_, err = a.call(http.MethodPost, path, body)
 	}
 	return err
 }
 
 // initCluster orders the node to bootstrap a new cluster, until that serves.
 func (h *Host) initCluster(obs *observation) error {
+	if !h.Init { // release 0.19.0 sends this step wherever it finds empty hosts
+		return errors.New("only cluster apply --init bootstraps a cluster: upgrade ticketing where you run apply")
+	}
 	h.activity.Store("waiting until the new cluster serves")
 	return pollUntil(h.Timeout, func() (done bool, err error) {
 		err = newAdminClient(obs).post("/cluster/init", api.Init{})

@@ -36,7 +36,6 @@ type record struct {
 	Bootstrapped bool          `json:"bootstrapped"` // the cluster is known to exist
 	Files        []string      `json:"files"`        // the files that the agent has installed, and may therefore remove
 	Loaded       loadedFiles   `json:"loaded"`
-	LeavesInit   bool          `json:"leaves_init,omitempty"` // see plan.Report
 
 	// Fallback has the settings that the member last ran with, in case a restart fails. It is saved before the
 	// restart, and cleared once that succeeds.
@@ -165,7 +164,6 @@ func (h *Host) recordInstall(obs *observation) error {
 	m, r := &h.bundle.Manifest, &h.record
 	r.Revision = plan.Revision{Number: len(m.Revisions), ID: m.Revisions[len(m.Revisions)-1]}
 	r.Bootstrapped = r.Bootstrapped || m.Bootstrapped || obs.HasData
-	r.LeavesInit = r.LeavesInit || h.LocalOnly
 	r.Files = slices.Compact(slices.Sorted(slices.Values(slices.AppendSeq(r.Files, maps.Keys(h.bundle.Files)))))
 	if obs.Running {
 		r.Loaded = obs.loaded

@@ -31,7 +31,6 @@ const (
 // Host is the agent of this machine, for one run of "cluster apply" or "cluster install".
 type Host struct {
 	apply.Options
-	LocalOnly bool // the run is one of "cluster install"
 
 	variables []string // the names of the server's settings
 	lock      atomic.Pointer[os.File]

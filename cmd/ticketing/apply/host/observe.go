@@ -72,7 +72,6 @@ func (h *Host) observe() (*observation, error) {
 	}
 	obs.Revision, obs.Changed = h.record.Revision, h.changedFiles()
 	obs.Bootstrapped, obs.Answers = h.record.Bootstrapped, h.answers
-	obs.LeavesInit = h.record.LeavesInit
 	obs.Joins = !obs.installed.Bootstraps()
 	obs.Running = obs.process["CLUSTER_NODE_ID"] == h.wanted["CLUSTER_NODE_ID"]
 	if obs.Running {

@@ -51,7 +51,7 @@ type Member struct {
 }
 
 // Refuse returns an error if the configuration directory is older than a node's files, or has another cluster's
-// CA. AllowRollback overrides both, unless a node with the other CA is running.
+// CA. AllowRollback overrides both, unless a node with the other CA is running. It also refuses Init unless the cluster is new.
 //
 // Each change of the directory makes a numbered revision, and a node remembers the one that it was given. The
 // same number with another ID means that the node's files came from a differently edited copy of the directory.
@@ -79,6 +79,8 @@ func Refuse(w Wanted, a Actual) error {
 	case later != nil && !w.AllowRollback:
 		return errors.New(strings.Join(later, "; ") + ". Nothing was changed, because these files may be an old backup, with secrets that were removed since. " +
 			"Use the latest directory, or pass --allow-rollback")
+	case w.Init:
+		return refuseInit(w, a)
 	}
 	return nil
 }
@@ -134,31 +136,18 @@ func (s *planner) install() []Step {
 }
 
 // start starts stopped nodes, and stops the service of those that exited after a start. It also restarts
-// outdated nodes that still wait for their cluster, since the new settings may be what they lack.
+// nodes that still wait for their cluster, since they have no vote to lose, and new settings may be what they lack.
 func (s *planner) start() []Step {
 	stopped := s.nodesWhere(func(n Node, state *State) bool {
 		due := !state.Running || !state.runsAsMember() && state.Outdated != nil
 		return due && state.isUsable() && !state.Started && !state.Restarted && s.startBlocker(n) == ""
 	})
 	exited := s.nodesWhere(func(_ Node, state *State) bool { return state.isUsable() && state.Started && !state.Running })
-	return append(stepsFor(stopped, Step{Action: Start}), stepsFor(exited, Step{Action: Stop})...)
-}
-
-// initialize bootstraps a cluster that neither the directory nor any host knows of, once its nodes have found each
-// other. A run on one host cannot tell that, so it leaves the order to the operator.
-func (s *planner) initialize() []Step {
-	if s.Bootstrapped || s.LocalOnly || s.leavesInit() || s.nodesWhere(func(_ Node, state *State) bool { return state.Initialized }) != nil {
-		return nil
-	}
-	ready := s.nodesWhere(func(_ Node, state *State) bool {
-		return state.isUsable() && state.Status != nil && state.Status.ReadyForInit
+	waiting := s.nodesWhere(func(n Node, state *State) bool { // Start would leave their processes running
+		due := s.Restart && state.hasOldProcess() && state.Outdated == nil
+		return due && state.isUsable() && !state.runsAsMember() && s.startBlocker(n) == ""
 	})
-	return stepsFor(ready[:min(len(ready), 1)], Step{Action: Init})
-}
-
-// leavesInit reports whether a run on all hosts must leave the order to the operator, as the runs before it did.
-func (s *planner) leavesInit() bool {
-	return !s.LocalOnly && s.nodesWhere(func(_ Node, state *State) bool { return state.LeavesInit }) != nil
+	return slices.Concat(stepsFor(stopped, Step{Action: Start}), stepsFor(waiting, Step{Action: Restart}), stepsFor(exited, Step{Action: Stop}))
 }
 
 // installJoin writes CLUSTER_JOIN on the members that need no restart, so that they refuse "cluster init" after
@@ -171,9 +160,13 @@ func (s *planner) installJoin() []Step {
 	}), Step{Action: Install})
 }
 
-// needsRestart reports whether n is an outdated member that may be restarted, once per run.
+// hasOldProcess reports whether the node's process is from before this run.
+func (s *State) hasOldProcess() bool { return s.Running && !s.Started && !s.Restarted }
+
+// needsRestart reports whether n is a member that is due for a restart and may have it, once per run.
 func (s *planner) needsRestart(n Node, state *State) bool {
-	return state.isUsable() && state.runsAsMember() && state.Outdated != nil && !state.Started && !state.Restarted && s.startBlocker(n) == ""
+	due := state.hasOldProcess() && (state.Outdated != nil || s.Restart)
+	return due && state.isUsable() && state.runsAsMember() && s.startBlocker(n) == ""
 }
 
 // awaitReady waits for the nodes that can become ready by themselves.
@@ -192,7 +185,7 @@ func (s *planner) awaitReady() (steps []Step) {
 		case state.Status != nil && state.Status.QuorumLost && (s.LocalOnly || len(running) <= len(s.voters())/2):
 			continue // this run cannot restore the quorum
 		case s.Bootstrapped: // a normal wait
-		case s.leavesInit():
+		case s.lacksInit():
 			continue
 		case s.LocalOnly: // a new cluster, whose other hosts this run does not see
 			step.Brief = n.InitialMembers != nil

@@ -8,25 +8,69 @@ import (
 	"ticketing.example/internal/replica"
 )
 
-// Only a run that sees all hosts, and knows of no cluster, gives the order to bootstrap.
+// Only a run that has the operator's order, and knows of no cluster, bootstraps one.
 func TestOnlyANewClusterIsInitialized(t *testing.T) {
 	for name, c := range map[string]struct {
 		change func(*world)
 		want   bool
 	}{
-		"a new cluster":             {func(*world) {}, true},
-		"the directory knows one":   {func(w *world) { w.Bootstrapped = true }, false},
-		"a run on one host":         {(*world).alone, false},
-		"the order is given":        {func(w *world) { w.node("n2").Initialized = true }, false},
-		"install has run on a host": {func(w *world) { w.node("n2").LeavesInit = true }, false},
+		"a new cluster":           {func(*world) {}, true},
+		"the directory knows one": {func(w *world) { w.Bootstrapped = true }, false},
+		"no order":                {func(w *world) { w.Init = false }, false},
+		"the order is given":      {func(w *world) { w.node("n2").Initialized = true }, false},
 	} {
 		w := healthy(3)
 		w.each("n1 n2 n3", func(s *State) {
 			*s = State{Report: Report{Running: true, Status: &replica.Status{ReadyForInit: true}}, Installed: true, Started: true}
 		})
+		w.Init = true
 		c.change(w)
 		if got := summary(Next(w.Wanted, w.Actual)); strings.Contains(got, "init") != c.want {
 			t.Errorf("%s: steps %q, want init among them: %v", name, got, c.want)
+		}
+	}
+}
+
+func TestInitIsRefusedUnlessTheClusterIsNew(t *testing.T) {
+	for name, c := range map[string]struct {
+		change func(*world)
+		want   string // a part of the refusal; empty: none
+	}{
+		"a new cluster":              {func(*world) {}, ""},
+		"its nodes wait already":     {func(w *world) { w.node("n1").Running, w.node("n1").MemberID = true, "new" }, ""},
+		"the directory has seen one": {func(w *world) { w.Bootstrapped = true }, "known to the directory. Nothing was changed. Run this without --init"},
+		"all its nodes are to join":  {func(w *world) { w.recovered(0); w.wipe("n3") }, "known to the directory."},
+		"a host has seen one":        {func(w *world) { w.node("n2").Bootstrapped = true }, "known to n2."},
+		"a host has data":            {func(w *world) { w.node("n3").HasData = true }, "known to n3."},
+		"a process has it in memory": {func(w *world) { w.node("n1").Status = w.status }, "known to n1."},
+		"a host does not answer":     {func(w *world) { w.cutOff("n3") }, "n3 did not. Nothing was changed. Remove the cause, and run this again with --init"},
+		"a host fails its check":     {func(w *world) { w.node("n2").Rejected = "bad" }, "n2 did not."},
+	} {
+		w := healthy(3)
+		w.wipe("n1 n2 n3")
+		w.Init, w.AllowRollback = true, true
+		c.change(w)
+		if err := Refuse(w.Wanted, w.Actual); (err == nil) != (c.want == "") || !strings.Contains(fmt.Sprint(err), c.want) {
+			t.Errorf("%s: the refusal is %v, want %q", name, err, c.want)
+		}
+	}
+}
+
+func TestAdviceNamesTheCommandThatGoesOn(t *testing.T) {
+	for _, c := range []struct {
+		init, exists bool
+		want         string
+	}{
+		{false, false, "If it is new, run this again with --init. If it has lost its data, see docs/operating/recover.md#no-data-survives first"},
+		{true, false, "run this again with --init"},
+		{true, true, "run this again without --init"},
+		{false, true, "run this again"},
+	} {
+		w := healthy(3)
+		w.wipe("n1 n2 n3")
+		w.Init, w.node("n2").HasData = c.init, c.exists
+		if got := Advice(w.Wanted, w.Actual); !strings.HasSuffix(got, c.want) {
+			t.Errorf("with --init: %t, a cluster exists: %t: the advice is %q, want it to end in %q", c.init, c.exists, got, c.want)
 		}
 	}
 }

@@ -111,14 +111,15 @@ func (s *planner) localProblem(n Node) string {
 		return "stopped: see journalctl -u ticketing there"
 	case state.Outdated != nil:
 		return condition + "needs a restart for " + strings.Join(state.Outdated, ", ") + s.whyNotRestarted(n.Name)
+	case s.Restart && state.hasOldProcess():
+		return condition + "needs a restart" + s.whyNotRestarted(n.Name)
 	case state.ReloadError != "":
 		return condition + state.ReloadError
 	case state.Changed != nil:
 		return condition + "its files differ: " + strings.Join(state.Changed, ", ")
 	case !state.Ready && !s.waitsForOthers(n, state):
-		if !s.Bootstrapped && s.leavesInit() {
-			return condition + "it has no data, and cluster install has left the bootstrap to you: if the cluster is new, " +
-				"run ticketing cluster init on one node; if it has lost its data, see " + seeRecover
+		if s.lacksInit() {
+			return condition + "it has no data, and waits for a cluster"
 		}
 		if !s.Bootstrapped {
 			return condition + "the cluster bootstraps once all of " + strings.Join(n.InitialMembers, ", ") + " run and reach each other's peer port"

@@ -87,7 +87,7 @@ func (s *planner) applySteps(shared *replica.Status, steps []Step) {
 func (s *planner) assumedMembers() (members []replica.Member) {
 	for _, n := range s.Wanted.Nodes {
 		state := s.state(n.Name)
-		bootstraps := !s.Bootstrapped && !s.leavesInit() && n.InitialMembers != nil
+		bootstraps := !s.Bootstrapped && !s.lacksInit() && n.InitialMembers != nil
 		if state.HasData || bootstraps {
 			members = append(members, replica.Member{Name: n.Name, Peer: n.Peer, ID: state.MemberID, Voter: true, Health: justAnswered()})
 		}

@@ -18,10 +18,11 @@ func TestPlans(t *testing.T) {
 		problem string // a part of the outcomes; empty: success
 	}{
 		{"nothing to do", 3, func(*world) {}, "", ""},
-		{"first start", 3, func(w *world) { w.wipe(all) }, "start n1, start n2, start n3", ""},
-		{"a node waits for the first start with old settings", 3, func(w *world) { w.wipe(all); w.node("n1").Running = true; w.outdate("n1") },
+		{"first start", 3, func(w *world) { w.wipe(all); w.Init = true }, "start n1, start n2, start n3", ""},
+		{"empty hosts without the order", 3, func(w *world) { w.wipe(all) }, "start n1, start n2, start n3", "n1: not ready; it has no data, and waits for a cluster"},
+		{"a node waits for the first start with old settings", 3, func(w *world) { w.wipe(all); w.Init, w.node("n1").Running = true, true; w.outdate("n1") },
 			"start n1, start n2, start n3", ""},
-		{"first start without a node", 3, func(w *world) { w.wipe(all); w.cutOff("n3") }, "start n1, start n2", "bootstraps once all"},
+		{"first start without a node", 3, func(w *world) { w.wipe(all); w.Init = true; w.cutOff("n3") }, "start n1, start n2", "bootstraps once all"},
 		{"all are stopped", 3, func(w *world) { w.stop(all) }, "start n1, start n2, start n3", ""},
 		{"no start", 3, func(w *world) { w.wipe(all); w.NoStart = true }, "install n1, install n2, install n3", ""},
 
@@ -42,6 +43,13 @@ func TestPlans(t *testing.T) {
 		{"a failed reload", 3, func(w *world) { w.node("n2").ReloadError = "reload failed" }, "", "n2: serves; reload failed"},
 		{"a restart makes up for it", 3, func(w *world) { w.node("n2").ReloadError = "reload failed"; w.outdate("n2") }, "restart n2", ""},
 		{"a started node has exited", 3, func(w *world) { w.stop("n2"); w.node("n2").Started = true }, "stop n2", "n2: stopped"},
+
+		{"--restart takes the leader last", 3, func(w *world) { w.Restart, w.status.Leader = true, "n2" }, "restart n1, restart n3, restart n2", ""},
+		{"and each node once", 3, func(w *world) { w.Restart = true; w.outdate("n2"); w.stop("n3") }, "start n3, restart n2, restart n1", ""},
+		{"and keeps the quorum", 3, func(w *world) { w.Restart = true; w.cutOff("n2") }, "", "n1: serves; needs a restart, but there is no quorum"},
+		{"and ends at a failure", 3, func(w *world) { w.Restart, w.node("n2").Failed = true, "port in use" }, "", "not tried after the failure of n2"},
+		{"and spares a member whose data is gone", 3, func(w *world) { w.Restart, w.node("n3").HasData, w.node("n3").MemberID = true, false, "" }, "", "is empty"},
+		{"and includes a node that waits", 3, func(w *world) { w.Restart = true; w.stuck("n4", "n4:1") }, "restart n4, restart n2, restart n3, restart n1", ""},
 
 		{"one disk is empty", 3, func(w *world) { w.wipe("n3") }, "", "members.md"},
 		{"the data directory has moved", 3, func(w *world) { w.outdate("n3"); w.node("n3").HasData, w.node("n3").MemberID = false, "" }, "", "is empty"},

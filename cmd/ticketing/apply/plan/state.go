@@ -23,6 +23,8 @@ type Wanted struct {
 
 	LocalOnly     bool // "cluster install": Nodes has only the local node, and the membership is not changed
 	NoStart       bool // only install the files
+	Init          bool // the operator's order to bootstrap a new cluster
+	Restart       bool // restart every node, even if nothing has changed
 	AllowOutage   bool // restart a node even if that costs the quorum
 	AllowRollback bool // install even over a later revision or another CA
 }
@@ -57,10 +59,6 @@ type Report struct {
 	Bootstrapped bool     `json:"bootstrapped"` // the node has seen the cluster
 	Joins        bool     `json:"joins"`        // the installed settings cannot bootstrap a cluster
 	Answers
-
-	// LeavesInit is set once "cluster install" has run on the host. The operator may then have bootstrapped a cluster
-	// that no run has seen.
-	LeavesInit bool `json:"leaves_init"`
 
 	MemberID string `json:"disk"`     // the member ID in the data directory, if any
 	HasData  bool   `json:"has_data"` // false while the node waits for its cluster, although it has an ID
@@ -129,15 +127,18 @@ func newPlanner(w Wanted, a Actual) *planner {
 		if state.Unreachable != "" {
 			continue
 		}
-		// A node whose disk hangs reports no index, and members without their ids.
-		knowsMembers := state.Status != nil && state.Status.Applied > 0
-		s.Bootstrapped = s.Bootstrapped || state.Bootstrapped || state.HasData || knowsMembers
-		if knowsMembers && s.isBetterView(state) {
+		s.Bootstrapped = s.Bootstrapped || state.knowsCluster()
+		if state.knowsMembers() && s.isBetterView(state) {
 			s.view, s.viewIsCurrent = state.Status, state.Ready
 		}
 	}
 	return s
 }
+
+// knowsMembers is false for a node whose disk hangs, which reports no index, and members without their ids.
+func (r *Report) knowsMembers() bool { return r.Status != nil && r.Status.Applied > 0 }
+
+func (r *Report) knowsCluster() bool { return r.Bootstrapped || r.HasData || r.knowsMembers() }
 
 // isBetterView reports whether a node's status should replace s.view. A ready node's status wins; between equally
 // ready nodes, the higher applied index does.
