@@ -39,23 +39,16 @@ var diskFaultNames = [...]string{snapshotHung: replica.SnapshotHung, diskSlow: r
 
 // diskReport is the part of a hello that describes the disk at present.
 type diskReport struct {
-	Stall        *time.Duration `json:"stall,omitempty"`        // length of the stall, or 0; nil if the node is too old (hello.isTooOld)
-	Snapshotting time.Duration  `json:"snapshotting,omitempty"` // age of the write of the node's own snapshot
-	Unsynced     uint64         `json:"unsynced,omitempty"`     // committed entries that the disk lacks
-}
-
-func (r *diskReport) stall() time.Duration {
-	if r.Stall == nil {
-		return 0
-	}
-	return *r.Stall
+	Stall        time.Duration `json:"stall"`                  // length of the stall, or 0; release 0.19.0 refuses a hello without it
+	Snapshotting time.Duration `json:"snapshotting,omitempty"` // age of the write of the node's own snapshot
+	Unsynced     uint64        `json:"unsynced,omitempty"`     // committed entries that the disk lacks
 }
 
 func (h *hello) diskFault() diskFault {
 	switch {
 	case h.diskHangs():
 		return diskHung
-	case h.stall() >= slowAfter:
+	case h.Stall >= slowAfter:
 		return diskSlow
 	case h.Snapshotting >= snapshotHangsAfter:
 		return snapshotHung
@@ -66,7 +59,7 @@ func (h *hello) diskFault() diskFault {
 // describeDisk adds a member's report to its health.
 func (h *hello) describeDisk(health *replica.Health) {
 	health.WritingSeconds, health.SnapshotSeconds = new(h.Writing.Seconds()), new(h.Snapshotting.Seconds())
-	health.StallSeconds, health.DiskFault = new(h.stall().Seconds()), diskFaultNames[h.diskFault()]
+	health.StallSeconds, health.DiskFault = new(h.Stall.Seconds()), diskFaultNames[h.diskFault()]
 }
 
 // stallMeter measures stalls. One goroutine at a time records, and any may read.
@@ -107,7 +100,7 @@ func (m *stallMeter) length(now time.Time, writing time.Duration) time.Duration 
 // measureDisk returns the age of the log write in flight, and the rest of this node's report.
 func (n *Node) measureDisk() (writing time.Duration, r diskReport) {
 	writing = n.writer.age()
-	r = diskReport{Stall: new(n.meter.stalls.length(time.Now(), writing)), Unsynced: n.meter.unsynced.Load()}
+	r = diskReport{Stall: n.meter.stalls.length(time.Now(), writing), Unsynced: n.meter.unsynced.Load()}
 	if began := n.meter.snapshotBegan.Load(); began != nil {
 		r.Snapshotting = time.Since(*began)
 	}
@@ -166,7 +159,7 @@ func (n *Node) logDiskFaults() {
 		case fault == diskHung:
 			n.log.Warn("disk hangs", "node", m.Name, "for", h.Writing.Round(time.Millisecond))
 		case fault == diskSlow:
-			n.log.Warn("disk is slow", "node", m.Name, "for", h.stall().Round(time.Millisecond))
+			n.log.Warn("disk is slow", "node", m.Name, "for", h.Stall.Round(time.Millisecond))
 		case fault == snapshotHung:
 			n.log.Warn("snapshot hangs", "node", m.Name, "for", h.Snapshotting.Round(time.Millisecond))
 		}

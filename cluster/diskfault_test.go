@@ -93,7 +93,7 @@ func TestHelloTellsWhatTheDiskLacks(t *testing.T) {
 func TestDiskFaultEndsWithItsMember(t *testing.T) {
 	n := newSteppedNode(t)
 	n.mustBootstrap(t, state.Member{Name: "n2", ID: 2})
-	n.noteAnswer("n2", &helloAnswer{hello: hello{ID: 2, Writing: time.Minute, diskReport: diskReport{Stall: new(time.Minute)}}})
+	n.noteAnswer("n2", &helloAnswer{hello: hello{ID: 2, Writing: time.Minute, diskReport: diskReport{Stall: time.Minute}}})
 	for silent, named := range map[time.Duration]bool{-time.Hour: true, unreachableAfter + 1: false} {
 		n.peers.Load().of(2).answeredAt = time.Now().Add(-silent)
 		if h := n.healthOf("n2"); (h.StallSeconds != nil) != named {

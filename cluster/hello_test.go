@@ -103,27 +103,20 @@ func TestDataOfAnotherClusterIsRefused(t *testing.T) {
 	}
 }
 
-// Without these fields, a member of 0.18.0 does not dial this node, refuses sets and semaphores, or calls its disk and
-// CPU unknown.
+// Release 0.19.0 refuses a hello without "stall", and takes a node without "backs" for one that backs its bid.
 func TestHelloHasWhatTheLastReleaseReads(t *testing.T) {
-	n := newSteppedNode(t)
-	n.mustBootstrap(t, state.Member{Name: "n2", ID: 2})
-	n.noteAnswer("n2", &helloAnswer{hello: hello{ID: 2}})
 	request := httptest.NewRequest(http.MethodPost, helloPath, strings.NewReader(`{"id":"1"}`))
 	answer := httptest.NewRecorder()
-	n.handleHello(answer, request)
-	for _, want := range []string{`"wire":true,"format":5,`, `"stall":0,`, `"cpu_wait":`, `"2":{"format":5}`} {
+	newSteppedNode(t).handleHello(answer, request)
+	for _, want := range []string{`"stall":0,`, `"backs":"0",`} {
 		if got := answer.Body.String(); !strings.Contains(got, want) {
 			t.Errorf("the answer is %s, want %s in it", got, want)
 		}
 	}
-	if got := n.notesOf(n.peers.Load()).Peers[2].Format; got != 5 {
-		t.Errorf("the notes have the format %d, want 5", got)
-	}
 }
 
-// tooOldHello is from a member of 0.8.0, which sends no field "stall".
-const tooOldHello = `{"cluster":"test","node":"n2","id":"2","wire":true,"format":5}`
+// tooOldHello is from a member of 0.18.0.
+const tooOldHello = `{"cluster":"test","node":"n2","id":"2","found":false,"wire":true,"format":5,"stall":0}`
 
 func TestHelloOfATooOldMemberIsRefused(t *testing.T) {
 	n := newSteppedNode(t)

@@ -36,7 +36,7 @@ func (t *peerTable) traits(wanted func(id uint64) bool) map[uint64]storage.Trait
 	all := map[uint64]storage.Traits{}
 	for id, h := range t.byID {
 		if wanted(id) {
-			all[id] = storage.Traits{Format: ownFormat, Slot: h.Slot}
+			all[id] = storage.Traits{Slot: h.Slot}
 		}
 	}
 	return all

@@ -37,7 +37,7 @@ func newTunnelRig(t *testing.T) *tunnelRig {
 }
 
 func (r *tunnelRig) report(member uint64, s replica.Settings) {
-	r.noteTraits(&hello{ID: member, Format: ownFormat, Settings: &s})
+	r.noteTraits(&hello{ID: member, Settings: &s})
 }
 
 // open returns a tunnel from member 2, or nil if it is not admitted.

@@ -25,8 +25,7 @@ type Notes struct {
 
 // Traits are the facts about a member that others need even while it is down.
 type Traits struct {
-	Format int    `json:"format"`         // the newest format that the member reads; only release 0.18.0 uses it
-	Slot   *uint8 `json:"slot,omitempty"` // the member's index in a protocol 3 client's address list
+	Slot *uint8 `json:"slot,omitempty"` // the member's index in a protocol 3 client's address list
 }
 
 // ReadNotes returns the notes in dir. They are empty if the file is missing or belongs to another node ID.

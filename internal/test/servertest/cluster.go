@@ -254,11 +254,11 @@ func (c *Cluster) Run(args ...string) string {
 	for try := 1; ; try++ {
 		seen := c.LeadersSeen()
 		out, code := Output(c.t, args...)
-		if code == 0 || try > 1 && (strings.Contains(out, "is not a member") || strings.Contains(out, "is no member") || strings.Contains(out, "is a member")) {
+		if code == 0 || try > 1 && (strings.Contains(out, "is not a member") || strings.Contains(out, "is a member")) {
 			return out
 		}
-		late := strings.Contains(out, "no majority") || strings.Contains(out, "no quorum") || // the last release has other words
-			strings.Contains(out, "take the lead") || strings.Contains(out, "can become leader") || strings.Contains(out, "transfer timed out") || strings.Contains(out, "no answer within")
+		late := strings.Contains(out, "no quorum") ||
+			strings.Contains(out, "can become leader") || strings.Contains(out, "transfer timed out") || strings.Contains(out, "no answer within")
 		if c.AwaitLeader(); try == 3 || !late && c.LeadersSeen() == seen {
 			c.t.Fatalf("ticketing %v: exit code %d\n%s", args, code, out)
 		}
