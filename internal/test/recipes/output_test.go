@@ -107,7 +107,7 @@ func TestOutputOfARecovery(t *testing.T) {
 	})
 	ignored := []string{`term \d+`, `\d+ \S+( \S+)? \S+ .B, \d+ %.*`} // the term; ENTRIES BEHIND and the later columns
 	examples(t, "operating/monitor.md", "The members' figures")[0].await(t, n1.Server, ignored...)
-	mayStop := manual.Blocks(t, "operating/upgrade.md", "Rolling restart", "sh")[0]
+	mayStop := manual.Blocks(t, "operating/upgrade.md", "Rolling restart", "sh")[1]
 	c.Until("a voter may stop", func() bool { return shell(n1.Server, mayStop).Run() == nil })
 
 	n3.Kill()
