@@ -28,7 +28,7 @@ func plainServe(t *testing.T, home string, settings ...string) *exec.Cmd {
 func wantRefusal(t *testing.T, code int, cmd *exec.Cmd, texts ...string) {
 	t.Helper()
 	check := exec.Command(cmd.Path, "serve", "--check")
-	check.Env = cmd.Env
+	check.Env, check.SysProcAttr = cmd.Env, cmd.SysProcAttr
 	for _, cmd := range []*exec.Cmd{check, cmd} {
 		message := servertest.Fails(t, code, cmd)
 		for _, want := range texts {

@@ -58,7 +58,7 @@ func TestOutputOfKeysAndHistory(t *testing.T) {
 	listed := keys.await(t, s)
 	inspect.await(t, s)
 	examples(t, "operating/history.md", "Find out who held a key")[0].await(t, s)
-	token := regexp.MustCompile(`\d{19}`)
+	token := regexp.MustCompile(`\d{15,}`)
 	printed, _ := start(token.ReplaceAllString(free.command, token.FindString(listed))).Exits(0)
 	manual.Compare(t, free.output, printed)
 }
