@@ -25,7 +25,7 @@ const (
 	idleLease = 2 * time.Second
 )
 
-// A holdKind is a way to lock keys. Its holders leave no room for one more.
+// A holdKind is a way to lock keys.
 type holdKind struct {
 	keys    []string
 	holders int
@@ -40,6 +40,18 @@ var holdKinds = []holdKind{
 	{keys: []string{"a", "b", "c", "d", "e"}, holders: 1},
 	{keys: []string{"pool"}, holders: 2, options: []client.Option{client.Limit(2)}},
 	{keys: []string{"read"}, holders: 3, options: []client.Option{client.Shared()}},
+}
+
+func (k *holdKind) acquire(ctx context.Context, c *client.Client, keys []string) (*client.Ticket, error) {
+	options := append([]client.Option{client.Lease(survivorLease)}, k.options...)
+	if len(keys) > 1 {
+		return c.AcquireSet(ctx, keys, 0, options...)
+	}
+	t, err := c.Acquire(ctx, keys[0], 0, options...)
+	if err == nil && k.keep {
+		err = t.Keep(ctx, 30*time.Minute)
+	}
+	return t, err
 }
 
 func newCrashClient(m *node) (*client.Client, error) {
@@ -83,10 +95,7 @@ func holdEveryKind(ctx context.Context, c *client.Client, prefix string) (ticket
 			keys = append(keys, prefix+key)
 		}
 		for range kind.holders {
-			t, err := c.AcquireSet(ctx, keys, 0, append([]client.Option{client.Lease(survivorLease)}, kind.options...)...)
-			if err == nil && kind.keep {
-				err = t.Keep(ctx, 30*time.Minute)
-			}
+			t, err := kind.acquire(ctx, c, keys)
 			if err != nil {
 				return nil, err
 			}

@@ -55,7 +55,7 @@ func TestFreedKeyOfUnknownHoldersIsRecorded(t *testing.T) {
 	t.Parallel()
 	s := servertest.Start(t, "STATE_DIR="+t.TempDir())
 	servertest.Run(t, 0, "acquire", "other", "--lease=250s", "--addr="+s.Client)
-	s.Kill()
+	s.CrashHost()
 	s = s.Restart()
 	locks, _ := newOddlyNamedClient(t, s.Client)
 	go locks.Acquire(t.Context(), "k", 0, client.Wait(250*time.Second))

@@ -48,5 +48,5 @@ func TestFreshVolume(t *testing.T) {
 	single.run(strings.TrimSpace(blocks(t, "install.md", "Package")[1]), "^ok: ")
 	single.run("ticketing lock k -- true; systemctl stop ticketing; umount /var/lib/ticketing; " + mountVolume)
 
-	s.run(prepare+three+"; "+apply, allServe)
+	s.run(prepare+three+"; "+applyInit, allServe)
 }

@@ -301,6 +301,10 @@ func (k *kitchen) program(name, text string) {
 // command runs the recipe, or a block of it, in a process group of its own.
 func (k *kitchen) command(block int) *exec.Cmd {
 	cmd := exec.Command("sh", "-c", k.shell[block])
+	if strings.Contains(k.shell[block], `"$0"`) { // the script must be a file
+		k.program("script", k.shell[block])
+		cmd = exec.Command("sh", "-c", "exec ./script")
+	}
 	if k.way == "go" {
 		cmd = exec.Command(k.bin)
 	}

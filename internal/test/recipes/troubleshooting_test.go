@@ -62,7 +62,7 @@ var mistakes = map[string]mistake{
 	"timed out waiting for the lock":   {"", held + tryLock},
 	"no_leader":                        {withPeers, untilItSays("no_leader", tryLock)},
 	"has sent its greeting":            {"", greetsOnly + `TICKETING_ADDR=$addr ` + tryLock + "; }"},
-	"paused after a crash or recovery": {"STATE_DIR=$DIR/state", held + stopped + restarted + tryLock},
+	"paused after a crash or recovery": {"STATE_DIR=$DIR/state", held + stopped + "rm $DIR/state/run; " + restarted + tryLock},
 	"a limit of the server is reached": {"MAX_KEYS=1", "ticketing acquire other; " + tryLock},
 	"access denied":                    {"ACCESS_FILE=$DIR/access.toml", "AUTH_SECRET_FILE=$DIR/secret " + tryLock},
 	"MAX_HOLD is 0":                    {"MAX_HOLD=0s", python(`with client.hold("k"): pass`)},
