@@ -1,7 +1,6 @@
 package loop
 
 import (
-	"math"
 	"testing"
 	"time"
 
@@ -44,7 +43,7 @@ func TestTokensRunOutForAWaiterOnAnotherLoop(t *testing.T) {
 	g := h.wantReply(codec.OpGranted)
 	w.sendAcquire(2, 60, 60, key)
 	awaitTrue(t, "it waits", func() bool { return srv.budgets.Waiters.Used() == 1 })
-	runOnLoop(here, func() bool { *srv.budgets.Tokens = *shard.NewTokens(math.MaxUint64); return true })
+	srv.budgets.Tokens.Reserve(0)
 	h.sendRelease(g.Token, key)
 	h.wantReply(codec.OpReleased)
 	if r := w.wantReply(codec.OpBusy); r.Owner != 2 {
