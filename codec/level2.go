@@ -29,11 +29,13 @@ const (
 	// MaxLevel2Frame is the longest frame in either direction, with its '\n'.
 	MaxLevel2Frame = attemptHead + MaxKeySet + 1
 
-	attemptHead    = 1 + 4 + 1 + 2 + 8 + 1 + 4 + 4 // op wait lease limit owner mix waited clock
+	attemptHead    = 1 + 4 + 1 + 2 + 8 + 1 + 4 + 4 // op wait lease limit owner flags waited clock
 	refusedHead    = 1 + 8 + 1 + 1                 // op id request refusal
 	inspectionHead = 2 + 2 + 2 + 2 + 8 + 1         // holders waiters limit largest left flags
 
 	modeKeep, modeRenew = 1, 2 // values of the last header byte of OpExtendWith
+	modeSlot            = 4    // added to that byte if the hold has a slot
+	flagMix, flagSlot   = 1, 2 // bits of the flags of OpAttempt
 )
 
 // Refusal is why a request was answered with OpRefused.
@@ -75,6 +77,7 @@ type Attempt struct {
 	Limit        uint16 // maximum number of holders
 	LeaseSeconds uint8
 	MixLimits    bool // may join semaphore holders that stated a different limit
+	WantsSlot    bool // the token modulo Limit is to differ from that of every other holder (E13)
 }
 
 // AppendAttempt appends an acquire of level 2.
@@ -83,7 +86,10 @@ func AppendAttempt[K ~string | ~[]byte](dst []byte, a *Attempt, keys K) []byte {
 	dst = binary.BigEndian.AppendUint16(append(dst, a.LeaseSeconds), a.Limit)
 	dst = append(binary.BigEndian.AppendUint64(dst, a.Owner), 0)
 	if a.MixLimits {
-		dst[len(dst)-1] = 1
+		dst[len(dst)-1] |= flagMix
+	}
+	if a.WantsSlot {
+		dst[len(dst)-1] |= flagSlot
 	}
 	dst = binary.BigEndian.AppendUint32(dst, a.WaitedMillis)
 	dst = binary.BigEndian.AppendUint32(dst, a.ClockMillis)
@@ -97,6 +103,9 @@ func AppendRenew[K ~string | ~[]byte](dst []byte, token uint64, seconds uint32, 
 	dst[mode] = modeRenew
 	return dst
 }
+
+// MarkSlot says in a frame of AppendExtendWith or AppendRenew that its hold has a slot.
+func MarkSlot(frame []byte) { frame[extendWithHead-1] |= modeSlot }
 
 // AppendInspect appends a query for the state of a key.
 func AppendInspect[K ~string | ~[]byte](dst []byte, id uint64, key K) []byte {

@@ -31,6 +31,7 @@ type Attempt struct {
 
 	Waited    time.Duration // how long the caller's earlier attempts waited; this one queues as if it had arrived that much earlier
 	MixLimits bool          // may share a semaphore with holders that asked for another Limit
+	WantsSlot bool          // the token modulo Limit, which is at most 1024, must differ from every holder's (slots.go)
 }
 
 // Outcome is the result of a request. The zero value means undecided. The numbers are neither stored nor sent.

@@ -4,6 +4,7 @@ package shard
 
 import (
 	"cmp"
+	"fmt"
 	"math"
 	"reflect"
 	"slices"
@@ -205,5 +206,17 @@ func (w *world) checkNothingIsLeft() {
 	wantEqual(w, "Budgets.Waiters.Used() at the end", w.budgets().Waiters.Used(), 0)
 	if w.log != nil {
 		wantEqual(w, "the number of holds in the log at the end", w.log.Len(), 0)
+	}
+}
+
+// checkSlots checks that no two holders of a key have been told the same slot.
+func (w *world) checkSlots() {
+	owners := map[string]uint64{}
+	for _, c := range w.callsWhere(func(c *call) bool { return c.WantsSlot && w.isHolding(c) }) {
+		slot := fmt.Sprintf("slot %d of %s", c.token%uint64(c.Limit), c.Key)
+		if other, isTaken := owners[slot]; isTaken {
+			w.Fatalf("the owners %d and %d hold %s, want one", other, c.Owner, slot)
+		}
+		owners[slot] = c.Owner
 	}
 }

@@ -34,6 +34,7 @@ type Conn struct {
 	mayAnswerGreeting bool
 
 	extended bool                     // the server accepts the hellos, in which a client identifies itself
+	noSlots  bool                     // see Server.NoSlots
 	client   [codec.ClientIDSize]byte // client id from the hello; guarded by table.mu
 
 	user    string
@@ -256,6 +257,8 @@ func (c *Conn) consume(r *codec.Command, n int) (f Frame, takesOrder bool) {
 		return Frame{}, false
 	case c.mayAnswerGreeting && auth.HasOpenResponse(c.in):
 		c.parser.Dialect = codec.Undecided
+	case r.WantsSlot && c.noSlots:
+		c.Cut()
 	case r.Verb != codec.VerbNone:
 		f, takesOrder = c.frame(op, r), true
 	}
@@ -281,6 +284,7 @@ func (c *Conn) frame(op codec.Op, r *codec.Command) Frame {
 	if c.channel != nil {
 		f.Waited = time.Duration(r.WaitedMillis) * time.Millisecond
 		f.MixLimits = r.MixLimits
+		f.Slot = r.WantsSlot
 		f.Renew = r.Renew
 		f.Channel = c.channel.number
 	}
@@ -310,7 +314,11 @@ func (c *Conn) hello(text []byte) {
 	c.srv.table.mu.Lock()
 	c.client, c.name, _ = codec.ParseHello(text)
 	c.srv.table.mu.Unlock()
-	c.Send(answer(codec.StatusWelcome, Frame{ID: c.srv.table.maxHoldSeconds()}))
+	welcome := answer(codec.StatusWelcome, Frame{ID: c.srv.table.maxHoldSeconds()})
+	if c.noSlots {
+		welcome = append(welcome[:bytes.LastIndexByte(welcome, '+')], '\n')
+	}
+	c.Send(welcome)
 }
 
 // readMore reads at least n further bytes, and exactly n when an order reads part

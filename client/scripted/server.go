@@ -32,6 +32,7 @@ type Frame struct {
 	// These come with level 2 of the extensions.
 	Waited    time.Duration // time that the caller waited in earlier attempts
 	MixLimits bool          // the acquire may join semaphore holders with other limits
+	Slot      bool          // the acquire asks for a slot, or the extension says that its hold has one
 	Renew     bool          // the extension must not shorten the lease
 	Channel   uint32        // a connection number that survives reconnects
 }
@@ -47,6 +48,7 @@ type Server struct {
 	secrets   *auth.Secrets
 	greeting  []byte
 	extended  bool
+	noSlots   bool
 	user      string
 	dials     []dialOrder
 	frames    []Frame
@@ -107,6 +109,13 @@ func (s *Server) NoExtensions() { s.setExtended(false) }
 
 // Extensions undoes NoExtensions.
 func (s *Server) Extensions() { s.setExtended(true) }
+
+// NoSlots makes new connections act like those of a server without slots: they announce none, and close at a frame for one.
+func (s *Server) NoSlots() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.noSlots = true
+}
 
 func (s *Server) setExtended(extended bool) {
 	s.mu.Lock()
@@ -195,7 +204,7 @@ func (s *Server) Accept(conn net.Conn) bool {
 	}
 	c := &Conn{
 		srv: s, conn: conn, id: len(s.conns) + 1,
-		otherwise: s.otherwise, secrets: s.secrets, greeting: s.greeting, extended: s.extended, user: s.user,
+		otherwise: s.otherwise, secrets: s.secrets, greeting: s.greeting, extended: s.extended, noSlots: s.noSlots, user: s.user,
 		wake:      make(chan struct{}, 1),
 		closingCh: make(chan struct{}), readerDone: make(chan struct{}),
 	}

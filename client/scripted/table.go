@@ -80,10 +80,19 @@ func (t *table) maybeGrant(a *attempt) bool {
 		t.grants[key]++
 	}
 	t.token++
+	for a.Slot && t.isSlotTaken(a) {
+		t.token++
+	}
 	a.token, a.granted = t.token, time.Now()
 	t.endAfter(a, time.Duration(a.Lease)*time.Second)
 	a.send(codec.AppendGranted(nil, a.token, a.ID, a.Key))
 	return true
+}
+
+// isSlotTaken reports whether the last token would give a the slot of a holder.
+func (t *table) isSlotTaken(a *attempt) bool {
+	slots := uint64(a.Limit)
+	return slices.ContainsFunc(t.queues[a.Key], func(h *attempt) bool { return h.token != 0 && h.token%slots == t.token%slots })
 }
 
 func (t *table) endAfter(a *attempt, d time.Duration) {
@@ -170,6 +179,8 @@ func (t *table) extend(c *Conn, f Frame, send func([]byte)) {
 	switch {
 	case f.ID == 0 && f.Seconds == 0:
 		send(codec.AppendExtended(nil, uint64(t.maxHold/time.Second), f.Key))
+	case a != nil && f.Slot && f.Limit != max(a.Limit, 1):
+		send(codec.AppendNotHeld(nil, f.ID, f.Key))
 	case a != nil && c.channel != nil && time.Since(a.granted) > t.maxHold-lease: // a channel means protocol level 2
 		send(codec.AppendRefused(nil, f.ID, f.Op, codec.RefusalMaxHold, f.Key))
 	case a == nil || time.Since(a.granted) > t.maxHold-lease:

@@ -38,7 +38,7 @@ func variablesOf(node *kong.Node) (all []string) {
 // prefix, so such a variable is probably a server setting that would be silently ignored. The error lists the
 // variables that do have the prefix.
 func checkVariables(app *kong.Node, environ []string) error {
-	known := append(variablesOf(app), keyVariable, tokenVariable)
+	known := append(variablesOf(app), keyVariable, tokenVariable, slotVariable)
 	known = slices.DeleteFunc(known, func(name string) bool { return !strings.HasPrefix(name, "TICKETING_") })
 	slices.Sort(known)
 	known = slices.Compact(known)

@@ -103,6 +103,7 @@ func TestBadInput(t *testing.T) {
 		"wait_seconds":  {`{"wait_seconds":-1}`, `{"wait_seconds":86401}`, `{"wait_seconds":1.5}`, `{"wait_seconds":"1"}`},
 		"lease_seconds": {`{"lease_seconds":0}`, `{"lease_seconds":251}`, `{"lease_seconds":1e999}`},
 		"limit":         {`{"limit":0}`, `{"limit":65535}`, `{"keys":["a","b"],"limit":2}`},
+		"slots":         {`{"slots":0}`, `{"slots":1025}`, `{"keys":["a","b"],"slots":1}`, `{"key":"k","slots":2,"limit":2}`, `{"key":"k","slots":2,"shared":true}`},
 		"shared":        {`{"shared":1}`, `{"key":"k","shared":true,"limit":2}`},
 		"name":          {`{"name":"a\nb"}`, `{"name":"` + long[:97] + `"}`},
 	} {

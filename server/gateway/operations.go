@@ -29,11 +29,11 @@ type operation struct {
 
 var operations = map[string]operation{
 	"/v1/acquire": {
-		fields:          []string{"key", "keys", "wait_seconds", "lease_seconds", "limit", "mix_limits", "shared", "name"},
+		fields:          []string{"key", "keys", "wait_seconds", "lease_seconds", "limit", "slots", "mix_limits", "shared", "name"},
 		maxLeaseSeconds: codec.MaxLease, run: (*Gateway).acquire,
 	},
 	"/v1/extend": {
-		fields: []string{"key", "keys", "token", "lease_seconds", "limit", "shared", "name", "keep"}, required: []string{"token", "lease_seconds"},
+		fields: []string{"key", "keys", "token", "lease_seconds", "limit", "slots", "shared", "name", "keep"}, required: []string{"token", "lease_seconds"},
 		maxLeaseSeconds: maxExtendSeconds, run: (*Gateway).extend,
 	},
 	"/v1/release": {fields: []string{"key", "keys", "token"}, required: []string{"token"}, run: (*Gateway).release},
@@ -90,7 +90,7 @@ func (g *Gateway) acquireAtLeader(ctx context.Context, req *request, name string
 		client.LongWait(seconds(req.waitSeconds)), client.Lease(seconds(cmp.Or(req.leaseSeconds, defaultLeaseSeconds))))
 	if req.mixLimits {
 		options = append(options, client.MixLimits())
-	} else if req.limit > 1 {
+	} else if max(req.limit, req.slots) > 1 {
 		options = append(options, client.NameHolder()) // a timeout should name the holder, whose different limit may be the cause
 	}
 	attempt, stopAttempt := g.withQueuedCancel(ctx, req)
@@ -113,7 +113,7 @@ func deliverGrant(w http.ResponseWriter, r *http.Request, req *request, ticket *
 		_ = ticket.Release(context.Background())
 		return indeterminate.because("the connection was closed before the reply")
 	}
-	err := reply(w, result{Token: ticket.Token(), ValidMillis: ticket.Deadline().Sub(req.arrived).Milliseconds()})
+	err := reply(w, result{Token: ticket.Token(), Slot: req.slotOf(ticket.Token()), ValidMillis: ticket.Deadline().Sub(req.arrived).Milliseconds()})
 	if err != nil {
 		_ = ticket.Release(context.Background()) // if this fails too, the lease expires
 	}
@@ -122,12 +122,23 @@ func deliverGrant(w http.ResponseWriter, r *http.Request, req *request, ticket *
 
 // kind returns the client option for a read lock or a semaphore, or a no-op option.
 func (req *request) kind() client.Option {
-	if req.shared {
+	switch {
+	case req.shared:
 		return client.Shared()
-	} else if req.limit > 0 {
+	case req.limit > 0:
 		return client.Limit(req.limit)
+	case req.slots > 0:
+		return client.Slots(req.slots)
 	}
 	return client.Option{}
+}
+
+// slotOf returns a token's slot, or nil if the request has no slots.
+func (req *request) slotOf(token uint64) *uint64 {
+	if req.slots == 0 {
+		return nil
+	}
+	return new(token % uint64(req.slots))
 }
 
 // holder returns the holder name that operators see. The default is the caller's identity and IP address.
@@ -170,8 +181,11 @@ func (g *Gateway) extend(w http.ResponseWriter, r *http.Request, req *request) e
 		extend = g.locks.KeepWith
 	}
 	err = extend(context.Background(), req.keys, req.token, lease, req.kind(), client.Name(name))
+	if call, ok := errors.AsType[*client.CallError](err); ok && req.slots > 0 && isPlainNotHeld(call) {
+		return notHeld.because("the token does not hold this key, or not as one of %d slots", req.slots)
+	}
 	if err == nil {
-		reply(w, result{ValidMillis: lease.Milliseconds()})
+		reply(w, result{Slot: req.slotOf(req.token), ValidMillis: lease.Milliseconds()})
 	}
 	return err
 }

@@ -30,6 +30,7 @@ type request struct {
 	keys                             []string
 	token                            uint64
 	waitSeconds, leaseSeconds, limit int  // limit: a semaphore's size
+	slots                            int  // in place of limit, for a holder that needs a number of its own
 	shared, mixLimits                bool // shared: a read lock; mixLimits: holders' limits may differ
 	keep                             bool // the work is done, and the lease is to expire on purpose
 	name                             string
@@ -187,6 +188,8 @@ func (req *request) set(field string, value []byte, op operation) (ok bool, rule
 		return setInteger(&req.leaseSeconds, value, codec.MinLease, op.maxLeaseSeconds)
 	case "limit":
 		return setInteger(&req.limit, value, 1, codec.MaxLimit)
+	case "slots":
+		return setInteger(&req.slots, value, 1, codec.MaxSlots)
 	case "keep":
 		return decode(&req.keep), "true or false"
 	case "mix_limits":
@@ -212,6 +215,10 @@ func (req *request) validate(given []string, op operation) error {
 	switch {
 	case slices.Contains(given, "key") == slices.Contains(given, "keys") && slices.Contains(op.fields, "keys"):
 		return badField("key", `or "keys" is required, but not both`)
+	case req.slots > 0 && (req.limit > 0 || req.shared):
+		return badField("slots", "cannot be combined with a limit or shared")
+	case req.slots > 0 && len(req.keys) > 1:
+		return badField("slots", "cannot be combined with several keys")
 	case req.shared && (req.limit > 0 || len(req.keys) > 1):
 		return badField("shared", "cannot be combined with a limit or several keys")
 	case req.limit > 1 && len(req.keys) > 1:

@@ -14,8 +14,9 @@ import (
 
 // result is the body of a successful response.
 type result struct {
-	Token       uint64 `json:"token,string,omitempty"` // fencing token
-	ValidMillis int64  `json:"valid_ms,omitempty"`     // how long the lock is surely held, from the request's arrival
+	Token       uint64  `json:"token,string,omitempty"` // fencing token
+	Slot        *uint64 `json:"slot,omitempty"`         // the holder's number, if it has asked for one
+	ValidMillis int64   `json:"valid_ms,omitempty"`     // how long the lock is surely held, from the request's arrival
 }
 
 // problem is an error response in the format of RFC 9457 (problem details).
@@ -85,10 +86,17 @@ func problemOf(err error) *problem {
 		return busy.because("the queue or another limit of the server is full")
 	case errors.Is(err, client.ErrNoExtensions):
 		return unsupported.because("leases cannot be extended: set MAX_HOLD on the server")
+	case errors.Is(call.Err, client.ErrUnsupported):
+		return unsupported.because("the leader runs a release without slots: upgrade all nodes")
 	case call.Cause == nil:
 		return unavailable.because("%v", call.Err)
 	}
 	return notExecuted(err)
+}
+
+// isPlainNotHeld reports whether the server has answered "not held", and has not just refused a longer hold.
+func isPlainNotHeld(call *client.CallError) bool {
+	return call.Err == client.ErrNotHeld && call.Cause == nil
 }
 
 // holderOf returns a suffix that describes the key's holder, if the timeout error names one.

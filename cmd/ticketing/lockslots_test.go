@@ -1,0 +1,56 @@
+package main
+
+import (
+	"slices"
+	"strings"
+	"testing"
+
+	"ticketing.example/internal/test/need"
+	"ticketing.example/internal/test/servertest"
+)
+
+func TestLockGivesEachJobItsOwnSlot(t *testing.T) {
+	t.Parallel()
+	s := start(t, nil)
+	lock := func(code int, args string, command ...string) (stdout, stderr string) {
+		t.Helper()
+		all := slices.Concat([]string{"lock", "--wait=0s"}, strings.Fields(args), []string{"--"}, command)
+		return servertest.StartJob(t, servertest.ClientCommand(s, nil, all...)).Exits(code)
+	}
+	var slots []string
+	for range 3 {
+		for range 2 { // so that the next token has the last job's remainder
+			lock(exitOK, "other", "true")
+		}
+		slot, _ := lock(exitOK, "gpu --slots=3 --keep=1h", "printenv", slotVariable)
+		slots = append(slots, slot)
+	}
+	slices.Sort(slots)
+	if want := []string{"0\n", "1\n", "2\n"}; !slices.Equal(slots, want) {
+		t.Errorf("the jobs have the slots %q, want %q", slots, want)
+	}
+	lock(exitTimeout, "gpu --slots=3", "true")
+	lock(exitTimeout, "gpu --slots=4", "true") // the smallest limit applies
+
+	const nested = `[ "$(ticketing lock plain -- printenv TICKETING_SLOT)" = "$TICKETING_SLOT" ] && ticketing lock one --slots=1 -- printenv TICKETING_SLOT`
+	if slot, _ := lock(exitOK, "many --slots=1024", "sh", "-c", nested); slot != "0\n" {
+		t.Errorf("the only slot of a nested lock is %q, want 0", slot)
+	}
+	lock(1, "plain", "printenv", slotVariable)
+	for _, flags := range []string{"--slots=0", "--slots=1025", "--slots=2 --limit=2", "--slots=2 --shared", "--slots=1 --also=b"} {
+		if _, stderr := lock(exitSetting, "k "+flags, "true"); !strings.Contains(stderr, "--slots") {
+			t.Errorf("with %s, stderr is %q, want it to name --slots", flags, stderr)
+		}
+	}
+}
+
+func TestLockRunsNothingWithoutASlot(t *testing.T) {
+	need.Slow(t)
+	t.Parallel()
+	s := servertest.StartCommand(t, servertest.Command(servertest.ReleasedProgram(t, servertest.LastRelease)))
+	stdout, stderr := servertest.StartJob(t, servertest.ClientCommand(s, nil, "lock", "k", "--slots=2", "--", "echo", "ran")).Exits(exitSetting)
+	if want := "slots need a server of 0.20.0"; stdout != "" || !strings.Contains(stderr, want) {
+		t.Errorf("stdout is %q and stderr %q, want nothing and %q", stdout, stderr, want)
+	}
+	servertest.StartJob(t, servertest.ClientCommand(s, nil, "lock", "k", "--slots=1", "--", "true")).Exits(exitOK)
+}

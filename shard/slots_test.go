@@ -1,0 +1,131 @@
+package shard
+
+import (
+	"fmt"
+	"testing"
+	"time"
+
+	"ticketing.example/codec"
+)
+
+func newPoolShard() *Shard {
+	cfg := limits{queue: 10, keys: 2 * maxSlots, waiters: 10}.config()
+	cfg.MaxHold = time.Hour
+	return New(cfg, start)
+}
+
+func slotAttempt(slots uint16) *Attempt {
+	a := attempt("pool")
+	a.Limit, a.WantsSlot, a.MixLimits = slots, true, true
+	return a
+}
+
+func mustGetSlot(f failer, s *Shard, slots uint16) uint64 {
+	f.Helper()
+	o, token := s.Acquire(start, slotAttempt(slots))
+	wantEqual(f, "the outcome of an acquire", o, Granted)
+	return token
+}
+
+func releaseSlot(s *Shard, token uint64) {
+	s.Release(start, []byte("pool"), hashOf("pool"), nil, token, ByRelease)
+}
+
+func TestAFullPoolHandsOverTheFreedSlot(t *testing.T) {
+	wantEqual(t, "the most slots", maxSlots, codec.MaxSlots)
+	for _, slots := range []uint16{2, 7, maxSlots} {
+		s, holders := newPoolShard(), map[uint64]uint64{}
+		for range slots {
+			s.budgets.Tokens.Next() // other keys use tokens too
+			token := mustGetSlot(t, s, slots)
+			holders[token%uint64(slots)] = token
+		}
+		wantEqual(t, "the number of different slots", len(holders), int(slots))
+		o, _ := s.Acquire(start, slotAttempt(slots))
+		wantEqual(t, "the outcome in a full pool", o, Parked)
+		s.budgets.Tokens.Reset(100 * uint64(slots)) // the next token has slot 1
+		releaseSlot(s, holders[0])
+		wantEqual(t, "the waiter's slot", s.Events()[0].Token%uint64(slots), 0)
+	}
+}
+
+func TestASlotIsJudgedByItsHoldersLimit(t *testing.T) {
+	s := newPoolShard()
+	s.budgets.Tokens.Reset(4)
+	wantEqual(t, "the first token, with slot 1 of 4", mustGetSlot(t, s, 4), 5)
+	wantEqual(t, "the next token, with slot 0 of 3", mustGetSlot(t, s, 3), 6)
+	wantEqual(t, "the token that skips slot 1 of 6", mustGetSlot(t, s, 6), 8)
+}
+
+func TestNoSlotWithoutAToken(t *testing.T) {
+	s := newPoolShard()
+	mustGetSlot(t, s, 2)
+	s.budgets.Tokens.Reset(2)
+	s.budgets.Tokens.Reserve(tokenMargin + 3) // the last token has the taken slot
+	o, _ := s.Acquire(start, slotAttempt(2))
+	wantEqual(t, "the outcome", o, BusyTokens)
+	checkState(t, s)
+}
+
+func extendSlot(s *Shard, token uint64, slots uint16, hasSlot bool) Outcome {
+	x := Extension{Attempt: *slotAttempt(slots), Token: token, Seconds: 60, Level2: true}
+	x.WantsSlot = hasSlot
+	return s.Extend(start, &x)
+}
+
+func TestAnExtensionCannotMoveASlot(t *testing.T) {
+	s := newPoolShard()
+	token := mustGetSlot(t, s, 4)
+	for slots, want := range map[uint16]Outcome{1: NotHeld, 3: NotHeld, 4: Extended, 8: NotHeld} {
+		wantEqual(t, fmt.Sprint("the outcome of an extension with ", slots, " slots"), extendSlot(s, token, slots, true), want)
+	}
+}
+
+func TestAdoptionOfOneSlot(t *testing.T) {
+	const early, late, other = 5, 9, 10 // the first two have slot 1 of 4
+	type claim struct {
+		token   uint64
+		hasSlot bool
+	}
+	for name, c := range map[string]struct {
+		claims []claim
+		want   []uint64
+	}{
+		"the later token comes first":  {[]claim{{late, true}, {other, true}, {early, true}}, []uint64{late, other}},
+		"the later token comes second": {[]claim{{early, true}, {late, true}, {early, true}}, []uint64{late}},
+		"the later holder has no slot": {[]claim{{late, false}, {early, true}}, []uint64{early, late}},
+		"the same, second":             {[]claim{{early, true}, {late, false}}, []uint64{early, late}},
+	} {
+		s := newPoolShard()
+		s.Pause(start.Add(time.Minute), 100)
+		for _, claim := range c.claims {
+			extendSlot(s, claim.token, 4, claim.hasSlot)
+			checkState(t, s)
+		}
+		var holders []uint64
+		for _, token := range []uint64{early, late, other} {
+			if s.Holds(start, []byte("pool"), hashOf("pool"), token) {
+				holders = append(holders, token)
+			}
+		}
+		wantEqual(t, name+": the list of holders", fmt.Sprint(holders), fmt.Sprint(c.want))
+	}
+}
+
+// BenchmarkFullPool releases the oldest holder of a full pool, and grants its slot again.
+func BenchmarkFullPool(b *testing.B) {
+	for _, slots := range []uint16{4, 64, maxSlots} {
+		b.Run(fmt.Sprint(slots), func(b *testing.B) {
+			s, a := newPoolShard(), slotAttempt(slots)
+			tokens := make([]uint64, slots)
+			for i := range tokens {
+				tokens[i] = mustGetSlot(b, s, slots)
+			}
+			b.ReportAllocs()
+			for i := 0; b.Loop(); i = (i + 3) % len(tokens) {
+				s.Release(start, a.Key, a.Hash, nil, tokens[i], ByRelease)
+				_, tokens[i] = s.Acquire(start, a)
+			}
+		})
+	}
+}
