@@ -2,8 +2,8 @@ package loop
 
 import (
 	"context"
-	"errors"
 	"os"
+	"slices"
 	"testing"
 	"time"
 
@@ -18,14 +18,15 @@ import (
 type pageRig struct {
 	t                *testing.T
 	path, runtimeDir string
+	changes          []func(*Config)
 	srv              *Server
 	stop             func()
 }
 
-func newPageRig(t *testing.T) *pageRig {
+func newPageRig(t *testing.T, changes ...func(*Config)) *pageRig {
 	runtimeDir, err := os.MkdirTemp("/dev/shm", "ticketing-test-")
 	need.Require(t, err)
-	r := &pageRig{t: t, path: newStateDir(t), runtimeDir: runtimeDir}
+	r := &pageRig{t: t, path: newStateDir(t), runtimeDir: runtimeDir, changes: changes}
 	r.start()
 	t.Cleanup(func() {
 		r.stop()
@@ -39,6 +40,9 @@ func (r *pageRig) start() {
 	cfg.State, cfg.Loops, cfg.MaxHold, cfg.DrainTimeout = mustOpenState(r.t, r.path), 2, 24*time.Hour, 0
 	cfg.ListenAddr, cfg.State.RuntimeDir = "127.0.0.1:0", r.runtimeDir
 	enableV3(&cfg)
+	for _, change := range r.changes {
+		change(&cfg)
+	}
 	srv, err := New(cfg)
 	if err != nil {
 		r.t.Fatal(err)
@@ -50,11 +54,11 @@ func (r *pageRig) start() {
 	awaitTrue(r.t, "the server is ready", srv.Ready)
 }
 
-// crash runs last while the disk fails, so that neither it nor the stop is saved. It then starts the next server.
-func (r *pageRig) crash(last func()) {
+// crash stops the server without a save, runs meanwhile, and starts the next server.
+func (r *pageRig) crash(meanwhile func()) {
 	repair := failDiskWrites(r.t, r.path)
-	last()
 	r.stop()
+	meanwhile()
 	repair()
 	r.start()
 }
@@ -92,12 +96,9 @@ func TestALeaseThatOnlyTheDiskHasIsOver(t *testing.T) {
 	token := p.mustAcquire(0, 5, "long")
 	p.sendExtend(token, 3600, "long")
 	p.wantReply(codec.OpExtended)
-	state, leases := mustReadFile(t, r.path+"/state"), mustReadFile(t, r.path+"/leases")
-	r.crash(func() {
-		p.exchange(codec.AppendRelease(nil, token, "long"), codec.OpReleased)
-		awaitTrue(t, "the write has failed", r.srv.persister.failing.Load)
-		need.Require(t, errors.Join(os.WriteFile(r.path+"/state", state, 0o600), os.WriteFile(r.path+"/leases", leases, 0o600)))
-	})
+	undoWrites := r.copyDisk()
+	p.exchange(codec.AppendRelease(nil, token, "long"), codec.OpReleased)
+	r.crash(undoWrites)
 	r.wantPause(false)
 	r.wantKeys(0)
 	if _, _, err := mustOpenState(t, copyAsIfCrashed(t, r.path)).Read(func(l statedir.Lock) { t.Errorf("the disk has %s, want no lock", l.Key) }); err != nil {
@@ -105,13 +106,54 @@ func TestALeaseThatOnlyTheDiskHasIsOver(t *testing.T) {
 	}
 }
 
-func mustReadFile(t *testing.T, path string) []byte {
-	t.Helper()
-	data, err := os.ReadFile(path)
-	if err != nil {
-		t.Fatal(err)
+// After the crash, a reboot must find each long lease on disk, and none in the pause.
+func TestLongLeasesStayOnDiskAfterACrash(t *testing.T) {
+	r := newPageRig(t)
+	p := dialLevel2(t, r.srv, "worker")
+	extend := func(key string, seconds uint32, keep bool) []byte {
+		return codec.AppendExtendWith(nil, p.mustAcquire(0, 5, key), seconds, 1, keep, key)
 	}
-	return data
+	long, kept, nearlyOver := extend("long", 3600, false), extend("kept", 100, true), extend("nearly-over", 251, false)
+	p.exchange(nearlyOver, codec.OpExtended)
+	undoWrites := r.copyDisk()
+	advanceClock(r.srv, 2*time.Second)
+	p.exchange(long, codec.OpExtended)
+	p.exchange(kept, codec.OpExtended)
+	r.crash(undoWrites)
+	r.wantPause(false)
+	var stored []string
+	plan, _, err := mustOpenState(t, copyAsIfCrashed(t, r.path)).Read(func(l statedir.Lock) { stored = append(stored, string(l.Key)) })
+	slices.Sort(stored)
+	if want := []string{"kept", "long", "nearly-over"}; !slices.Equal(stored, want) || plan.Pause != 0 || err != nil {
+		t.Errorf("the disk has %q, a pause of %v and the error %v, want %q and neither", stored, plan.Pause, err, want)
+	}
+}
+
+func TestACrashResetsNeitherMaxHoldNorAQuota(t *testing.T) {
+	r := newPageRig(t, func(c *Config) { c.Access = newPolicy(t, "[quotas.'a/']\nholds = 1", "a") })
+	p := logInLevel2(t, r.srv, "a")
+	token := p.mustAcquire(0, 250, "a/1")
+	advanceClock(r.srv, 100*time.Second)
+	p.exchange(codec.AppendRenew(nil, token, 1, 1, "a/1"), codec.OpExtended)
+	r.crash(func() {})
+	r.wantPause(false)
+	p = logInLevel2(t, r.srv, "a")
+	const day = 24 * 60 * 60
+	p.exchange(codec.AppendRenew(nil, token, day-50, 1, "a/1"), codec.OpRefused)
+	p.exchange(codec.AppendRenew(nil, token, day-200, 1, "a/1"), codec.OpExtended)
+	p.exchange(acquireFrame(2, 0, 1, "a/2"), codec.OpBusy)
+}
+
+// copyDisk returns a function that puts the present files back, as if no later write had reached the disk.
+func (r *pageRig) copyDisk() (restore func()) {
+	saved := copyAsIfCrashed(r.t, r.path)
+	return func() {
+		for _, name := range []string{"/state", "/leases"} {
+			if err := os.Rename(saved+name, r.path+name); err != nil {
+				r.t.Fatal(err)
+			}
+		}
+	}
 }
 
 // A panic may have damaged a shard, so that its list only seems complete.

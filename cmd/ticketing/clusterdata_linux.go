@@ -47,6 +47,7 @@ func (c *clusterImportCmd) Run(p *process) error {
 		return err
 	}
 	defer dir.Close()
+	dir.RuntimeDir = runtimeDir(p.environ)
 	var seed state.Seed
 	plan, found, err := dir.Read(func(l statedir.Lock) {
 		lease := time.Duration(l.Lease) * time.Second

@@ -18,7 +18,7 @@ const noStateDir = "/dev/null"
 
 // addStateDir tells cfg where a single node keeps its locks: in STATE_DIR, or else in the default directory.
 func (c *serveCmd) addStateDir(cfg *node.Config, environ []string) error {
-	cfg.RuntimeDir = cmp.Or(firstDirectory(environ, "RUNTIME_DIRECTORY"), "/dev/shm")
+	cfg.RuntimeDir = runtimeDir(environ)
 	_, cfg.InSystemd = lookupEnv(environ, "INVOCATION_ID")
 	_, text, _ := net.SplitHostPort(string(c.ListenAddr))
 	port, _ := strconv.Atoi(text) // the setting is validated, and --throwaway has port 0
@@ -40,6 +40,11 @@ func (c *serveCmd) addStateDir(cfg *node.Config, environ []string) error {
 	}
 	cfg.State, cfg.StateIsDefault = dir, true
 	return nil
+}
+
+// runtimeDir returns the directory for a single node's page of holds.
+func runtimeDir(environ []string) string {
+	return cmp.Or(firstDirectory(environ, "RUNTIME_DIRECTORY"), "/dev/shm")
 }
 
 // stateHome returns the directory for the state of this service or user, or "". A relative path is ignored, as the XDG

@@ -94,7 +94,7 @@ func (d *Dir) pagePath() string {
 }
 
 var (
-	errNoPage    = errors.New("the last server's page of holds is gone, as after a reboot or in a new container")
+	errNoPage    = errors.New("the last server's page of holds is gone, as after a reboot or a restart of its container")
 	errOtherPage = errors.New("the page of holds is damaged, or of another release or run")
 	errVoidPage  = errors.New("a panic may have damaged the last server's locks")
 )

@@ -133,6 +133,7 @@ func (d *Dir) Import(write func() error) error {
 	if err := errors.Join(os.Rename(d.file(importingFile), d.file(importedFile)), d.dir.Sync()); err != nil {
 		return explain(d.path, err)
 	}
+	_ = d.removePage()                 // if the node has crashed
 	_ = os.Remove(d.file(reserveFile)) // only a single node needs this preallocated space
 	_ = os.Remove(d.file(secondReserveFile))
 	return err

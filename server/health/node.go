@@ -103,7 +103,7 @@ func (j *judge) checkProcess(m *member) {
 // restartCondition completes the advice to restart a node.
 func (j *judge) restartCondition() string {
 	if j.status.Cluster == nil {
-		return "; with an empty STATE_DIR, start it only once all leases have expired"
+		return "; if it stores nothing, start it only once all leases have expired"
 	}
 	return " if the other members are sound"
 }

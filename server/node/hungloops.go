@@ -47,7 +47,7 @@ func (n *node) watchLoops(ctx context.Context) {
 		}
 		if !n.hung.Swap(true) {
 			n.log.Error("an event loop is hung: save /debug/pprof/goroutine?debug=2 for a report, and restart this node "+
-				"if the other members are sound; start a single node with an empty STATE_DIR only once all leases have expired", "loops", hung)
+				"if the other members are sound; start a single node that stores nothing only once all leases have expired", "loops", hung)
 		}
 		n.transferLeadership()
 	}

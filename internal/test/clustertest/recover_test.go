@@ -1,7 +1,9 @@
 package clustertest
 
 import (
+	"errors"
 	"fmt"
+	"io/fs"
 	"os"
 	"slices"
 	"strings"
@@ -40,6 +42,9 @@ func TestImportFromASingleNode(t *testing.T) {
 		s.Signal(signal)
 		<-s.Ended()
 		servertest.Run(t, 0, args...)
+		if _, err := os.Stat(dir + "/run"); !errors.Is(err, fs.ErrNotExist) {
+			t.Errorf("%v: looking for the ID of a page of holds returns %v, want it to be gone", signal, err)
+		}
 		servertest.Run(t, 1, args...)
 		c.StartAll()
 		forceFailover(c)
