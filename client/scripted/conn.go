@@ -282,6 +282,7 @@ func (c *Conn) frame(op codec.Op, r *codec.Command) Frame {
 		f.LongWait, f.Limit = waitSeconds, r.Limit
 	}
 	if c.channel != nil {
+		f.ExactWait = time.Duration(r.WaitMillis) * time.Millisecond
 		f.Waited = time.Duration(r.WaitedMillis) * time.Millisecond
 		f.MixLimits = r.MixLimits
 		f.Slot = r.WantsSlot

@@ -29,8 +29,7 @@ func Choose(choose func(Frame) Order) Order {
 	return whole(func(c *Conn, f Frame, send func([]byte)) { choose(f).act(c, f, send) })
 }
 
-// Honest treats the frame as a real server does. It ignores Frame.Waited and Frame.MixLimits, and rounds waits up to
-// seconds.
+// Honest treats the frame as a real server does. It ignores Frame.Waited and Frame.MixLimits.
 func Honest() Order {
 	return whole(func(c *Conn, f Frame, send func([]byte)) {
 		switch f.Op {

@@ -30,6 +30,7 @@ type Frame struct {
 	Name     string // holder name from the client's last hello frame
 
 	// These come with level 2 of the extensions.
+	ExactWait time.Duration // the wait as sent; Wait and LongWait are rounded up
 	Waited    time.Duration // time that the caller waited in earlier attempts
 	MixLimits bool          // the acquire may join semaphore holders with other limits
 	Slot      bool          // the acquire asks for a slot, or the extension says that its hold has one

@@ -1,6 +1,7 @@
 package scripted
 
 import (
+	"cmp"
 	"slices"
 	"strings"
 	"sync"
@@ -59,7 +60,7 @@ func (t *table) acquire(c *Conn, f Frame, send func([]byte)) {
 	case f.Wait == 0:
 		t.end(a)
 	default:
-		t.endAfter(a, time.Duration(max(uint32(f.Wait), f.LongWait))*time.Second)
+		t.endAfter(a, cmp.Or(f.ExactWait, time.Duration(max(uint32(f.Wait), f.LongWait))*time.Second))
 	}
 }
 

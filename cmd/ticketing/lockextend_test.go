@@ -202,10 +202,10 @@ func TestLockKeepErrors(t *testing.T) {
 		most  string
 		flags []string
 	}{
-		`TICKETING_WAIT (--wait) is "10s": must be at most 9s, less than --keep, or a waiting host would run the job again`:  {"0s", []string{"--keep=10s", "--wait=10s"}},
-		`TICKETING_WAIT (--wait) is "9.5s": must be at most 9s, less than --keep, or a waiting host would run the job again`: {"0s", []string{"--keep=10s", "--wait=9.5s"}},
-		`TICKETING_KEEP (--keep) is "10s": must be at most 0s, the server's MAX_HOLD`:                                        {"0s", []string{"--keep=10s"}},
-		`TICKETING_KEEP (--keep) is "10m0s": must be at most 5m0s, the server's MAX_HOLD`:                                    {"5m", []string{"--keep=10m"}},
+		`TICKETING_WAIT (--wait) is "10s": must be less than --keep, 10s, or a waiting host would run the job again`:   {"0s", []string{"--keep=10s", "--wait=10s"}},
+		`TICKETING_WAIT (--wait) is "9.5s": must be less than --keep, 9.5s, or a waiting host would run the job again`: {"0s", []string{"--keep=9.5s", "--wait=9.5s"}},
+		`TICKETING_KEEP (--keep) is "10s": must be at most 0s, the server's MAX_HOLD`:                                  {"0s", []string{"--keep=10s"}},
+		`TICKETING_KEEP (--keep) is "10m0s": must be at most 5m0s, the server's MAX_HOLD`:                              {"5m", []string{"--keep=10m"}},
 	} {
 		s := start(t, []string{"MAX_HOLD=" + c.most})
 		args := append([]string{"lock", "k"}, c.flags...)
