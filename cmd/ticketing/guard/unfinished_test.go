@@ -2,6 +2,7 @@ package guard
 
 import (
 	"fmt"
+	"os/exec"
 	"strings"
 	"syscall"
 	"testing"
@@ -306,6 +307,40 @@ func TestAJobIsNotOverWhileAProcessOfAnotherUserRuns(t *testing.T) {
 	input.Close()
 	r.Exits(exitSignal + int(syscall.SIGTERM))
 	wantLocked(t, s, false, "k")
+}
+
+func TestAJobOfRootIsNotOverWhileAProcessOfAnotherUserRuns(t *testing.T) {
+	t.Parallel()
+	need.Tool(t, "setpriv")
+	if out, err := exec.Command("sh", "-c", asOtherUser+"true").CombinedOutput(); err != nil {
+		need.Missing(t, "cannot run a process as another user: %s", out)
+	}
+	s := servertest.Start(t)
+	r := lockUp(t, s, []string{"--keep=10m", "--linger=1h"}, "sh", "-c", "exec "+asOtherUser+"sh -c 'setsid tail -f /dev/null & echo ready'")
+	awaitLongOver(1)
+	r.Signal(syscall.SIGTERM)
+	r.Exits(exitSignal + int(syscall.SIGTERM))
+	wantLocked(t, s, false, "k")
+}
+
+func TestAJobIsOverAfterAWholeSecondWithoutAWorker(t *testing.T) {
+	var e endDetector
+	for range 5 {
+		e.tick(false)
+	}
+	e.tick(true)
+	var idle time.Duration // since the first tick without a worker
+	for ; !e.tick(false); idle += endTick {
+	}
+	if idle != time.Second {
+		t.Errorf("the job is over after %v without a worker, want 1s", idle)
+	}
+}
+
+func TestAFinishedJobIsKeptIfLockIsKilledMuchLater(t *testing.T) {
+	if report := (Report{LongOver: true}); !report.succeeded() {
+		t.Errorf("%+v is no success, so the guard would release the key", report)
+	}
 }
 
 func TestTheLeaseExpiresWhileAWorkerLingers(t *testing.T) {

@@ -131,7 +131,7 @@ func (w *watcher) run() Report {
 				}
 			}
 		case <-w.end.ticks:
-			w.report.LongOver = w.end.tick()
+			w.report.LongOver = w.end.tick(mayHaveWorkers())
 		case <-w.alarm.fired:
 			if bootTime() >= w.nextStepAt {
 				w.step()

@@ -3,6 +3,9 @@
 package guard
 
 import (
+	"os"
+	"strconv"
+	"strings"
 	"syscall"
 	"time"
 
@@ -26,11 +29,26 @@ func hasWorkers() bool {
 	return false
 }
 
-// mayHaveWorkers is hasWorkers, but also counts each descendant that this process cannot signal. sudo can give its
-// command a session of its own, so that does not make it a daemon.
+// mayHaveWorkers is hasWorkers, but also counts each descendant of another user. sudo and su can give their command a
+// session of its own, so that does not make it a daemon.
 func mayHaveWorkers() bool {
 	_, unkillable := descendantNames(nil)
-	return unkillable.exist() || hasWorkers()
+	if unkillable.exist() || hasWorkers() {
+		return true
+	}
+	for entry := range descendants(nil) { // root can signal them all
+		if isOfAnotherUser(entry) {
+			return true
+		}
+	}
+	return false
+}
+
+// isOfAnotherUser compares real user IDs. The owner of the directory in /proc would not do: it is root for ssh-agent.
+func isOfAnotherUser(entry int) bool {
+	status, _ := os.ReadFile("/proc/" + strconv.Itoa(entry) + "/status")
+	_, ids, found := strings.Cut(string(status), "\nUid:\t")
+	return found && !strings.HasPrefix(ids, strconv.Itoa(os.Getuid())+"\t")
 }
 
 func (d descendant) isWorker(entry int) bool {
@@ -62,9 +80,9 @@ const (
 // start begins to poll. CMD must have exited.
 func (e *endDetector) start() { e.ticks = time.Tick(endTick) }
 
-// tick looks for workers. It returns true once, when there has been none for a second.
-func (e *endDetector) tick() (isOver bool) {
-	if mayHaveWorkers() {
+// tick returns true once, when there has been no worker for a second.
+func (e *endDetector) tick(hasWorker bool) (isOver bool) {
+	if hasWorker {
 		e.idleTicks = 0
 		return false
 	}
