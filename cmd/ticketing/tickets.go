@@ -44,7 +44,7 @@ func (f *attemptFlags) acquireInTurn(ctx context.Context, cl *client.Client, key
 	return all, nil
 }
 
-// waitUntil is a wait that survives outages. The client rounds it up to seconds.
+// waitUntil is a wait that survives outages.
 func waitUntil(deadline time.Time) client.Option {
 	return client.LongWait(max(0, time.Until(deadline)))
 }

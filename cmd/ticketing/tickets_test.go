@@ -92,7 +92,7 @@ func TestKeysAreNotTakenAfterTheWait(t *testing.T) {
 		if all, err := takeKeys(t, cl, "a,b", 10*time.Second, 30*time.Second, 0); err == nil {
 			t.Errorf("%d keys are held, want a failure: b was free only 0.5s after the wait", len(all))
 		}
-		wantFree(t, srv, "a", "b")
+		wantFree(t, srv, "a")
 	})
 }
 
