@@ -41,6 +41,7 @@ type request struct {
 	// Protocol extensions. An acquire with Keys locks them together.
 	Name     string  `json:"name,omitempty"` // open, acquire, hold, job
 	Limit    *int    `json:"limit,omitempty"`
+	Slots    *int    `json:"slots,omitempty"`
 	Shared   bool    `json:"shared,omitempty"`
 	LongWait seconds `json:"long_wait,omitempty"`
 
@@ -53,7 +54,7 @@ type request struct {
 
 	Interval *seconds `json:"interval,omitempty"` // job: the time between two calls of a candidate's work
 
-	Ticket int    `json:"ticket,omitempty"` // release, held: the id of the acquire
+	Ticket int    `json:"ticket,omitempty"` // release, held, slot: the id of the acquire
 	Token  string `json:"token,omitempty"`  // release by key and token
 	Call   int    `json:"call,omitempty"`   // cancel, status, close_candidate: the id of the call
 }
@@ -67,6 +68,7 @@ type report struct {
 	Reason  string `json:"reason"` // not_granted: timeout, busy or not_held
 	Token   string `json:"token"`  // granted: a decimal number
 	Message string `json:"message"`
+	Slot    int    `json:"slot"` // slot
 
 	Confirmed  *bool `json:"confirmed"`  // released: the server confirmed the release
 	Extensions bool  `json:"extensions"` // open: the client supports the protocol extensions
@@ -76,6 +78,7 @@ type report struct {
 	Jobs        bool     `json:"jobs"`        // the driver has the requests job and step
 	Differences []string `json:"differences"` // permitted deviations from the rules for jobs (client-rules.md §9.8)
 	Candidates  bool     `json:"candidates"`  // a job may have the form candidate
+	Slots       bool     `json:"slots"`       // the client has slots, and the driver the request and the step slot
 	FirstDial   bool     `json:"first_dial"`  // the client's first dial has a short limit (client-rules.md §4)
 
 	Certificates        bool `json:"certificates"`         // open takes a client certificate, and the client follows its renewals

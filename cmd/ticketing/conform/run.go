@@ -57,6 +57,8 @@ func Cases() []Case {
 		firstDialCases,
 		raiseCases,
 		unfinishedCases,
+		slotCases,
+		shortWaitCases,
 	)
 	for i := range all {
 		all[i].Number = i + 1

@@ -39,6 +39,7 @@ var holdKinds = []holdKind{
 	{keys: []string{"kept"}, holders: 1, keep: true},
 	{keys: []string{"a", "b", "c", "d", "e"}, holders: 1},
 	{keys: []string{"pool"}, holders: 2, options: []client.Option{client.Limit(2)}},
+	{keys: []string{"slots"}, holders: 3, options: []client.Option{client.Slots(3)}},
 	{keys: []string{"read"}, holders: 3, options: []client.Option{client.Shared()}},
 }
 

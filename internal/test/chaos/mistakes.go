@@ -124,6 +124,10 @@ var mistakes = []mistake{
 	},
 
 	{
+		Name: "one server: a taken slot is granted again", Single: true,
+		Edits: []edit{{"shard/slots.go", "taken[slot] = true", "taken[slot] = false"}},
+	},
+	{
 		Name: "one server: any token releases", Single: true,
 		Edits: []edit{{"shard/release.go", "case e.token == token && ", "case "}},
 	},

@@ -12,7 +12,7 @@ import (
 	"ticketing.example/internal/test/chaos/history"
 )
 
-// This file has the workers' operations that mix plain locks, key sets, semaphores and read locks on the same
+// This file has the workers' operations that mix plain locks, key sets, semaphores, slots and read locks on the same
 // few keys.
 
 const (
@@ -35,7 +35,9 @@ func (w *worker) drawMixed(first, of int) history.Op {
 
 // mixed takes any kind of hold. It extends some, and keeps a few beyond their first lease.
 func (w *worker) mixed(ctx context.Context) {
-	t := w.attempt(ctx, w.drawMixed(w.random.IntN(mixedKeys), mixedKeys))
+	acquire := w.drawMixed(w.random.IntN(mixedKeys), mixedKeys)
+	acquire.Slot = acquire.Limit == 2 && w.random.IntN(4) != 0
+	t := w.attempt(ctx, acquire)
 	if t == nil {
 		return
 	}
@@ -62,6 +64,8 @@ func (w *worker) call(ctx context.Context, op *history.Op) (*client.Ticket, erro
 		return w.client.AcquireSet(ctx, strings.Fields(op.Key), 0, wait, lease)
 	case op.Limit == codec.LimitShared:
 		mode = client.Shared()
+	case op.Slot:
+		mode = client.Slots(int(op.Limit))
 	case op.Limit > 1:
 		mode = client.Limit(int(op.Limit))
 	}

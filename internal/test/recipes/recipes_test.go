@@ -63,6 +63,7 @@ func script(name string) func(context.Context, ...string) error {
 
 var report, migrate, handle = script("./report"), script("./migrate"), script("./handle")
 var callPartner, transfer, edit = script("./call-partner"), script("./transfer"), script("./edit")
+var train = script("./train")
 `
 
 // Each recipe does what it says when it is run exactly as it is printed, against the
@@ -123,6 +124,13 @@ func testRecipes(t *testing.T, way string) {
 			k.together(12)
 			k.wants("begin ", 12)
 			k.atMost(5, "")
+		},
+		"One of several resources": func(t *testing.T, k *kitchen) {
+			k.program("train", "#!/bin/sh\ngpu=gpu-${1:-$CUDA_VISIBLE_DEVICES}\nmkdir $gpu || exit\necho \"begin $gpu\" >> log\nsleep 0.2\nrmdir $gpu\n")
+			k.together(12)
+			if got := len(regexp.MustCompile("(?m)^begin gpu-[0-3]$").FindAllString(k.log(), -1)); got != 12 {
+				t.Errorf("%d jobs have had a GPU of their own, want 12:\n%s", got, k.log())
+			}
 		},
 		"Rate limit": func(t *testing.T, k *kitchen) { k.limitsFailingCalls() },
 		"Read-write lock": func(t *testing.T, k *kitchen) {
@@ -208,7 +216,7 @@ func blocks(section, language string) (all []string) {
 // wholeProgram wraps a Go recipe, which is the body of a function, in a main package.
 func wholeProgram(body string) string {
 	imports := ""
-	for _, pkg := range []string{"errors", "net/http", "time"} {
+	for _, pkg := range []string{"errors", "net/http", "strconv", "time"} {
 		if regexp.MustCompile(`\b` + filepath.Base(pkg) + `\.[A-Z]`).MatchString(body) {
 			imports += fmt.Sprintf("import %q\n", pkg)
 		}
@@ -279,7 +287,7 @@ func newKitchen(t *testing.T, r *recipe, way string) *kitchen {
 		servertest.Until(func() bool { return os.RemoveAll(dir) == nil })
 	})
 	k := &kitchen{t, r, way, dir}
-	for _, name := range []string{"report", "migrate", "scheduler", "call-partner", "transfer", "edit", "handle", "deploy"} {
+	for _, name := range []string{"report", "migrate", "scheduler", "call-partner", "transfer", "edit", "handle", "deploy", "train"} {
 		k.program(name, work)
 	}
 	k.program("start", "#!/bin/sh\necho started >> log\n")

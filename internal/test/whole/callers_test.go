@@ -93,6 +93,7 @@ func (w *world) drawClaim(who string) *claim {
 		c.Key = pick(w, "shared/a shared/b", "shared/b shared/c")
 	case 1:
 		c.Key, c.Limit = "shared/pool", 2
+		c.Slot = !strings.HasSuffix(who, "1") // the others share the permits
 	case 2:
 		c.Key, c.Limit = "shared/c", codec.LimitShared
 	}
@@ -104,6 +105,7 @@ func (c *caller) contend(ctx context.Context, who string) {
 	w := c.w
 	j := job{claim: w.drawClaim(who), wait: pick(w, 0, sec, 5*sec, 60*sec, 600*sec), work: pick(w, 10*ms, 10*ms, sec, w.work)}
 	if w.intn(6) == 0 {
+		j.Slot = false
 		j.Key, j.Limit, j.wait, j.keep = fmt.Sprint("shared/cron", w.intn(4)), 1, 0, pick(w, 20*sec, 20*sec, 100*sec, longestKeep)
 	}
 	ctx, cancel := context.WithCancel(ctx)
@@ -140,6 +142,8 @@ func (j job) options() []client.Option {
 	options := []client.Option{client.Lease(j.lease), client.Wait(j.wait)}
 	if j.Limit == codec.LimitShared {
 		options = append(options, client.Shared())
+	} else if j.Slot {
+		options = append(options, client.Slots(int(j.Limit)))
 	} else if j.Limit > 1 {
 		options = append(options, client.Limit(int(j.Limit)))
 	}

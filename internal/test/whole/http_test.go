@@ -86,6 +86,7 @@ type request struct {
 	Lease  int      `json:"lease_seconds,omitempty"`
 	Wait   int      `json:"wait_seconds,omitempty"`
 	Limit  uint16   `json:"limit,omitempty"`
+	Slots  uint16   `json:"slots,omitempty"`
 	Shared bool     `json:"shared,omitempty"`
 }
 
@@ -135,7 +136,9 @@ func (w *world) httpJob(ctx context.Context, who string) {
 		c = w.newClaim(who, w.newKey("own/"))
 	}
 	body := request{Keys: strings.Fields(c.Key), Lease: int(c.lease / sec), Wait: pick(w, 0, 5, 60), Shared: c.Limit == codec.LimitShared}
-	if !body.Shared && len(body.Keys) == 1 {
+	if c.Slot {
+		body.Slots = c.Limit
+	} else if !body.Shared && len(body.Keys) == 1 {
 		body.Limit = c.Limit
 	}
 	ctx, hangUp := context.WithCancel(ctx)

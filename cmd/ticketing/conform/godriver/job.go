@@ -72,6 +72,8 @@ func (q *request) runStep(ctx context.Context, c *client.Client, t *client.Ticke
 		default:
 		}
 		return r
+	case "slot":
+		return slotOf(t)
 	case "keep":
 		err = t.Keep(context.Background(), duration(q.Keep))
 	case "release":

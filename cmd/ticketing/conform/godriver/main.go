@@ -42,6 +42,7 @@ type request struct {
 	Call       int      `json:"call"`
 	Name       string   `json:"name"`
 	Limit      *int     `json:"limit"`
+	Slots      *int     `json:"slots"`
 	Shared     bool     `json:"shared"`
 	LongWait   float64  `json:"long_wait"`
 	Form       string   `json:"form"`
@@ -58,6 +59,8 @@ type report struct {
 	Reason      string   `json:"reason,omitempty"`
 	Token       string   `json:"token,omitempty"`
 	Message     string   `json:"message,omitempty"`
+	Slot        int      `json:"slot"`
+	Slots       bool     `json:"slots,omitempty"`
 	Confirmed   bool     `json:"confirmed"`
 	Extensions  bool     `json:"extensions,omitempty"`
 	Level       int      `json:"level,omitempty"`
@@ -85,6 +88,7 @@ var capabilities = report{
 	Level:               2,
 	Jobs:                true,
 	Candidates:          true,
+	Slots:               true,
 	Certificates:        true,
 	CertificateFallback: true,
 	FirstDial:           true,
@@ -223,6 +227,8 @@ func (d *driver) call(ctx context.Context, c *client.Client, q *request) report 
 			return failed(err)
 		}
 		return report{Result: "released", Confirmed: true}
+	case q.Do == "slot":
+		return slotOf(ticket)
 	case q.Do == "held" && ticket.Held():
 		return report{Result: "held"}
 	case q.Do == "held":
@@ -272,6 +278,9 @@ func (q *request) options() []client.Option {
 	if q.Limit != nil {
 		options = append(options, client.Limit(*q.Limit))
 	}
+	if q.Slots != nil {
+		options = append(options, client.Slots(*q.Slots))
+	}
 	if q.Name != "" {
 		options = append(options, client.Name(q.Name))
 	}
@@ -285,6 +294,15 @@ func (q *request) options() []client.Option {
 		options = append(options, client.LongWait(duration(q.LongWait)))
 	}
 	return options
+}
+
+func slotOf(t *client.Ticket) (r report) {
+	defer func() {
+		if refusal := recover(); refusal != nil {
+			r = report{Result: "not_executed", Message: fmt.Sprint(refusal)}
+		}
+	}()
+	return report{Result: "ok", Slot: t.Slot()}
 }
 
 func duration(seconds float64) time.Duration { return time.Duration(seconds * float64(time.Second)) }

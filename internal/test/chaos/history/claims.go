@@ -11,6 +11,7 @@ import (
 type Claim struct {
 	Key      string // a set has spaces between its keys
 	Limit    uint16 // the holder limit, as in the protocol
+	Slot     bool   // the caller has asked for a slot
 	Token    uint64
 	From, To Instant  // the interval in which the caller could rely on the lock
 	Denied   bool     // the caller was told "not held" within that interval
@@ -36,6 +37,10 @@ func Claims(claims []*Claim) (all []Violation) {
 			holders := append(slices.DeleteFunc(open[key], func(h *Claim) bool { return h.To <= c.From }), c)
 			if open[key] = holders; len(holders) > int(c.Limit) || holders[0].Limit != c.Limit {
 				all = append(all, newViolation("claims", nil, "%q had conflicting holders: %v", key, holders))
+			}
+			sharesSlot := func(h *Claim) bool { return h != c && h.Slot && isSameSlot(h.Token, c.Token, c.Limit) }
+			if c.Slot && slices.ContainsFunc(holders, sharesSlot) {
+				all = append(all, newViolation("slots", nil, "a slot of %q had two holders: %v", key, holders))
 			}
 		}
 	}

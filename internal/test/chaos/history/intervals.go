@@ -4,7 +4,7 @@ import "slices"
 
 // Intervals checks mutual exclusion. A client holds a key from the grant's reply until it
 // sends the release, or until the lease may have expired. Holds of one key must not overlap,
-// unless they have the same limit and stay within it.
+// unless they have the same limit and stay within it. Two of them must not have one slot.
 //
 // A client counts its lease from the reply, so it overestimates the lease by the reply's
 // transit time. [Lateness] measures that excess, which only a fencing token covers. It is no
@@ -41,6 +41,11 @@ func overlaps(ops []*Op, b Bounds) (all []Violation) {
 	var open []hold
 	for _, c := range holds {
 		open = append(slices.DeleteFunc(open, func(h hold) bool { return h.to <= c.from }), c)
+		for _, h := range open[:len(open)-1] {
+			if h.grant.Slot && c.grant.Slot && isSameSlot(h.grant.Token, c.grant.Token, c.grant.Limit) {
+				all = append(all, newViolation("slots", []*Op{h.grant, c.grant}, "a slot of %q had two holders at %.6f", c.grant.Key, seconds(c.from)))
+			}
+		}
 		a := open[0]
 		if len(open) == 1 || a.grant.Limit == c.grant.Limit && len(open) <= int(c.grant.Limit) {
 			continue
@@ -56,6 +61,8 @@ func overlaps(ops []*Op, b Bounds) (all []Violation) {
 	}
 	return all
 }
+
+func isSameSlot(a, b uint64, slots uint16) bool { return a%uint64(slots) == b%uint64(slots) }
 
 // firstReleases returns each token's earliest release that may have been executed.
 func firstReleases(ops []*Op) map[uint64]*Op {

@@ -7,6 +7,7 @@ import (
 
 func TestMixedHistories(t *testing.T) {
 	share := func(limit uint16, token uint64) Op { o := granted(token, 0, 10); o.Limit = limit; return o }
+	slot := func(token uint64) Op { o := share(2, token); o.Slot = true; return o }
 	placed := func(place int, token uint64) Op { o := share(2, token); o.Place = place; return o }
 	extend := func(o Outcome) Op {
 		return Op{Kind: Extend, Key: "k", Token: 1, Lease: 3, Outcome: o, Call: at(20), Return: at(30)}
@@ -17,6 +18,9 @@ func TestMixedHistories(t *testing.T) {
 		ops  []Op
 	}{
 		"two of two":             {"", []Op{share(2, 1), share(2, 2)}},
+		"two slots":              {"", []Op{slot(1), slot(2)}},
+		"one slot twice":         {"slots", []Op{slot(1), slot(3)}},
+		"a slot and a permit":    {"", []Op{slot(1), share(2, 3)}},
 		"three of two":           {"intervals", []Op{share(2, 1), share(2, 2), share(2, 3)}},
 		"a reader and a writer":  {"intervals", []Op{share(1, 1), share(65535, 2)}},
 		"a key of a set":         {"intervals", []Op{set, granted(2, 20, 30)}},

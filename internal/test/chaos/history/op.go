@@ -66,6 +66,7 @@ type Op struct {
 	Kind     Kind
 	Key      string // a set has spaces between its keys
 	Limit    uint16 // an acquire's holder limit, as in the protocol; 0 means exclusive
+	Slot     bool   // the acquire asks for a slot
 	Place    int    // an acquire's position in a pipelined write, from 1; 0 if sent alone
 	Token    uint64 // the token granted, released or extended; otherwise 0
 	Wait     uint8  // seconds
@@ -100,6 +101,9 @@ func (o *Op) String() string {
 		fmt.Fprintf(&b, "acquire %q wait %d lease %d: %v", o.Key, o.Wait, o.Lease, o.Outcome)
 		if o.Limit > 1 {
 			fmt.Fprintf(&b, " limit %d", o.Limit)
+		}
+		if o.Slot {
+			b.WriteString(" with a slot")
 		}
 		if o.Outcome == Granted {
 			fmt.Fprintf(&b, " token %d until %.6f", o.Token, seconds(o.Ends))
