@@ -125,7 +125,7 @@ func TestGoClientKeepsOtherFiles(t *testing.T) {
 
 // A workspace of the caller's must not matter, and a run that fails must leave the earlier copy whole.
 func TestGoClientReplacesAnEarlierCopy(t *testing.T) {
-	output(t, exec.Command("sh", "-exc", `mkdir "$0/bin"; printf 'go 1.26.0\n' >"$0/go.work"
+	output(t, exec.Command("sh", "-exc", `mkdir "$0/bin"; printf 'go 1.27.0\n' >"$0/go.work"
 		./go-client.sh "$0/copy"
 		touch "$0/copy/client/removed.go"
 		ln -s /bin/false "$0/bin/go"

@@ -8,7 +8,7 @@ cd "$(dirname "$0")/.."
 [ -d .git ] || { echo "run this in a clone: without it, or in a worktree, Go finds no version" >&2; exit 1; }
 
 # The standard library is linked in, so its advisories are ours. go.mod has the oldest Go that works.
-patched=go1.26.8
+patched=go1.27.5
 toolchain=$(go env GOVERSION)
 [ "$(printf '%s\n' $patched "$toolchain" | sort -V | head -n 1)" = $patched ] ||
 	{ echo "a release needs $patched or newer for its security fixes, and this is $toolchain: set GOTOOLCHAIN=$patched" >&2; exit 1; }

@@ -6,8 +6,8 @@ unset CDPATH
 root=$(cd "$(dirname "$0")/.." && pwd)
 dir=${1:?usage: go-client.sh DIR}
 
-# The oldest Go that builds the client, which uses errors.AsType. A test checks that it suffices.
-oldest=1.26.0
+# The oldest Go that the client supports. A test checks that it suffices.
+oldest=1.27.0
 mark="// A copy of the Ticketing client, which make go-client replaces."
 
 if [ -n "$(ls -A "$dir" 2>/dev/null)" ]; then

@@ -1,7 +1,7 @@
 // The linters of make vet, cross and vulnerabilities. They have a module of their own, so that programs that import the client do not depend on them.
 module ticketing.example/release/lint
 
-go 1.26.4
+go 1.27.0
 
 tool (
 	github.com/rhysd/actionlint/cmd/actionlint

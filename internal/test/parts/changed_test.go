@@ -19,7 +19,7 @@ const smallProject = `
 	cp "$SCRIPT" .ci/changed
 	printf '#!/bin/sh\n. clients/$1/$2' >clients/check.sh && chmod +x clients/check.sh
 	echo 'echo linted' >clients/python/lint
-	printf 'module small\ngo 1.26' >go.mod
+	printf 'module small\ngo 1.27' >go.mod
 	printf 'package api\nimport _ "embed"\n//go:embed spec.json\nvar spec string' >api/api.go
 	echo 'package slow; const page = "cron.md"' >slow/cron_test.go
 	echo {} >api/spec.json
