@@ -15,14 +15,12 @@ import warnings
 import weakref
 from concurrent.futures import ProcessPoolExecutor
 from functools import cache
-from typing import Any, TypeVar, cast
+from typing import Any, cast
 from unittest import mock
 
 from ticketing import AsyncClient, Client, WaitTimeoutError
 
 from .server import Server
-
-_Client = TypeVar("_Client", Client, AsyncClient)
 
 server: Server
 
@@ -36,8 +34,8 @@ def tearDownModule() -> None:
     server.stop()
 
 
-def unpickled(kind: type[_Client]) -> _Client:
-    return cast(_Client, pickle.loads(pickle.dumps(kind(server.address))))
+def unpickled[C: (Client, AsyncClient)](kind: type[C]) -> C:
+    return cast(C, pickle.loads(pickle.dumps(kind(server.address))))
 
 
 def start_worker() -> None:

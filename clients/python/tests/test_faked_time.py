@@ -87,7 +87,7 @@ class LoopTest(unittest.IsolatedAsyncioTestCase):
                         await asyncio.sleep(then)
 
     async def test_data_may_be_a_bytearray(self) -> None:
-        """The proactor loop of Python 3.11 on Windows passes one."""
+        """The proactor loop on Windows passes one."""
         loop = asyncio.get_running_loop()
         connect = loop.create_connection
 

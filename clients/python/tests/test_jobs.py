@@ -320,7 +320,7 @@ class AsyncioTest(unittest.IsolatedAsyncioTestCase):
         await task
 
     async def test_a_loss_inside_a_generator_is_logged_and_raised(self) -> None:
-        async def rows() -> AsyncGenerator[AsyncTicket, None]:
+        async def rows() -> AsyncGenerator[AsyncTicket]:
             async with self.client.hold("generator", lease=3) as ticket:
                 yield ticket
 

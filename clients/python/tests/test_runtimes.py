@@ -61,19 +61,6 @@ with client, client.hold(key) as ticket:
 assert ticket.release_confirmed
 """)
 
-    @unittest.skipIf(sys.version_info >= (3, 14), "CPython hangs in a child that is forked inside a running event loop")
-    def test_a_child_of_an_event_loop_does_not_release(self) -> None:
-        for fork in FORKS:
-            self.succeeds(f"""
-async def main():
-    async with async_client, async_client.hold(key) as ticket:
-        if {fork}() == 0:
-            sys.exit(ticket.held)
-        assert os.wait()[1] == 0
-    assert ticket.release_confirmed
-asyncio.run(main())
-""")
-
     def test_a_script_raises_while_its_generators_hold_keys(self) -> None:
         program = """
 def rows(name, own):

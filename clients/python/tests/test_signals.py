@@ -154,7 +154,6 @@ class HandlerTest(unittest.TestCase):
             delegate.assert_called()
 
     def test_the_main_thread_needs_no_new_thread_while_the_interpreter_exits(self) -> None:
-        """Python 3.12.0 to 3.12.2 start none in an atexit function, while daemon threads are still alive."""
         self.set_handler()
         ticket = self.threads.submit(self.client.acquire, "k", budget=0, lease=250).result()
         while self.client._runner._helper is not None:

@@ -10,12 +10,11 @@ A value here is no number, but a formula over unknowns, for which the solver z3 
 from __future__ import annotations
 
 from dataclasses import dataclass, fields, replace
-from typing import TypeAlias
 
 import z3
 
-Condition: TypeAlias = z3.BoolRef | bool
-Number: TypeAlias = z3.ArithRef | int
+type Condition = z3.BoolRef | bool
+type Number = z3.ArithRef | int
 
 # The roles. A deposed leader keeps time as an elected one does, so ELECTED stands for both.
 FOLLOWER, ELECTED, LEADING = range(3)
