@@ -1,6 +1,6 @@
 // Benchmarks the TypeScript client against the mutex of redis-semaphore, on ioredis. run.py starts the servers and
 // runs this program. A pair is one lock and unlock.
-// Each library has its own process: before Node 24, the client's AsyncLocalStorage slows every promise in its process.
+// Each library has its own process, so that neither pays for the other's garbage.
 import { fork } from "node:child_process";
 import { once } from "node:events";
 

@@ -93,7 +93,7 @@ function readFirst(path: string): Buffer {
   const data = Buffer.alloc(MAX_SECRET_FILE + 1);
   const fd = openSync(path, "r");
   try {
-    for (let size = 0; ; ) {
+    for (let size = 0; ;) {
       const more = readSync(fd, data, size, data.length - size, null);
       size += more;
       if (more === 0 || size === data.length) return checkSize(path, data.subarray(0, size));

@@ -210,7 +210,7 @@ async function job(request: Request): Promise<Report> {
   const work = async (ticket: Ticket) => {
     const { signal } = ticket;
     tickets.set(request.id, ticket);
-    for (run++; ; ) {
+    for (run++; ;) {
       const step = (await next.next()).value as Request;
       const told = signal.aborted;
       if (step.step === "return") return;

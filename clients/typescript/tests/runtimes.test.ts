@@ -93,7 +93,7 @@ test("TLS names the server and sends without delay", async (t) => {
 });
 
 test("the package loads from CommonJS", () => {
-  const flags = ["--no-experimental-require-module"].filter((flag) => process.allowedNodeEnvironmentFlags.has(flag));
+  const flags = ["--no-require-module"]; // as in Jest, which has a loader of its own
   const script = `new (require("ticketing-client").Client)("${server.address}").hold("cjs", (t) => console.log(t.key))`;
   const cwd = new URL("clients/typescript", root);
   assert.equal(execFileSync(process.execPath, [...flags, "-e", script], { cwd, encoding: "utf8" }), "cjs\n");

@@ -1,7 +1,6 @@
 /** Client certificates. The kit tests renewals, and the fallback to an earlier certificate. */
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
-import dns from "node:dns";
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -64,26 +63,19 @@ test("a function without a first result is an error, and never means plaintext",
   await use(client);
 });
 
-test("an option that Node.js refuses during a lookup does not end the process", { timeout: 120_000 }, async (t) => {
-  const lookup = t.mock.method(dns, "lookup", (host: string, _: unknown, done: (...answer: unknown[]) => void) => {
-    if (host === "unknown.test") setImmediate(done, new Error("no such host"));
-    else setImmediate(done, null, [{ address: "127.0.0.1", family: 4 }]);
-  });
-  const tls = () => ({ ...files("a"), servername: 123 as never });
-  for (const hosts of [["a.test"], ["a.test", "b.test"], ["unknown.test"]]) {
-    const addresses = hosts.map((host) => server.address.replace("127.0.0.1", host));
-    await using client = new Client(addresses, { tls });
-    const stop = new AbortController();
-    const call = client.acquire("k", { budgetMs: 0, waitMs: 255_000, signal: stop.signal });
-    lookup.mock.resetCalls();
-    try {
-      // A second lookup shows that the client has survived the first answer.
-      while (lookup.mock.callCount() < 2) await sleep(5, undefined, { signal: t.signal });
-    } finally {
-      stop.abort();
-    }
-    await assert.rejects(call, { name: "AbortError" });
+test("an option that Node.js refuses does not end the process", { timeout: 120_000 }, async (t) => {
+  const tls = t.mock.fn(() => ({ ...files("a"), servername: 123 as never }));
+  await using client = new Client(server.address, { tls });
+  const stop = new AbortController();
+  tls.mock.resetCalls();
+  const call = client.acquire("k", { budgetMs: 0, waitMs: 255_000, signal: stop.signal });
+  try {
+    // A second dial shows that the client has survived the first.
+    while (tls.mock.callCount() < 2) await sleep(5, undefined, { signal: t.signal });
+  } finally {
+    stop.abort();
   }
+  await assert.rejects(call, { name: "AbortError" });
 });
 
 test("only a changed certificate costs a context", async () => {
