@@ -23,7 +23,7 @@
     <dependency>
       <groupId>net.javacrumbs.shedlock</groupId>
       <artifactId>shedlock-core</artifactId>
-      <version>7.10.1</version>
+      <version>7.12.0</version>
     </dependency>
     <dependency>
       <groupId>example.ticketing</groupId>
@@ -42,7 +42,7 @@
     <dependency>
       <groupId>org.springframework.integration</groupId>
       <artifactId>spring-integration-core</artifactId>
-      <version>7.0.0</version>
+      <version>7.2.1</version>
       <scope>test</scope>
     </dependency>
   </dependencies>

@@ -72,8 +72,6 @@ final class JvmExit {
       return false;
     } catch (IllegalStateException shuttingDown) {
       return true;
-    } catch (SecurityException unknown) {
-      return false;
     }
   }
 

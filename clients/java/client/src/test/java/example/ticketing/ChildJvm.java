@@ -2,7 +2,6 @@ package example.ticketing;
 
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertTrue;
-import static org.junit.jupiter.api.Assumptions.assumeTrue;
 
 import java.nio.file.Files;
 import java.nio.file.Path;
@@ -15,15 +14,6 @@ final class ChildJvm {
   static final String JAVA = Path.of(System.getProperty("java.home"), "bin", "java").toString();
 
   private ChildJvm() {}
-
-  /** Returns this JVM's command if it is Java 25 or later, or else java25 from make deps. */
-  static String findJava25() throws Exception {
-    if (Runtime.version().feature() >= 25) {
-      return JAVA;
-    }
-    assumeTrue(new ProcessBuilder("sh", "-c", "command -v java25").start().waitFor() == 0, "java25 is not installed");
-    return "java25";
-  }
 
   /** Runs main with the server's address and the scenario as arguments. It must exit with 0. */
   static void run(List<String> javaAndFlags, Class<?> main, Server server, Enum<?> scenario, Path dir)

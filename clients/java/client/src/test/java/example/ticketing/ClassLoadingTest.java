@@ -31,7 +31,7 @@ class ClassLoadingTest {
   @Test
   @EnabledOnOs(OS.LINUX)
   void aTracingAgentSearchesNoJarUnderTheEnginesLock(@TempDir Path dir) throws Exception {
-    List<String> java = List.of(ChildJvm.findJava25(), "-javaagent:target/dependency/opentelemetry-javaagent.jar",
+    List<String> java = List.of(ChildJvm.JAVA, "-javaagent:target/dependency/opentelemetry-javaagent.jar",
         "-Dotel.traces.exporter=none", "-Dotel.metrics.exporter=none", "-Dotel.logs.exporter=none");
     ChildJvm.run(java, ClassLoadingTest.class, List.of(), dir);
   }
@@ -85,7 +85,7 @@ class ClassLoadingTest {
     }
 
     private void noteIfLate(String name) {
-      long[] self = {Thread.currentThread().getId()};
+      long[] self = {Thread.currentThread().threadId()};
       ThreadInfo thread = ManagementFactory.getThreadMXBean().getThreadInfo(self, true, false)[0];
       if (Stream.of(thread.getLockedMonitors()).map(MonitorInfo::getLockedStackFrame)
           .anyMatch(frame -> frame != null && frame.getClassName().equals(Engine.class.getName()))) {

@@ -61,7 +61,7 @@ public final class LockScenarios {
         Executor executor = switch (threads) {
           case "platform" -> body -> Threads.create("test", body).start();
           case "pool" -> ForkJoinPool.commonPool();
-          default -> (Executor) Executors.class.getMethod("newVirtualThreadPerTaskExecutor").invoke(null);
+          default -> Executors.newVirtualThreadPerTaskExecutor();
         };
         new LockScenarios(client, executor).runAll();
         if (threads.equals("virtual")) { // an interrupt would close the socket that all threads share

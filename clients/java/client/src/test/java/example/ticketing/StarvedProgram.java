@@ -251,9 +251,8 @@ final class StarvedProgram {
     engine.close();
   }
 
-  @SuppressWarnings("deprecation") // Java 17 lacks threadId
   private static long countCreatedThreads() {
-    return new Thread().getId();
+    return new Thread().threadId();
   }
 
   private void overflowStack() throws Exception {
@@ -264,7 +263,7 @@ final class StarvedProgram {
       holdAtEachDepth(keys);
       return null;
     });
-    if (Threads.isVirtual()) {
+    if (Thread.currentThread().isVirtual()) {
       Task.startVirtual(Executors.callable(deep));
     } else {
       Thread thread = new Thread(null, deep, "deep", 256 << 10);

@@ -21,15 +21,8 @@ final class Task<T> extends FutureTask<T> {
     thread.start();
   }
 
-  /** Needs Java 21. It uses reflection, because the tests compile for Java 17. */
   static <T> Task<T> startVirtual(Callable<T> body) {
-    try {
-      Object builder = Thread.class.getMethod("ofVirtual").invoke(null);
-      Object factory = Class.forName("java.lang.Thread$Builder").getMethod("factory").invoke(builder);
-      return new Task<>(body, (ThreadFactory) factory);
-    } catch (ReflectiveOperationException e) {
-      throw new AssertionError("this JVM has no virtual threads", e);
-    }
+    return new Task<>(body, Thread.ofVirtual().factory());
   }
 
   Throwable failure() {

@@ -13,13 +13,12 @@ import org.junit.jupiter.api.Test;
 /** The timer rests when it can, and its retries repeat no report. */
 class TimerTest extends Rig {
   @Test
-  @SuppressWarnings("deprecation") // Java 17 lacks threadId
   void anIdleClientDoesNotTick() throws Exception {
     Set<Thread> earlier = Thread.getAllStackTraces().keySet();
     client.hold("k").close();
     long timer = Thread.getAllStackTraces().keySet().stream()
         .filter(thread -> thread.getName().equals("ticketing-timer") && !earlier.contains(thread))
-        .findAny().orElseThrow().getId();
+        .findAny().orElseThrow().threadId();
     Server.until(() -> {
       long before = countWaits(timer);
       Threads.backOff(20 * Engine.TICK);

@@ -15,7 +15,7 @@ class VirtualThreadsTest extends Rig {
   @ParameterizedTest
   @EnumSource
   void renewalsAndReportsWaitForNoVirtualThread(BusyProgram.Scenario scenario, @TempDir Path dir) throws Exception {
-    List<String> java = List.of(ChildJvm.findJava25(), "--add-opens=java.base/java.lang.ref=ALL-UNNAMED",
+    List<String> java = List.of(ChildJvm.JAVA, "--add-opens=java.base/java.lang.ref=ALL-UNNAMED",
         "--add-opens=java.base/jdk.internal.ref=ALL-UNNAMED");
     ChildJvm.run(java, BusyProgram.class, server, scenario, dir);
   }
@@ -23,7 +23,7 @@ class VirtualThreadsTest extends Rig {
   @ParameterizedTest
   @EnumSource(names = {"CLOSE_ON_FULL_HEAP", "UNLOCK_ON_FULL_HEAP", "KEEP_ON_FULL_HEAP", "FULL_STACK"})
   void aVirtualThreadRecoversFromAShortage(StarvedProgram.Scenario scenario, @TempDir Path dir) throws Exception {
-    List<String> java = new ArrayList<>(List.of(ChildJvm.findJava25(), "-Dvirtual=true"));
+    List<String> java = new ArrayList<>(List.of(ChildJvm.JAVA, "-Dvirtual=true"));
     java.addAll(Shortage.JVM_FLAGS);
     java.add("-Xss256k"); // the stack of a waiting virtual thread must fit into the heap
     ChildJvm.run(java, StarvedProgram.class, server, scenario, dir);
