@@ -31,8 +31,8 @@ func TestCrate(t *testing.T) {
 	t.Parallel()
 	version, _ := exec.Command(need.Tool(t, "cargo"), "--version").Output()
 	var minor int
-	if _, err := fmt.Sscanf(string(version), "cargo 1.%d", &minor); err != nil || minor < 90 {
-		need.Missing(t, "Rust 1.90 or newer is not installed")
+	if _, err := fmt.Sscanf(string(version), "cargo 1.%d", &minor); err != nil || minor < 100 {
+		need.Missing(t, "Rust 1.100 or newer is not installed")
 	}
 	readFile(t, crateDir+"src/main.rs") // a change invalidates the cached result
 	// Like the Makefile's compilers. With the default of nice, it would get almost no CPU beside other tests.
