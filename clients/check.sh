@@ -71,8 +71,8 @@ client=$1 only=${2:-}
 [[ $only =~ ^(lint|mild-faults)?$ ]] || { echo "the second argument is $only, must be lint, mild-faults or absent" >&2; exit 2; }
 case $client in
 python)
-	python3 -c 'import sys; sys.exit(sys.version_info < (3, 10))' 2>/dev/null ||
-		skip "the Python client: Python 3.10 or newer is not installed"
+	python3 -c 'import sys; sys.exit(sys.version_info < (3, 15))' 2>/dev/null ||
+		skip "the Python client: Python 3.15 or newer is not installed"
 	tools=$root/bin/python-tools
 	# The tools do not run after the repository has moved, or with another version of Python.
 	if ! cmp -s tools.txt "$tools/tools.txt" || ! "$tools/bin/mypy" --version >/dev/null 2>&1; then
@@ -114,8 +114,8 @@ python)
 	wait $shortages
 	;;
 typescript)
-	[ "$(node --version 2>/dev/null | sed 's/^v\([0-9]*\).*/\1/')" -ge 20 ] 2>/dev/null ||
-		skip "the TypeScript client: Node 20 or newer is not installed"
+	[ "$(node --version 2>/dev/null | sed 's/^v\([0-9]*\).*/\1/')" -ge 26 ] 2>/dev/null ||
+		skip "the TypeScript client: Node.js 26 or newer is not installed"
 	for package in . tests/fake-timers; do
 		if ! cmp -s $package/package-lock.json $package/node_modules/.installed; then
 			npm ci --prefix $package --ignore-scripts --no-audit --no-fund --loglevel=error &&
@@ -141,8 +141,8 @@ typescript)
 	wait $failover
 	;;
 java)
-	command -v mvn >/dev/null && javac --release 17 --version >/dev/null 2>&1 ||
-		skip "the Java client: Maven, or a JDK 17 or newer, is not installed"
+	command -v mvn >/dev/null && javac --release 25 --version >/dev/null 2>&1 ||
+		skip "the Java client: Maven 3.10, or a JDK 25 or newer, is not installed"
 	quick=(-XX:TieredStopAtLevel=1 -XX:+UseSerialGC) # short runs need half the CPU time with these
 	lint run lint maven -Pcompare checkstyle:check test-compile
 	checks=(-Pcompare)
@@ -155,16 +155,14 @@ java)
 		drive mild TestMildFaults "${driver[@]}"
 		exit
 	fi
-	command -v java25 >/dev/null || javac --release 25 --version >/dev/null 2>&1 ||
-		"$root/.ci/skip" "the Java client on virtual threads: java25 is not installed"
 	failover "${driver[@]}" &
 	failover=$!
 	run conform "$TICKETING" conform -- "${driver[@]}"
 	wait $failover
 	;;
 rust)
-	[ "$(cargo --version 2>/dev/null | cut -d. -f2)" -ge 90 ] 2>/dev/null && cargo clippy --version >/dev/null && cargo fmt --version >/dev/null ||
-		skip "the Rust program: Rust 1.90 or newer, with clippy and rustfmt, is not installed"
+	[ "$(cargo --version 2>/dev/null | cut -d. -f2)" -ge 100 ] 2>/dev/null && cargo clippy --version >/dev/null && cargo fmt --version >/dev/null ||
+		skip "the Rust program: Rust 1.100 or newer, with clippy and rustfmt, is not installed"
 	run format cargo fmt --check
 	run clippy nice -n 4 cargo clippy --locked --all-targets -- -D warnings
 	;;

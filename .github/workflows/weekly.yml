@@ -18,6 +18,9 @@ jobs:
       - uses: actions/checkout@v6
       - uses: actions/setup-go@v6
         with:
-          go-version: 1.26.x
+          go-version: 1.27.x
           check-latest: true
+      - uses: actions/setup-python@v6
+        with:
+          python-version: "3.15"
       - run: make ${{ matrix.target }} SIMULATE=20m TABLE=1 TEST_STRICT=1
