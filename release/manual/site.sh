@@ -18,11 +18,11 @@ missing() {
 git ls-files --error-unmatch README.md >/dev/null 2>&1 || missing "Git and a clone, to tell which files belong to it."
 [ "$(mdbook --version 2>/dev/null)" = "mdbook v$mdbook_version" ] ||
 	missing "mdBook $mdbook_version: cargo install --locked mdbook@$mdbook_version, or conda install -c conda-forge mdbook=$mdbook_version"
-python3 -c 'import ensurepip, sys; sys.exit(sys.version_info < (3, 10))' 2>/dev/null ||
-	missing "Python 3.10 or newer, with venv: apt install python3-venv"
-command -v npm >/dev/null || missing "Node 20 or newer, with npm: apt install npm"
-{ command -v mvn && javac --release 17 --version; } >/dev/null 2>&1 ||
-	missing "Maven, and a JDK 17 or newer: apt install maven default-jdk-headless"
+python3 -c 'import ensurepip, sys; sys.exit(sys.version_info < (3, 15))' 2>/dev/null ||
+	missing "Python 3.15 or newer, with venv."
+command -v npm >/dev/null || missing "Node.js 26 or newer, with npm."
+{ command -v mvn && javac --release 25 --version; } >/dev/null 2>&1 ||
+	missing "Maven, and a JDK 25 or newer."
 
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
