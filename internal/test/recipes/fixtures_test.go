@@ -37,7 +37,7 @@ var pageTests = map[string]struct {
 			{"clients/typescript/README.md", "Testing your program", "js"},
 		},
 		file: "report.test.mjs", tool: "npm",
-		install: `npm install --prefix . --prefer-offline --ignore-scripts --no-audit --no-fund typescript@5.9.3`,
+		install: `npm install --prefix . --prefer-offline --ignore-scripts --no-audit --no-fund typescript@7.1.2`,
 		run: `cp -r "$CLONE/clients/typescript/src" . && ` + schedulers["node-cron"].build + ` &&
 			OVERRIDE=$TICKETING_ADDR node --test --test-reporter=tap report.test.mjs | grep -c "has loaded another address" &&
 			node --test --test-reporter=tap report.test.mjs &&

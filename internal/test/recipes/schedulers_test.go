@@ -34,8 +34,8 @@ var schedulers = map[string]scheduler{
 	"node-cron": {
 		language: "js", harness: "cron.mjs", faster: [2]string{"0 3 * * *", "* * * * * *"},
 		tools: []string{"npm"}, client: "typescript/src",
-		install: `npm install --prefix . --prefer-offline --ignore-scripts --no-audit --no-fund node-cron@4.6.0 typescript@5.9.3`,
-		build: `node_modules/.bin/tsc --noCheck --target es2022 --module es2022 --rewriteRelativeImportExtensions \
+		install: `npm install --prefix . --prefer-offline --ignore-scripts --no-audit --no-fund node-cron@4.7.0 typescript@7.1.2`,
+		build: `node_modules/.bin/tsc --noCheck --target es2025 --module esnext --rewriteRelativeImportExtensions \
 			--outDir node_modules/ticketing-client/dist src/*.ts &&
 			cp "$CLONE/clients/typescript/package.json" node_modules/ticketing-client`,
 		run: "node cron.mjs",
