@@ -120,7 +120,7 @@ func nothingFreed(why string, paused bool) error {
 	if paused {
 		why += "; but " + api.ForgottenHolders
 	}
-	return errors.New("keys: nothing is freed: " + why)
+	return errors.New("keys: nothing was freed: " + why)
 }
 
 // holdToFree returns the hold of k that has the token, or for token 0 its only hold. sharedHolds lists the

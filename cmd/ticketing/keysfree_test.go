@@ -93,7 +93,20 @@ func TestFreeInThePausePrintsTheCommandForTheUnknownHolder(t *testing.T) {
 	}
 	wantMatch(t, paste(exitOK), `is now held by next`)
 	waiter.Exits(exitOK)
-	wantMatch(t, paste(exitFailure), `nothing is freed`)
+	wantMatch(t, paste(exitFailure), `nothing was freed`)
+}
+
+func TestFreeOfAnUnknownHolderWithoutAWaiterFails(t *testing.T) {
+	t.Parallel()
+	s := start(t, []string{"STATE_DIR=" + servertest.StateDir(t)})
+	servertest.Run(t, exitOK, "acquire", "forgotten", "--lease=250s", "--addr="+s.Client)
+	s.CrashHost()
+	s = s.Restart()
+	servertest.Run(t, exitNoSession, "acquire", "k", "--wait=1s", "--addr="+s.Client) // leaves the key with an unknown holder
+	stdout, stderr := servertest.StartJob(t, servertest.ClientCommand(s, nil, "keys", "free", "k", "--admin-addr="+s.Admin)).Exits(exitFailure)
+	wantMatch(t, stdout, `^$`)
+	wantMatch(t, stderr, `nothing was freed: no client waits for the key`)
+	wantMatch(t, servertest.Run(t, exitOK, "history", "k", "--admin-addr="+s.Admin), `^events: [01]\n[^\n]*\n(\n.*\n.* timeout .*\n)?$`)
 }
 
 // The keys of a set are on several loops, which hear of the free one after another.

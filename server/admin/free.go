@@ -40,13 +40,8 @@ func (s *Server) handleFree(w http.ResponseWriter, r *http.Request) {
 	}
 	s.withError(err).Warn("operator request to free a key", "key", escapeLabel(body.Key), "holder", holder, "freed", freed,
 		"from", r.RemoteAddr, "name", escapeLabel(lock.Name), "user", lock.User, "set", escapeLabel(strings.Join(lock.Set, " ")))
-	if err == nil && !freed && lock.Reserved {
-		err = errors.New("nothing is freed: the key is reserved by a set that waits for another of its keys; free that one")
-	} else if err == nil && !freed {
-		err = errors.New("nothing is freed: that token does not hold the key any more")
-		if !s.source.PausedUntil().IsZero() {
-			err = fmt.Errorf("%w; but %s", err, api.ForgottenHolders)
-		}
+	if err == nil && !freed {
+		err = errors.New("nothing was freed: " + s.whyNotFreed(ctx, &body))
 	}
 	var answer api.Freed
 	if err == nil && !s.source.PausedUntil().IsZero() {
@@ -61,6 +56,23 @@ func (s *Server) handleFree(w http.ResponseWriter, r *http.Request) {
 		}
 	}
 	s.writeChange(w, answer, err)
+}
+
+// whyNotFreed explains a request that has changed nothing.
+func (s *Server) whyNotFreed(ctx context.Context, request *api.FreeKey) string {
+	now, _, held, _ := s.source.Lock(ctx, request.Key, 0) // after an error, the general reason remains
+	isUnknownHolder := held && now.Granted.IsZero() && now.Token == request.Token
+	switch {
+	case now.Reserved:
+		return "the key is reserved by a set that waits for another of its keys; free that one"
+	case isUnknownHolder && now.Waiters == 0:
+		return "no client waits for the key, and in the pause after a crash it can only go to a waiter; start the client that needs it first"
+	case isUnknownHolder:
+		return "the key's waiters get it once its quota has room"
+	case !s.source.PausedUntil().IsZero():
+		return "that token does not hold the key any more; but " + api.ForgottenHolders
+	}
+	return "that token does not hold the key any more"
 }
 
 // describeFreedKey says what has become of a key of a hold that was freed in the pause after a crash. The key has gone
@@ -81,6 +93,10 @@ func (s *Server) describeFreedKey(ctx context.Context, key string, freed *loop.L
 		result.Outcome = fmt.Sprintf("is now held by %s and %d more", escapeLabel(holder), now.Holders-1)
 	case isGranted(&now):
 		result.Outcome = fmt.Sprintf("is now held by %s, with the token %d", escapeLabel(holder), now.Token)
+	case now.Token == freed.Token && now.Waiters > 0: // the unknown holder itself was freed
+		result.Outcome = "goes to its first waiter once its quota has room"
+	case now.Token == freed.Token:
+		result.Outcome = "has no known holder or waiter now, and stays locked until the pause is over"
 	default:
 		when := "its first waiter then gets it"
 		if now.Waiters == 0 {
