@@ -2,6 +2,8 @@ package admin
 
 import (
 	"context"
+	"iter"
+	"maps"
 	"slices"
 	"time"
 
@@ -41,58 +43,82 @@ func (s *Server) processOf(connection uint32) processID {
 	return processID{connection: c.Number}
 }
 
-type queuedWait struct {
-	key       string
-	since     time.Time
-	connected time.Time // when the waiter's connection was opened
-}
-
-// canDelay reports whether the wait can be why its process still has hold. If not, another thread is waiting.
-func (w queuedWait) canDelay(hold *loop.Lock) bool {
-	if w.key == string(hold.Key) {
-		return false
-	}
-	inSet := slices.Contains(hold.Set, w.key)
-	if hold.Reserved {
-		return inSet
-	}
-	// A wait that began before the grant belongs to another thread. But a failover or restart moves Granted forward,
-	// so compare the two only if the waiter's connection is older than the grant.
-	beganEarlier := w.connected.Before(hold.Granted) && hold.Granted.Sub(w.since) > grantTimeSlack
-	return !inSet && !beganEarlier
+// processWaits has the keys that one process waits for.
+//
+// A wait that began before a grant belongs to another thread, so it cannot be why that hold lasts. But a failover or
+// restart moves Granted forward, so that rule holds only if the waiter's connection is older than the grant. Each key
+// thus has a latest grant that its waits can delay.
+type processWaits struct {
+	latestGrant map[string]time.Time
+	keys        []string // by latestGrant, the latest first
 }
 
 // waitsByProcess returns the waits that have lasted minChainWait, except those of standbys in a leader election.
-func (s *Server) waitsByProcess(ctx context.Context, now time.Time) (map[processID][]queuedWait, error) {
-	all := map[processID][]queuedWait{}
+func (s *Server) waitsByProcess(ctx context.Context, now time.Time) (map[processID]processWaits, error) {
+	latestGrants := map[processID]map[string]time.Time{}
 	err := s.source.Waiters(ctx, func(key string, w *loop.Waiting) {
 		if now.Sub(w.Since) < minChainWait || s.groups.Find([]byte(key)).Leader {
 			return
 		}
-		if process := s.processOf(w.Connection); process != (processID{}) {
-			c, _ := s.source.Connection(w.Connection)
-			all[process] = append(all[process], queuedWait{key, w.Since, c.Started})
+		process := s.processOf(w.Connection)
+		if process == (processID{}) {
+			return
 		}
+		if latestGrants[process] == nil {
+			latestGrants[process] = map[string]time.Time{}
+		}
+		c, _ := s.source.Connection(w.Connection)
+		candidates := []time.Time{latestGrants[process][key], c.Started, w.Since.Add(grantTimeSlack)}
+		latestGrants[process][key] = slices.MaxFunc(candidates, time.Time.Compare)
 	})
+	all := make(map[processID]processWaits, len(latestGrants))
+	for process, latest := range latestGrants {
+		keys := slices.SortedFunc(maps.Keys(latest), func(a, b string) int { return latest[b].Compare(latest[a]) })
+		all[process] = processWaits{latest, keys}
+	}
 	return all, err
 }
 
 // keyAwaitedByHolder returns the key that a holder may be waiting for, given the waits of its process. It returns
-// "" if there is none, or more than one.
-func keyAwaitedByHolder(hold *loop.Lock, waits []queuedWait) (key string) {
+// "" if there is none, or more than one. It looks at no more than the hold's own keys and two others.
+func keyAwaitedByHolder(hold *loop.Lock, waits processWaits) (key string) {
 	if hold.Kept || hold.Holders > 1 {
 		return ""
 	}
-	for _, w := range waits {
-		if !w.canDelay(hold) {
+	for candidate := range waits.thatCanDelay(hold) {
+		if candidate == string(hold.Key) {
 			continue
 		}
-		if key != "" && key != w.key {
+		if key != "" {
 			return ""
 		}
-		key = w.key
+		key = candidate
 	}
 	return key
+}
+
+// thatCanDelay yields the awaited keys that can be why the process still has hold: for a reservation those of its set,
+// and for a grant those outside its set.
+func (w processWaits) thatCanDelay(hold *loop.Lock) iter.Seq[string] {
+	return func(yield func(string) bool) {
+		if hold.Reserved {
+			for _, key := range hold.Set {
+				_, isAwaited := w.latestGrant[key]
+				if isAwaited && !yield(key) {
+					return
+				}
+			}
+			return
+		}
+		for _, key := range w.keys {
+			if w.latestGrant[key].Before(hold.Granted) {
+				return
+			}
+			if !slices.Contains(hold.Set, key) && !yield(key) {
+				return
+			}
+		}
+	}
 }
 
 // followChain returns what the process of a hold waits for, and so on, or nil if nothing is known.

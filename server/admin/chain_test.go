@@ -150,3 +150,36 @@ func TestCycleInABrowser(t *testing.T) {
 	url, _ := listen(t, newServerWithWaits(t, loop.Lock{Connection: 1}, chainWait{1, "2", time.Minute}, chainWait{2, "a", time.Minute}))
 	pageShows(t, url+"/#a", `id="chain" class="notice"><li[^>]*>That process also waits for <button[^>]*>2</button>, held for 1 h.* by worker.*>a<.*a possible deadlock`)
 }
+
+// The time per hold must not grow with the size. Each hold of the one process is awaited, and can be delayed by no wait,
+// or by the waits for only one key.
+func BenchmarkDeadlockSearch(b *testing.B) {
+	for _, size := range []int{700, 7000} {
+		for _, shape := range []string{"earlier waits", "one key"} {
+			b.Run(fmt.Sprint(shape, "/", size), func(b *testing.B) {
+				source := chainSource{fakeSource: newFake()}
+				for i := range size {
+					key := fmt.Sprint(i)
+					source.locks = append(source.locks, loop.Lock{Key: []byte(key), Connection: 1, Granted: time.Now().Add(-time.Minute)})
+					if shape == "one key" {
+						source.waits = append(source.waits, chainWait{1, "other", time.Second}, chainWait{2, key, time.Second})
+					} else {
+						source.waits = append(source.waits, chainWait{1, key, time.Hour})
+					}
+				}
+				s := newServer(b, source)
+				for b.Loop() {
+					graph, err := s.newWaitGraph(b.Context(), time.Now())
+					if err != nil {
+						b.Fatal(err)
+					}
+					for i := range source.locks {
+						graph.addHold(&source.locks[i])
+					}
+					graph.cycles()
+				}
+				b.ReportMetric(float64(b.Elapsed().Nanoseconds())/float64(b.N*size), "ns/hold")
+			})
+		}
+	}
+}

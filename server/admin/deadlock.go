@@ -14,7 +14,7 @@ import (
 // that the overview lists a deadlock as soon as a key's chain shows it.
 type waitGraph struct {
 	server  *Server
-	waits   map[processID][]queuedWait
+	waits   map[processID]processWaits
 	awaited map[string]bool     // the keys of waits; no other key can be in a cycle
 	steps   map[string]waitStep // by held key
 }
@@ -32,8 +32,8 @@ func (s *Server) newWaitGraph(ctx context.Context, now time.Time) (*waitGraph, e
 	}
 	g := &waitGraph{server: s, waits: waits, awaited: map[string]bool{}, steps: map[string]waitStep{}}
 	for _, ofProcess := range waits {
-		for _, w := range ofProcess {
-			g.awaited[w.key] = true
+		for _, key := range ofProcess.keys {
+			g.awaited[key] = true
 		}
 	}
 	return g, nil

@@ -163,7 +163,7 @@ func newFake() *fakeSource {
 	return f
 }
 
-func newServer(t *testing.T, source Source) *Server {
+func newServer(t testing.TB, source Source) *Server {
 	t.Helper()
 	s, err := New(Config{
 		Source: source,
@@ -177,7 +177,7 @@ func newServer(t *testing.T, source Source) *Server {
 	return s
 }
 
-type testWriter struct{ t *testing.T }
+type testWriter struct{ t testing.TB }
 
 func (w testWriter) Write(p []byte) (int, error) {
 	w.t.Logf("%s", p)
