@@ -53,6 +53,26 @@ const subjectOf = (row) => row.subject ?? row.querySelector("button")?.value ?? 
 const isInUse = (row) => row.contains(document.activeElement) || getSelection().containsNode(row, true);
 
 /**
+ * Puts the rows into the list in their order. Each child of the list must be one of the rows.
+ *
+ * Invariant of the loop: the rows that it has handled are all before the cursor, and in their final order. So a row that
+ * is inserted at the cursor follows them, and is handled too. When no row is left, the list is in order.
+ *
+ * A row that is in use is not moved if it is already after the cursor: the cursor jumps over it instead. The rows that
+ * the jump passes are then before the cursor, but not handled. Each is moved to the cursor when its turn comes.
+ * @param {HTMLElement} list @param {HTMLElement[]} rows
+ */
+function putInOrder(list, rows) {
+  let cursor = list.firstChild; // null is the end of the list
+  for (const row of rows) {
+    const isAfterCursor = row.isConnected && cursor?.compareDocumentPosition(row) === Node.DOCUMENT_POSITION_FOLLOWING;
+    const stays = row === cursor || (isAfterCursor && isInUse(row));
+    if (stays) cursor = row.nextSibling;
+    else list.insertBefore(row, cursor);
+  }
+}
+
+/**
  * Shows new rows. A row keeps its element while its subject is listed, so that a selection or the focus never passes to
  * another key or holder.
  * @param {string} id @param {HTMLElement[]} rows
@@ -68,13 +88,7 @@ export function replaceRows(id, rows) {
     return shown ?? row;
   });
   for (const row of [...unused.values()].flat()) row.remove();
-
-  let next = list.firstChild; // the rows before it are in order, or are yet to be moved
-  for (const row of patched) {
-    const isAhead = row.isConnected && next?.compareDocumentPosition(row) === Node.DOCUMENT_POSITION_FOLLOWING;
-    if (row === next || (isAhead && isInUse(row))) next = row.nextSibling;
-    else list.insertBefore(row, next);
-  }
+  putInOrder(list, patched);
   if (focused && focused !== document.activeElement) {
     list.tabIndex = -1; // if the row is gone, the keyboard goes on from its list
     (focused.isConnected ? focused : list).focus({ preventScroll: true });
