@@ -36,6 +36,7 @@ type Note struct {
 	Limit      uint16        // above 1 for a shared hold
 	Kept       bool          // left locked by a holder that had finished
 	Short      bool          // noted only because the key is listed in KEY_GROUPS
+	Inherited  bool          // granted before a restart or a failover, so Held may be too short
 	Ending     Ending
 }
 
@@ -50,6 +51,7 @@ func (s *Shard) noteHold(at lease.Instant, i uint32, e *entry, how Ending, short
 	s.observer.Observe(Note{
 		Keys: s.keysOf(e), Name: t.Client.Name(), Connection: s.entries.holders.At(i).connection,
 		At: at, Waited: s.readExtra(e).waited, Held: at.Sub(e.granted), Limit: t.Limit, Kept: t.Kept, Short: short, Ending: how,
+		Inherited: e.token <= s.lastInheritedToken || s.entries.holders.At(i).owner >= lostOwner,
 	})
 }
 

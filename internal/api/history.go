@@ -20,11 +20,16 @@ type Event struct {
 	Ended         string    `json:"ended"`
 	WaitedSeconds float64   `json:"waited_seconds"`
 	HeldSeconds   float64   `json:"held_seconds"`
-	Granted       time.Time `json:"granted,omitzero"` // zero for a timeout or a cancelled wait
-	Kept          bool      `json:"kept,omitempty"`   // only in progress: the work is done, and the key stays locked
+	Granted       time.Time `json:"granted,omitzero"`    // zero for a timeout or a cancelled wait
+	Kept          bool      `json:"kept,omitempty"`      // the work is done, and the keep is in progress or was cut short
+	Inherited     bool      `json:"inherited,omitempty"` // the hold was granted before a restart or a failover
 	Mode
 	SetSize int    `json:"set_size,omitempty"`
 	Node    string `json:"node,omitempty"`
+
+	// The admin endpoint sets these fields for a key with kept runs. HISTORY_LOG does not have them.
+	Outcome string `json:"outcome,omitempty"` // the words to show in place of Ended
+	Unkept  bool   `json:"unkept,omitempty"`  // a success would have been kept
 }
 
 // Coverage says how complete one node's contribution to a response is.
@@ -45,6 +50,9 @@ type Events struct {
 	// Ended is empty.
 	InProgress         []Event `json:"in_progress,omitempty"`
 	MatchingInProgress int     `json:"matching_in_progress,omitempty"`
+
+	Jobs []Job  `json:"jobs,omitempty"` // the listed keys that pass the filters of keys, and have a finished run
+	Runs []Runs `json:"runs,omitempty"` // only between nodes
 }
 
 // Add appends the answer of another node. It neither sorts nor trims the lists.
@@ -54,6 +62,7 @@ func (e *Events) Add(part Events) {
 	e.Coverage = append(e.Coverage, part.Coverage...)
 	e.InProgress = append(e.InProgress, part.InProgress...)
 	e.MatchingInProgress += part.MatchingInProgress
+	e.Runs = append(e.Runs, part.Runs...)
 }
 
 // Top is the answer of /history/top.

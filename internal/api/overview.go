@@ -17,6 +17,7 @@ const (
 	ProblemDeadlock  = "deadlock"
 	ProblemOverdue   = "overdue"
 	ProblemNoLeader  = "no_leader"
+	ProblemNotKept   = "not_kept"
 	ProblemLocksLost = "locks_lost"
 	ProblemWaitsFail = "waits_fail"
 	ProblemBlocked   = "blocked" // last, because it may be an election that KEY_GROUPS does not list
@@ -32,6 +33,8 @@ type Problem struct {
 	Name  string `json:"name,omitempty"`  // the client that was the last to lose the lock, or to time out
 
 	Cycle []string `json:"cycle,omitempty"` // only for deadlock: the first keys that follow Key, as in a Chain
+	Holds []Key    `json:"holds,omitempty"` // only for deadlock: the holds of Key and of Cycle
+	Run   *Event   `json:"run,omitempty"`   // only for not_kept: the latest finished run
 }
 
 // Group has a key group's rule, its current holders, and its totals of the overview's period.
@@ -40,6 +43,8 @@ type Group struct {
 	Wildcard            bool    `json:"wildcard,omitempty"` // the "*" at the end of Prefix stands for any text
 	OverdueAfterSeconds float64 `json:"overdue_after_seconds,omitempty"`
 	Election            bool    `json:"election,omitempty"` // the rule is leader
+	Key                 string  `json:"key,omitempty"`      // set if the entry seems to be a whole key
+	Job                 *Job    `json:"job,omitempty"`      // of Key; nil for an election, and without a history
 
 	Holders int `json:"holders"`
 	Overdue int `json:"overdue"`

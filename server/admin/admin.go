@@ -134,6 +134,7 @@ type Server struct {
 	handler         http.Handler
 	conns           *connlimit.Limiter
 	listing         chan struct{} // a semaphore that admits one /keys listing at a time
+	memberRuns      memberRuns    // guarded by listing
 	timeouts
 	sampler      sampler
 	groupSamples groupSamples

@@ -27,16 +27,24 @@ var errNoHistory = errors.New("no history is recorded: HISTORY is false")
 
 var inProgressMissing = api.Coverage{Error: "the node did not list what is in progress in time"}
 
-// queryMembers sends a GET request to all other members, and returns their responses by name, and the members
-// that failed. It does nothing if r itself came from a member.
+// queryMembers is askMembers for a caller's request. It does nothing if r itself came from a member.
 func queryMembers[T any](s *Server, r *http.Request, path string) (parts map[string]T, missing []api.Coverage) {
-	parts = map[string]T{}
-	if s.cluster == nil || isFromNode(r) {
-		return parts, nil
+	if isFromNode(r) {
+		return nil, nil
 	}
-	status := s.cluster.Status()
 	ctx, cancel := context.WithTimeout(r.Context(), memberTimeout)
 	defer cancel()
+	return askMembers[T](ctx, s, path)
+}
+
+// askMembers sends a GET request to all other members, and returns their responses by name, and the members
+// that failed.
+func askMembers[T any](ctx context.Context, s *Server, path string) (parts map[string]T, missing []api.Coverage) {
+	if s.cluster == nil {
+		return nil, nil
+	}
+	parts = map[string]T{}
+	status := s.cluster.Status()
 	var mu sync.Mutex
 	var wg sync.WaitGroup
 	for _, m := range status.Members {
@@ -59,7 +67,7 @@ func queryMembers[T any](s *Server, r *http.Request, path string) (parts map[str
 		})
 	}
 	wg.Wait()
-	return parts, missing
+	return parts, sortedCoverage(missing)
 }
 
 func sortedCoverage(coverage ...[]api.Coverage) []api.Coverage {
@@ -119,14 +127,28 @@ func (s *Server) handleEvents(w http.ResponseWriter, r *http.Request) {
 	for _, part := range parts {
 		all.Add(part)
 	}
-	ctx, cancel := context.WithTimeout(r.Context(), memberTimeout)
-	defer cancel()
-	if err := s.addInProgress(ctx, &q, &all); err != nil {
-		missing = append(missing, inProgressMissing)
-	}
 	slices.SortStableFunc(all.Events, func(a, b api.Event) int { return b.Time.Compare(a.Time) })
 	all.Events = all.Events[:min(q.Limit, len(all.Events))]
+
+	listed := s.listedKeys(&q)
+	keys := slices.Clone(listed)
+	if q.Key != "" {
+		keys = append(keys, q.Key)
+	}
+	for _, e := range all.Events {
+		keys = append(keys, e.Key)
+	}
+	runs := s.newRunCollector(keys)
+	ctx, cancel := context.WithTimeout(r.Context(), memberTimeout)
+	defer cancel()
+	if err := s.addInProgress(ctx, &q, &all, runs); err != nil {
+		missing = append(missing, inProgressMissing)
+	}
+	all.Runs = append(all.Runs, runs.finish()...)
 	all.Coverage = sortedCoverage(all.Coverage, missing)
+	if !isFromNode(r) {
+		judgeEvents(&all, listed)
+	}
 	writeJSON(w, http.StatusOK, all)
 }
 

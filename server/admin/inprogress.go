@@ -33,8 +33,9 @@ func (s *Server) eachWait(ctx context.Context, q *history.Query, now time.Time, 
 	}))
 }
 
-// addInProgress adds the holds and waits in progress that match: the oldest holds, then the oldest waits.
-func (s *Server) addInProgress(ctx context.Context, q *history.Query, all *api.Events) error {
+// addInProgress adds the holds and waits in progress that match: the oldest holds, then the oldest waits. It also shows
+// the holds to runs.
+func (s *Server) addInProgress(ctx context.Context, q *history.Query, all *api.Events, runs runCollector) error {
 	now := time.Now()
 	sortAndTrim := func() {
 		slices.SortFunc(all.InProgress, func(a, b api.Event) int {
@@ -51,17 +52,22 @@ func (s *Server) addInProgress(ctx context.Context, q *history.Query, all *api.E
 		}
 	}
 	addHold := func(h *loop.Lock) {
-		name := s.holderName(h.Name, h.Connection)
-		if isGranted(h) && q.Matches(string(h.Key), name, h.Granted, now) {
-			add(api.Event{
-				Time: now.UTC(), Key: string(h.Key), Name: name, User: h.User, Granted: h.Granted.UTC(),
-				HeldSeconds: max(0, now.Sub(h.Granted).Seconds()), Mode: api.ModeOf(h.Limit), SetSize: len(h.Set), Kept: h.Kept,
-			})
+		runs.addHold(h, now)
+		if isGranted(h) && q.Matches(string(h.Key), s.holderName(h.Name, h.Connection), h.Granted, now) {
+			add(s.holdEvent(h, now))
 		}
 	}
 	holdsErr := ignoreNotLeader(s.eachHold(ctx, q.Key, addHold))
 	waitsErr := s.eachWait(ctx, q, now, add)
 	return errors.Join(holdsErr, waitsErr)
+}
+
+// holdEvent describes a hold in progress.
+func (s *Server) holdEvent(h *loop.Lock, now time.Time) api.Event {
+	return api.Event{
+		Time: now.UTC(), Key: string(h.Key), Name: s.holderName(h.Name, h.Connection), User: h.User, Granted: h.Granted.UTC(),
+		HeldSeconds: max(0, now.Sub(h.Granted).Seconds()), Mode: api.ModeOf(h.Limit), SetSize: len(h.Set), Kept: h.Kept,
+	}
 }
 
 // eachHold calls f for the holds of key, or for all holds if key is empty or has too many holders to fetch.

@@ -11,6 +11,7 @@ import (
 	"strings"
 	"time"
 
+	"ticketing.example/internal/base/printable"
 	"ticketing.example/loop"
 )
 
@@ -125,8 +126,7 @@ func intParam(query url.Values, name string, otherwise, least, most int) (int, e
 
 // matchesSearch reports whether a hold passes every filter of a search.
 func (s *Server) matchesSearch(k *keySearch, hold *loop.Lock) bool {
-	has := func(text, part string) bool { return part == "" || strings.Contains(strings.ToLower(text), part) }
-	if !bytes.HasPrefix(hold.Key, []byte(k.prefix)) || k.text != "" && !has(string(hold.Key), k.text) {
+	if !bytes.HasPrefix(hold.Key, []byte(k.prefix)) || k.text != "" && !containsShown(string(hold.Key), k.text) {
 		return false
 	}
 	if !k.overdueAt.IsZero() && !isOverdue(hold, s.groupOf(hold), k.overdueAt) {
@@ -138,6 +138,14 @@ func (s *Server) matchesSearch(k *keySearch, hold *loop.Lock) bool {
 	if k.holder != "" && !strings.Contains(s.holderName(hold.Name, hold.Connection), k.holder) {
 		return false
 	}
-	return k.search == "" || has(string(hold.Key), k.search) || has(hold.Name, k.search) || has(hold.User, k.search) ||
-		has(s.holderName("", hold.Connection), k.search)
+	return k.search == "" || containsShown(string(hold.Key), k.search) || containsShown(hold.Name, k.search) || containsShown(hold.User, k.search) ||
+		containsShown(s.holderName("", hold.Connection), k.search)
+}
+
+// containsShown reports whether text contains part, as it is or as it is shown with escapes. part is in lower case.
+func containsShown(text, part string) bool {
+	if strings.Contains(strings.ToLower(text), part) {
+		return true
+	}
+	return strings.Contains(part, `\`) && strings.Contains(strings.ToLower(printable.Line(text)), part)
 }

@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+	"unicode"
+	"unicode/utf8"
 
 	"ticketing.example/internal/api"
 	"ticketing.example/internal/config/keygroup"
@@ -25,7 +27,9 @@ const (
 	minTimeoutSpan = 5 * time.Second
 )
 
-var problemKinds = []string{api.ProblemDeadlock, api.ProblemOverdue, api.ProblemNoLeader, api.ProblemLocksLost, api.ProblemWaitsFail, api.ProblemBlocked}
+var problemKinds = []string{
+	api.ProblemDeadlock, api.ProblemOverdue, api.ProblemNoLeader, api.ProblemNotKept, api.ProblemLocksLost, api.ProblemWaitsFail, api.ProblemBlocked,
+}
 
 // overview collects the first screen of the dashboard. It sees each hold during the scan that lists the keys, so it
 // needs no scan of its own. Only the leader makes it, so it is the same on every node.
@@ -38,6 +42,9 @@ type overview struct {
 	census   *census                     // nil without groups
 	failures map[string]history.Failures // by key
 	waits    *waitGraph
+	jobKeys  []string // the keys whose runs are judged; none without a history
+	runs     runCollector
+	members  memberRuns
 
 	shared   map[string]*problem // the problems of keys with several holders, until all holds have been seen
 	worst    map[problemClass][]problem
@@ -82,6 +89,11 @@ func (s *Server) newOverview(ctx context.Context, now time.Time) (*overview, err
 	}
 	if s.history != nil {
 		o.failures = s.history.Failures(o.since)
+		o.jobKeys = s.listedKeys(&history.Query{})
+	}
+	o.runs = s.newRunCollector(o.jobKeys)
+	if len(o.jobKeys) > 0 {
+		o.members = s.runsOfMembers(ctx, snap.Epoch, now)
 	}
 	return o, nil
 }
@@ -91,6 +103,9 @@ func describeGroup(g keygroup.Group, from, to *keygroup.Counters) api.Group {
 	row := api.Group{
 		Prefix: g.Prefix, Wildcard: g.Wildcard, OverdueAfterSeconds: g.OverdueAfter.Seconds(), Election: g.Leader,
 		Timeouts: to.TimedOut - from.TimedOut, Canceled: to.Cancelled - from.Cancelled, Lost: to.Lost - from.Lost,
+	}
+	if last, _ := utf8.DecodeLastRuneInString(g.Prefix); unicode.IsLetter(last) || unicode.IsDigit(last) {
+		row.Key = g.Prefix // a mere prefix usually ends in a separator
 	}
 	holds := to.Holds() - from.Holds()
 	if holds > 0 {
@@ -104,6 +119,7 @@ func describeGroup(g keygroup.Group, from, to *keygroup.Counters) api.Group {
 
 func (o *overview) addHold(hold *loop.Lock) {
 	o.waits.addHold(hold)
+	o.runs.addHold(hold, o.now)
 	counts := isCountedInGroup(hold)
 	if o.census != nil && counts {
 		o.census.add(hold)
@@ -150,10 +166,34 @@ func (o *overview) addLongHold(kind string, group keygroup.Group, hold *loop.Loc
 func (o *overview) addDeadlock(cycle []loop.Lock) {
 	first := &cycle[0]
 	p := api.Problem{Kind: api.ProblemDeadlock, Group: o.server.groupOf(first).Prefix, Key: string(first.Key), Count: len(cycle)}
-	for _, hold := range cycle[1:min(len(cycle), maxChainLength)] {
-		p.Cycle = append(p.Cycle, string(hold.Key))
+	for i, hold := range cycle[:min(len(cycle), maxChainLength)] {
+		p.Holds = append(p.Holds, o.server.describeKey(&hold, o.now))
+		if i > 0 {
+			p.Cycle = append(p.Cycle, string(hold.Key))
+		}
 	}
 	o.add(problem{p, *first})
+}
+
+// addJobs gives the group of each job its verdict, and adds the alarms.
+func (o *overview) addJobs() {
+	if len(o.jobKeys) == 0 {
+		return
+	}
+	thisNode := []api.Coverage{{}}
+	known := newJobHistory(slices.Concat(o.runs.finish(), o.members.runs), slices.Concat(thisNode, o.members.coverage))
+	for _, key := range o.jobKeys {
+		group := &o.groups[o.server.groups.Index([]byte(key))]
+		job := known.judgeJob(key)
+		if job.Run == nil && group.Key == "" {
+			continue
+		}
+		group.Key = key
+		group.Job = &job
+		if job.Alarm {
+			o.add(problem{Problem: api.Problem{Kind: api.ProblemNotKept, Group: group.Prefix, Key: key, Name: job.Run.Name, Run: job.Run}})
+		}
+	}
 }
 
 // add keeps a problem if it is among the worst of its class.
@@ -198,6 +238,7 @@ func (o *overview) finish() *api.Overview {
 	for key, f := range o.failures {
 		o.addFailures(key, f)
 	}
+	o.addJobs()
 	for i := range o.groups {
 		g, counted := &o.groups[i], &o.census.groups[i]
 		g.Holders, g.Overdue = counted.holders, counted.overdue

@@ -341,13 +341,20 @@ func TestPagePictures(t *testing.T) {
 	}
 	path := chromium(t)
 	url, _ := listen(t, newServer(t, movingSource()))
-	for name, options := range map[string][]string{
-		"desk.png":  {"--window-size=1200,1000"},
-		"phone.png": {"--window-size=500,1900"},
-		"dark.png":  {"--window-size=1200,1000", "--blink-settings=preferredColorScheme=0"},
+	job := serveWithScript(t, newServerWithFailedJob(t), `(await shown("#groups button")).click();`)
+	pause, _ := listen(t, newServer(t, paused()))
+	for name, picture := range map[string]struct {
+		url     string
+		options []string
+	}{
+		"desk.png":  {url, []string{"--window-size=1200,1000"}},
+		"phone.png": {url, []string{"--window-size=500,1900"}},
+		"dark.png":  {url, []string{"--window-size=1200,1000", "--blink-settings=preferredColorScheme=0"}},
+		"job.png":   {job, []string{"--window-size=1200,2400"}},
+		"pause.png": {pause, []string{"--window-size=1200,700"}},
 	} {
 		file := filepath.Join(t.ArtifactDir(), name)
-		browse(t, path, url, append(options, "--screenshot="+file)...)
+		browse(t, path, picture.url, append(picture.options, "--screenshot="+file)...)
 		info, err := os.Stat(file)
 		if err != nil {
 			t.Fatal(err)

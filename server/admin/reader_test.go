@@ -70,7 +70,7 @@ func TestNoVerdictStaysWithoutAnAnswerInABrowser(t *testing.T) {
 			  await until(() => !seen("old-figures"));
 			  look();`,
 				`ready \| OK: the node serves \| No trouble with locks was found. \| `,
-				`unreachable \| UNKNOWN: this node does not answer \| Not known.* \| This node does not answer, so the figures below are old: they are from \d.*`,
+				`unreachable \| UNKNOWN: this node \(127\S+\) does not answer \| Not known.* \| This node \(127\S+\) does not answer, so the figures below are old: they are from \d.*`,
 				`ready \| OK: the node serves \| No trouble with locks was found. \| `)
 		})
 	}
@@ -128,7 +128,7 @@ func TestDeadlockNeedsAttentionInABrowser(t *testing.T) {
 	wantReading(t, s, "", `
 	  await shown("#problems tr");
 	  note(...[...byId("problems").rows[0].cells].map((cell) => cell.textContent));`,
-		`possible deadlock \| 2 \| each holder waits for the next key: 2 → a → 2 \| held by worker.*`)
+		`possible deadlock \| 2 \| each holder waits for the next key: 2 → a → 2 \| 2 is held by worker.*; a is held by worker.*`)
 }
 
 func TestEnterOpensTheKeyThatWasMeantInABrowser(t *testing.T) {
@@ -140,8 +140,52 @@ func TestEnterOpensTheKeyThatWasMeantInABrowser(t *testing.T) {
 	    note(seen("one-key"), seen("one-holder"));
 	    byId("one-close").click();
 	  }`,
-		`order/12 \| Held by .*`, `order/121 \| Held by .*`, `order/12 \| Held by .*`, `never \| Nobody holds this key.`,
+		`order/12 \| Held by .*`, `order/1 \| Nobody holds this key.`, `order/12 \| Held by .*`, `never \| Nobody holds this key.`,
 		`order 12 \| This text cannot be a key.*`, `é+ \| This text cannot be a key.*`)
+}
+
+func TestKeyIsFoundAsItIsShownInABrowser(t *testing.T) {
+	wantReading(t, newServer(t, soundSource("other", "a\tb\u202e", `dir\tmp`, "dir\tmp")), "", `
+	  await shown("#keys button");
+	  for (const text of ["a\\tb\\u202e", "dir\\tmp", "other "]) {
+	    byId("keys-about").textContent = "";
+	    type(text);
+	    await until(() => seen("keys-about").includes(" of "));
+	    enter();
+	    await loaded("one-holder");
+	    note(seen("keys-about"), location.hash);
+	    byId("one-close").click();
+	  }`,
+		`1 of 4 \| #a%09b%E2%80%AE`, `2 of 4 \| #dir%5Ctmp`, `1 of 4 \| #other`)
+}
+
+func TestStoppedNodeIsNamedBesideAPanelInABrowser(t *testing.T) {
+	s := newClusterServer(t, &fakeCluster{status: busyCluster()})
+	s.source = soundSource("a")
+	wantReading(t, s, "/#a", `
+	  await loaded("one-holder", "keys-about");
+	  window.fetch = () => Promise.reject(new TypeError());
+	  await loaded("old-figures");
+	  byId("one").scrollIntoView();
+	  const warning = byId("old-figures").getBoundingClientRect();
+	  note(seen("old-figures"), scrollY > 0, warning.top >= 0, warning.bottom <= byId("one-key").getBoundingClientRect().top);`,
+		`This node \(n1\) does not answer, .* \| true \| true \| true`)
+}
+
+// A script cannot move the real pointer, so it makes every element match :hover.
+func TestOnlyAMovingPointerHoldsAListInABrowser(t *testing.T) {
+	wantReading(t, newServer(t, shiftingSource{soundSource("a", "b"), new(atomic.Int64)}), "", `
+	  await shown("#keys button");
+	  window.matchMedia = () => ({ matches: true });
+	  byId("keys").matches = () => true;
+	  const move = () => byId("keys").dispatchEvent(new PointerEvent("pointermove", { bubbles: true }));
+	  move();
+	  const before = seen("keys");
+	  for (let i = 0; i < 30; i++) await sleep(200).then(move);
+	  note(seen("keys") === before);
+	  await until(() => seen("keys") !== before);
+	  note("redrawn");`,
+		"true", "redrawn")
 }
 
 func TestCutListsSaySoInABrowser(t *testing.T) {

@@ -62,10 +62,11 @@ func TestPauseIsTold(t *testing.T) {
 }
 
 func TestPauseInABrowser(t *testing.T) {
-	url, _ := listen(t, newServer(t, paused()))
-	if dom := browse(t, chromium(t), url, "--dump-dom"); !strings.Contains(dom, `class="state paused" role="status">no key is granted until `) {
-		t.Errorf("the page does not tell of the pause: %s", dom)
-	}
+	wantReading(t, newServer(t, paused()), "", `
+	  await loaded("no-problems");
+	  const warnings = document.body.innerText.match(/no key is granted until|wait for the pause to end/gi);
+	  note(seen("state"), seen("no-problems"), warnings);`,
+		`paused \| Not known until the pause is over. \| no key is granted until,wait for the pause to end`)
 }
 
 func TestForgottenHoldersInABrowser(t *testing.T) {

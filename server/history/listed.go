@@ -3,6 +3,7 @@ package history
 import (
 	"slices"
 
+	"ticketing.example/internal/api"
 	"ticketing.example/shard"
 )
 
@@ -15,6 +16,7 @@ const maxPerListedKey = 20
 type listedKey struct {
 	holds, timeouts []*entry // oldest first
 	lostUpTo        int64    // time of the newest lost event
+	runs            api.Runs // the latest run and the keep time, which outlast their events
 }
 
 // listedKeys has at most one element for each group, by key.

@@ -19,7 +19,7 @@ type Query struct {
 
 // Matches reports whether the query selects a client's wait and hold between two times.
 func (q *Query) Matches(key, name string, begin, end time.Time) bool {
-	return q.hasKey(key) && strings.Contains(name, q.Holder) && !end.Before(q.Since) && (q.Until.IsZero() || !begin.After(q.Until))
+	return q.HasKey(key) && strings.Contains(name, q.Holder) && !end.Before(q.Since) && (q.Until.IsZero() || !begin.After(q.Until))
 }
 
 func (q *Query) selects(key string, r *record) bool {
@@ -27,7 +27,8 @@ func (q *Query) selects(key string, r *record) bool {
 	return q.Matches(key, r.name, end.Add(-r.held-r.waited), end)
 }
 
-func (q *Query) hasKey(key string) bool {
+// HasKey reports whether a key passes the filters Key and Prefix.
+func (q *Query) HasKey(key string) bool {
 	return (q.Key == "" || key == q.Key) && strings.HasPrefix(key, q.Prefix)
 }
 
@@ -57,7 +58,7 @@ func (r *Recorder) Top(now time.Time, q Query) api.Top {
 	steadySince := r.steady(now).Truncate(time.Minute).Add(-topMinutes * time.Minute)
 	since := now.Add(steadySince.Sub(r.steady(now))).Round(time.Second)
 	if q.Holder == "" {
-		rows := slices.DeleteFunc(r.top.rowsSince(steadySince), func(row api.TopKey) bool { return !q.hasKey(row.Key) })
+		rows := slices.DeleteFunc(r.top.rowsSince(steadySince), func(row api.TopKey) bool { return !q.HasKey(row.Key) })
 		return api.Top{Keys: api.Rank(rows, q.Limit), Coverage: r.coverage(since)}
 	}
 	rows := []api.TopKey{}

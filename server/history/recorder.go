@@ -3,7 +3,7 @@
 // A shard emits a note (shard.Note) when a hold or wait of interest is over. Each event loop writes its notes
 // to its own ring buffer (ring.go), and drops them if that is full. A collector goroutine moves them to the store of
 // events (store.go), to the newest events of listed keys (listed.go) and to the wait totals (top.go), which query.go
-// reads. The package never sees a fencing token, and never blocks a loop. A loop allocates only for the keys that an
+// and runs.go read. The package never sees a fencing token, and never blocks a loop. A loop allocates only for the keys that an
 // operator frees (freed.go).
 package history
 
@@ -47,11 +47,12 @@ type Config struct {
 
 // Recorder implements loop.Observer. Event loops may call only Observe; other goroutines call the rest.
 type Recorder struct {
-	cfg     Config
-	started time.Time
-	rings   []ring
-	dropped atomic.Uint64
-	quotas  atomic.Pointer[quota.Table]
+	cfg        Config
+	started    time.Time
+	rings      []ring
+	dropped    atomic.Uint64
+	lastDropAt atomic.Int64 // in Unix nanoseconds; 0 if no event was dropped
+	quotas     atomic.Pointer[quota.Table]
 
 	mu     sync.Mutex // guards the fields below, and makes its holder the rings' only reader
 	store  store
@@ -82,7 +83,7 @@ func (r *Recorder) Observe(loop int, at time.Time, n shard.Note) {
 	q, space := &r.rings[loop], []byte{' '}
 	rec := record{
 		name: n.Name, at: at.UnixNano(), waited: n.Waited, held: n.Held, limit: n.Limit, kept: n.Kept, ending: n.Ending,
-		keys: uint8(bytes.Count(n.Keys, space) + 1), steadyAt: r.steady(at).UnixNano(), short: n.Short,
+		keys: uint8(bytes.Count(n.Keys, space) + 1), steadyAt: r.steady(at).UnixNano(), short: n.Short, inherited: n.Inherited,
 	}
 	next, size := q.written.Load(), uint64(len(q.items))
 	if n.Ending == shard.WaitCancelled && next-q.read.Load() >= size/4 { // these come in bursts, and matter least
@@ -93,6 +94,7 @@ func (r *Recorder) Observe(loop int, at time.Time, n shard.Note) {
 		reserved := q.reserve(n.Keys, rec.keys, r.quotas.Load())
 		if !reserved {
 			r.dropped.Add(uint64(rec.keys))
+			r.lastDropAt.Store(rec.at)
 			return
 		}
 	}
@@ -192,6 +194,7 @@ func (r *Recorder) remember(key string, s *ringItem) {
 	e := &entry{record: s.record}
 	if r.cfg.Groups.Lists(s.key[:s.keyLen]) {
 		r.listed.add(key, e)
+		e.addTo(&e.listed.runs, key, r.cfg.Node)
 	}
 	if e.short { // it must not evict other keys' events
 		return

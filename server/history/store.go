@@ -21,6 +21,7 @@ type record struct {
 	keys         uint8  // number of keys; above 1 for a set
 	kept         bool   // the holder finished its work, and left the lease to expire
 	short        bool   // see shard.Note.Short
+	inherited    bool   // see shard.Note.Inherited
 	ending       shard.Ending
 }
 
@@ -35,13 +36,15 @@ func (r *record) isWait() bool { return r.ending == shard.ByTimeout || r.ending 
 func (r *record) event(key, node string) api.Event {
 	e := api.Event{
 		Time: time.Unix(0, r.at).UTC(), Key: key, Name: r.name, User: r.user, Ended: endings[r.ending], Node: node,
-		WaitedSeconds: r.waited.Seconds(), HeldSeconds: r.held.Seconds(), Mode: api.ModeOf(int(r.limit)),
+		WaitedSeconds: r.waited.Seconds(), HeldSeconds: r.held.Seconds(), Mode: api.ModeOf(int(r.limit)), Inherited: r.inherited,
 	}
 	if !r.isWait() {
 		e.Granted = e.Time.Add(-r.held)
 	}
 	if r.kept && r.ending == shard.ByExpiry {
 		e.Ended = "kept"
+	} else {
+		e.Kept = r.kept
 	}
 	if r.keys > 1 {
 		e.SetSize = int(r.keys)
@@ -176,7 +179,7 @@ func (s *store) find(q Query, quotas *quota.Table) (found []match, evictedUpTo i
 func (p *partition) find(q *Query, found []match, evictedUpTo int64) ([]match, int64) {
 	for at := p.Back(); at != nil; at = at.Prev() {
 		e := entryOf(at)
-		if !q.hasKey(e.series.key) {
+		if !q.HasKey(e.series.key) {
 			continue
 		}
 		evictedUpTo = max(evictedUpTo, e.series.evictedUpTo)

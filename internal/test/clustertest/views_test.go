@@ -30,8 +30,8 @@ func TestViewsOfSetsSharesAndNames(t *testing.T) {
 
 	awaitCommandOutput(t, s, "keys a", `next at .* \[set of 2\] \[reserved\]\nset: a b`)
 	awaitCommandOutput(t, s, "keys", `(?s)held keys: 5\n.*`+escapedOddName+` at \S+ and 1 more \[limit 3\]`)
-	awaitCommandOutput(t, s, "keys free a", `nothing is freed: a is reserved by next`)
-	awaitCommandOutput(t, s, "keys free pool", `nothing is freed: pool has 2 holders`)
+	awaitCommandOutput(t, s, "keys free a", `nothing was freed: a is reserved by next`)
+	awaitCommandOutput(t, s, "keys free pool", `nothing was freed: pool has 2 holders`)
 	awaitCommandOutput(t, s, "keys pool", fmt.Sprint(second.Token(), ` .* second at`))
 	awaitCommandOutput(t, s, fmt.Sprint("keys free pool ", second.Token()), `one share of pool is free: 1 still held; it was held by second`)
 	awaitCommandOutput(t, s, "keys free c", `the set b c is free`)
@@ -104,6 +104,23 @@ func TestHistoryOfAListedKeyAcrossLeaders(t *testing.T) {
 	}
 	servertest.Run(t, 0, append(lock, "--name=host-3", "--", "true")...)
 	for _, n := range c.Nodes {
-		awaitCommandOutput(t, n.Server, "history job", `(?s)kept +exclusive +host-3\n.*host-2\n.*host-1\n.*released +exclusive +host-0\n`)
+		awaitCommandOutput(t, n.Server, "history job", `(?s)kept +exclusive +host-3\n.*host-2\n.*host-1\n.*released without a keep +exclusive +host-0\n`)
 	}
+}
+
+// A hold that spans a failover or a restart has lost some of its age, so it may have been a long success.
+func TestHistoryJudgesAJobAcrossLeaders(t *testing.T) {
+	t.Parallel()
+	c := servertest.NewCluster(t, 3, "KEY_GROUPS=job")
+	first := c.StartAll()
+	addr := "--addr=" + strings.Join(c.ClientAddrs(), ",")
+	servertest.Run(t, 0, "lock", "job", "--keep=1h", "--name=host-1", addr, "--", "true")
+	awaitCommandOutput(t, first.Server, "keys free job", "is free")
+	token := strings.TrimSpace(servertest.Run(t, 0, "acquire", "job", "--lease=250s", "--name=host-2", addr))
+	second := c.Follower(first)
+	c.Run("transfer", second.Name)
+	c.AwaitLeader()
+	servertest.Run(t, 0, "release", "job", token, addr)
+	awaitCommandOutput(t, second.Server, "history job",
+		`(?s)job: latest run .* on host-2, released after a restart or failover; the history cannot tell.*kept, then freed +exclusive +host-1`)
 }

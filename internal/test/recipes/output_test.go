@@ -75,7 +75,8 @@ func TestOutputOfAJobsHistory(t *testing.T) {
 	examples(t, "guide/debug.md", "Why did last night's job not run?")[0].await(t, s)
 
 	printed, _ := servertest.StartJob(t, shell(s, "ticketing history nightly-report --json")).Exits(0)
-	if !strings.Contains(printed, `"ended": ""`) || strings.Count(printed, `"kept": true`) != 1 {
+	events, _, _ := strings.Cut(printed, `"jobs"`) // those repeat the latest run
+	if !strings.Contains(events, `"ended": ""`) || strings.Count(events, `"kept": true`) != 1 {
 		t.Errorf("want one hold in progress that is kept:\n%s", printed)
 	}
 }

@@ -38,8 +38,8 @@ export const request = (path, options, token = adminToken) =>
     },
   });
 
-/** Leaves out the advice that is for commands. @param {{error: string}} refusal */
-export const refusalText = ({ error }) => error.replace(/: pass a readable .*/, "");
+/** Leaves out the advice that is for commands. @param {{error?: string}} refusal */
+export const refusalText = ({ error = "the request was refused" }) => error.replace(/: pass a readable .*/, "");
 
 /** @param {{leader?: string}} refusal one with not_leader */
 export const noLeaderText = ({ leader }) =>

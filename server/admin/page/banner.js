@@ -5,7 +5,7 @@ import { byId, duration, setText } from "./text.js";
 export function setState(name, text) {
   setText(byId("state"), text || name);
   byId("state").className = `state ${name}`;
-  const title = name === "leaderless" ? text : name;
+  const title = { leaderless: text, locked: "sign in" }[name] ?? name;
   const cluster = byId("cluster-name").textContent;
   document.title = [cluster, name !== "ready" && title, "Ticketing"].filter(Boolean).join(" – ");
 }
@@ -14,13 +14,8 @@ export function setState(name, text) {
 export function showBanner(status, health) {
   setText(byId("cluster-name"), status.cluster?.cluster ?? "");
   const has = (code) => health.findings.some((f) => f.code === code);
-  if (status.ready && status.paused_until) {
-    const until = new Date(status.paused_until);
-    const left = (until - new Date(status.started)) / 1000 - status.uptime_seconds; // uses the server's clock
-    setState(
-      "paused",
-      `no key is granted until ${until.toLocaleTimeString()} (${duration(left)} left), after a crash or recovery`,
-    );
+  if ((status.ready && status.paused_until) || has("paused")) {
+    setState("paused"); // the finding below says why, and until when
   } else if (status.draining) {
     setState("draining");
   } else if (has("quorum_lost")) {
@@ -40,6 +35,5 @@ export function showBanner(status, health) {
   } else {
     setState("ready");
   }
-  byId("pause").hidden = !(status.ready && status.paused_until);
   setText(byId("about"), `${status.version} · up ${duration(status.uptime_seconds)}`);
 }

@@ -70,6 +70,7 @@ byId("transfer-do").addEventListener("click", () => {
   propose({
     text: `Transfer leadership to ${name}? Clients connect there; all locks are kept.`,
     yes: "Transfer",
+    action: `transfer leadership to ${name}`,
     path: "/cluster/transfer",
     body: { name },
     done: `Leadership was transferred to ${name}.`,

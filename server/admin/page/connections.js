@@ -64,6 +64,7 @@ export async function showConnections() {
         propose({
           text: `Close the connection of ${clientName(c.client_name, c)}? It leaves all queues. The locks that it holds stay until their leases expire.`,
           yes: "Close it",
+          action: `close the connection of ${clientName(c.client_name, c)}`,
           path: "/connections/end",
           body: { number: c.number, address: c.address },
           done: `The connection of ${clientName(c.client_name, c)} is closed.`,

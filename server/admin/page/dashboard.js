@@ -70,13 +70,14 @@ function withdrawFigures(cause) {
   if (byId("problems-table").hidden) showOverview(undefined, "Not known without a current answer.");
 }
 
+let nodeName = location.host; // in a cluster, the member's name once it has answered
+
 function withdrawVerdict() {
-  const cause = document.hidden ? "page is not updated while it is hidden" : "node does not answer";
+  const cause = document.hidden ? "page is not updated while it is hidden" : `node (${nodeName}) does not answer`;
   refreshing = null;
   setState(document.hidden ? "idle" : "unreachable");
   withdrawHealth(`this ${cause}`);
   showCluster(undefined, []);
-  byId("pause").hidden = true;
   byId("own-figures").hidden = true;
   withdrawFigures(`This ${cause}`);
 }
@@ -100,10 +101,11 @@ async function poll() {
     showFooter(needsSignIn || token !== "");
     if (needsSignIn) {
       clearTimeout(verdictExpiry);
-      return setState("starting", refusalText(await answer.json()));
+      return setState("locked", refusalText(await answer.json()));
     }
     if (!answer.ok) throw new Error(answer.statusText);
     const status = await answer.json();
+    nodeName = status.cluster?.node ?? location.host;
     clearTimeout(verdictExpiry);
     verdictExpiry = setTimeout(withdrawVerdict, currentMillis);
     showHealth(status.health);

@@ -30,7 +30,7 @@ const loadDetail = newLoader();
 let loadedKey = null; // the last loaded state of the key in the panel
 
 /** @param {string} text */
-const canBeKey = (text) => !/[ \n]/.test(text) && new TextEncoder().encode(text).length <= maxKeyBytes;
+export const canBeKey = (text) => !/[ \n]/.test(text) && new TextEncoder().encode(text).length <= maxKeyBytes;
 
 // clearDetail empties the detail panel, and shows why there is no data.
 function clearDetail(key, why) {
@@ -215,6 +215,7 @@ function proposeFree(k) {
   propose({
     text: `Free ${what}, held by ${who} with the token ${k.token}? ${risk}`,
     yes: "Free",
+    action: `free ${what}`,
     path: "/keys/free",
     body: { key: k.key, token: k.token },
     done: `Freed ${what}, held by ${who}.`,

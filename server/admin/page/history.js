@@ -2,7 +2,19 @@
 
 import { load } from "./api.js";
 import { replaceRows, withSubject } from "./redraw.js";
-import { button, byId, cells, duration, integer, make, printable, setText, tags, userCell } from "./text.js";
+import {
+  button,
+  byId,
+  cells,
+  dayAndTime,
+  duration,
+  integer,
+  make,
+  printable,
+  setText,
+  tags,
+  userCell,
+} from "./text.js";
 
 /** @param {string | number} time */
 function clock(time) {
@@ -62,10 +74,32 @@ export async function showTop(openKey) {
 
 const timelineHolds = 100;
 
-/** @param {{ended?: string, kept?: boolean, end: number}} row of the timeline */
+/**
+ * A row of the timeline. The server chooses outcome and unkept.
+ * @typedef {{ended?: string, outcome?: string, unkept?: boolean, kept?: boolean, granted?: string, held_seconds: number,
+ *   end: number}} TimelineRow
+ */
+
+/** @param {TimelineRow} row */
+const wasKept = (row) => row.kept || row.ended === "kept";
+
+/** @param {TimelineRow} row */
 function outcome(row) {
-  if (row.ended) return `${row.ended} ${clock(row.end)}`;
+  if (row.ended === "kept") return `kept until ${clock(row.end)}`;
+  if (row.ended) return `${row.outcome ?? row.ended} ${clock(row.end)}`;
   return row.kept ? "kept" : "still held";
+}
+
+/** The server does not record when the work was done, so a kept hold's time is marked as more than that. @param {TimelineRow} row */
+function heldText(row) {
+  if (!row.granted) return "–";
+  return duration(row.held_seconds) + (wasKept(row) ? " with its keep" : "");
+}
+
+/** @param {TimelineRow} row */
+function barClass(row) {
+  if (wasKept(row)) return "kept";
+  return row.unkept ? "unkept" : row.ended;
 }
 
 /** @param {string} key @param {object[]} holds the current ones, from /keys @param {() => boolean} stillOpen */
@@ -117,12 +151,13 @@ export async function showTimeline(key, holds, stillOpen) {
           make(
             "td",
             "axis",
-            make("div", "lane", bar("wait", x(r.begin), x(r.grant)), bar(r.ended, x(r.grant), x(r.end))),
+            make("div", "lane", bar("wait", x(r.begin), x(r.grant)), bar(barClass(r), x(r.grant), x(r.end))),
           ),
           ...cells([
+            ["granted", r.granted ? dayAndTime(r.granted) : "–", "number"],
             ["waited", r.ended ? duration(r.waited_seconds) : "–", "number"],
-            ["held", r.granted ? duration(r.held_seconds) : "–", "number"],
-            ["", outcome(r), "number"],
+            ["held", heldText(r), "number"],
+            ["", outcome(r), r.unkept ? "number trouble" : "number"],
           ]),
         ),
       ),

@@ -2,7 +2,7 @@
 
 import { load, newLoader } from "./api.js";
 import { notify } from "./changes.js";
-import { openKey } from "./detail.js";
+import { canBeKey, openKey } from "./detail.js";
 import { describeLastHolder } from "./history.js";
 import { groupName, showOverview } from "./overview.js";
 import { replaceRows } from "./redraw.js";
@@ -15,15 +15,15 @@ import {
   forgottenHolders,
   holders,
   integer,
-  isPointedAt,
+  isAimedAt,
   keyText,
   make,
-  pausedSuffix,
   setText,
   showLeftOut,
+  unescaped,
   userCell,
 } from "./text.js";
-import { changeView, view } from "./view.js";
+import { changeView, trimKey, view } from "./view.js";
 
 const pageSize = 15;
 const maxPageSize = 1000; // as in keys.go
@@ -56,9 +56,8 @@ function showKeys(answer, polled) {
       ? integer.format(answer.held)
       : `${integer.format(answer.matching)} of ${integer.format(answer.held)}`;
   const incomplete = answer.paused ? " · the list may be incomplete" : "";
-  const pollingPaused = polled && isPointedAt("keys");
-  setText(byId("keys-about"), countText + sourceSuffix + incomplete + (pollingPaused ? pausedSuffix : ""));
-  if (pollingPaused) return;
+  setText(byId("keys-about"), countText + sourceSuffix + incomplete);
+  if (polled && isAimedAt("keys")) return;
   setText(byId("no-keys"), noKeysText(answer));
   byId("no-keys").hidden = answer.keys.length > 0;
   byId("keys-table").hidden = answer.keys.length === 0;
@@ -87,7 +86,8 @@ function showKeys(answer, polled) {
 
 /** @param {object} more further parameters */
 function keysPath(more) {
-  const { search, sort, group } = view;
+  const { sort, group } = view;
+  const search = trimKey(view.search);
   return `/keys?${new URLSearchParams({ search, sort, ...(group !== null && { group }), ...more })}`;
 }
 
@@ -121,14 +121,15 @@ document.addEventListener("viewchange", ({ detail: before }) => {
   searchKeys();
 });
 
-/** @param {string} prefix @param {boolean} leaderless */
+/** Lists a group's held keys. If the group is a whole key, it also opens that. @param {string} prefix @param {boolean} leaderless */
 async function openGroup(prefix, leaderless) {
-  changeView({ group: prefix, search: "", key: null });
+  const key = groups.find((g) => g.prefix === prefix)?.key ?? null;
+  changeView({ group: prefix, search: "", key });
   byId("keys-section").scrollIntoView();
-  byId("group-filter").focus();
+  if (key === null) byId("group-filter").focus();
   if (!leaderless) return;
   const text = await describeLastHolder(prefix, groups);
-  if (view.group === prefix && view.key === null) notify(text);
+  if (view.group === prefix && view.key === key) notify(text);
 }
 byId("group-filter").addEventListener("click", () => {
   changeView({ group: null });
@@ -141,12 +142,27 @@ byId("more").addEventListener("click", () => {
   searchKeys();
 });
 
-// Enter opens the first row, which is the exact match if there is one. The table may still show an earlier search.
+/** Reports whether a key is held, or has a history. @param {string} key */
+async function isKnownKey(key) {
+  const query = new URLSearchParams({ key });
+  const [now, past] = await Promise.all([load(`/keys?${query}`), load(`/history/events?limit=1&${query}`)]);
+  return now.held > 0 || past.matching > 0;
+}
+
+/** A backslash is a key's own, unless only the key that is shown with such an escape is known. @param {string} text */
+async function typedKey(text) {
+  const shownAsText = unescaped(text);
+  if (shownAsText === text || !canBeKey(shownAsText)) return text;
+  if (await isKnownKey(text)) return text;
+  return (await isKnownKey(shownAsText)) ? shownAsText : text;
+}
+
+// Enter opens the typed key, held or not. Another key's panel would offer to free the wrong key.
 byId("search").addEventListener("keydown", async (e) => {
   if (e.key !== "Enter") return;
   const { search } = view;
-  const { keys } = await load(keysPath({ limit: 1 }));
-  if (search === view.search) openKey(keys?.[0]?.key ?? search);
+  const key = await typedKey(trimKey(search));
+  if (search === view.search) openKey(key);
 });
 
 document.addEventListener("keydown", (e) => {

@@ -9,20 +9,20 @@ import {
   cells,
   clientName,
   counted,
+  dayAndTime,
   duration,
   integer,
-  isPointedAt,
+  isAimedAt,
   make,
   millis,
   oneDecimal,
-  pausedSuffix,
   printable,
   setText,
 } from "./text.js";
 
 /**
  * @typedef {{kind: string, group?: string, key?: string, hold?: object, count?: number, name?: string,
- *   cycle?: string[]}} Problem
+ *   cycle?: string[], holds?: object[], run?: object}} Problem
  * @typedef {{problems: Problem[], more_problems?: number, groups: object[], period_seconds: number, paused?: boolean,
  *   no_history?: boolean}} Overview
  * @typedef {(prefix: string, leaderless: boolean) => void} OpenGroup
@@ -36,6 +36,7 @@ const problemNames = {
   deadlock: "possible deadlock",
   overdue: "overdue",
   no_leader: "no leader",
+  not_kept: "job not kept",
   locks_lost: "locks lost",
   waits_fail: "waits fail",
   blocked: "blocked",
@@ -60,13 +61,23 @@ function cycleText({ key, cycle = [], count }) {
   return `each holder waits for the next key: ${[key, ...cycle, ...leftOut, key].map(printable).join(" → ")}`;
 }
 
+/** @param {Problem} p a deadlock */
+const cycleHolders = ({ holds = [] }) =>
+  holds
+    .map((k) => `${printable(k.key)} is ${k.reserved ? "reserved" : "held"} by ${clientName(k.name, k.holder)}`)
+    .join("; ");
+
+/** @param {{outcome?: string, ended: string}} run a finished one; without an end, it is kept now */
+const runOutcome = (run) => run.outcome ?? (run.ended || "kept");
+
 /** Returns what has happened, and who is involved. @param {Problem} p @returns {[string, string]} */
 function describeProblem(p) {
   const client = clientName(p.name, undefined);
   if (p.kind === "no_leader") return ["no key of this group is held", ""];
   if (p.kind === "locks_lost") return [`${counted(p.count, "lease")} expired`, `last lost by ${client}`];
   if (p.kind === "waits_fail") return [`${counted(p.count, "wait")} timed out`, `last to time out: ${client}`];
-  if (p.kind === "deadlock") return [cycleText(p), p.hold ? `held by ${clientName(p.hold.name, p.hold.holder)}` : ""];
+  if (p.kind === "deadlock") return [cycleText(p), cycleHolders(p)];
+  if (p.kind === "not_kept") return [`latest run ${dayAndTime(p.run.granted)}, ${runOutcome(p.run)}`, `on ${client}`];
   if (!p.hold) return ["", ""]; // a kind of a newer leader
   const k = p.hold;
   const who = clientName(k.name, k.holder);
@@ -100,6 +111,17 @@ function showFoldButton(table, rows) {
   setText(byId(`all-${table}`), expanded[table] ? "Show fewer" : `Show all ${integer.format(rows)}`);
 }
 
+/** @param {{job?: {uses_keep?: boolean, doubt?: string}}} g a group */
+const isJobInDoubt = (g) => Boolean(g.job?.uses_keep && g.job.doubt);
+
+/** @param {Overview} overview */
+function noProblemsText({ paused, groups }) {
+  if (paused) return "Not known until the pause is over.";
+  if (groups.some(hasFailures)) return "No single key stands out, but a group below has failed waits or lost locks.";
+  if (groups.some(isJobInDoubt)) return "No key stands out, but the history cannot tell how a job below has ended.";
+  return "No trouble with locks was found.";
+}
+
 /** @param {Overview} overview @param {OpenGroup} openGroup */
 function showProblems(overview, openGroup) {
   const { problems } = overview;
@@ -107,18 +129,11 @@ function showProblems(overview, openGroup) {
     overview.no_history
       ? "with HISTORY=false, timeouts and lost locks are not known by key"
       : `now, with timeouts and lost locks of the last ${roundDuration(overview.period_seconds)}`,
-    overview.paused && "some holders may be unknown after the crash",
     overview.more_problems && `${integer.format(overview.more_problems)} more of the same kinds are not listed`,
   ];
-  const paused = isPointedAt("problems");
-  setText(byId("problems-about"), about.filter(Boolean).join(" · ") + (paused ? pausedSuffix : ""));
-  if (paused) return;
-  setText(
-    byId("no-problems"),
-    overview.groups.some(hasFailures)
-      ? "No single key stands out, but a group below has failed waits or lost locks."
-      : "No trouble with locks was found.",
-  );
+  setText(byId("problems-about"), about.filter(Boolean).join(" · "));
+  if (isAimedAt("problems")) return;
+  setText(byId("no-problems"), noProblemsText(overview));
   byId("no-problems").hidden = problems.length > 0;
   byId("problems-table").hidden = problems.length === 0;
   showFoldButton("problems", problems.length);
@@ -153,6 +168,14 @@ function ruleText(g) {
   return g.overdue_after_seconds ? `overdue after ${roundDuration(g.overdue_after_seconds)}` : "";
 }
 
+/** @param {{run?: object, doubt?: string} | undefined} job */
+function jobText(job) {
+  if (!job) return "";
+  if (!job.run) return job.doubt;
+  const run = `${dayAndTime(job.run.granted)} on ${clientName(job.run.name, undefined)}, ${runOutcome(job.run)}`;
+  return job.doubt ? `${run}; the history cannot tell: ${job.doubt}` : run;
+}
+
 /** @param {object} g a group @param {boolean} leaderless @param {OpenGroup} openGroup */
 function groupRow(g, leaderless, openGroup) {
   const marked = (isTrouble) => (isTrouble ? "number trouble" : "number");
@@ -168,6 +191,7 @@ function groupRow(g, leaderless, openGroup) {
     ),
     ...cells([
       ["", ruleText(g), "soft"],
+      ["latest run", jobText(g.job), g.job?.alarm ? "job trouble" : "job soft"],
       ["holders", integer.format(g.holders) + overdue, marked(g.overdue || leaderless)],
       ["mean wait", meanText(g.mean_wait_seconds), "number"],
       ["mean hold", meanText(g.mean_hold_seconds), "number"],
@@ -180,14 +204,11 @@ function groupRow(g, leaderless, openGroup) {
 
 /** @param {Overview} overview @param {OpenGroup} openGroup */
 function showGroups(overview, openGroup) {
-  const paused = isPointedAt("groups");
-  setText(
-    byId("groups-about"),
-    `the last ${roundDuration(overview.period_seconds)} · those with trouble first${paused ? pausedSuffix : ""}`,
-  );
-  if (paused) return;
+  setText(byId("groups-about"), `the last ${roundDuration(overview.period_seconds)} · those with trouble first`);
+  if (isAimedAt("groups")) return;
   const leaderless = new Set(overview.problems.filter((p) => p.kind === "no_leader").map((p) => p.group));
-  const hasTrouble = (g) => leaderless.has(g.prefix) || g.overdue > 0 || hasFailures(g);
+  const hasLockTrouble = (g) => leaderless.has(g.prefix) || g.overdue > 0 || hasFailures(g);
+  const hasTrouble = (g) => hasLockTrouble(g) || Boolean(g.job?.alarm) || isJobInDoubt(g);
   const groups = [...overview.groups].sort((a, b) => hasTrouble(b) - hasTrouble(a));
   showFoldButton("groups", groups.length);
   const shown = expanded.groups ? groups : groups.slice(0, foldedRows.groups);

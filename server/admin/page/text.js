@@ -11,9 +11,21 @@ export const number = (n) => (Math.abs(n) < 100 ? oneDecimal : integer).format(n
 /** @param {number} n @param {string} noun in the singular */
 export const counted = (n, noun) => `${integer.format(n)} ${noun}${n === 1 ? "" : "s"}`;
 
-/** Polling leaves a table alone while the pointer is over it, so that rows do not move before a click. @param {string} id */
-export const isPointedAt = (id) => matchMedia("(hover: hover)").matches && byId(id).matches(":hover");
-export const pausedSuffix = " · paused while you point at it";
+const aimingMillis = 1500; // a pointer that has not moved for this long is at rest
+let pointerMovedAt = -Infinity;
+document.addEventListener("pointermove", () => {
+  pointerMovedAt = performance.now();
+});
+document.addEventListener("serverchange", () => {
+  pointerMovedAt = -Infinity; // the reader wants to see the result
+});
+
+/** Polling leaves a table alone while the pointer moves over it, so that rows do not move before a click. @param {string} id */
+export function isAimedAt(id) {
+  const isMoving = performance.now() - pointerMovedAt < aimingMillis;
+  return isMoving && matchMedia("(hover: hover)").matches && byId(id).matches(":hover");
+}
+
 export const forgottenHolders =
   "in the pause after a crash or recovery, the server may have forgotten holders that are still working";
 
@@ -65,9 +77,29 @@ export function duration(seconds) {
     .join(" ");
 }
 
+const namedEscapes = { "\x07": "\\a", "\b": "\\b", "\f": "\\f", "\n": "\\n", "\r": "\\r", "\t": "\\t", "\v": "\\v" };
+
+/** Writes a character as the server does, so that a search finds it. @param {string} character */
+function escapeOf(character) {
+  const code = character.codePointAt(0);
+  const hex = (digits) => code.toString(16).padStart(digits, "0");
+  if (code < 0x80) return namedEscapes[character] ?? `\\x${hex(2)}`;
+  return code > 0xffff ? `\\U${hex(8)}` : `\\u${hex(4)}`;
+}
+
 /** Escapes what is invisible or would reorder a line. @param {string} text */
-export const printable = (text) =>
-  text.replace(/(?! )[\p{C}\p{Z}]/gu, (c) => `\\u${c.codePointAt(0).toString(16).padStart(4, "0")}`);
+export const printable = (text) => text.replace(/(?! )[\p{C}\p{Z}]/gu, escapeOf);
+
+/** Reverses printable. What that would not have written stays as it is. @param {string} text */
+export const unescaped = (text) =>
+  text.replace(/\\([abfnrtv]|x[0-9a-f]{2}|u[0-9a-f]{4}|U00(?:0[0-9a-f]|10)[0-9a-f]{4})/g, (written) => {
+    const named = Object.keys(namedEscapes).find((character) => namedEscapes[character] === written);
+    const character = named ?? String.fromCodePoint(Number.parseInt(written.slice(2), 16));
+    return printable(character) === written ? character : written;
+  });
+
+/** Returns the day and the time in the reader's time zone, as `ticketing history` does. @param {string | number} time */
+export const dayAndTime = (time) => new Date(time).toLocaleString("sv-SE"); // this locale writes 2026-01-31 03:00:00
 
 /** Shows a label of the admin API with single backslashes, so that a copied key is the key. @param {string} label */
 export const keyText = (label) => label.replaceAll("\\\\", "\\");

@@ -1,0 +1,225 @@
+package admin
+
+import (
+	"context"
+	"encoding/json"
+	"net/http"
+	"net/http/httptest"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"ticketing.example/internal/api"
+	"ticketing.example/internal/config/keygroup"
+	"ticketing.example/loop"
+	"ticketing.example/server/history"
+	"ticketing.example/shard"
+)
+
+const (
+	night    = 24 * time.Hour
+	keepTime = 10 * time.Minute
+)
+
+var jobGroups = keygroup.NewTable(keygroup.Group{Prefix: "nightly"}, keygroup.Group{Prefix: "order/"})
+
+// pastRun is a hold of the key nightly.
+type pastRun struct {
+	grantedAgo time.Duration
+	note       shard.Note
+}
+
+func success(ago time.Duration) pastRun {
+	return pastRun{ago, shard.Note{Name: "web-1", Held: keepTime, Kept: true, Ending: shard.ByExpiry}}
+}
+
+func ended(ago, held time.Duration, how shard.Ending) pastRun {
+	return pastRun{ago, shard.Note{Name: "web-2", Held: held, Ending: how}}
+}
+
+// recordRuns gives a server the listed key nightly, and a history that has begun some time ago.
+func recordRuns(s *Server, node string, begunAgo time.Duration, runs ...pastRun) *Server {
+	now := time.Now()
+	s.groups = jobGroups
+	s.groupSamples = groupSamples{}
+	s.groupSamples.add(s.sampleGroups(&loop.Snapshot{}, now))
+	s.history = history.New(history.Config{Loops: 1, Node: node, Groups: jobGroups}, now.Add(-begunAgo))
+	for _, run := range runs {
+		run.note.Keys = []byte("nightly")
+		s.history.Observe(0, now.Add(run.note.Held-run.grantedAgo), run.note)
+	}
+	return s
+}
+
+func readEvents(t *testing.T, s *Server, query string) (all api.Events) {
+	t.Helper()
+	code, body, _ := request(t, s, "GET", "/history/events?"+query)
+	if err := json.Unmarshal([]byte(body), &all); err != nil || code != http.StatusOK {
+		t.Fatalf("the answer is %d %s, want 200 and events", code, body)
+	}
+	return all
+}
+
+// wantVerdict checks the job nightly in the overview and in the history, which must agree.
+func wantVerdict(t *testing.T, s *Server, outcome string, alarm bool, doubt string) {
+	t.Helper()
+	overview := readKeys(t, s, "/keys?overview=true").Overview
+	isListed := slices.ContainsFunc(overview.Problems, func(p api.Problem) bool { return p.Kind == api.ProblemNotKept })
+	if isListed != alarm {
+		t.Errorf("the job needs attention: %v, want %v", isListed, alarm)
+	}
+	for where, job := range map[string]api.Job{"overview": *overview.Groups[0].Job, "history": readEvents(t, s, "limit=1").Jobs[0]} {
+		if job.Run.Outcome != outcome {
+			t.Errorf("%s: the outcome is %q, want %q", where, job.Run.Outcome, outcome)
+		}
+		if job.Alarm != alarm {
+			t.Errorf("%s: the alarm is %v, want %v", where, job.Alarm, alarm)
+		}
+		if !strings.Contains(job.Doubt, doubt) || (doubt == "") != (job.Doubt == "") {
+			t.Errorf("%s: the doubt is %q, want %q", where, job.Doubt, doubt)
+		}
+	}
+}
+
+func TestVerdictOnAJob(t *testing.T) {
+	const unkept = "released without a keep"
+	first, failure := success(3*night), ended(night, time.Second, shard.ByRelease)
+	inherited, freedKeep, shorterKeep := failure, success(2*night), success(2*night)
+	inherited.note.Inherited = true
+	freedKeep.note.Held, freedKeep.note.Ending = time.Second, shard.ByOperator
+	shorterKeep.note.Held = time.Minute
+	working := loop.Lock{Key: []byte("nightly"), Token: 1, Granted: time.Now(), Ends: time.Now().Add(keepTime)}
+	kept := working
+	kept.Kept = true
+	for name, c := range map[string]struct {
+		runs    []pastRun
+		holds   []loop.Lock
+		outcome string
+		alarm   bool
+		doubt   string
+	}{
+		"success":                   {runs: []pastRun{first}},
+		"failure":                   {runs: []pastRun{first, failure}, outcome: unkept, alarm: true},
+		"expiry":                    {runs: []pastRun{first, ended(night, time.Hour, shard.ByExpiry)}, outcome: "expired without a keep", alarm: true},
+		"freed":                     {runs: []pastRun{first, ended(night, time.Hour, shard.ByOperator)}, outcome: "freed without a keep", alarm: true},
+		"success again":             {runs: []pastRun{first, failure, success(time.Hour)}},
+		"next run works":            {runs: []pastRun{first, failure}, holds: []loop.Lock{working}, outcome: unkept, alarm: true},
+		"next run is kept now":      {runs: []pastRun{first, failure}, holds: []loop.Lock{kept}},
+		"lost grant":                {runs: []pastRun{first, ended(night, 0, shard.ByCancel)}},
+		"skipping host":             {runs: []pastRun{first, ended(night, 0, shard.ByTimeout)}},
+		"freed keep":                {runs: []pastRun{first, freedKeep}, outcome: "kept, then freed"},
+		"failure after freed keep":  {runs: []pastRun{first, freedKeep, failure}, outcome: unkept, alarm: true},
+		"more failures than stored": {runs: append([]pastRun{first}, slices.Repeat([]pastRun{failure}, 1100)...), outcome: unkept, alarm: true},
+		"just below the keep time":  {runs: []pastRun{first, ended(night, keepTime-3*time.Second, shard.ByRelease)}, outcome: unkept, alarm: true},
+		"at the keep time": {
+			runs: []pastRun{first, ended(night, keepTime-time.Second, shard.ByRelease)}, outcome: "released after the keep time", doubt: "outlasts",
+		},
+		"latest keep time counts": {
+			runs: []pastRun{first, shorterKeep, ended(night, 2*time.Minute, shard.ByRelease)}, outcome: "released after the keep time", doubt: "outlasts",
+		},
+		"spans a restart": {runs: []pastRun{first, inherited}, outcome: "released after a restart or failover", doubt: "spans"},
+		"never kept":      {runs: []pastRun{failure}, doubt: "no kept run"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			source := soundSource()
+			source.locks = c.holds
+			wantVerdict(t, recordRuns(newServer(t, source), "", 4*night, c.runs...), c.outcome, c.alarm, c.doubt)
+		})
+	}
+}
+
+func TestDroppedEventsRaiseNoAlarm(t *testing.T) {
+	s := recordRuns(newServer(t, soundSource()), "", 4*night, success(2*night), ended(night, time.Second, shard.ByRelease))
+	for s.history.Dropped() == 0 {
+		s.history.Observe(0, time.Now(), shard.Note{Keys: []byte("other"), Name: "busy", Held: time.Second})
+	}
+	wantVerdict(t, s, "released without a keep", false, "dropped events")
+}
+
+func TestFiltersDoNotChangeAnOutcome(t *testing.T) {
+	s := recordRuns(newServer(t, soundSource()), "", 4*night, success(2*night), ended(night, time.Second, shard.ByRelease))
+	e := readEvents(t, s, "holder=web-2").Events[0]
+	if e.Outcome != "released without a keep" {
+		t.Errorf("the outcome is %q, want released without a keep", e.Outcome)
+	}
+	if e.Ended != "released" {
+		t.Errorf("ended is %q, want released", e.Ended)
+	}
+}
+
+// answeringCluster has members that answer from their handlers. The others are unreachable.
+type answeringCluster struct {
+	*fakeCluster
+	members map[string]*Server
+}
+
+func (c answeringCluster) AskMember(ctx context.Context, name, path string) (int, []byte, error) {
+	if c.members[name] == nil {
+		return c.fakeCluster.AskMember(ctx, name, path)
+	}
+	w := httptest.NewRecorder()
+	c.members[name].ForNodes().ServeHTTP(w, httptest.NewRequest("GET", path, nil))
+	return w.Code, w.Body.Bytes(), nil
+}
+
+// n2 has recorded a success, and then n1 a failure.
+func TestVerdictOnAJobInACluster(t *testing.T) {
+	member := func(name string, begunAgo time.Duration, runs ...pastRun) *Server {
+		return recordRuns(newClusterServer(t, &fakeCluster{status: busyCluster()}), name, begunAgo, runs...)
+	}
+	const unkept = "released without a keep"
+	for name, c := range map[string]struct {
+		third   *Server
+		outcome string
+		alarm   bool
+		doubt   string
+	}{
+		"complete":         {member("n3", 4*night), unkept, true, ""},
+		"later success":    {member("n3", 4*night, success(time.Hour)), "", false, ""},
+		"restarted before": {member("n3", night+time.Hour), unkept, true, ""},
+		"restarted after":  {member("n3", night-time.Hour), unkept, false, "n3 has restarted"},
+		"unreachable":      {nil, unkept, false, "the history of n3 is missing"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := member("n1", 4*night, ended(night, time.Second, shard.ByRelease))
+			s.cluster = answeringCluster{&fakeCluster{status: busyCluster()}, map[string]*Server{"n2": member("n2", 4*night, success(2*night)), "n3": c.third}}
+			wantVerdict(t, s, c.outcome, c.alarm, c.doubt)
+		})
+	}
+}
+
+// newServerWithFailedJob has a job whose latest run has failed, and a held key with a similar name.
+func newServerWithFailedJob(t *testing.T) *Server {
+	return recordRuns(newServer(t, soundSource("nightly-vacuum")), "", 4*night,
+		success(3*night), ended(2*night, time.Minute, shard.ByExpiry), ended(night, time.Second, shard.ByRelease))
+}
+
+func TestStoryOfAJobInABrowser(t *testing.T) {
+	const granted = `\d{4}-\d\d-\d\d \d\d:\d\d:\d\d`
+	wantReading(t, newServerWithFailedJob(t), "", `
+	  const texts = (row) => [...row.cells].map((cell) => cell.textContent).filter(Boolean);
+	  note(...texts(await shown("#problems tr")));
+	  note(...texts(byId("groups").rows[0]).slice(0, 2));
+	  (await shown("#groups [value=nightly]")).click();
+	  await shown("#timeline tr");
+	  note(seen("one-key"), seen("one-free"));
+	  for (const row of byId("timeline").rows) note(...texts(row));
+	  const colours = [...byId("timeline").rows].map((row) => getComputedStyle(row.lastChild).color);
+	  note(colours[0] === colours[1], colours[0] === colours[2]);
+	  (await shown("#groups [value='order/']")).click();
+	  note(byId("one").hidden);`,
+		`job not kept \| nightly \| latest run `+granted+`, released without a keep \| on web-2`,
+		`nightly \| `+granted+` on web-2, released without a keep`,
+		`nightly \| `,
+		`web-2 \| `+granted+` \| 0 s \| 1 s \| released without a keep .*`,
+		`web-2 \| `+granted+` \| 0 s \| 1 min 0 s \| expired without a keep .*`,
+		`web-1 \| `+granted+` \| 0 s \| 10 min 0 s with its keep \| kept until .*`,
+		`true \| false`, `true`)
+}
+
+func TestJobInDoubtInABrowser(t *testing.T) {
+	s := recordRuns(newServer(t, soundSource()), "", 4*night, success(2*night), ended(night, time.Hour, shard.ByRelease))
+	wantReading(t, s, "", `note((await shown("#groups .job")).textContent, seen("no-problems"));`,
+		`.* released after the keep time; the history cannot tell: .* \| No key stands out, but the history cannot tell .*`)
+}
