@@ -16,10 +16,10 @@ import {
   userCell,
 } from "./text.js";
 
-/** @param {string | number} time */
-function clock(time) {
-  const t = new Date(time);
-  return t.toDateString() === new Date().toDateString() ? t.toLocaleTimeString() : t.toLocaleString();
+/** Leaves out the day if it is that of another time. @param {string | number} time @param {string | number} [other] */
+function clock(time, other = Date.now()) {
+  const [day, timeOfDay] = dayAndTime(time).split(" ");
+  return dayAndTime(other).startsWith(day) ? timeOfDay : `${day} ${timeOfDay}`;
 }
 
 /** @param {{node?: string, since?: string, dropped?: number, error?: string}[]} nodes */
@@ -85,8 +85,8 @@ const wasKept = (row) => row.kept || row.ended === "kept";
 
 /** @param {TimelineRow} row */
 function outcome(row) {
-  if (row.ended === "kept") return `kept until ${clock(row.end)}`;
-  if (row.ended) return `${row.outcome ?? row.ended} ${clock(row.end)}`;
+  if (row.ended === "kept") return `kept until ${clock(row.end, row.granted)}`;
+  if (row.ended) return `${row.outcome ?? row.ended} ${clock(row.end, row.granted)}`;
   return row.kept ? "kept" : "still held";
 }
 
