@@ -46,6 +46,7 @@ func TestTokenOfAChangeIsForgottenInABrowser(t *testing.T) {
 			s.token, s.readToken, s.tokenForReads = []byte("admin"), []byte("read"), true
 			wantReading(t, s, "/#a", `
 			  await shown("#login:not([hidden])");
+			  await until(() => document.title !== "Ticketing");
 			  note(document.title, seen("login").includes("read token"));
 			  byId("login-token").value = "read";
 			  document.querySelector("#login button").click();
