@@ -28,9 +28,10 @@ class AsyncCandidate(BaseCandidate):
         interval: Duration,
         lease: Duration,
         name: str | None,
+        slots: int | None,
     ) -> None:
         self._runner = runner = client._runner
-        super().__init__(runner, key, work, interval, lease, name)
+        super().__init__(runner, key, work, interval, lease, name, slots)
         self._client = client
         self._work = work
         self._loop = runner.bind_loop()

@@ -21,6 +21,8 @@ SHARED = 65535  # the holder limit that means a read lock
 GRANTED, TIMEOUT, BUSY, RELEASED, NOT_HELD, EXTENDED, MOVED, LEADER, ERROR = b"ATBRNKMLE"
 HELLO_REPLY, CANCELLED, UNAVAILABLE, INSPECTED, REFUSED = b"HCUIF"
 KEEP, RENEW = 1, 2  # modes of a lease extension: set the expiry, and mark the work done; never shorten the lease
+EXTEND_SLOT = 4  # added to a mode: the holder has a slot
+MIX, SLOT = 1, 2  # flags of an acquire: join a semaphore's holders that have other limits; ask for a slot
 CANNOT_STORE, ABOVE_MAX_HOLD, DENIED = 1, 2, 3  # reasons in a REFUSED reply
 NEWLINE = 10
 
@@ -31,11 +33,12 @@ _HEADER_SIZES |= dict.fromkeys(b"HCU", 9) | {INSPECTED: 26, REFUSED: 11}
 _acquire = Struct(">cBBQ").pack
 _release = Struct(">cQ").pack
 _extend = Struct(">cQIHB").pack
-_wait = Struct(">cIBHQ?II").pack
+_wait = Struct(">cIBHQBII").pack
 _number = Struct(">Q").unpack_from
 _grant = Struct(">QQ").unpack_from
 
 _greeting = re.compile(rb"(none|SHA-256) ([A-Za-z0-9_-]{8})")
+_slot_support = re.compile(rb"1\+0*[1-9][0-9]*")
 
 
 class MalformedError(ValueError):
@@ -77,19 +80,17 @@ def wait_frame(
     wait_ms: int,
     lease: int,
     holder_limit: int,
-    mixes_limits: bool,
+    flags: int,
     waited_ms: int,
     monotonic_ms: int,
     keys: bytes,
 ) -> bytes:
     """Encode an acquire that may have a holder limit, a key set or a long wait.
 
-    With `mixes_limits`, it may join a semaphore's holders that have other limits. With `waited_ms`, a retry keeps its
-    place in the server's queue; `monotonic_ms` is the client's clock when that was measured.
+    With `waited_ms`, a retry keeps its place in the server's queue; `monotonic_ms` is the client's clock when that was
+    measured.
     """
-    return (
-        _wait(b"W", wait_ms, lease, holder_limit, owner, mixes_limits, waited_ms, monotonic_ms % 2**32) + keys + b"\n"
-    )
+    return _wait(b"W", wait_ms, lease, holder_limit, owner, flags, waited_ms, monotonic_ms % 2**32) + keys + b"\n"
 
 
 def inspect_frame(id: int, key: bytes) -> bytes:
@@ -136,6 +137,11 @@ def parse_greeting(line: bytes) -> tuple[bool, bytes]:
     if match is None:
         raise MalformedError(f"the server's first line, {line[:40]!r}, is not a greeting of this protocol")
     return match[1] != b"none", match[2]
+
+
+def announces_slots(text: bytes) -> bool:
+    """Tell whether the text of the reply to the first hello says that the server has slots."""
+    return _slot_support.fullmatch(text) is not None
 
 
 def digest(secret: bytes, nonce: bytes) -> bytes:

@@ -13,8 +13,11 @@ def acquire_request(call: Call, wait: int, now: int) -> bytes:
         return codec.acquire_frame(call.id, wait // SECOND, call.lease_seconds, call.key)
     waited = min(now - call.wait_start, MAX_LONG_WAIT * SECOND) if call.is_retry else 0
     times = waited // MILLISECOND, now // MILLISECOND
+    flags = codec.MIX if call.mixes_limits else 0
+    if call.needs_slot:
+        flags |= codec.SLOT
     return codec.wait_frame(
-        call.id, wait // MILLISECOND, call.lease_seconds, call.holder_limit, call.mixes_limits, *times, call.key
+        call.id, wait // MILLISECOND, call.lease_seconds, call.holder_limit, flags, *times, call.key
     )
 
 
@@ -25,7 +28,7 @@ def _is_plain(call: Call) -> bool:
     return call.holder_limit == 1 and b" " not in call.key
 
 
-def resendable_request(call: Call) -> bytes:
+def resendable_request(call: Call, server_has_slots: bool) -> bytes:
     """Encode any call but an acquire. These calls may be resent."""
     if call.kind is Kind.CANCEL:
         return codec.cancel_frame(call.id, call.key)
@@ -33,5 +36,7 @@ def resendable_request(call: Call) -> bytes:
         return codec.inspect_frame(call.id, call.key)
     if call.kind is Kind.EXTEND:
         mode = codec.KEEP if call.renewed_lease is None else codec.RENEW
+        if call.needs_slot and server_has_slots:
+            mode |= codec.EXTEND_SLOT
         return codec.extend_frame(call.id, call.seconds, call.holder_limit, mode, call.key)
     return codec.release_frame(call.id, call.key)
