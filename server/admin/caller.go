@@ -43,17 +43,19 @@ func (s *Server) remoteOrigin(r *http.Request) string {
 
 // rootMayForward reports whether root's sockets may carry the requests of other hosts. Rootless Podman forwards a
 // published port from inside the container, as the user who has started it, and that user is root there.
-// If the server runs as that root too, nothing tells its operator from the forwarder.
 func rootMayForward() bool {
 	userMap, err := os.ReadFile("/proc/self/uid_map")
 	if err != nil { // the system has no user namespaces
 		return false
 	}
-	return os.Geteuid() != 0 && mapsRootToOrdinaryUser(string(userMap))
+	return isRootAnotherOrdinaryUser(string(userMap), os.Geteuid())
 }
 
-// mapsRootToOrdinaryUser reads a uid_map. Each line begins with a range's first user inside the namespace, and outside.
-func mapsRootToOrdinaryUser(userMap string) bool {
+// isRootAnotherOrdinaryUser reads a uid_map. Each line begins with a range's first user inside the namespace, and outside.
+func isRootAnotherOrdinaryUser(userMap string, serverUser int) bool {
+	if serverUser == 0 { // nothing tells the server's operator from the forwarder
+		return false
+	}
 	for line := range strings.Lines(userMap) {
 		if fields := strings.Fields(line); len(fields) == 3 && fields[0] == "0" {
 			return fields[1] != "0"

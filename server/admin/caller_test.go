@@ -138,8 +138,22 @@ func TestWhoseRootIsAnOrdinaryUser(t *testing.T) {
 		"rootless Podman":        {"0 1000 1\n1 100000 65536\n", true},
 		"root in the later line": {"1 100000 65536\n0 1000 1\n", true},
 	} {
-		if got := mapsRootToOrdinaryUser(c.userMap); got != c.want {
+		if got := isRootAnotherOrdinaryUser(c.userMap, 998); got != c.want {
 			t.Errorf("%s: root is an ordinary user outside: %t, want %t", name, got, c.want)
+		}
+		if isRootAnotherOrdinaryUser(c.userMap, 0) {
+			t.Errorf("%s: root counts as another user than a server that runs as root, want the same", name)
+		}
+	}
+}
+
+func TestASocketWithoutAnOwnerMayBeAForwarders(t *testing.T) {
+	r := httptest.NewRequest("GET", "/keys", nil)
+	r.RemoteAddr = "127.0.0.1:1"
+	for _, rootForwards := range []bool{false, true} {
+		s := &Server{rootForwards: rootForwards}
+		if origin := s.remoteOrigin(r); (origin != "") != rootForwards {
+			t.Errorf("the origin is %q, want one that is remote: %t", origin, rootForwards)
 		}
 	}
 }

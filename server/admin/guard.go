@@ -216,7 +216,7 @@ const howToSendAToken = ": pass a readable --admin-token-file, or send Authoriza
 // tokenAdvice ends a sentence that asks for the admin token.
 func (s *Server) tokenAdvice() string {
 	if len(s.token) == 0 {
-		return ", and the node has none: set ADMIN_TOKEN_FILE there, or ask on its own host"
+		return ", and the node has none: set ADMIN_TOKEN_FILE there, or ask on its own host, as the server's user"
 	}
 	return howToSendAToken
 }

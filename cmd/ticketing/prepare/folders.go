@@ -36,11 +36,15 @@ func (p *preparation) planFolders() error {
 		return err
 	}
 	// Installed copies of an earlier form keep working, so the new form is neither a revision nor worth a warning.
-	if file := ClientFolder + "/" + EnvFile; p.isEarlierClientFile(p.record.Files[file]) {
-		p.record.Files[file] = hashes[file]
+	// A revision's ID is made from an earlier form, so that releases agree on it.
+	const clientFile = ClientFolder + "/" + EnvFile
+	earlier, forID := p.earlierClientHashes(), maps.Clone(hashes)
+	forID[clientFile] = earlier[len(earlier)-1]
+	if recorded := p.record.Files[clientFile]; slices.Contains(earlier, recorded) {
+		forID[clientFile], p.record.Files[clientFile] = recorded, hashes[clientFile]
 	}
 	if len(p.record.Revisions) == 0 || len(p.Removed) > 0 || !maps.Equal(hashes, p.record.Files) {
-		p.record.Revisions = append(p.record.Revisions, p.record.nextRevision(hashes))
+		p.record.Revisions = append(p.record.Revisions, p.record.nextRevision(forID))
 	}
 	p.warnOfClientFiles(hashes)
 	p.record.Files = hashes

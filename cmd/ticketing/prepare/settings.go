@@ -245,11 +245,14 @@ func (p *preparation) render(f *Folder) []byte {
 	return []byte(`# Written by "ticketing cluster prepare". Put changes into ` + CommonFile + " or " + f.Name + ".env, and run it again.\n" + f.Settings.Lines())
 }
 
-// isEarlierClientFile reports whether hash is that of the client's environment file as an earlier release wrote it,
-// with the present addresses.
-func (p *preparation) isEarlierClientFile(hash string) bool {
+// earlierClientHashes returns the hashes of the client's environment file as earlier releases wrote it, with the
+// present addresses. The oldest comes first.
+func (p *preparation) earlierClientHashes() (hashes []string) {
 	lines := clientSettings(p.Client.Settings["TICKETING_ADDR"], Etc).Lines()
-	return slices.ContainsFunc(earlierClientHeaders, func(header string) bool { return hashOf([]byte(header+lines)) == hash })
+	for _, header := range earlierClientHeaders {
+		hashes = append(hashes, hashOf([]byte(header+lines)))
+	}
+	return hashes
 }
 
 // Lines returns the assignments of an environment file.

@@ -19,7 +19,7 @@ func TestAnEarlierClientFileIsRewrittenWithoutARevision(t *testing.T) {
 		"0.19.0": "# Settings of the client commands. Install this folder as /etc/ticketing-cli:\n# they then look there for the files that are named below.\n",
 	} {
 		dir := t.TempDir() + "/prod"
-		prepare := func(nodes ...Node) *Result {
+		prepare := func(dir string, nodes ...Node) *Result {
 			r, err := Run(Request{Dir: dir, Nodes: nodes, Valid: 365 * 24 * time.Hour, Check: func(Settings, bool) error { return nil }})
 			if err == nil {
 				err = r.Save()
@@ -29,7 +29,7 @@ func TestAnEarlierClientFileIsRewrittenWithoutARevision(t *testing.T) {
 			}
 			return r
 		}
-		before := prepare(Node{Name: "n1", Hosts: []string{"10.0.0.1"}})
+		before := prepare(dir, Node{Name: "n1", Hosts: []string{"10.0.0.1"}})
 		before.record.Files[file] = hashOf([]byte(header + lines))
 		if err := writeFile(dir+"/"+file, []byte(header+lines), fileMode); err != nil {
 			t.Fatal(err)
@@ -38,7 +38,21 @@ func TestAnEarlierClientFileIsRewrittenWithoutARevision(t *testing.T) {
 			t.Fatal(err)
 		}
 
-		after := prepare()
+		// A pipeline that does not commit makes the same revision with each release.
+		checkout := t.TempDir() + "/prod"
+		if err := os.CopyFS(checkout, os.DirFS(dir)); err != nil {
+			t.Fatal(err)
+		}
+		if err := os.WriteFile(checkout+"/"+CommonFile, []byte("MAX_HOLD=2h\n"), fileMode); err != nil {
+			t.Fatal(err)
+		}
+		changed := prepare(checkout).record
+		changed.Files[file] = hashOf([]byte(header + lines))
+		if got, want := changed.Revisions[1], before.record.nextRevision(changed.Files); got != want {
+			t.Errorf("%s: the revision of a change is %s, want that release's %s", release, got, want)
+		}
+
+		after := prepare(dir)
 		const path = "AUTH_SECRET_FILE=/etc/ticketing-cli/secrets\n"
 		if text, err := os.ReadFile(dir + "/" + file); !strings.Contains(string(text), path) {
 			t.Errorf("%s: the file is %q (error: %v), want it with %q", release, text, err, path)

@@ -14,18 +14,13 @@ const seeNoData = seeRecover + "#no-data-survives"
 // refuseInit returns an error unless the directory and all hosts agree that there is no cluster.
 func refuseInit(w Wanted, a Actual) error {
 	s := newPlanner(w, a)
-	var known, unchecked []string
+	var known []string
 	hasInitialMember := slices.ContainsFunc(s.Wanted.Nodes, func(n Node) bool { return n.InitialMembers != nil })
 	if w.Bootstrapped || !hasInitialMember {
 		known = append(known, "the directory")
 	}
 	known = append(known, s.nodesWhere(func(_ Node, state *State) bool { return state.knowsCluster() })...)
-	for _, n := range s.Wanted.Nodes {
-		if !s.state(n.Name).isUsable() {
-			unchecked = append(unchecked, n.Name)
-		}
-	}
-	switch {
+	switch unchecked := s.unchecked(); {
 	case known != nil:
 		return errors.New("--init is only for a new cluster, and one is known to " + strings.Join(known, ", ") + ". Nothing was changed. " +
 			"Run this without --init, also to finish an interrupted set-up. If the cluster has lost all its data, see " + seeNoData)
@@ -34,6 +29,16 @@ func refuseInit(w Wanted, a Actual) error {
 			strings.Join(unchecked, ", ") + " did not. Nothing was changed. Remove the cause, and run this again with --init")
 	}
 	return nil
+}
+
+// unchecked returns the nodes whose hosts have not answered or have failed their check. Any may have a cluster's data.
+func (s *planner) unchecked() (names []string) {
+	for _, n := range s.Wanted.Nodes {
+		if !s.state(n.Name).isUsable() {
+			names = append(names, n.Name)
+		}
+	}
+	return names
 }
 
 // initialize passes the operator's order to one node, once the nodes have found each other.
@@ -57,8 +62,8 @@ func (s *planner) lacksInit() bool {
 // Advice says which command goes on after a run that has left a node in another state than the wanted one.
 func Advice(w Wanted, a Actual) string {
 	switch s := newPlanner(w, a); {
-	case s.lacksInit():
-		return "Neither the directory nor a host that answers knows of a cluster. If it is new, run this again with --init. " +
+	case s.lacksInit() && s.unchecked() == nil:
+		return "Neither the directory nor a host knows of a cluster. If it is new, run this again with --init. " +
 			"If it has lost its data, see " + seeNoData + " first"
 	case s.Init && s.Bootstrapped:
 		return "The cluster exists now. Remove the cause, and run this again without --init"

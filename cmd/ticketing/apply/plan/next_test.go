@@ -75,6 +75,15 @@ func TestAdviceNamesTheCommandThatGoesOn(t *testing.T) {
 	}
 }
 
+func TestAnUnreachableHostIsNoReasonToBootstrap(t *testing.T) {
+	w := healthy(3)
+	w.wipe("n1 n2 n3")
+	w.node("n2").Unreachable = "ssh has failed"
+	if got, want := Advice(w.Wanted, w.Actual), "Remove the cause, and run this again"; got != want {
+		t.Errorf("the advice is %q, want %q", got, want)
+	}
+}
+
 // Even a host that is to join may still have the settings of an initial member.
 func TestSystemdMustNotStartAnEmptyNode(t *testing.T) {
 	w := healthy(4)

@@ -50,6 +50,11 @@ func TestPlans(t *testing.T) {
 		{"and ends at a failure", 3, func(w *world) { w.Restart, w.node("n2").Failed = true, "port in use" }, "", "not tried after the failure of n2"},
 		{"and spares a member whose data is gone", 3, func(w *world) { w.Restart, w.node("n3").HasData, w.node("n3").MemberID = true, false, "" }, "", "is empty"},
 		{"and includes a node that waits", 3, func(w *world) { w.Restart = true; w.stuck("n4", "n4:1") }, "restart n4, restart n2, restart n3, restart n1", ""},
+		{"unless it could not start again", 3, func(w *world) {
+			w.Restart = true
+			w.stuck("n4", "n4:1")
+			w.Wanted.Nodes[3].Expired = "its certificate"
+		}, "restart n2, restart n3, restart n1", "has expired"},
 
 		{"one disk is empty", 3, func(w *world) { w.wipe("n3") }, "", "members.md"},
 		{"the data directory has moved", 3, func(w *world) { w.outdate("n3"); w.node("n3").HasData, w.node("n3").MemberID = false, "" }, "", "is empty"},
