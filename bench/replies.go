@@ -9,7 +9,7 @@ import (
 )
 
 // This file advances a connection's attempts as their replies arrive. keys.go parses the replies, and violation.go
-// reports those that match no request.
+// reports those that match no request. A worker (conn.w) is a thread that drives several connections.
 
 // replyKind is the outcome of a request. It indexes the arrays of counts and latencies.
 type replyKind int
@@ -71,108 +71,119 @@ func oneLine(text []byte) string {
 
 // acquireSlot returns the slot whose sent acquire r answers, or nil. An owner, the ID of an acquire, packs the
 // connection, a sequence number and the slot index (conn.go).
-func (c *conn) acquireSlot(r *reply) (i uint16, s *slot) {
+func (c *conn) acquireSlot(r *reply) (i uint16, attempt *slot) {
 	i = uint16(r.Owner & (1<<slotBits - 1))
 	if int(i) >= len(c.slots) {
 		return 0, nil
 	}
-	s = &c.slots[i]
-	if s.state != acquiring || s.sentAt == 0 || s.owner != r.Owner || s.key != r.key {
+	attempt = &c.slots[i]
+	if attempt.state != acquiring || attempt.sentAt == 0 || attempt.owner != r.Owner || attempt.key != r.key {
 		return 0, nil
 	}
-	return i, s
+	return i, attempt
 }
 
 func (c *conn) handleGranted(r *reply, now int64) {
-	i, s := c.acquireSlot(r)
-	if s == nil {
+	i, attempt := c.acquireSlot(r)
+	if attempt == nil {
 		c.unmatched(r, now)
 		return
 	}
-	w := c.w
-	w.grants = append(w.grants, grant{
-		key: s.key, owner: s.owner, token: r.Token, floor: s.tokenFloor, sent: s.sentAt, received: now,
+	attempt.token, attempt.grantedAt = r.Token, now
+	c.verifyGrant(i)
+	c.w.record(granted, attempt, now)
+	c.holdOrRelease(i, r.Text, now)
+}
+
+// verifyGrant logs the grant that slot i has just received, and checks its token and order.
+func (c *conn) verifyGrant(i uint16) {
+	worker, attempt := c.w, &c.slots[i]
+	worker.grants = append(worker.grants, grant{
+		key: attempt.key, owner: attempt.owner, token: attempt.token, floor: attempt.tokenFloor,
+		sent: attempt.sentAt, received: attempt.grantedAt,
 	})
-	g := &w.grants[len(w.grants)-1]
-	s.token, s.grantedAt = r.Token, now
-	s.leaseStart = w.verify.granted(g)
+	logged := &worker.grants[len(worker.grants)-1]
+	attempt.leaseStart = worker.verify.granted(logged)
 	for _, key := range c.otherKeys(i) { // the rest of a key set; the floor is already checked
-		part := *g
+		part := *logged
 		part.key, part.floor = key, 0
-		s.leaseStart = max(s.leaseStart, w.verify.granted(&part))
+		attempt.leaseStart = max(attempt.leaseStart, worker.verify.granted(&part))
 	}
 	if c.lastGrants != nil {
-		c.checkOrder(g)
+		c.checkOrder(logged)
 	}
-	w.tokenFloor = max(w.tokenFloor, r.Token)
-	w.record(granted, s, now)
-	switch {
-	case w.hold == 0 || w.phase == draining:
-		c.release(i, w.releaseDueAt(now), r.Text)
-	default:
-		s.state = holding
-		w.holds.Push(heldGrant{releaseAt: now + w.hold, conn: c, slot: i, token: r.Token})
+	worker.tokenFloor = max(worker.tokenFloor, attempt.token)
+}
+
+// holdOrRelease releases the grant of slot i, at once or after the run's hold time. keys is the text of the grant.
+func (c *conn) holdOrRelease(i uint16, keys []byte, now int64) {
+	worker, attempt := c.w, &c.slots[i]
+	if worker.hold == 0 || worker.phase == draining {
+		c.release(i, worker.releaseDueAt(now), keys)
+		return
 	}
+	attempt.state = holding
+	worker.holds.Push(heldGrant{releaseAt: now + worker.hold, conn: c, slot: i, token: attempt.token})
 }
 
 // checkOrder checks FIFO order: one connection's attempts on a key must be granted in the order in which they
 // were sent, which is the order of their owners. lastGrants caches the latest-sent grant of each key.
-func (c *conn) checkOrder(g *grant) {
-	last := &c.lastGrants[int(g.key)&(len(c.lastGrants)-1)]
-	if last.token != 0 && last.key == g.key && last.owner > g.owner {
-		if g.token > last.token && !g.overtaken { // overtaken: the verifier has reported it already
-			c.w.verify.reportOutOfOrder(g, last.owner, last.token)
+func (c *conn) checkOrder(got *grant) {
+	last := &c.lastGrants[int(got.key)&(len(c.lastGrants)-1)]
+	if last.token != 0 && last.key == got.key && last.owner > got.owner {
+		if got.token > last.token && !got.overtaken { // overtaken: the verifier has reported it already
+			c.w.verify.reportOutOfOrder(got, last.owner, last.token)
 		}
 		return
 	}
-	*last = lastGrant{key: g.key, owner: g.owner, token: g.token}
+	*last = lastGrant{key: got.key, owner: got.owner, token: got.token}
 }
 
 // handleRefused handles the timeout or busy reply to an acquire.
 func (c *conn) handleRefused(r *reply, now int64) {
-	i, s := c.acquireSlot(r)
-	if s == nil {
+	i, attempt := c.acquireSlot(r)
+	if attempt == nil {
 		c.unmatched(r, now)
 		return
 	}
 	kind := busy
 	if r.Op == codec.OpTimeout {
 		kind = timeout
-		c.w.verify.timedOut(s.key, c.id, s.owner, s.sentAt, now)
+		c.w.verify.timedOut(attempt.key, c.id, attempt.owner, attempt.sentAt, now)
 	}
-	c.w.record(kind, s, now)
+	c.w.record(kind, attempt, now)
 	c.finish(i)
 }
 
 func (c *conn) handleReleaseReply(r *reply, now int64) {
-	w := c.w
+	worker := c.w
 	found := c.releases.take(c.slots, r.Token, r.key)
 	if found < 0 {
 		c.unmatched(r, now)
 		return
 	}
-	s := &c.slots[found]
+	attempt := &c.slots[found]
 	answer := releaseReply{
-		key: s.key, conn: c.id, token: s.token,
-		leaseStart: s.leaseStart, granted: s.grantedAt, sent: s.sentAt, received: now,
+		key: attempt.key, conn: c.id, token: attempt.token,
+		leaseStart: attempt.leaseStart, granted: attempt.grantedAt, sent: attempt.sentAt, received: now,
 	}
 	if r.Op == codec.OpReleased {
-		w.verify.released(&answer)
-		w.record(released, s, now)
+		worker.verify.released(&answer)
+		worker.record(released, attempt, now)
 	} else {
-		w.verify.notHeld(&answer)
-		w.record(notHeld, s, now)
+		worker.verify.notHeld(&answer)
+		worker.record(notHeld, attempt, now)
 	}
 	c.finish(uint16(found))
 }
 
 // finish completes a slot's attempt. Unless attempts start at a fixed rate, the slot starts its next one at once.
 func (c *conn) finish(i uint16) {
-	w, s := c.w, &c.slots[i]
-	s.state = idle
-	w.inFlight--
-	if s.measured {
-		w.measuredInFlight--
+	worker, attempt := c.w, &c.slots[i]
+	attempt.state = idle
+	worker.inFlight--
+	if attempt.measured {
+		worker.measuredInFlight--
 	}
-	w.useSlot(c, i)
+	worker.useSlot(c, i)
 }

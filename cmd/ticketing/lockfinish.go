@@ -148,7 +148,7 @@ func explainLoss(p *process, all tickets) {
 func maxHoldError(t *client.Ticket) error {
 	text := "the server's MAX_HOLD has ended the lock: raise it for longer commands"
 	var reached interface{ Limit() time.Duration }
-	if errors.As(t.RenewalErr(), &reached) && reached.Limit() > 0 { // 0: the server was restarted without MAX_HOLD
+	if errors.As(t.RenewalErr(), &reached) && reached.Limit() > 0 { // 0: the server was restarted with MAX_HOLD=0s
 		text += fmt.Sprintf("; the limit for this job was %v, and a raise helps only later jobs", reached.Limit())
 	}
 	return errors.New(text)

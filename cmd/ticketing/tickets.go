@@ -31,7 +31,7 @@ func (f *attemptFlags) acquireInTurn(ctx context.Context, cl *client.Client, key
 		}
 		all = append(all, t)
 		if i < len(keys)-1 { // its lease runs while the other keys are awaited
-			_ = t.AutoExtend(ctx) // without MAX_HOLD, the check below notices a lease that is used up
+			_ = t.AutoExtend(ctx) // with MAX_HOLD=0s, the check below notices a lease that is used up
 		}
 	}
 	for _, t := range all {

@@ -25,6 +25,9 @@ contents:
     dst: /usr/bin/ticketing
     expand: true
     file_info: {mode: 0755}
+  - src: deploy/systemd/ticketing-check.sh
+    dst: /usr/bin/ticketing-check
+    file_info: {mode: 0755}
   - src: deploy/systemd/ticketing.service
     dst: /usr/lib/systemd/system/ticketing.service
     file_info: {mode: 0644}

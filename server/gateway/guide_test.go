@@ -74,7 +74,7 @@ func testCronRecipe(t *testing.T, shell, flags string) {
 		cmd := exec.Command(shell, flags, edits.Replace(recipe))
 		cmd.Env = servertest.Environ()
 		if out, err := cmd.CombinedOutput(); string(out) != run.output || cmd.ProcessState.ExitCode() != run.exit {
-			t.Fatalf("%s: %v\n%s", run.job, err, out)
+			t.Fatalf("%s: exit code %d (%v) and output %q, want %d and %q", run.job, cmd.ProcessState.ExitCode(), err, out, run.exit, run.output)
 		}
 	}
 	if a := c.want("ok", "inspect", `{"key":"nightly-report"}`); !a.Kept || a.LeftMillis <= 250_000 {

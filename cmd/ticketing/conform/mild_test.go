@@ -351,7 +351,7 @@ func (s *site) mendLater(end func(), err error) {
 
 func (s *site) balancerHost() string { return s.network + ".9" }
 
-// startBalancer sets up the load balancer of docs/operating/cluster.md.
+// startBalancer sets up the load balancer of docs/operating/load-balancer.md.
 func (s *site) startBalancer() {
 	l, err := net.Listen("tcp", s.balancerHost()+":5225")
 	if err != nil {

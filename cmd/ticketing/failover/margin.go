@@ -8,11 +8,17 @@ import (
 	"ticketing.example/client"
 )
 
-// What an outage costs a job depends on when the job last renewed, so a few holders can all be lucky. This file follows
-// the unluckiest job instead: on each holder's connection, one whose renewal was due just as the outage began.
+// This file computes the margin: how much lease the unluckiest job would have left in an outage.
 //
-// That job can renew once the holder's probe is granted. But in the pause after a crash, a single node accepts renewals
-// long before it grants anything. So while a probe waits, its holder also extends its key, to see whether that works.
+// A rehearsal has a few holders. Each holds a key on its own connection, and probes the server with short locks. What an
+// outage costs them depends on when they last renewed, so they can all be lucky. The margin is therefore computed for
+// the worst case on each connection: a renewal that is due just as the connection is blocked.
+//
+//	margin = the lease that is left when a renewal is due - the time for which the connection has been blocked
+//
+// outage.blockedSince has the start of that time. A holder leaves that map when its probe is granted. But in the pause
+// after a crash, a single node accepts renewals long before it grants anything. So while a probe waits, its holder also
+// extends its key, and each success restarts the time.
 
 // maxEarlyExpiry is the most by which a ticket of Hold expires before its lease.
 const maxEarlyExpiry = 500 * time.Millisecond
@@ -22,16 +28,15 @@ func (r *Rehearsal) leaseAtRenewal() time.Duration {
 	return r.cfg.Lease - r.renewalInterval() - min(r.cfg.Lease/10, maxEarlyExpiry)
 }
 
-// inspectUnserved returns the lease that the unluckiest job has left in the open outage, and starts the extensions that
-// are due.
-func (r *Rehearsal) inspectUnserved(now time.Time) (least time.Duration) {
+// checkMargin returns the margin in the open outage, and starts the extensions that are due.
+func (r *Rehearsal) checkMargin(now time.Time) (least time.Duration) {
 	least = r.cfg.Lease
-	for h, since := range r.open.unserved {
+	for h, since := range r.open.blockedSince {
 		blocked := now.Sub(since)
 		least = min(least, max(r.leaseAtRenewal()-blocked, 0))
 		switch {
-		case h.hold.state != held:
-			r.open.assumeRenewal(h)
+		case h.hold.state != held: // it has no key to extend, so the other holders' extensions stand in
+			r.open.countFromLastExtension(h)
 		case !h.extending && blocked >= min(r.cfg.Lease/10, time.Second):
 			h.extending = true
 			token := h.hold.ticket.Token()
@@ -52,15 +57,15 @@ func (r *Rehearsal) tryExtension(h *holder, token uint64) {
 	case r.open == nil:
 	case err == nil:
 		r.open.lastExtension = time.Now()
-		r.open.assumeRenewal(h)
-	case errors.Is(err, client.ErrNotHeld): // the client itself refuses an extension beyond MAX_HOLD, so this proves nothing
-		r.open.assumeRenewal(h)
+		r.open.countFromLastExtension(h)
+	case errors.Is(err, client.ErrNotHeld): // as beyond MAX_HOLD; this says nothing about the outage, so the others stand in
+		r.open.countFromLastExtension(h)
 	}
 }
 
-// assumeRenewal notes that a job on h's connection could have renewed at the last extension of any holder.
-func (o *outage) assumeRenewal(h *holder) {
-	if since, isUnserved := o.unserved[h]; isUnserved && o.lastExtension.After(since) {
-		o.unserved[h] = o.lastExtension
+// countFromLastExtension moves the start of h's blocked time to the last successful extension of any holder.
+func (o *outage) countFromLastExtension(h *holder) {
+	if since, isBlocked := o.blockedSince[h]; isBlocked && o.lastExtension.After(since) {
+		o.blockedSince[h] = o.lastExtension
 	}
 }

@@ -59,7 +59,7 @@ func (r *Rehearsal) inspect(now time.Time) {
 	leftOfHolders := r.inspectHolds(now)
 	left := leftOfHolders
 	if r.open != nil {
-		left = min(left, r.inspectUnserved(now))
+		left = min(left, r.checkMargin(now))
 	}
 	r.result.LeastLeaseLeft = min(r.result.LeastLeaseLeft, left.Seconds())
 	r.timeline.addTick(now.Sub(r.began), r.unserved(), left)

@@ -16,9 +16,9 @@ const minOutageToSpread = time.Second
 // no renewal is overdue.
 type outage struct {
 	Outage
-	first    *probe
-	unserved map[*holder]time.Time // since when each is not known to have been able to renew
-	ended    time.Time             // valid once unserved is empty
+	first        *probe
+	blockedSince map[*holder]time.Time // the unserved holders, and when each was last known to be able to renew
+	ended        time.Time             // valid once blockedSince is empty
 
 	lastExtension time.Time // when tryExtension last succeeded; zero if it has not
 }
@@ -28,25 +28,25 @@ func (r *Rehearsal) unserved() int {
 	if r.open == nil {
 		return 0
 	}
-	return len(r.open.unserved)
+	return len(r.open.blockedSince)
 }
 
 // markUnserved adds a holder with a troubled probe to the open outage, or opens one.
 func (r *Rehearsal) markUnserved(h *holder) {
 	if r.open != nil {
-		if _, known := r.open.unserved[h]; !known {
-			r.open.unserved[h] = h.probe.began
+		if _, known := r.open.blockedSince[h]; !known {
+			r.open.blockedSince[h] = h.probe.began
 		}
 		return
 	}
-	o := &outage{first: r.oldestProbe(), unserved: make(map[*holder]time.Time, len(r.holders))}
+	o := &outage{first: r.oldestProbe(), blockedSince: make(map[*holder]time.Time, len(r.holders))}
 	o.Began = o.first.began
 	o.From = o.Began.Sub(r.began).Seconds()
 	o.LeastLeaseLeft = r.cfg.Lease.Seconds()
 	r.open, r.outages = o, append(r.outages, o)
 	r.timeline.current.Unserved = len(r.holders) // the outage may be over before the next tick
 	for _, each := range r.holders {
-		o.unserved[each] = o.Began
+		o.blockedSince[each] = o.Began
 		r.maybeProbe(each, onlyProbe)
 	}
 }
@@ -55,7 +55,7 @@ func (r *Rehearsal) markServed(h *holder, now time.Time) {
 	if r.unserved() == 0 {
 		return
 	}
-	delete(r.open.unserved, h)
+	delete(r.open.blockedSince, h)
 	if r.unserved() == 0 {
 		r.endOutage(now)
 		// Check at once whether the server has forgotten its locks, however low Config.Rate is.
@@ -84,12 +84,12 @@ func (r *Rehearsal) closeOutage(now time.Time) {
 	if o.Seconds >= minOutageToSpread.Seconds() {
 		r.spreadRenewals(now)
 	}
-	o.unserved, r.open = nil, nil
+	o.blockedSince, r.open = nil, nil
 }
 
 // reason says why one of the holders is not served.
 func (o *outage) reason() string {
-	for h := range o.unserved {
+	for h := range o.blockedSince {
 		if err := cmp.Or(h.client.Unavailable(), h.probe.err); err != nil {
 			return err.Error()
 		}

@@ -61,7 +61,7 @@ func TestRollingRebootBehindHAProxy(t *testing.T) {
 	for i, n := range c.Nodes {
 		edits = append(edits, fmt.Sprint("10.0.0.", i+1), n.Host)
 	}
-	writeFile(t, config, strings.NewReplacer(edits...).Replace(manual.Blocks(t, "operating/cluster.md", "HAProxy", "haproxy")[0]))
+	writeFile(t, config, strings.NewReplacer(edits...).Replace(manual.Blocks(t, "operating/load-balancer.md", "HAProxy", "haproxy")[0]))
 	balancer, err := servertest.LaunchAt(front, exec.Command(haproxy, "-db", "-n", "100", "-f", config))
 	if err != nil {
 		t.Fatal(err)

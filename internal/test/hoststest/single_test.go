@@ -34,6 +34,9 @@ func TestStateDirOfThePackage(t *testing.T) {
 		printf '[Service]\nReadWritePaths=/srv/locks\n' >/etc/systemd/system/ticketing.service.d/override.conf
 		systemctl daemon-reload`)
 	host.run(use("/srv/locks")+check, "^ok: ")
+	host.run("install -D /usr/bin/ticketing /opt/new/ticketing; install -D /usr/bin/ticketing-check /opt/new/deploy/systemd/ticketing-check.sh")
+	host.run("cd /opt/new; "+strings.TrimSpace(blocks(t, "upgrade.md", "Upgrade")[0]), "^ok: ")
+	host.fails("ticketing-check /usr/bin/false")
 	host.run("ticketing lock k --keep=1h -- true; systemctl restart ticketing")
 	host.fails("ticketing lock k --wait=0s -- true", "timed out")
 }

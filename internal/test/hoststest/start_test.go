@@ -155,7 +155,7 @@ func TestImportAndInstallHostByHost(t *testing.T) {
 	s.hosts[1].run("systemctl stop ticketing")
 	s.run(apply+" --no-start", "^n1: has the files, and is not started$", "!is in memory")
 	s.each(first, isStopped)
-	s.hosts[1].run(blocks(t, "cluster.md", "From a single server")[0])
+	s.hosts[1].run(blocks(t, "import.md", "Import")[0])
 	s.run(prepare + "; tar -C prod -c n1 n2 | tee folders | ssh root@10.0.0.1 tar -x; ssh root@10.0.0.2 tar -x <folders")
 	s.hosts[1].run("ticketing cluster install --dir=n1", "^n1: serves")
 	s.hosts[2].run("ticketing cluster install --dir=n2", "^n2: serves") // n2 is empty, and the cluster waits for it
@@ -166,7 +166,7 @@ func TestImportAndInstallHostByHost(t *testing.T) {
 	install := func(patterns ...string) {
 		t.Helper()
 		s.run(prepare + `; for n in 1 2 3; do tar -C prod/n$n -c . | ssh root@10.0.0.$n 'rm -rf n1; mkdir n1; tar -C n1 -x; chmod -R a+rwX n1'; done`)
-		s.each(first, blocks(t, "cluster.md", "With Ansible or the like")[0], patterns...)
+		s.each(first, blocks(t, "without-apply.md", "With Ansible or the like")[0], patterns...)
 	}
 	s.run("echo MAX_WAITERS=5 >>prod/common.env")
 	install("restart for MAX_WAITERS", "serves with the wanted files", `!in DNS yet \(55s\)`)
