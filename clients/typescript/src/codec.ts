@@ -19,6 +19,10 @@ export const HELLO = "\xffTCKEXT1";
 export const HELLO_2 = "\xffTCKEXT2";
 /** Modes of a lease extension (X): set the expiry, and mark the work done; never shorten the lease. */
 export const [KEEP, RENEW] = [1, 2];
+/** Added to the mode of an extension whose hold has a slot. */
+export const HAS_SLOT = 4;
+/** Flags of an acquire (W): join a semaphore whose holders have other limits; get a slot. */
+export const [MIX_LIMITS, WANT_SLOT] = [1, 2];
 /** Reasons in an F (refused) reply. */
 export const [CANNOT_STORE, ABOVE_MAX_HOLD, DENIED] = [1, 2, 3];
 /** The holder limit that means a read lock. */
@@ -77,20 +81,20 @@ export function channelFrame(channel: number, generation: number): string {
 
 /**
  * Encode an acquire that may have a holder limit, a key set or a long wait. With `waitedMs`, a retry keeps its place in
- * the server's queue. `mixesLimits` lets a semaphore have holders with different limits.
+ * the server's queue. `flags` is a sum of MIX_LIMITS and WANT_SLOT.
  */
 export function waitFrame(
   owner: string,
   waitMs: number,
   lease: number,
   holderLimit: number,
-  mixesLimits: boolean,
+  flags: number,
   waitedMs: number,
   monotonicMs: number,
   keys: string,
 ): string {
   const head = encodeWord(waitMs) + String.fromCharCode(lease, holderLimit >> 8, holderLimit & 255) + owner;
-  return `W${head}${String.fromCharCode(Number(mixesLimits))}${encodeWord(waitedMs)}${encodeWord(monotonicMs)}${keys}\n`;
+  return `W${head}${String.fromCharCode(flags)}${encodeWord(waitedMs)}${encodeWord(monotonicMs)}${keys}\n`;
 }
 
 export function inspectFrame(id: string, key: string): string {
@@ -130,6 +134,11 @@ export function parseReply(data: string, start: number): Reply | undefined {
     reply.token = data.slice(start + 1, at);
   }
   return reply;
+}
+
+/** Return whether the text of the first hello's reply announces slots: `1+N`, with a revision N of at least 1. */
+export function announcesSlots(text: string): boolean {
+  return Number(/^1\+(\d+)$/.exec(text)?.[1]) >= 1;
 }
 
 /** Return whether the server requires a secret, and its nonce. */

@@ -7,7 +7,13 @@ import { type Call, SECOND } from "./state.js";
 export function acquireRequest(call: Call, wait: number, now: number): string {
   if (isPlain(call)) return codec.acquireFrame(call.id, wait / SECOND, call.leaseSeconds, call.key);
   const waited = call.isRetry ? Math.min(now - call.waitStart, MAX_LONG_WAIT) : 0;
-  return codec.waitFrame(call.id, wait, call.leaseSeconds, call.holderLimit, call.mixesLimits, waited, now, call.key);
+  const flags = (call.mixesLimits ? codec.MIX_LIMITS : 0) | (needsSlots(call) ? codec.WANT_SLOT : 0);
+  return codec.waitFrame(call.id, wait, call.leaseSeconds, call.holderLimit, flags, waited, now, call.key);
+}
+
+/** Whether this is an acquire that only a server with slots can serve. A single slot is a plain lock. */
+export function needsSlots(call: Call): boolean {
+  return call.hasSlot && call.kind === "acquire" && call.holderLimit > 1;
 }
 
 /** Whether the short frame can express this acquire: a single attempt on one exclusive key. */
@@ -19,12 +25,14 @@ function isPlain(call: Call): boolean {
 }
 
 /** Encode any call but an acquire. These calls may be resent. */
-export function resendableRequest(call: Call): string {
+export function resendableRequest(call: Call, servesSlots: boolean): string {
   if (call.kind === "cancel") return codec.cancelFrame(call.id, call.key);
   if (call.kind === "inspect") return codec.inspectFrame(call.id, call.key);
   if (call.kind !== "extend") return codec.releaseFrame(call.id, call.key);
   // A renewal must never shorten the lease, even if it arrives late. A keep sets the expiry, and marks the work done.
   const isRenewal = call.renewedLease !== undefined;
   const mode = isRenewal ? codec.RENEW : codec.KEEP;
-  return codec.extendFrame(call.id, call.seconds, call.holderLimit, mode, call.key);
+  // A leader without slots extends the hold all the same, which preserves its slot.
+  const slotFlag = call.hasSlot && servesSlots ? codec.HAS_SLOT : 0;
+  return codec.extendFrame(call.id, call.seconds, call.holderLimit, mode | slotFlag, call.key);
 }

@@ -32,6 +32,11 @@ test("greetings", () => {
   }
 });
 
+test("a revision of at least 1 announces slots", () => {
+  for (const text of ["1+1", "1+2", "1+10"]) assert.equal(codec.announcesSlots(text), true, text);
+  for (const text of ["1", "1+", "1+0", "1+x", "2=a+1"]) assert.equal(codec.announcesSlots(text), false, text);
+});
+
 function encode(vector: Vector): string {
   const { op, lease, limit, seconds } = vector;
   const keys = codec.encodeText(vector.key ?? vector.keys ?? "");
@@ -40,7 +45,8 @@ function encode(vector: Vector): string {
   if (op === "hello") return codec.channelFrame(Number(vector.channel), vector.generation);
   if (op === "acquire" && vector.key) return codec.acquireFrame(owner, vector.wait, lease, keys);
   if (op === "acquire") {
-    return codec.waitFrame(owner, vector.wait_ms, lease, limit, vector.mix, vector.waited_ms, vector.clock_ms, keys);
+    const flags = vector.mix ? codec.MIX_LIMITS : 0;
+    return codec.waitFrame(owner, vector.wait_ms, lease, limit, flags, vector.waited_ms, vector.clock_ms, keys);
   }
   if (op === "extend") return codec.extendFrame(token, seconds, limit, codec.KEEP, keys);
   if (op === "renew") return codec.extendFrame(token, seconds, limit, codec.RENEW, keys);

@@ -138,7 +138,7 @@ test("a waiter that is redirected says how long it has waited", () => {
   const core = newCore("a:1");
   const call = core.acquire("k", false, 30, 60_000);
   connect(core, 0).handleData("Mb:1\n", 2000);
-  assert.equal(connect(core, 2000).takeOutput(), codec.waitFrame(call.id, 58_000, 30, 1, false, 2000, 2000, "k"));
+  assert.equal(connect(core, 2000).takeOutput(), codec.waitFrame(call.id, 58_000, 30, 1, 0, 2000, 2000, "k"));
 });
 
 test("a connection that was left keeps the process alive for 5 s", () => {

@@ -42,6 +42,7 @@ interface Request {
   keys?: string[];
   name?: string;
   limit?: number;
+  slots?: number;
   shared?: boolean;
   long_wait?: number;
   keep?: number;
@@ -67,6 +68,8 @@ interface Report {
   message?: string;
   jobs?: boolean;
   candidates?: boolean;
+  slots?: boolean;
+  slot?: number;
   certificates?: boolean;
   certificate_fallback?: boolean;
   first_dial?: boolean;
@@ -142,6 +145,7 @@ async function control(request: Request): Promise<Report> {
     level: 2,
     jobs: true,
     candidates: true,
+    slots: true,
     certificates: true,
     certificate_fallback: true,
     first_dial: true,
@@ -157,6 +161,7 @@ function terms(request: Request): LockOptions & HoldOptions {
     keepMs: request.keep && request.keep * 1000,
     extend: request.extend,
     limit: request.limit,
+    slots: request.slots,
     shared: request.shared,
     longWaitMs: request.long_wait && request.long_wait * 1000,
   };
@@ -169,7 +174,7 @@ function given(options: object): object {
 
 /** Report when the work has begun. */
 function hold(request: Request): Promise<Report> {
-  const { waitMs, leaseMs, keepMs, limit, shared } = terms(request);
+  const { waitMs, leaseMs, keepMs, limit, slots, shared } = terms(request);
   return new Promise((begun, refused) => {
     const work = (ticket: Ticket) =>
       new Promise<Report>((end) => {
@@ -182,7 +187,7 @@ function hold(request: Request): Promise<Report> {
       });
     const outcome: Promise<Report> = client.hold(
       request.keys!,
-      { waitMs, leaseMs, keepMs, limit, shared, name: request.name },
+      { waitMs, leaseMs, keepMs, limit, slots, shared, name: request.name },
       work,
     );
     outcome.catch(refused);
@@ -193,6 +198,7 @@ function hold(request: Request): Promise<Report> {
 const steps = new Map<number, PassThrough>();
 
 async function take(step: Request, ticket: Ticket): Promise<Report> {
+  if (step.step === "slot") return { result: "ok", slot: ticket.slot };
   if (step.step === "keep") await ticket.keep(step.keep! * 1000);
   if (step.step === "release") await ticket.release();
   if (step.step === "cancel") candidates.get(step.call)!.stop();
@@ -219,10 +225,10 @@ async function job(request: Request): Promise<Report> {
       await report(step, async () => ({ ...(await take(step, ticket)), run, told: told ? 1 : 0 }));
     }
   };
-  const { waitMs, leaseMs, keepMs, limit, shared } = terms(request);
+  const { waitMs, leaseMs, keepMs, limit, slots, shared } = terms(request);
   const { name } = request;
   const [key, options] = [request.keys![0]!, { leaseMs, signal: cancel.signal }];
-  const holdOptions = { ...options, waitMs, keepMs, limit, shared, name };
+  const holdOptions = { ...options, waitMs, keepMs, limit, slots, shared, name };
   try {
     if (request.form === "hold") await client.hold(request.keys!, holdOptions, work);
     if (request.form === "try_hold") {
@@ -237,7 +243,7 @@ async function job(request: Request): Promise<Report> {
       await candidates.get(request.id)!.wait();
     }
     if (request.form === "lead")
-      await client.lead(key, { ...given({ keepMs, limit, shared }), ...options, name }, work);
+      await client.lead(key, { ...given({ keepMs, limit, slots, shared }), ...options, name }, work);
     return { result: "ok" };
   } catch (error) {
     const kinds = {
@@ -281,6 +287,8 @@ async function call(request: Request): Promise<Report> {
       if (jobs.has(request.ticket!)) return jobs.get(request.ticket!)!();
       await (ticket ? ticket.release() : client.release(request.key, BigInt(request.token)));
       return { result: "released", confirmed: ticket?.releaseConfirmed ?? true };
+    case "slot":
+      return { result: "ok", slot: ticket!.slot };
     case "held":
       return { result: ticket?.held ? "held" : "not_held" };
   }

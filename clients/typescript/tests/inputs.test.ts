@@ -11,7 +11,7 @@ test("a wait that is not below keepMs is refused", async () => {
   const tooLong = { keepMs: 60_000, waitMs: 60_000 };
   for (const call of [
     () => client.hold("k", tooLong, never),
-    () => client.hold("k", { ...tooLong, waitMs: 59_500 }, never), // rounded up
+    () => client.hold("k", { ...tooLong, waitMs: 59_999.5 }, never), // rounded up to milliseconds
     () => client.hold("k", { ...tooLong, shared: true }, never),
     () => client.tryHold(["k", "l"], tooLong, never),
   ]) {
@@ -20,6 +20,7 @@ test("a wait that is not below keepMs is refused", async () => {
 });
 
 test("a shorter wait is accepted, and a rate limit may wait longer", () => {
-  assert.equal(checkHold({ keepMs: 60_000, waitMs: 59_000 }).wait, 59);
+  assert.equal(checkHold({ keepMs: 60_000, waitMs: 59_999 }).exactWait, 59_999);
+  assert.equal(checkHold({ keepMs: 60_000, waitMs: 600_000, slots: 1 }).wait, 600);
   for (const limit of [1, 5]) assert.equal(checkHold({ keepMs: 60_000, waitMs: 600_000, limit }).wait, 600);
 });

@@ -114,7 +114,7 @@ test("wrong options are named", async () => {
 
 test("every call refuses an unknown option, and takes no lock", async () => {
   const begun = () => assert.fail("the work has begun");
-  const wrong = { slots: 4 } as object;
+  const wrong = { permits: 4 } as object;
   const calls = [
     () => client.hold("k", wrong, begun),
     () => client.tryHold("k", wrong, begun),
@@ -125,7 +125,11 @@ test("every call refuses an unknown option, and takes no lock", async () => {
     () => new Client(server.address, wrong),
   ];
   for (const call of calls) {
-    await assert.rejects(async () => call(), /InvalidInputError: unknown option slots: the options are \w+/, `${call}`);
+    await assert.rejects(
+      async () => call(),
+      /InvalidInputError: unknown option permits: the options are \w+/,
+      `${call}`,
+    );
   }
   await assert.rejects(client.hold("k", { limt: 4 } as object, begun), /unknown option limt/);
   await assert.rejects(client.hold("k", { limits: 4 } as object, begun), /did you mean limit\?/);

@@ -9,7 +9,7 @@ type Secret = string | Uint8Array;
 type SecretOptions = { secret: Secret | (() => Secret | PromiseLike<Secret>); secretFile: string | URL };
 type ClientOptions = Optional<SecretOptions & { tls: boolean | ConnectionOptions; name: string }>;
 type FromEnvOptions = Optional<{ env: Readonly<Record<string, string | undefined>>; name: string }>;
-type LeadOptions = Optional<{ leaseMs: number; signal: AbortSignal }>;
+type LeadOptions = Optional<{ leaseMs: number; slots: number; signal: AbortSignal }>;
 type NamedOptions = LeadOptions & Optional<{ name: string }>;
 type Terms = { waitMs: number; extend: boolean; longWaitMs: number; limit: number; shared: boolean };
 type LockOptions = NamedOptions & { budgetMs: number } & Optional<Terms>;
@@ -22,6 +22,7 @@ interface Ticket extends AsyncDisposable {
   readonly key: string;
   readonly keys: string[];
   readonly token: bigint;
+  readonly slot: number;
   readonly releaseConfirmed: boolean;
   readonly remainingMs: number;
   readonly held: boolean;
