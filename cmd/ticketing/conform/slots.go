@@ -169,6 +169,9 @@ func (r *run) checkJobWithSlot(f form) {
 		if statesLimit && (!frame.Slot || frame.Limit != slots) {
 			r.fail("%v: a request %c has the limit %d and the flag slot: %v, want %d and true", f, rune(frame.Op), frame.Limit, frame.Slot, slots)
 		}
+		if frame.Op == codec.OpAcquire && !frame.MixLimits {
+			r.fail("%v: the acquire does not mix limits, want it to, so that the pool can be resized", f)
+		}
 	}
 	if f == formCandidate {
 		r.cancel(j.call)
