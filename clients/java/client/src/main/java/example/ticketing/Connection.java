@@ -35,6 +35,7 @@ final class Connection {
   final String address;
   final InetSocketAddress remote;
   long maxHoldNanos; // the server's MAX_HOLD, its limit on a lock's total duration; 0 if unset
+  boolean hasSlots; // the server has announced slots (E13)
   String user = "";
   boolean isFirstDial; // the client has several addresses, and has dialled none before
 
@@ -130,6 +131,9 @@ final class Connection {
       Reply reply = read();
       switch (reply.op()) {
         case 'H' -> {
+          if (answers == 0) {
+            hasSlots = Wire.announcesSlots(reply.text());
+          }
           answers++;
           maxHoldNanos = Math.min(reply.id(), 0xffffffffL) * SECOND; // an H carries MAX_HOLD in place of an ID
           // The text of the second H is "2", or "2=" followed by the name of the user that the secret identifies.

@@ -67,7 +67,9 @@ final class Extension extends Call {
       throw aboveMaxHold(keys, server.maxHoldNanos);
     }
     promisedUntil = Math.min(promisedUntil, end);
-    return Wire.extend(id, seconds, lease.options.limit, mode, keys);
+    // A leader without slots would close the connection at the flag. It extends the token, and so the slot, without it.
+    boolean hasSlot = lease.options.slots > 0 && server.hasSlots;
+    return Wire.extend(id, seconds, lease.options.limit, mode, hasSlot, keys);
   }
 
   @Override

@@ -18,9 +18,15 @@ final class Wire {
   static final long HELLO = 0xff54434b45585431L;
   static final long SECOND_HELLO = 0xff54434b45585432L;
   static final int SHARED = 65535; // the limit that means a read lock
+  static final int MAX_SLOTS = 1024;
   static final int MAX_LEASE_SECONDS = 250;
   static final int MAX_PLAIN_WAIT_SECONDS = 255; // for a plain acquire
   static final int MAX_WAIT_SECONDS = 86_400;
+  // The flags of an acquire.
+  static final int MIX_LIMITS = 1; // tolerates holders with other limits
+  static final int WANTS_SLOT = 2;
+
+  private static final int HAS_SLOT = 4; // added to the mode of an extension
 
   private Wire() {}
 
@@ -47,6 +53,11 @@ final class Wire {
     return request('R', HELLO, clientId + name.replace(' ', '\t'));
   }
 
+  /** Whether the text of the first hello's reply, "1" or "1+N", has a revision N of at least 1. */
+  static boolean announcesSlots(String welcome) {
+    return welcome.matches("1\\+0*[1-9][0-9]*");
+  }
+
   /** Asks for level 2. The text is channel 0 and a generation (a connection count; see Session), 8 hex digits each. */
   static byte[] secondHello(int generation) {
     return request('R', SECOND_HELLO, HexFormat.of().toHexDigits(Integer.toUnsignedLong(generation)));
@@ -57,18 +68,18 @@ final class Wire {
   }
 
   /**
-   * mixLimits tolerates holders with other limits. waitedMillis, the time already waited, keeps a retry's place in the
-   * queue. clock is the client's monotonic time in ms when waitedMillis was measured.
+   * waitedMillis, the time already waited, keeps a retry's place in the queue. clock is the client's monotonic time in
+   * ms when waitedMillis was measured.
    */
-  static byte[] acquire(long waitMillis, int lease, int limit, long owner, boolean mixLimits,
+  static byte[] acquire(long waitMillis, int lease, int limit, long owner, int flags,
       long waitedMillis, long clock, String keys) {
     return frame('W', 24, keys).putInt((int) waitMillis).put((byte) lease).putShort((short) limit).putLong(owner)
-        .put((byte) (mixLimits ? 1 : 0)).putInt((int) waitedMillis).putInt((int) clock).array();
+        .put((byte) flags).putInt((int) waitedMillis).putInt((int) clock).array();
   }
 
-  static byte[] extend(long token, long seconds, int limit, Mode mode, String keys) {
-    return frame('X', 15, keys).putLong(token).putInt((int) seconds).putShort((short) limit).put((byte) mode.ordinal())
-        .array();
+  static byte[] extend(long token, long seconds, int limit, Mode mode, boolean hasSlot, String keys) {
+    int flags = mode.ordinal() + (hasSlot ? HAS_SLOT : 0);
+    return frame('X', 15, keys).putLong(token).putInt((int) seconds).putShort((short) limit).put((byte) flags).array();
   }
 
   static byte[] sha256(String text) {

@@ -88,7 +88,7 @@ public final class Driver {
         open(q);
         return Map.ofEntries(entry("extensions", true), entry("level", 2), entry("jobs", true),
             entry("candidates", true), entry("certificates", true), entry("certificate_fallback", true),
-            entry("first_dial", true), entry("differences", DIFFERENCES));
+            entry("first_dial", true), entry("slots", true), entry("differences", DIFFERENCES));
       }
       case "acquire" -> {
         return granted(id, client.acquire(keys, time(q, "budget"), options(q)));
@@ -109,7 +109,7 @@ public final class Driver {
       case "close_candidate" -> job(q).candidate.join().close();
       case "release" -> {
         if (ticket == null) {
-          client.release(keys.get(0), Long.parseUnsignedLong(text(q, "token")));
+          client.release(keys, Long.parseUnsignedLong(text(q, "token")));
         } else if (workEnds.containsKey(ticket)) {
           workEnds.get(ticket).run();
         } else if (jobs.contains(q.get("ticket").getAsInt())) {
@@ -122,6 +122,9 @@ public final class Driver {
       case "held" -> {
         return Map.of("result", ticket.isHeld() ? "held" : "not_held");
       }
+      case "slot" -> {
+        return slotOf(ticket);
+      }
       case "inspect" -> {
         Inspection found = client.inspect(keys.get(0));
         return Map.of("holders", found.holders(), "waiters", found.waiters(), "names", found.names());
@@ -133,6 +136,14 @@ public final class Driver {
       }
     }
     return Map.of();
+  }
+
+  static Map<String, Object> slotOf(Ticket ticket) {
+    try {
+      return Map.of("slot", ticket.slot());
+    } catch (IllegalStateException e) {
+      return Map.of("result", "not_executed", "message", e.toString());
+    }
   }
 
   /** Starts a hold that takes its work, as keep requires, and reports when the work has begun. */
@@ -230,6 +241,7 @@ public final class Driver {
         case "keep" -> options.keep(time(q, field));
         case "interval" -> options.interval(time(q, field));
         case "limit" -> options.limit(q.get(field).getAsInt());
+        case "slots" -> options.slots(q.get(field).getAsInt());
         case "name" -> options.name(text(q, field));
         case "shared" -> options.shared();
         case "extend" -> options.autoExtend();

@@ -105,6 +105,9 @@ final class DriverJob {
         return Map.of("token", Long.toString(ticket.token()), "held", ticket.isHeld(), "run", run,
             "told", interrupts + losses.get());
       }
+      case "slot" -> {
+        return Driver.slotOf(ticket);
+      }
       case "keep" -> ticket.keepFor(Driver.time(step, "keep"));
       case "cancel" -> candidate.join().stop();
       case "release" -> ticket.release();
