@@ -74,6 +74,21 @@ class MomentsTest extends Rig {
   }
 
   @Test
+  void releasesThatErrorsInterruptShareOneBackgroundRelease() throws Exception {
+    Lease lease = Wait.toHold(engine, "k", LONG).run().lease;
+    long releases = engine.get(() -> {
+      for (int i = 0; i < 3; i++) {
+        lease.enter(Lease.State.RELEASING); // these two calls are what such a Ticket.release leaves
+        lease.markHolderGone(Lease.State.DOUBTFUL_RELEASE);
+        lease.refresh();
+      }
+      return engine.session().liveCalls().stream().filter(call -> call.background).count();
+    });
+    assertEquals(1, releases);
+    Server.until(() -> holders() == 0);
+  }
+
+  @Test
   void unconfirmedReleaseIsLogged() throws Exception {
     Ticket ticket = Wait.toHold(engine, "unconfirmed", LONG).run();
     other.release("unconfirmed", ticket.token());
