@@ -34,7 +34,7 @@ final class Connection {
 
   final String address;
   final InetSocketAddress remote;
-  long maxHoldNanos; // the server's MAX_HOLD, its limit on a lock's total duration; 0 if unset
+  long maxHoldNanos; // the server's MAX_HOLD, its limit on a lock's total duration; 0 forbids extensions
   boolean hasSlots; // the server has announced slots (E13)
   String user = "";
   boolean isFirstDial; // the client has several addresses, and has dialled none before
