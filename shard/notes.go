@@ -37,6 +37,7 @@ type Note struct {
 	Kept       bool          // left locked by a holder that had finished
 	Short      bool          // noted only because the key is listed in KEY_GROUPS
 	Inherited  bool          // granted before a restart or a failover, so Held may be too short
+	Assumed    bool          // the hold of an unknown client in a pause (pause.go), which may not have existed
 	Ending     Ending
 }
 

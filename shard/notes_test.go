@@ -37,3 +37,18 @@ func TestCancelledWaitIsNotedFromOneSecondOn(t *testing.T) {
 		}
 	}
 }
+
+// lastNote is an Observer.
+type lastNote struct{ Note }
+
+func (l *lastNote) Observe(n Note) { l.Note = n }
+
+func TestAdoptedHoldIsNotedAsInherited(t *testing.T) {
+	s := newPausedHome("k")
+	var last lastNote
+	s.observer = &last
+	wantAdoption(t, s, oldHold{keys: "k", token: oldToken}, Extended)
+	a := s.attemptOn([]byte("k"))
+	s.Release(start.Add(notableDuration), a.Key, a.Hash, nil, oldToken, ByRelease)
+	wantEqual(t, "Note.Inherited", last.Inherited, true)
+}

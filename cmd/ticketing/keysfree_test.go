@@ -109,6 +109,21 @@ func TestFreeOfAnUnknownHolderWithoutAWaiterFails(t *testing.T) {
 	wantMatch(t, servertest.Run(t, exitOK, "history", "k", "--admin-addr="+s.Admin), `^events: [01]\n[^\n]*\n(\n.*\n.* timeout .*\n)?$`)
 }
 
+func TestFreedUnknownHolderIsNoRunOfAJob(t *testing.T) {
+	t.Parallel()
+	s := start(t, []string{"STATE_DIR=" + servertest.StateDir(t), "KEY_GROUPS=nightly"})
+	servertest.Run(t, exitOK, "acquire", "forgotten", "--lease=250s", "--addr="+s.Client)
+	s.CrashHost()
+	s = s.Restart()
+	job := servertest.StartJob(t, servertest.ClientCommand(s, nil, "lock", "nightly", "--wait=200s", "--keep=10m", "--", "true"))
+	s.AwaitMetric("ticketing_waiters", 1)
+	servertest.Run(t, exitOK, "keys", "free", "nightly", "--admin-addr="+s.Admin)
+	job.Exits(exitOK)
+	out := servertest.Run(t, exitOK, "history", "nightly", "--admin-addr="+s.Admin)
+	wantMatch(t, out, `covered since .*\n\nGRANTED`) // no alarm is between them
+	wantMatch(t, out, `freed +exclusive +unknown\n`)
+}
+
 // The keys of a set are on several loops, which hear of the free one after another.
 func TestFreeOfASetInThePausePrintsACommandForEachKey(t *testing.T) {
 	t.Parallel()

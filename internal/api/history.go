@@ -23,6 +23,7 @@ type Event struct {
 	Granted       time.Time `json:"granted,omitzero"`    // zero for a timeout or a cancelled wait
 	Kept          bool      `json:"kept,omitempty"`      // the work is done, and the keep is in progress or was cut short
 	Inherited     bool      `json:"inherited,omitempty"` // the hold was granted before a restart or a failover
+	Assumed       bool      `json:"assumed,omitempty"`   // the holder was unknown, in the pause after a crash, and may not have existed
 	Mode
 	SetSize int    `json:"set_size,omitempty"`
 	Node    string `json:"node,omitempty"`

@@ -11,21 +11,28 @@ type Job struct {
 	Doubt    string `json:"doubt,omitempty"`     // why the history cannot tell; empty if it can
 }
 
-// Runs is what one node knows of the finished runs of a key, whatever the filters of a query. A run is a hold that has
-// reached its client. It is finished once it is kept, or has ended.
+// IsRun reports whether the event is a hold that is known to have reached its client.
+func (e *Event) IsRun() bool {
+	return !e.Granted.IsZero() && e.Ended != "canceled" && !e.Assumed
+}
+
+// Runs is what one node knows of the finished runs of a key, whatever the filters of a query. A run is finished once it
+// is kept, or has ended.
 type Runs struct {
 	Key    string    `json:"key"`
 	Node   string    `json:"node,omitempty"`
 	Since  time.Time `json:"since"` // runs that ended earlier may be missing
 	Latest *Event    `json:"latest,omitempty"`
 	Keep   *Keep     `json:"keep,omitempty"` // nil if no run was kept
+
+	HoldsListed bool `json:"holds_listed,omitempty"` // the node leads, so a run that is kept now is included
 }
 
 // Keep is the keep time of one run.
 type Keep struct {
 	Granted time.Time `json:"granted"`
 	Seconds float64   `json:"seconds"`           // from the grant
-	Inexact bool      `json:"inexact,omitempty"` // the keep was cut short, or spans a restart or a failover
+	Inexact bool      `json:"inexact,omitempty"` // Seconds is a lower bound: the keep was cut short, or spans a restart or a failover
 }
 
 // AddRun makes run the latest one, unless a later grant is known. run may be nil.

@@ -95,6 +95,7 @@ func TestChainIsFollowedOnlyWhereItIsClear(t *testing.T) {
 		"a standby beside it":      {plain, []chainWait{line[0], {1, "partition-1", long}}, "2"},
 		"a wait for its own key":   {plain, []chainWait{{1, "a", long}}, ""},
 		"a wait before the grant":  {plain, []chainWait{{1, "2", 2 * time.Hour}}, ""},
+		"a wait before and after":  {plain, []chainWait{{1, "3", 2 * time.Hour}, line[0]}, "2"},
 		"a grant before a restart": {plain, []chainWait{{secondConnection, "2", 2 * time.Hour}}, "2"},
 		"a grant dated late":       {plain, []chainWait{{1, "2", time.Hour + time.Second}}, "2"},
 		"a passing wait":           {plain, []chainWait{{1, "2", minChainWait / 2}}, ""},

@@ -141,10 +141,11 @@ func (s *Server) handleEvents(w http.ResponseWriter, r *http.Request) {
 	runs := s.newRunCollector(keys)
 	ctx, cancel := context.WithTimeout(r.Context(), memberTimeout)
 	defer cancel()
-	if err := s.addInProgress(ctx, &q, &all, runs); err != nil {
+	holdsListed, err := s.addInProgress(ctx, &q, &all, runs)
+	if err != nil {
 		missing = append(missing, inProgressMissing)
 	}
-	all.Runs = append(all.Runs, runs.finish()...)
+	all.Runs = append(all.Runs, runs.finish(holdsListed)...)
 	all.Coverage = sortedCoverage(all.Coverage, missing)
 	if !isFromNode(r) {
 		judgeEvents(&all, listed)

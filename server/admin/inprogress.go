@@ -34,8 +34,8 @@ func (s *Server) eachWait(ctx context.Context, q *history.Query, now time.Time, 
 }
 
 // addInProgress adds the holds and waits in progress that match: the oldest holds, then the oldest waits. It also shows
-// the holds to runs.
-func (s *Server) addInProgress(ctx context.Context, q *history.Query, all *api.Events, runs runCollector) error {
+// the holds to runs, and reports whether it could list them, as only a leader can.
+func (s *Server) addInProgress(ctx context.Context, q *history.Query, all *api.Events, runs runCollector) (holdsListed bool, err error) {
 	now := time.Now()
 	sortAndTrim := func() {
 		slices.SortFunc(all.InProgress, func(a, b api.Event) int {
@@ -57,9 +57,9 @@ func (s *Server) addInProgress(ctx context.Context, q *history.Query, all *api.E
 			add(s.holdEvent(h, now))
 		}
 	}
-	holdsErr := ignoreNotLeader(s.eachHold(ctx, q.Key, addHold))
+	holdsErr := s.eachHold(ctx, q.Key, addHold)
 	waitsErr := s.eachWait(ctx, q, now, add)
-	return errors.Join(holdsErr, waitsErr)
+	return holdsErr == nil, errors.Join(ignoreNotLeader(holdsErr), waitsErr)
 }
 
 // holdEvent describes a hold in progress.

@@ -56,12 +56,14 @@ func (c runCollector) addHold(hold *loop.Lock, now time.Time) {
 }
 
 // finish reads the history. Call it after addHold has seen the holds, so that a keep that expires meanwhile is not missed.
-func (c runCollector) finish() []api.Runs {
+// holdsListed says that it has seen all of them.
+func (c runCollector) finish(holdsListed bool) []api.Runs {
 	all := c.server.history.Runs(slices.Sorted(maps.Keys(c.held)))
 	for i := range all {
 		held := c.held[all[i].Key]
 		all[i].AddRun(held.Latest)
 		all[i].AddKeep(held.Keep)
+		all[i].HoldsListed = holdsListed
 	}
 	return all
 }

@@ -12,6 +12,7 @@ import (
 
 	"ticketing.example/internal/api"
 	"ticketing.example/internal/config/keygroup"
+	"ticketing.example/internal/replica"
 	"ticketing.example/loop"
 	"ticketing.example/server/history"
 	"ticketing.example/shard"
@@ -89,6 +90,8 @@ func TestVerdictOnAJob(t *testing.T) {
 	inherited.note.Inherited = true
 	freedKeep.note.Held, freedKeep.note.Ending = time.Second, shard.ByOperator
 	shorterKeep.note.Held = time.Minute
+	inheritedKeep := shorterKeep
+	inheritedKeep.note.Inherited = true
 	working := loop.Lock{Key: []byte("nightly"), Token: 1, Granted: time.Now(), Ends: time.Now().Add(keepTime)}
 	kept := working
 	kept.Kept = true
@@ -118,8 +121,13 @@ func TestVerdictOnAJob(t *testing.T) {
 		"latest keep time counts": {
 			runs: []pastRun{first, shorterKeep, ended(night, 2*time.Minute, shard.ByRelease)}, outcome: "released after the keep time", doubt: "outlasts",
 		},
-		"spans a restart": {runs: []pastRun{first, inherited}, outcome: "released after a restart or failover", doubt: "spans"},
-		"never kept":      {runs: []pastRun{failure}, doubt: "no kept run"},
+		"inherited keep does not count": {
+			runs: []pastRun{first, inheritedKeep, ended(night, 2*time.Minute, shard.ByRelease)}, outcome: unkept, alarm: true,
+		},
+		"below an inexact keep": {runs: []pastRun{inheritedKeep, failure}, outcome: unkept, alarm: true},
+		"above an inexact keep": {runs: []pastRun{freedKeep, failure}, doubt: "keep time is unknown"},
+		"spans a restart":       {runs: []pastRun{first, inherited}, outcome: "released after a restart or failover", doubt: "spans"},
+		"never kept":            {runs: []pastRun{failure}, doubt: "no kept run"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			source := soundSource()
@@ -169,6 +177,8 @@ func TestVerdictOnAJobInACluster(t *testing.T) {
 		return recordRuns(newClusterServer(t, &fakeCluster{status: busyCluster()}), name, begunAgo, runs...)
 	}
 	const unkept = "released without a keep"
+	withoutGroups := member("n3", 4*night)
+	withoutGroups.groups = nil
 	for name, c := range map[string]struct {
 		third   *Server
 		outcome string
@@ -179,6 +189,7 @@ func TestVerdictOnAJobInACluster(t *testing.T) {
 		"later success":    {member("n3", 4*night, success(time.Hour)), "", false, ""},
 		"restarted before": {member("n3", night+time.Hour), unkept, true, ""},
 		"restarted after":  {member("n3", night-time.Hour), unkept, false, "n3 has restarted"},
+		"other key groups": {withoutGroups, unkept, false, "other KEY_GROUPS"},
 		"unreachable":      {nil, unkept, false, "the history of n3 is missing"},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -186,6 +197,73 @@ func TestVerdictOnAJobInACluster(t *testing.T) {
 			s.cluster = answeringCluster{&fakeCluster{status: busyCluster()}, map[string]*Server{"n2": member("n2", 4*night, success(2*night)), "n3": c.third}}
 			wantVerdict(t, s, c.outcome, c.alarm, c.doubt)
 		})
+	}
+}
+
+// Only a leader sees a run that is kept now.
+func TestVerdictNeedsTheCurrentHolds(t *testing.T) {
+	member := func(name string, err error, runs ...pastRun) *Server {
+		s := recordRuns(newClusterServer(t, &fakeCluster{status: busyCluster()}), name, 4*night, runs...)
+		source := soundSource()
+		source.err = err
+		s.source = source
+		return s
+	}
+	for name, c := range map[string]struct {
+		thirdErr error
+		doubt    string
+	}{
+		"another node leads": {nil, ""},
+		"no leader":          {replica.ErrNotLeader, "a later run may be missing, because no leader has listed the current holds"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := member("n1", replica.ErrNotLeader, success(2*night), ended(night, time.Second, shard.ByRelease))
+			others := map[string]*Server{"n2": member("n2", replica.ErrNotLeader), "n3": member("n3", c.thirdErr)}
+			s.cluster = answeringCluster{&fakeCluster{status: busyCluster()}, others}
+			job := readEvents(t, s, "").Jobs[0]
+			if job.Doubt != c.doubt {
+				t.Errorf("the doubt is %q, want %q", job.Doubt, c.doubt)
+			}
+			if want := c.doubt == ""; job.Alarm != want {
+				t.Errorf("the alarm is %v, want %v", job.Alarm, want)
+			}
+		})
+	}
+}
+
+func TestRunThatIsKeptNowIsTheLatestDespiteAGap(t *testing.T) {
+	source := soundSource("nightly")
+	source.locks[0].Kept = true
+	s := recordRuns(newServer(t, source), "", 4*night)
+	for s.history.Dropped() == 0 {
+		s.history.Observe(0, time.Now().Add(time.Hour), shard.Note{Keys: []byte("other"), Name: "busy", Held: time.Second})
+	}
+	wantVerdict(t, s, "", false, "")
+}
+
+func TestElectionIsNoJob(t *testing.T) {
+	s := newServer(t, soundSource())
+	s.groups = keygroup.NewTable(keygroup.Group{Prefix: "nightly"}, keygroup.Group{Prefix: "scheduler", Leader: true})
+	if got, want := s.listedKeys(&history.Query{}), []string{"nightly"}; !slices.Equal(got, want) {
+		t.Errorf("the keys of jobs are %q, want %q", got, want)
+	}
+}
+
+func TestMembersAreAskedAgainAfterAFailoverOrAWhile(t *testing.T) {
+	for name, c := range map[string]struct {
+		epoch      uint64
+		age        time.Duration
+		askedAgain bool
+	}{
+		"recent":     {1, memberRunsMaxAge - 1, false},
+		"old":        {1, memberRunsMaxAge, true},
+		"new leader": {2, time.Second, true},
+	} {
+		s, first := newClusterServer(t, &fakeCluster{status: busyCluster()}), time.Now()
+		s.runsOfMembers(t.Context(), 1, first)
+		if got := s.runsOfMembers(t.Context(), c.epoch, first.Add(c.age)).asked.After(first); got != c.askedAgain {
+			t.Errorf("%s: the members were asked again: %v, want %v", name, got, c.askedAgain)
+		}
 	}
 }
 

@@ -181,7 +181,7 @@ func (o *overview) addJobs() {
 		return
 	}
 	thisNode := []api.Coverage{{}}
-	known := newJobHistory(slices.Concat(o.runs.finish(), o.members.runs), slices.Concat(thisNode, o.members.coverage))
+	known := newJobHistory(slices.Concat(o.runs.finish(true), o.members.runs), slices.Concat(thisNode, o.members.coverage))
 	for _, key := range o.jobKeys {
 		group := &o.groups[o.server.groups.Index([]byte(key))]
 		job := known.judgeJob(key)

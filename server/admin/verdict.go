@@ -3,6 +3,7 @@ package admin
 import (
 	"cmp"
 	"fmt"
+	"slices"
 
 	"ticketing.example/internal/api"
 )
@@ -18,9 +19,8 @@ const keepSlackSeconds = 2
 // judgeRun sets the Outcome and Unkept of an event. keep is its key's keep time, or nil if no run was kept. It returns
 // why the event does not tell whether the work was done, or "".
 func judgeRun(e *api.Event, keep *api.Keep) (doubt string) {
-	isRun := !e.Granted.IsZero() && e.Ended != "canceled"
 	switch {
-	case !isRun || e.Ended == "" || e.Ended == "kept":
+	case !e.IsRun() || e.Ended == "" || e.Ended == "kept":
 	case e.Kept:
 		e.Outcome = "kept, then " + e.Ended
 	case keep == nil:
@@ -29,6 +29,9 @@ func judgeRun(e *api.Event, keep *api.Keep) (doubt string) {
 		e.Outcome = e.Ended + " after a restart or failover"
 		return "the run spans a restart or a failover"
 	case e.Ended == "released" && hasOutlasted(e, keep):
+		if keep.Inexact {
+			return "the keep time is unknown, because each recorded keep was cut short or spans a restart or a failover"
+		}
 		e.Outcome = "released after the keep time"
 		return "a success that outlasts its keep time is released too"
 	default:
@@ -95,6 +98,9 @@ func (h jobHistory) gapAfter(run *api.Event) string {
 	nodes := h.byKey[run.Key]
 	if len(nodes) < len(h.coverage) {
 		return "a node has another release, or other KEY_GROUPS"
+	}
+	if !slices.ContainsFunc(nodes, func(ofNode api.Runs) bool { return ofNode.HoldsListed }) {
+		return "no leader has listed the current holds"
 	}
 	for _, ofNode := range nodes {
 		if ofNode.Since.After(run.Time) {

@@ -29,12 +29,12 @@ func (r *Recorder) Runs(keys []string) []api.Runs {
 	return all
 }
 
-// addTo adds the event to runs, if it is a hold that has reached its client.
+// addTo adds the event to runs, if it is a run.
 func (r *record) addTo(runs *api.Runs, key, node string) {
-	if r.isWait() || r.ending == shard.ByCancel {
+	run := r.event(key, node)
+	if !run.IsRun() {
 		return
 	}
-	run := r.event(key, node)
 	runs.AddRun(&run)
 	if r.kept {
 		isCutShort := r.ending != shard.ByExpiry

@@ -22,6 +22,7 @@ type record struct {
 	kept         bool   // the holder finished its work, and left the lease to expire
 	short        bool   // see shard.Note.Short
 	inherited    bool   // see shard.Note.Inherited
+	assumed      bool   // see shard.Note.Assumed
 	ending       shard.Ending
 }
 
@@ -37,6 +38,7 @@ func (r *record) event(key, node string) api.Event {
 	e := api.Event{
 		Time: time.Unix(0, r.at).UTC(), Key: key, Name: r.name, User: r.user, Ended: endings[r.ending], Node: node,
 		WaitedSeconds: r.waited.Seconds(), HeldSeconds: r.held.Seconds(), Mode: api.ModeOf(int(r.limit)), Inherited: r.inherited,
+		Assumed: r.assumed,
 	}
 	if !r.isWait() {
 		e.Granted = e.Time.Add(-r.held)
