@@ -15,12 +15,27 @@ usage="usage: ticketing-check [BINARY], where BINARY replaces the installed tick
 binary=${1:-ticketing}
 case $binary in -*) fail "$usage" ;; esac
 [ "$(id -u)" = 0 ] || fail "only root can run a check as the user ticketing"
-writable=$(systemctl show -P ReadWritePaths ticketing)
+
+show() { systemctl show -P "$1" ticketing; }
+[ "$(show LoadState)" = loaded ] || fail "ticketing.service is masked, or is not installed"
+
+# The settings are those of the unit and its drop-ins. A file is shown as "PATH (ignore_errors=yes)".
+set -- -p "Environment=$(show Environment)"
+while read -r file; do
+	set -- "$@" -p "EnvironmentFile=$file"
+done <<END
+$(show EnvironmentFiles | sed -E 's/(.*) \(ignore_errors=yes\)$/-\1/; s/ \(ignore_errors=no\)$//')
+END
 
 # StateDirectory gives a fresh volume to the user, as the service's start does.
-exec systemd-run --quiet --pipe --collect --uid=ticketing \
-	-E STATE_DIR=/var/lib/ticketing -p EnvironmentFile=-/etc/ticketing/ticketing.env \
-	-p StateDirectory=ticketing -p StateDirectoryMode=0700 -p LimitNOFILE=18000 \
+status=0
+systemd-run --quiet --pipe --collect --uid=ticketing "$@" \
+	-p StateDirectory=ticketing -p StateDirectoryMode=0700 -p LimitNOFILE="$(show LimitNOFILE)" \
 	-p ProtectSystem=strict -p ProtectHome=yes -p PrivateTmp=yes \
-	-p ReadOnlyPaths='/tmp /var/tmp -/dev/shm' -p ReadWritePaths="/var/lib/ticketing $writable" \
-	"$binary" serve --check
+	-p ReadOnlyPaths='/tmp /var/tmp -/dev/shm' -p ReadWritePaths="/var/lib/ticketing $(show ReadWritePaths)" \
+	"$binary" serve --check || status=$?
+
+cannot_execute=203 # systemd's exit code, which comes without a message
+[ "$status" != "$cannot_execute" ] ||
+	fail "the service cannot run $binary: put it where all users can read it, such as in /opt, and not in /tmp or a home directory"
+exit "$status"

@@ -234,7 +234,7 @@ func (g *Gateway) route(w http.ResponseWriter, r *http.Request) error {
 
 func (g *Gateway) handleReady(w http.ResponseWriter, r *http.Request) error {
 	if !g.cfg.Ready() {
-		return unavailable.because("this node is draining, hung or without a quorum")
+		return unavailable.because("this node is draining, hung or without a quorum, or has no data yet")
 	}
 	if err := g.checkSettings(); err != nil {
 		return err

@@ -36,7 +36,13 @@ func TestStateDirOfThePackage(t *testing.T) {
 	host.run(use("/srv/locks")+check, "^ok: ")
 	host.run("install -D /usr/bin/ticketing /opt/new/ticketing; install -D /usr/bin/ticketing-check /opt/new/deploy/systemd/ticketing-check.sh")
 	host.run("cd /opt/new; "+strings.TrimSpace(blocks(t, "upgrade.md", "Upgrade")[0]), "^ok: ")
-	host.fails("ticketing-check /usr/bin/false")
+	host.fails("cp /usr/bin/ticketing /tmp; ticketing-check /tmp/ticketing", "cannot run /tmp/ticketing")
+	const dropIn = "/etc/systemd/system/ticketing.service.d/settings.conf"
+	host.run(`echo MAX_WAITERS=pear >/etc/ticketing/more.env`)
+	for line, bad := range map[string]string{`Environment="MAX_KEYS=a banana"`: "a banana", "EnvironmentFile=/etc/ticketing/more.env": "pear"} {
+		host.fails(`printf '[Service]\n`+line+`\n' >`+dropIn+"; systemctl daemon-reload; ticketing-check", bad)
+	}
+	host.run("rm " + dropIn + "; systemctl daemon-reload")
 	host.run("ticketing lock k --keep=1h -- true; systemctl restart ticketing")
 	host.fails("ticketing lock k --wait=0s -- true", "timed out")
 }
