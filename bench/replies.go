@@ -36,7 +36,7 @@ func (r *reply) answersRelease() bool { return r.Op == codec.OpReleased || r.Op 
 const deniedAdvice = "a user of ACCESS_FILE needs one of its prefixes as --key-prefix"
 
 // handle verifies a reply, and advances the attempt (an acquire and its release) that it answers. Each attempt
-// occupies a slot of the connection's pipeline. now is in ns.
+// occupies a slot (conn.go) of the connection's pipeline. now is in ns.
 func (c *conn) handle(r *reply, now int64) {
 	switch r.Op {
 	case codec.OpGranted:

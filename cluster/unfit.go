@@ -24,7 +24,7 @@ func (t *peerTable) whyLessSecure(v *view, id uint64) string {
 	if !own.Auth && t.majorityMay(v, hasAuth) {
 		return "it has no AUTH_SECRET, and the majority requires one"
 	}
-	// A voter without this one's secret does not count, or each of the two could make the other unfit.
+	// If this voter has a secret, one that has none does not count, or each of the two could make the other unfit.
 	hasAccess := func(other *replica.Settings) bool { return other.Access != "" && isAsSecure(other, own) }
 	if own.Access == "" && t.majorityMay(v, hasAccess) {
 		return "it has no ACCESS_FILE, and the majority has one"
@@ -87,7 +87,8 @@ func (n *Node) whyUnfit(id uint64) string {
 
 // WhyUnfitForCallers returns why this node must get no HTTP requests, or "" if it may. An unfit node would
 // refuse callers that the majority accepts, or the reverse. Its MAX_HOLD does not matter, because the leader's
-// applies. A leader's secret counts even without a majority, because that leader refuses the tunnel (checkGateway).
+// applies. A leader's secret counts even without a majority, because that leader refuses the requests that this node
+// would forward to it (checkGateway in tunnel.go).
 func (n *Node) WhyUnfitForCallers() string {
 	why := n.whyLessSecure(n.id)
 	if why == "" && n.lacksLeadersSecret() {

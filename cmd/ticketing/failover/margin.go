@@ -46,7 +46,7 @@ func (r *Rehearsal) checkMargin(now time.Time) (least time.Duration) {
 	return least
 }
 
-// tryExtension extends a holder's key beside its ticket, which therefore keeps its deadline and its time of renewal.
+// tryExtension extends a holder's key by its token. Its ticket does not learn of that, and so renews as a job's would.
 // Closing the client ends the call, as in runProbe.
 func (r *Rehearsal) tryExtension(h *holder, token uint64) {
 	err := h.client.ExtendWith(context.Background(), []string{h.key}, token, r.cfg.Lease, client.Limit(1))
@@ -58,7 +58,7 @@ func (r *Rehearsal) tryExtension(h *holder, token uint64) {
 	case err == nil:
 		r.open.lastExtension = time.Now()
 		r.open.countFromLastExtension(h)
-	case errors.Is(err, client.ErrNotHeld): // as beyond MAX_HOLD; this says nothing about the outage, so the others stand in
+	case errors.Is(err, client.ErrNotHeld): // the client itself refuses an extension beyond MAX_HOLD, so the others stand in
 		r.open.countFromLastExtension(h)
 	}
 }
