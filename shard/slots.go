@@ -3,8 +3,8 @@ package shard
 import "ticketing.example/lease"
 
 // A holder of a semaphore may ask for a slot: a number below its limit that no other such holder has (E13). The slot is
-// the token modulo the limit, so whatever stores or replicates a hold has its slot too. The shard does not record who has
-// asked for one: every holder blocks the remainder of its token.
+// the token modulo the limit, so whatever stores or replicates a hold has its slot too. Neither records who has
+// asked for one, so every holder blocks the remainder of its token.
 
 // maxSlots is the largest limit of an attempt with WantsSlot. It bounds the scan of the holders, and the tokens that a
 // grant skips.
@@ -29,9 +29,13 @@ func (s *Shard) nextSlotToken(limit uint16, pi uint32, parent *entry) (uint64, b
 	}
 }
 
-// statesOtherSlots reports whether x takes the hold e for one of another pool size, and so for another slot.
+// statesOtherSlots reports whether x claims a slot that the hold e does not have: one of another pool size, or any for a
+// plain holder.
 func (s *Shard) statesOtherSlots(e *entry, x *Extension) bool {
-	return x.WantsSlot && x.Limit != max(s.readExtra(e).limit, 1)
+	if !x.WantsSlot {
+		return false
+	}
+	return s.readExtra(e).lacksSlot || x.Limit != max(s.readExtra(e).limit, 1)
 }
 
 // clearSlot prepares the adoption of x, and reports false if a later token has its slot. An earlier hold with that

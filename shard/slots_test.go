@@ -81,6 +81,30 @@ func TestAnExtensionCannotMoveASlot(t *testing.T) {
 	}
 }
 
+func TestAnExtensionGivesAPlainHolderNoSlot(t *testing.T) {
+	s, plain := newPoolShard(), slotAttempt(4)
+	plain.WantsSlot = false
+	_, token := s.Acquire(start, plain)
+	wantEqual(t, "the outcome with slots", extendSlot(s, token, 4, true), NotHeld)
+	wantEqual(t, "the outcome with the limit", extendSlot(s, token, 4, false), Extended)
+}
+
+func TestAPlainHoldersLimitMayExceedTheMostSlots(t *testing.T) {
+	s, plain := newPoolShard(), slotAttempt(2*maxSlots)
+	plain.WantsSlot = false
+	s.budgets.Tokens.Reset(maxSlots)
+	s.Acquire(start, plain)
+	wantEqual(t, "the next token", mustGetSlot(t, s, 4), maxSlots+2)
+}
+
+func TestAdoptionInAResizedPool(t *testing.T) {
+	s := newPoolShard()
+	s.Pause(start.Add(time.Minute), 100)
+	wantEqual(t, "the outcome for slot 1 of 8", extendSlot(s, 9, 8, true), Extended)
+	wantEqual(t, "the outcome for slot 0 of 3", extendSlot(s, 6, 3, true), Extended)
+	wantEqual(t, "the outcome for an earlier slot 1 of 3", extendSlot(s, 4, 3, true), NotHeld)
+}
+
 func TestAdoptionOfOneSlot(t *testing.T) {
 	const early, late, other = 5, 9, 10 // the first two have slot 1 of 4
 	type claim struct {
