@@ -49,6 +49,8 @@ func TestAdoptedHoldIsNotedAsInherited(t *testing.T) {
 	s.observer = &last
 	wantAdoption(t, s, oldHold{keys: "k", token: oldToken}, Extended)
 	a := s.attemptOn([]byte("k"))
+	hold, _ := s.Look(start, a.Key, a.Hash, 0, nil)
+	wantEqual(t, "Hold.Inherited", hold.Inherited, true)
 	s.Release(start.Add(notableDuration), a.Key, a.Hash, nil, oldToken, ByRelease)
 	wantEqual(t, "Note.Inherited", last.Inherited, true)
 }

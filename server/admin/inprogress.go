@@ -67,6 +67,7 @@ func (s *Server) holdEvent(h *loop.Lock, now time.Time) api.Event {
 	return api.Event{
 		Time: now.UTC(), Key: string(h.Key), Name: s.holderName(h.Name, h.Connection), User: h.User, Granted: h.Granted.UTC(),
 		HeldSeconds: max(0, now.Sub(h.Granted).Seconds()), Mode: api.ModeOf(h.Limit), SetSize: len(h.Set), Kept: h.Kept,
+		Inherited: h.Inherited,
 	}
 }
 

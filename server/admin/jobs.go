@@ -51,7 +51,7 @@ func (c runCollector) addHold(hold *loop.Lock, now time.Time) {
 	}
 	if runs := c.held[string(hold.Key)]; runs != nil {
 		runs.AddRun(new(c.server.holdEvent(hold, now)))
-		runs.AddKeep(&api.Keep{Granted: hold.Granted, Seconds: hold.Ends.Sub(hold.Granted).Seconds()})
+		runs.AddKeep(&api.Keep{Granted: hold.Granted, Seconds: hold.Ends.Sub(hold.Granted).Seconds(), Inexact: hold.Inherited})
 	}
 }
 

@@ -182,7 +182,7 @@ func (g *Gateway) extend(w http.ResponseWriter, r *http.Request, req *request) e
 	}
 	err = extend(context.Background(), req.keys, req.token, lease, req.kind(), client.Name(name))
 	if call, ok := errors.AsType[*client.CallError](err); ok && req.slots > 0 && isPlainNotHeld(call) {
-		return notHeld.because("the token does not hold this key, or not as one of %d slots", req.slots)
+		return notHeld.because("the token does not hold this key, or was not acquired with slots=%d", req.slots)
 	}
 	if err == nil {
 		reply(w, result{Slot: req.slotOf(req.token), ValidMillis: lease.Milliseconds()})
