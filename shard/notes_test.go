@@ -43,6 +43,17 @@ type lastNote struct{ Note }
 
 func (l *lastNote) Observe(n Note) { l.Note = n }
 
+func TestEachKeyOfARestoredSetIsInherited(t *testing.T) {
+	o := newObservedNode()
+	o.shardOf([]byte("a")).Restore(o.now, &Restored{Keys: []byte("a b"), Token: 7, Lease: time.Minute})
+	o.advance(0)
+	for _, key := range [][]byte{[]byte("a"), []byte("b")} {
+		_, hash := byFirstByte{}.Locate(key)
+		hold, _ := o.shardOf(key).Look(o.now, key, hash, 0, nil)
+		wantEqual(t, "Hold.Inherited of "+string(key), hold.Inherited, true)
+	}
+}
+
 func TestAdoptedHoldIsNotedAsInherited(t *testing.T) {
 	s := newPausedHome("k")
 	var last lastNote

@@ -18,9 +18,11 @@ case $binary in -*) fail "$usage" ;; esac
 
 show() { systemctl show -P "$1" ticketing; }
 [ "$(show LoadState)" = loaded ] || fail "ticketing.service is masked, or is not installed"
+[ "$(show NeedDaemonReload)" = no ] || fail "the unit has changed: run systemctl daemon-reload first"
 
-# The settings are those of the unit and its drop-ins. A file is shown as "PATH (ignore_errors=yes)".
-set -- -p "Environment=$(show Environment)"
+# The settings are those of the unit and its drop-ins. systemctl escapes $ and ` for a shell, which systemd-run
+# refuses, and shows a file as "PATH (ignore_errors=yes)".
+set -- -p "Environment=$(show Environment | sed -E 's/(\\\\)|\\([$`])/\1\2/g')"
 while read -r file; do
 	set -- "$@" -p "EnvironmentFile=$file"
 done <<END
@@ -37,5 +39,5 @@ systemd-run --quiet --pipe --collect --uid=ticketing "$@" \
 
 cannot_execute=203 # systemd's exit code, which comes without a message
 [ "$status" != "$cannot_execute" ] ||
-	fail "the service cannot run $binary: put it where all users can read it, such as in /opt, and not in /tmp or a home directory"
+	fail "the service cannot run $binary: it must be for this architecture, and where all users can read it, such as in /opt, and not in /tmp or a home directory"
 exit "$status"

@@ -42,6 +42,7 @@ func TestStateDirOfThePackage(t *testing.T) {
 	for line, bad := range map[string]string{`Environment="MAX_KEYS=a banana"`: "a banana", "EnvironmentFile=/etc/ticketing/more.env": "pear"} {
 		host.fails(`printf '[Service]\n`+line+`\n' >`+dropIn+"; systemctl daemon-reload; ticketing-check", bad)
 	}
+	host.run(`printf '[Service]\nEnvironment=AUTH_SECRET=correct$horse\n' >`+dropIn+"; systemctl daemon-reload; ticketing-check", "^ok: ")
 	host.run("rm " + dropIn + "; systemctl daemon-reload")
 	host.run("ticketing lock k --keep=1h -- true; systemctl restart ticketing")
 	host.fails("ticketing lock k --wait=0s -- true", "timed out")
