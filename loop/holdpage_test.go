@@ -4,6 +4,7 @@ import (
 	"context"
 	"os"
 	"slices"
+	"sync"
 	"testing"
 	"time"
 
@@ -27,11 +28,8 @@ func newPageRig(t *testing.T, changes ...func(*Config)) *pageRig {
 	runtimeDir, err := os.MkdirTemp("/dev/shm", "ticketing-test-")
 	need.Require(t, err)
 	r := &pageRig{t: t, path: newStateDir(t), runtimeDir: runtimeDir, changes: changes}
+	t.Cleanup(func() { os.RemoveAll(runtimeDir) })
 	r.start()
-	t.Cleanup(func() {
-		r.stop()
-		os.RemoveAll(runtimeDir)
-	})
 	return r
 }
 
@@ -50,7 +48,8 @@ func (r *pageRig) start() {
 	ctx, cancel := context.WithCancel(context.Background())
 	served := make(chan error, 1)
 	go func() { served <- srv.Serve(ctx) }()
-	r.srv, r.stop = srv, func() { cancel(); <-served; cfg.State.Close() }
+	r.srv, r.stop = srv, sync.OnceFunc(func() { cancel(); <-served; cfg.State.Close() })
+	r.t.Cleanup(r.stop) // before mustOpenState's cleanup closes the directory
 	awaitTrue(r.t, "the server is ready", srv.Ready)
 }
 
