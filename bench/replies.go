@@ -77,7 +77,8 @@ func (c *conn) acquireSlot(r *reply) (i uint16, attempt *slot) {
 		return 0, nil
 	}
 	attempt = &c.slots[i]
-	if attempt.state != acquiring || attempt.sentAt == 0 || attempt.owner != r.Owner || attempt.key != r.key {
+	awaitsReply := attempt.state == acquiring && attempt.sentAt != 0
+	if !awaitsReply || attempt.owner != r.Owner || attempt.key != r.key {
 		return 0, nil
 	}
 	return i, attempt
