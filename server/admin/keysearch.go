@@ -138,7 +138,10 @@ func (s *Server) matchesSearch(k *keySearch, hold *loop.Lock) bool {
 	if k.holder != "" && !strings.Contains(s.holderName(hold.Name, hold.Connection), k.holder) {
 		return false
 	}
-	return k.search == "" || containsShown(string(hold.Key), k.search) || containsShown(hold.Name, k.search) || containsShown(hold.User, k.search) ||
+	if k.search == "" || containsShown(string(hold.Key), k.search) {
+		return true
+	}
+	return containsShown(hold.Name, k.search) || containsShown(hold.User, k.search) ||
 		containsShown(s.holderName("", hold.Connection), k.search)
 }
 

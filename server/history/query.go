@@ -19,7 +19,11 @@ type Query struct {
 
 // Matches reports whether the query selects a client's wait and hold between two times.
 func (q *Query) Matches(key, name string, begin, end time.Time) bool {
-	return q.HasKey(key) && strings.Contains(name, q.Holder) && !end.Before(q.Since) && (q.Until.IsZero() || !begin.After(q.Until))
+	if !q.HasKey(key) || !strings.Contains(name, q.Holder) {
+		return false
+	}
+	beginsInTime := q.Until.IsZero() || !begin.After(q.Until)
+	return beginsInTime && !end.Before(q.Since)
 }
 
 func (q *Query) selects(key string, r *record) bool {
