@@ -101,6 +101,15 @@ func checkEntry(f failer, s *Shard, i uint32, inHeap map[expiry]bool) {
 	if mustExpireOnTime(s, e) && !inHeap[expiry{at: e.deadline, token: e.token, entry: i}] {
 		f.Fatalf("the expiry heap lacks %.4s with token %d, want an item at %v", key, e.token, e.deadline.Sub(start))
 	}
+	if e.kind == sharedKey {
+		var slotHolders uint16
+		for _, h := range s.holdsOf(i, e) {
+			if s.readExtra(h).mayHaveSlot {
+				slotHolders++
+			}
+		}
+		wantEqual(f, "the recorded number of holds that may have a slot", x.slotHolders, slotHolders)
+	}
 }
 
 // mustExpireOnTime reports whether an entry's expiry cannot be left to the sweep.

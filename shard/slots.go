@@ -3,8 +3,12 @@ package shard
 import "ticketing.example/lease"
 
 // A holder of a semaphore may ask for a slot: a number below its limit that no other such holder has (E13). The slot is
-// the token modulo the limit, so whatever stores or replicates a hold has its slot too. Neither records who has
-// asked for one, so every holder blocks the remainder of its token.
+// the token modulo the limit, so whatever stores or replicates a hold has its slot too. Neither records who has asked
+// for one, so a restored hold may have a slot.
+//
+// The adoption after a crash (pause.go) must therefore judge by tokens alone: of two holds with one remainder, the earlier
+// was over when the later was granted, if either has a slot. So a grant of a slot avoids the remainders of all holders,
+// and a plain grant avoids those of the holders that may have a slot.
 
 // maxSlots is the largest limit of an attempt with WantsSlot. It bounds the scan of the holders, and the tokens that a
 // grant skips.
@@ -12,30 +16,53 @@ const maxSlots = 1024
 
 func (s *Shard) slotOf(h *entry) uint64 { return h.token % uint64(s.readExtra(h).limit) }
 
-// nextSlotToken issues a token whose remainder no holder of the shared key has. One is free, because the holders are
-// fewer than limit.
-func (s *Shard) nextSlotToken(limit uint16, pi uint32, parent *entry) (uint64, bool) {
+// holdersToAvoid returns how many holders of the key e have a remainder that a's token must not have.
+func (s *Shard) holdersToAvoid(a *Attempt, e *entry) uint16 {
+	switch {
+	case e.kind != sharedKey:
+		return 0
+	case a.WantsSlot:
+		return s.readExtra(e).holders
+	case s.journal != nil: // a cluster never adopts
+		return 0
+	}
+	return s.readExtra(e).slotHolders
+}
+
+// nextTokenAvoiding issues a token whose remainder is not that of the n holdersToAvoid. One is free, because the holders
+// are fewer than a's limit.
+func (s *Shard) nextTokenAvoiding(n uint16, a *Attempt, pi uint32, parent *entry) (uint64, bool) {
 	var taken [maxSlots]bool
 	for _, h := range s.holdsOf(pi, parent) {
+		if !a.WantsSlot && !s.readExtra(h).mayHaveSlot {
+			continue
+		}
 		if slot := s.slotOf(h); slot < maxSlots {
 			taken[slot] = true
+		}
+		n--
+		if n == 0 { // restored holds come first, so a plain semaphore scans only those
+			break
 		}
 	}
 	for {
 		token, ok := s.budgets.Tokens.Next()
-		if !ok || !taken[token%uint64(limit)] {
+		if slot := token % uint64(a.Limit); !ok || slot >= maxSlots || !taken[slot] {
 			return token, ok
 		}
 	}
 }
 
 // statesOtherSlots reports whether x claims a slot that the hold e does not have: one of another pool size, or any for a
-// plain holder.
+// plain holder of a semaphore.
 func (s *Shard) statesOtherSlots(e *entry, x *Extension) bool {
 	if !x.WantsSlot {
 		return false
 	}
-	return s.readExtra(e).lacksSlot || x.Limit != max(s.readExtra(e).limit, 1)
+	if e.kind != sharedHold {
+		return x.Limit != 1
+	}
+	return !s.readExtra(e).mayHaveSlot || x.Limit != s.readExtra(e).limit
 }
 
 // clearSlot prepares the adoption of x, and reports false if a later token has its slot. An earlier hold with that
@@ -47,13 +74,13 @@ func (s *Shard) clearSlot(now lease.Instant, x *Extension) bool {
 	}
 	var earlier []uint32
 	for i, h := range s.holdsOf(pi, parent) {
-		switch {
-		case s.slotOf(h) != x.Token%uint64(x.Limit):
-		case h.token < x.Token:
-			earlier = append(earlier, i)
-		case !s.readExtra(h).lacksSlot:
+		if s.slotOf(h) != x.Token%uint64(x.Limit) {
+			continue
+		}
+		if h.token > x.Token {
 			return false
 		}
+		earlier = append(earlier, i)
 	}
 	for _, i := range earlier {
 		h := s.entries.At(i)

@@ -6,11 +6,12 @@ import (
 	"time"
 
 	"ticketing.example/codec"
+	"ticketing.example/internal/replica"
 )
 
 func newPoolShard() *Shard {
 	cfg := limits{queue: 10, keys: 2 * maxSlots, waiters: 10}.config()
-	cfg.MaxHold = time.Hour
+	cfg.MaxHold, cfg.Locator = time.Hour, oneShard{}
 	return New(cfg, start)
 }
 
@@ -97,6 +98,37 @@ func TestAPlainHoldersLimitMayExceedTheMostSlots(t *testing.T) {
 	wantEqual(t, "the next token", mustGetSlot(t, s, 4), maxSlots+2)
 }
 
+// nextPlainToken returns the token of a plain holder, if the counter's next token is next.
+func nextPlainToken(f failer, s *Shard, limit uint16, next uint64) uint64 {
+	f.Helper()
+	plain := slotAttempt(limit)
+	plain.WantsSlot = false
+	s.budgets.Tokens.Reset(next - 1)
+	o, token := s.Acquire(start, plain)
+	wantEqual(f, "the outcome of a plain acquire", o, Granted)
+	return token
+}
+
+func TestAPlainHolderAvoidsOnlySlots(t *testing.T) {
+	s := newPoolShard()
+	wantEqual(t, "the first plain token", nextPlainToken(t, s, 8, 1), 1)
+	first, second := mustGetSlot(t, s, 8), mustGetSlot(t, s, 8)
+	wantEqual(t, "the token with a plain holder's remainder", nextPlainToken(t, s, 8, 9), 9)
+	wantEqual(t, "the token that skips slots 2 and 3", nextPlainToken(t, s, 8, 10), 12)
+	releaseSlot(s, first)
+	wantEqual(t, "the token with the freed slot 2", nextPlainToken(t, s, 8, 18), 18)
+	wantEqual(t, "the token with a remainder above all slots", nextPlainToken(t, s, 2*maxSlots, maxSlots+second), maxSlots+second)
+}
+
+func TestAPlainHolderAvoidsRestoredHoldsThatMayHaveASlot(t *testing.T) {
+	for limit, skipped := range map[uint16]uint64{maxSlots: 1, maxSlots + 1: 0} {
+		s := newPoolShard()
+		s.Restore(start, &Restored{Keys: []byte("pool"), Token: 1, Lease: time.Minute, Terms: replica.Terms{Limit: limit}})
+		next := uint64(limit) + 1
+		wantEqual(t, fmt.Sprint("the token with a limit of ", limit), nextPlainToken(t, s, limit, next), next+skipped)
+	}
+}
+
 func TestAdoptionInAResizedPool(t *testing.T) {
 	s := newPoolShard()
 	s.Pause(start.Add(time.Minute), 100)
@@ -117,8 +149,9 @@ func TestAdoptionOfOneSlot(t *testing.T) {
 	}{
 		"the later token comes first":  {[]claim{{late, true}, {other, true}, {early, true}}, []uint64{late, other}},
 		"the later token comes second": {[]claim{{early, true}, {late, true}, {early, true}}, []uint64{late}},
-		"the later holder has no slot": {[]claim{{late, false}, {early, true}}, []uint64{early, late}},
-		"the same, second":             {[]claim{{early, true}, {late, false}}, []uint64{early, late}},
+		"the later holder is plain":    {[]claim{{late, false}, {early, true}}, []uint64{late}},
+		"the earlier holder is plain":  {[]claim{{early, false}, {late, true}}, []uint64{late}},
+		"both are plain":               {[]claim{{late, false}, {early, false}}, []uint64{early, late}},
 	} {
 		s := newPoolShard()
 		s.Pause(start.Add(time.Minute), 100)

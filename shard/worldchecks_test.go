@@ -4,7 +4,6 @@ package shard
 
 import (
 	"cmp"
-	"fmt"
 	"math"
 	"reflect"
 	"slices"
@@ -209,14 +208,16 @@ func (w *world) checkNothingIsLeft() {
 	}
 }
 
-// checkSlots checks that no two holders of a key have been told the same slot.
+// checkSlots checks that no two holders of a key have been told the same slot. On a single node, no later plain holder has
+// a slot's remainder either, or the adoption after a crash would refuse the slot's holder.
 func (w *world) checkSlots() {
-	owners := map[string]uint64{}
 	for _, c := range w.callsWhere(func(c *call) bool { return c.WantsSlot && w.isHolding(c) }) {
-		slot := fmt.Sprintf("slot %d of %s", c.token%uint64(c.Limit), c.Key)
-		if other, isTaken := owners[slot]; isTaken {
-			w.Fatalf("the owners %d and %d hold %s, want one", other, c.Owner, slot)
+		slot := c.token % uint64(c.Limit)
+		for _, later := range w.holdersOf(string(c.Key)) {
+			mustDiffer := later.token > c.token && (later.WantsSlot || w.log == nil)
+			if mustDiffer && later.token%uint64(later.Limit) == slot {
+				w.Fatalf("owner %d holds slot %d of %s, and owner %d has that remainder too, want another", c.Owner, slot, c.Key, later.Owner)
+			}
 		}
-		owners[slot] = c.Owner
 	}
 }

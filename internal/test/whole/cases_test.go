@@ -114,6 +114,22 @@ func TestPauseGuardsAHoldThatIsRestoredWithAnOldExpiry(t *testing.T) {
 	}
 }
 
+// The disk does not say who has a slot. So a stored holder of a plain permit must not pass for a later holder of one.
+func TestSlotSurvivesAPauseBesideAStoredPlainHolder(t *testing.T) {
+	for otherGrants := range 2 { // in one case, the next token has the slot's remainder
+		script(t, func(*mix) {}, func(w *world) {
+			holder, other := w.newCaller("holder", otherUser), w.newCaller("other", otherUser)
+			succeeds := holder.begin("shared/pool", 60*sec, client.Slots(2))
+			for range otherGrants {
+				other.begin("own/any", ms)()
+			}
+			other.begin("shared/pool", ms, client.Limit(2), client.Keep(longestKeep), client.Wait(0))()
+			crashNode(w, w.members[0], ms)
+			succeeds()
+		})
+	}
+}
+
 func TestOnlyConnectionIsUsedAgainAfterALateReply(t *testing.T) {
 	onEach(t, 1, func(w *world) {
 		c, other := w.newCaller("c", tightUser), w.newCaller("other", otherUser)
