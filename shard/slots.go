@@ -4,11 +4,11 @@ import "ticketing.example/lease"
 
 // A holder of a semaphore may ask for a slot: a number below its limit that no other such holder has (E13). The slot is
 // the token modulo the limit, so whatever stores or replicates a hold has its slot too. Neither records who has asked
-// for one, so a restored hold may have a slot.
+// for one, so a restored hold may have a slot, unless its first extension says otherwise.
 //
-// The adoption after a crash (pause.go) must therefore judge by tokens alone: of two holds with one remainder, the earlier
-// was over when the later was granted, if either has a slot. So a grant of a slot avoids the remainders of all holders,
-// and a plain grant avoids those of the holders that may have a slot.
+// The adoption after a crash (pause.go) must be able to judge by tokens: of two holds with one remainder, the earlier was
+// over when the later was granted, if either has a slot. So a grant of a slot avoids the remainders of all holders, and a
+// plain grant avoids those of the holders that may have a slot.
 
 // maxSlots is the largest limit of an attempt with WantsSlot. It bounds the scan of the holders, and the tokens that a
 // grant skips.
@@ -29,8 +29,8 @@ func (s *Shard) holdersToAvoid(a *Attempt, e *entry) uint16 {
 	return s.readExtra(e).slotHolders
 }
 
-// nextTokenAvoiding issues a token whose remainder is not that of the n holdersToAvoid. One is free, because the holders
-// are fewer than a's limit.
+// nextTokenAvoiding issues a token that avoids the remainders of the n holders that holdersToAvoid has counted. One
+// remainder is free, because the holders are fewer than a's limit.
 func (s *Shard) nextTokenAvoiding(n uint16, a *Attempt, pi uint32, parent *entry) (uint64, bool) {
 	var taken [maxSlots]bool
 	for _, h := range s.holdsOf(pi, parent) {
@@ -65,7 +65,17 @@ func (s *Shard) statesOtherSlots(e *entry, x *Extension) bool {
 	return !s.readExtra(e).mayHaveSlot || x.Limit != s.readExtra(e).limit
 }
 
-// clearSlot prepares the adoption of x, and reports false if a later token has its slot. An earlier hold with that
+// maybeRuleOutSlot marks the restored hold e as plain if its extension states its limit and no slot. So a plain semaphore
+// avoids remainders only until its holders have renewed.
+func (s *Shard) maybeRuleOutSlot(e *entry, x *Extension) {
+	statesPlainLimit := !x.WantsSlot && x.Limit == s.readExtra(e).limit
+	if statesPlainLimit && s.readExtra(e).mayHaveSlot {
+		s.ensureExtra(e).mayHaveSlot = false
+		s.ensureExtra(s.keyEntry(e)).slotHolders--
+	}
+}
+
+// clearSlot prepares the adoption of x, and reports false if a later token may have its slot. An earlier hold with that
 // remainder is displaced: it was over when x was granted.
 func (s *Shard) clearSlot(now lease.Instant, x *Extension) bool {
 	_, _, pi, parent := s.lookup(now, fragmentOf(x.Hash), x.Key)
@@ -74,13 +84,13 @@ func (s *Shard) clearSlot(now lease.Instant, x *Extension) bool {
 	}
 	var earlier []uint32
 	for i, h := range s.holdsOf(pi, parent) {
-		if s.slotOf(h) != x.Token%uint64(x.Limit) {
-			continue
-		}
-		if h.token > x.Token {
+		switch {
+		case s.slotOf(h) != x.Token%uint64(x.Limit):
+		case h.token < x.Token:
+			earlier = append(earlier, i)
+		case s.readExtra(h).mayHaveSlot:
 			return false
 		}
-		earlier = append(earlier, i)
 	}
 	for _, i := range earlier {
 		h := s.entries.At(i)

@@ -120,13 +120,61 @@ func TestAPlainHolderAvoidsOnlySlots(t *testing.T) {
 	wantEqual(t, "the token with a remainder above all slots", nextPlainToken(t, s, 2*maxSlots, maxSlots+second), maxSlots+second)
 }
 
+func restoredPool(token uint64, limit uint16) *Shard {
+	s := newPoolShard()
+	s.Restore(start, &Restored{Keys: []byte("pool"), Token: token, Lease: time.Minute, Terms: replica.Terms{Limit: limit}})
+	return s
+}
+
 func TestAPlainHolderAvoidsRestoredHoldsThatMayHaveASlot(t *testing.T) {
 	for limit, skipped := range map[uint16]uint64{maxSlots: 1, maxSlots + 1: 0} {
-		s := newPoolShard()
-		s.Restore(start, &Restored{Keys: []byte("pool"), Token: 1, Lease: time.Minute, Terms: replica.Terms{Limit: limit}})
 		next := uint64(limit) + 1
-		wantEqual(t, fmt.Sprint("the token with a limit of ", limit), nextPlainToken(t, s, limit, next), next+skipped)
+		wantEqual(t, fmt.Sprint("the token with a limit of ", limit), nextPlainToken(t, restoredPool(1, limit), limit, next), next+skipped)
 	}
+}
+
+func TestARestoredHoldsExtensionSaysWhetherItIsPlain(t *testing.T) {
+	for name, c := range map[string]struct {
+		limit   uint16
+		hasSlot bool
+		want    uint64
+	}{
+		"a limit": {4, false, 5},
+		"slots":   {4, true, 6},
+		"neither": {0, false, 6},
+	} {
+		s := restoredPool(1, 4)
+		wantEqual(t, name+": the outcome", extendSlot(s, 1, c.limit, c.hasSlot), Extended)
+		wantEqual(t, name+": the next plain token", nextPlainToken(t, s, 4, 5), c.want)
+		checkState(t, s)
+	}
+}
+
+func TestAGrantedSlotSurvivesAnExtensionWithALimit(t *testing.T) {
+	s := newPoolShard()
+	token := mustGetSlot(t, s, 4)
+	wantEqual(t, "the outcome with a limit", extendSlot(s, token, 4, false), Extended)
+	wantEqual(t, "the next outcome with slots", extendSlot(s, token, 4, true), Extended)
+}
+
+func TestARestoredHoldKeepsItsSlotFromAnEarlierToken(t *testing.T) {
+	s := restoredPool(9, 4)
+	s.Pause(start.Add(time.Minute), 100)
+	wantEqual(t, "the outcome", extendSlot(s, 5, 4, true), NotHeld)
+}
+
+func TestAPlainHolderInAClusterAvoidsNothing(t *testing.T) {
+	s := newPoolShard()
+	s.journal = &journal{}
+	wantEqual(t, "the token of slot 1", mustGetSlot(t, s, 4), 1)
+	wantEqual(t, "the plain token", nextPlainToken(t, s, 4, 5), 5)
+}
+
+func TestASingleSlotIsAPlainLock(t *testing.T) {
+	s := newPoolShard()
+	token := mustGetSlot(t, s, 1)
+	wantEqual(t, "the outcome with 1 slot", extendSlot(s, token, 1, true), Extended)
+	wantEqual(t, "the outcome with 4 slots", extendSlot(s, token, 4, true), NotHeld)
 }
 
 func TestAdoptionInAResizedPool(t *testing.T) {
@@ -138,7 +186,7 @@ func TestAdoptionInAResizedPool(t *testing.T) {
 }
 
 func TestAdoptionOfOneSlot(t *testing.T) {
-	const early, late, other = 5, 9, 10 // the first two have slot 1 of 4
+	const first, early, late, other = 1, 5, 9, 10 // all but the last have slot 1 of 4
 	type claim struct {
 		token   uint64
 		hasSlot bool
@@ -147,11 +195,11 @@ func TestAdoptionOfOneSlot(t *testing.T) {
 		claims []claim
 		want   []uint64
 	}{
-		"the later token comes first":  {[]claim{{late, true}, {other, true}, {early, true}}, []uint64{late, other}},
-		"the later token comes second": {[]claim{{early, true}, {late, true}, {early, true}}, []uint64{late}},
-		"the later holder is plain":    {[]claim{{late, false}, {early, true}}, []uint64{late}},
-		"the earlier holder is plain":  {[]claim{{early, false}, {late, true}}, []uint64{late}},
-		"both are plain":               {[]claim{{late, false}, {early, false}}, []uint64{early, late}},
+		"the later token comes first":   {[]claim{{late, true}, {other, true}, {early, true}}, []uint64{late, other}},
+		"the later token comes second":  {[]claim{{early, true}, {late, true}, {early, true}}, []uint64{late}},
+		"the later holder has no slot":  {[]claim{{late, false}, {early, true}}, []uint64{early, late}},
+		"the same, second":              {[]claim{{early, true}, {late, false}}, []uint64{early, late}},
+		"two earlier holders have none": {[]claim{{first, false}, {early, false}, {late, true}}, []uint64{late}},
 	} {
 		s := newPoolShard()
 		s.Pause(start.Add(time.Minute), 100)
@@ -160,7 +208,7 @@ func TestAdoptionOfOneSlot(t *testing.T) {
 			checkState(t, s)
 		}
 		var holders []uint64
-		for _, token := range []uint64{early, late, other} {
+		for _, token := range []uint64{first, early, late, other} {
 			if s.Holds(start, []byte("pool"), hashOf("pool"), token) {
 				holders = append(holders, token)
 			}
