@@ -18,8 +18,8 @@ type child struct {
 	pid    int             // also the process group ID
 	events chan childEvent // closed when the guard has no descendants left
 
-	mu     sync.Mutex
-	reaped bool // CMD was reaped, so its pid may be reused; guarded by mu
+	mu     sync.Mutex // held while any child is reaped
+	reaped bool       // CMD was reaped, so its pid may be reused; guarded by mu
 }
 
 // childEvent reports that CMD was stopped or has exited. The exit is reported once.
@@ -81,7 +81,9 @@ func (c *child) reap() {
 		case err != nil: // ECHILD
 			return
 		case int(info.pid) != c.pid: // an orphan
+			c.mu.Lock()
 			syscall.Wait4(int(info.pid), nil, syscall.WNOHANG|syscall.WUNTRACED, nil)
+			c.mu.Unlock()
 		case info.code != cldStopped:
 			c.mu.Lock()
 			var status syscall.WaitStatus

@@ -266,10 +266,9 @@ func TestLockOfWhatIsNoProgram(t *testing.T) {
 // Without --keep, the exit code is that of the command, so only the message shows that the job was cut short.
 func TestLockNamesLeftoversThatGetASignal(t *testing.T) {
 	t.Parallel()
-	r := lockUp(t, servertest.Start(t), []string{"--linger=1h"}, "sh", "-c",
-		`(while kill -0 $$ 2>/dev/null; do sleep 0.01; done; echo ready; exec sleep 600) &`)
+	r := lockUp(t, servertest.Start(t), []string{"--linger=1h"}, "sh", "-c", afterCMD)
 	r.Signal(syscall.SIGTERM)
-	if _, stderr := r.Exits(0); !strings.Contains(stderr, "passing SIGTERM to processes that CMD left running: s") {
+	if _, stderr := r.Exits(0); !strings.Contains(stderr, "passing SIGTERM to processes that CMD left running: ") {
 		t.Errorf("stderr %q", stderr)
 	}
 }

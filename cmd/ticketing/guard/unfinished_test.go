@@ -20,6 +20,9 @@ const afterCMD = `(while kill -0 $$ 2>/dev/null; do sleep 0.01; done; echo ready
 // daemonAfterCMD is like afterCMD, but has a session of its own.
 const daemonAfterCMD = `setsid sh -c 'while kill -0 $0 2>/dev/null; do sleep 0.01; done; echo ready; exec sleep 600' $$ &`
 
+// progress is a script that kills its progress loop, whose sleep remains.
+const progress = `while sleep 600; do echo working; done & until grep -q . /proc/$!/task/$!/children; do sleep 0.01; done; kill $!; wait; echo ready;`
+
 func wantLocked(t *testing.T, s *servertest.Server, want bool, keys ...string) {
 	t.Helper()
 	for _, key := range keys {
@@ -178,9 +181,6 @@ func TestLeftoversThatAreTerminated(t *testing.T) {
 		worker = `tail -f /dev/null & echo ready;`
 		daemon = `setsid sh -c 'tail -f /dev/null & (tail -f /dev/null &)'; echo ready;`
 		group  = `bash -c 'set -m; tail -f /dev/null &'; echo ready;`
-
-		// The script kills its progress loop, whose sleep remains.
-		progress = `while sleep 600; do echo working; done & until grep -q . /proc/$!/task/$!/children; do sleep 0.01; done; kill $!; wait; echo ready;`
 	)
 	need.Tool(t, "bash")
 	for name, c := range map[string]struct {
@@ -255,7 +255,7 @@ func TestAFinishedJobIsKeptIfItIsStoppedMuchLater(t *testing.T) {
 	}{
 		"a daemon":                {daemonAfterCMD, syscall.SIGTERM},
 		"a daemon after a worker": {`setsid tail -f /dev/null & (sleep 1; echo ready) &`, syscall.SIGHUP},
-		"an orphaned sleep":       {`sleep 600 & echo ready`, syscall.SIGTERM},
+		"a daemon and a sleep":    {`sleep 600 & ` + daemonAfterCMD, syscall.SIGTERM},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

@@ -50,6 +50,8 @@ type watcher struct {
 	lingerDeadline  time.Duration // until when those descendants may linger (run on)
 	lingerSkipped   bool          // the descendants get no time to linger, because a signal killed CMD
 	end             endDetector
+	sleepTicks      <-chan time.Time // nil until CMD has exited
+	killedSleeps    bool             // only orphaned sleeps remained, and they have been sent SIGKILL
 	sigterm         sigtermProgress
 	report          Report // the outcome so far
 	wasShell        bool   // CMD was an interactive shell when Ctrl-C was typed
@@ -132,6 +134,8 @@ func (w *watcher) run() Report {
 			}
 		case <-w.end.ticks:
 			w.report.LongOver = w.end.tick(mayHaveWorkers())
+		case <-w.sleepTicks:
+			w.maybeKillSleeps()
 		case <-w.alarm.fired:
 			if bootTime() >= w.nextStepAt {
 				w.step()
@@ -259,6 +263,7 @@ func (w *watcher) handleExit(status syscall.WaitStatus) {
 	}
 	w.tty.takeBack()
 	w.noteTerminalSignals()
+	w.sleepTicks = time.Tick(sleepTick)
 	if w.job.Keep { // otherwise a stop signal does not fail the job
 		w.end.start()
 	}
@@ -291,8 +296,17 @@ func (w *watcher) handleDeathBySIGTERM() {
 	}
 }
 
-// terminateLeftovers terminates the descendants that have outlived CMD, and lists them in a warning.
+// maybeKillSleeps ends the lingering if only orphaned sleeps remain.
+func (w *watcher) maybeKillSleeps() {
+	if w.state == watchRunning && !w.killedSleeps {
+		w.killedSleeps = w.child.killIfOnlySleeps()
+	}
+}
+
+// terminateLeftovers terminates the descendants that have outlived CMD. A warning lists them, unless all are
+// orphaned sleeps.
 func (w *watcher) terminateLeftovers() {
+	w.maybeKillSleeps()
 	names, unkillable := descendantNames(nil)
 	now, why := bootTime(), "--linger gives them more time"
 	spoilsSuccess := w.leftoversMustFinish() && hasWorkers()
@@ -306,7 +320,7 @@ func (w *watcher) terminateLeftovers() {
 		w.report.Unfinished = spoilsSuccess
 	}
 	w.terminate(min(now+w.job.Grace, w.job.Expiry-w.job.KillMargin))
-	if len(names) > 0 {
+	if len(names) > 0 && !w.killedSleeps {
 		w.warn(fmt.Errorf("terminating processes that CMD left running: %s; %s", strings.Join(names, ", "), why))
 	}
 	w.nameUnkillable(unkillable)

@@ -17,7 +17,7 @@ import (
 //
 //   - A daemon, such as ssh-agent, has left this process's session.
 //   - An orphaned sleep does nothing, and remains when a script kills its progress loop. A shell or a pipe's reader
-//     that waits for a sleep is a worker itself.
+//     that waits for a sleep is a worker itself. If only such sleeps remain, the guard kills them (sleeps.go).
 
 // hasWorkers reports whether a worker would be cut short by a signal from this process.
 func hasWorkers() bool {
@@ -52,13 +52,14 @@ func isOfAnotherUser(entry int) bool {
 }
 
 func (d descendant) isWorker(entry int) bool {
+	// The name is read first, so that Getsid notices a sleep that has exited meanwhile.
+	isOrphanedSleep := readName(entry) == "sleep" && d.stat.parent == readProcView().self
 	own, _ := unix.Getsid(0)
 	session, err := unix.Getsid(d.pid)
 	isDaemon := err == nil && session != own
 	if isDaemon || err == syscall.ESRCH {
 		return false
 	}
-	isOrphanedSleep := readName(entry) == "sleep" && d.stat.parent == readProcView().self
 	return !isOrphanedSleep
 }
 

@@ -1,0 +1,68 @@
+package guard
+
+import (
+	"os"
+	"os/exec"
+	"strings"
+	"testing"
+
+	"ticketing.example/internal/test/need"
+	"ticketing.example/internal/test/servertest"
+)
+
+// Each sleep here, and a --linger of 1h, outlast the test's timeout.
+func TestLockDoesNotWaitForOrphanedSleeps(t *testing.T) {
+	t.Parallel()
+	// The worker fails if the sleep $0 is ended before it has finished.
+	const worker = `sh -c 'sleep 0.5; kill -0 $0 && echo finished' $!`
+	// Each process of this worker starts the next one, and exits.
+	const relay = `s=$!; next() { if [ $1 = 0 ]; then kill -0 $s && echo finished; else next $(($1 - 1)) & fi; }; next 900`
+	for name, c := range map[string]struct{ flags, script, stdout string }{
+		"a killed loop":             {"--linger=1h", progress, "ready\n"},
+		"with --keep":               {"--linger=1h --keep=10m", progress, "ready\n"},
+		"the loop dies after CMD":   {"--linger=1h", `(sleep 600 & sleep 0.5) &`, ""},
+		"two that ignore SIGTERM":   {"--linger=1h --grace=1m", `trap "" TERM; sleep 600 & sleep 600 &`, ""},
+		"--linger is 0":             {"--linger=0s", `sleep 600 & until grep -aq ^sleep /proc/$!/cmdline; do sleep 0.01; done`, ""},
+		"a worker finishes first":   {"--linger=1h", "sleep 600 & " + worker + " &", "finished\n"},
+		"a worker forks and exits":  {"--linger=1h", "sleep 600 & " + relay, "finished\n"},
+		"a shell waits for one":     {"--linger=1h", `sleep 600 & (sleep 0.5 && echo finished) &`, "finished\n"},
+		"a pipe's reader waits":     {"--linger=1h", `sleep 600 & s=$!; sleep 0.5 | (cat; kill -0 $s && echo finished) &`, "finished\n"},
+		"a script is called sleep":  {"--linger=1h", `mkfifo fifo; ./sleep & sleep 0.5 >fifo &`, "finished\n"},
+		"a sleep has its own child": {"--linger=1h", `sleep 600 & (` + worker + ` & exec sleep 1) &`, "finished\n"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			s := servertest.Start(t)
+			args := append(strings.Fields("lock k "+c.flags), "--", "sh", "-c", c.script)
+			cmd := servertest.ClientCommand(s, nil, args...)
+			cmd.Dir = t.TempDir()
+			writeFile(t, cmd.Dir+"/sleep", "#!/bin/sh\nread line <fifo\necho finished\n")
+			need.Require(t, os.Chmod(cmd.Dir+"/sleep", 0o700))
+			stdout, stderr := servertest.StartJob(t, cmd).Exits(0)
+			if stdout != c.stdout {
+				t.Errorf("stdout is %q, want %q", stdout, c.stdout)
+			}
+			if stderr != "" {
+				t.Errorf("stderr is %q, want it empty", stderr)
+			}
+			wantLocked(t, s, strings.Contains(c.flags, "--keep"), "k")
+		})
+	}
+}
+
+func TestASleepLingersIfItIsADaemonOrOfAnotherUser(t *testing.T) {
+	t.Parallel()
+	for name, prefix := range map[string]string{"a daemon": "setsid ", "another user": asOtherUser} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			if out, err := exec.Command("sh", "-c", prefix+"true").CombinedOutput(); err != nil {
+				need.Missing(t, "cannot run %strue: %s", prefix, out)
+			}
+			script := prefix + `sleep 600 & until grep -aq ^sleep /proc/$!/cmdline; do sleep 0.01; done; echo ready`
+			_, stderr := lockUp(t, servertest.Start(t), []string{"--linger=500ms"}, "sh", "-c", script).Exits(0)
+			if want := "left running: sleep["; !strings.Contains(stderr, want) {
+				t.Errorf("stderr is %q, want %q in it", stderr, want)
+			}
+		})
+	}
+}
