@@ -152,7 +152,10 @@ func TestImportAndInstallHostByHost(t *testing.T) {
 	token := s.hosts[1].run("ticketing acquire held --lease=250s")
 	s.run(`echo '10.0.0.1 one.test' >/etc/hosts; sed -i 's/^10.0.0.1,/one.test,&/' .ssh/known_hosts; ` + prepare + " n1=one.test,10.0.0.1 'n2=[fd00::2]' n3=fd00::3")
 	s.fails(apply+" --dry-run", "^n1: .*a single server runs here")
+	const advisesImport = "Nothing was changed.*without --init.*import.md"
+	s.fails(applyInit, "^n1: .*a single server runs here", advisesImport, "!with --init")
 	s.hosts[1].run("systemctl stop ticketing")
+	s.fails(applyInit, "^n1: .*cluster import", advisesImport, "!with --init")
 	s.run(apply+" --no-start", "^n1: has the files, and is not started$", "!is in memory")
 	s.each(first, isStopped)
 	s.hosts[1].run(blocks(t, "import.md", "Import")[0])

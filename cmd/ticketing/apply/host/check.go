@@ -62,7 +62,7 @@ func (h *Host) check() (warnings []string, err error) {
 		return nil, err
 	}
 	switch other := obs.process["CLUSTER_NODE_ID"]; {
-	case obs.process != nil && other == "" && !h.NoStart:
+	case obs.runsSingleServer() && !h.NoStart:
 		return nil, errors.New("a single server runs here: stop it first, and import its locks if it has any; see docs/operating/import.md")
 	case other != "" && !obs.Running: // the process has another node name than the bundle
 		return nil, fmt.Errorf("node %s runs here: only if it is to be given up, stop it, and move the contents of its data directory away", other)

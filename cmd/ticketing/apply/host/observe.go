@@ -27,6 +27,7 @@ import (
 	"ticketing.example/internal/config/credentials"
 	"ticketing.example/internal/config/keyfiles"
 	"ticketing.example/internal/config/setting"
+	"ticketing.example/internal/statedir"
 )
 
 var (
@@ -72,6 +73,7 @@ func (h *Host) observe() (*observation, error) {
 	}
 	obs.Revision, obs.Changed = h.record.Revision, h.changedFiles()
 	obs.Bootstrapped, obs.Answers = h.record.Bootstrapped, h.answers
+	obs.SingleServer = obs.runsSingleServer() || obs.hasStateToImport()
 	obs.Joins = !obs.installed.Bootstraps()
 	obs.Running = obs.process["CLUSTER_NODE_ID"] == h.wanted["CLUSTER_NODE_ID"]
 	if obs.Running {
@@ -84,6 +86,23 @@ func (h *Host) observe() (*observation, error) {
 		obs.OtherNode = installed
 	}
 	return obs, nil
+}
+
+func (obs *observation) runsSingleServer() bool {
+	return obs.process != nil && obs.process["CLUSTER_NODE_ID"] == ""
+}
+
+func (obs *observation) hasStateToImport() bool {
+	for _, dir := range []string{obs.target["CLUSTER_DATA_DIR"], obs.target["STATE_DIR"]} {
+		if dir == "" {
+			continue
+		}
+		used, imported, _ := statedir.Used(dir) // Host.check reports an error
+		if used && !imported {
+			return true
+		}
+	}
+	return false
 }
 
 // environmentOf returns the environment of the unit's process, or nil if none runs.

@@ -20,10 +20,14 @@ func refuseInit(w Wanted, a Actual) error {
 		known = append(known, "the directory")
 	}
 	known = append(known, s.nodesWhere(func(_ Node, state *State) bool { return state.knowsCluster() })...)
+	single := s.nodesWhere(func(_ Node, state *State) bool { return state.Rejected != "" && state.SingleServer })
 	switch unchecked := s.unchecked(); {
 	case known != nil:
 		return errors.New("--init is only for a new cluster, and one is known to " + strings.Join(known, ", ") + ". Nothing was changed. " +
 			"Run this without --init, also to finish an interrupted set-up. If the cluster has lost all its data, see " + seeNoData)
+	case single != nil:
+		return errors.New("--init would forget the locks and tokens of the single server on " + strings.Join(single, ", ") + ". Nothing was changed. " +
+			"Import them, which sets up the cluster without --init; see docs/operating/import.md")
 	case unchecked != nil:
 		return errors.New("--init needs every host to answer and to pass its check, since any may have the data of a cluster: " +
 			strings.Join(unchecked, ", ") + " did not. Nothing was changed. Remove the cause, and run this again with --init")

@@ -45,6 +45,7 @@ func TestInitIsRefusedUnlessTheClusterIsNew(t *testing.T) {
 		"a process has it in memory": {func(w *world) { w.node("n1").Status = w.status }, "known to n1."},
 		"a host does not answer":     {func(w *world) { w.cutOff("n3") }, "n3 did not. Nothing was changed. Remove the cause, and run this again with --init"},
 		"a host fails its check":     {func(w *world) { w.node("n2").Rejected = "bad" }, "n2 did not."},
+		"a host has a single server": {func(w *world) { w.node("n2").Rejected, w.node("n2").SingleServer = "bad", true }, "single server on n2. Nothing was changed. Import them"},
 	} {
 		w := healthy(3)
 		w.wipe("n1 n2 n3")

@@ -66,6 +66,9 @@ type Report struct {
 	// OtherNode names a different node that runs on this host, or whose settings and data the host has.
 	OtherNode string `json:"other_node,omitempty"`
 
+	// SingleServer is set if a single server runs on this host, or has left state that no cluster has imported.
+	SingleServer bool `json:"single_server,omitempty"`
+
 	Changed []string `json:"changed"` // files that differ from the folder's
 	Running bool     `json:"running"` // a process runs with the folder's node name
 	Ready   bool     `json:"ready"`
