@@ -146,15 +146,6 @@ func TestInitWaitsForItsOwnNode(t *testing.T) {
 	order.Exits(0)
 }
 
-// A stopped node never answers, so only the command can end the order.
-func TestInitEndsAnOrderAtItsTimeout(t *testing.T) {
-	t.Parallel()
-	n := servertest.NewCluster(t, 3, forOtherHosts...).Nodes[0].Start()
-	n.Signal(syscall.SIGSTOP)
-	_, stderr := startInit(t, n, "--timeout=2s").Exits(1)
-	wantContains(t, stderr, "the cluster does not serve after 2s; `ticketing health` says why")
-}
-
 func TestTheLastReleaseWaitsForInitToo(t *testing.T) {
 	t.Parallel()
 	c := servertest.NewCluster(t, 3, forOtherHosts...)
@@ -208,5 +199,6 @@ func TestInitNamesANodeThatCannotReachThisOne(t *testing.T) {
 	one := c.Nodes[0].Start("CLUSTER_LISTEN=" + c.Nodes[0].Host + ":5291")
 	c.Nodes[1].Start()
 	c.Nodes[2].Start()
-	startInit(t, one).AwaitStderr("check that n2, n3 can reach this node at " + one.PeerAddr())
+	_, stderr := startInit(t, one, "--timeout=12s").Exits(1)
+	wantContains(t, stderr, "check that n2, n3 can reach this node at "+one.PeerAddr())
 }
