@@ -61,9 +61,12 @@ func isIdleSleep(view procView, entry int) bool {
 // runsSleep checks the first argument as well as the name. That of a script called sleep is its interpreter, and a
 // zombie has none.
 func runsSleep(entry int) bool {
+	if readName(entry) != "sleep" { // first, because reading the arguments of a worker that hangs would block the guard
+		return false
+	}
 	arguments, _ := os.ReadFile(procPath(entry, "cmdline"))
 	program, _, _ := strings.Cut(string(arguments), "\x00")
-	return filepath.Base(program) == "sleep" && readName(entry) == "sleep"
+	return filepath.Base(program) == "sleep"
 }
 
 func isInGuardsSession(pid int) bool {

@@ -5,6 +5,7 @@ import (
 	"os/exec"
 	"strings"
 	"testing"
+	"time"
 
 	"ticketing.example/internal/test/need"
 	"ticketing.example/internal/test/servertest"
@@ -47,6 +48,17 @@ func TestLockDoesNotWaitForOrphanedSleeps(t *testing.T) {
 			}
 			wantLocked(t, s, strings.Contains(c.flags, "--keep"), "k")
 		})
+	}
+}
+
+// A stop signal in that second prevents the keep. It may have ended CMD first, as in `trap "exit 0" TERM; sleep 60 & wait`.
+func TestWithKeepAnOrphanedSleepLingersForASecond(t *testing.T) {
+	t.Parallel()
+	s := servertest.Start(t)
+	begun := time.Now()
+	lockUp(t, s, []string{"--keep=10m", "--linger=1h"}, "sh", "-c", progress).Exits(0)
+	if took := time.Since(begun); took < time.Second {
+		t.Errorf("lock has exited after %v, want at least 1s", took)
 	}
 }
 

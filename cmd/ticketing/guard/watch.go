@@ -135,7 +135,9 @@ func (w *watcher) run() Report {
 		case <-w.end.ticks:
 			w.report.LongOver = w.end.tick(mayHaveWorkers())
 		case <-w.sleepTicks:
-			w.maybeKillSleeps()
+			if !w.job.Keep || w.report.LongOver { // until then, a stop signal must still prevent the keep
+				w.maybeKillSleeps()
+			}
 		case <-w.alarm.fired:
 			if bootTime() >= w.nextStepAt {
 				w.step()
