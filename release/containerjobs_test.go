@@ -18,8 +18,9 @@ ticketing cluster prepare --dir=prod n1=10.0.0.1 n2=10.0.0.2 n3=10.0.0.3
 for n in 1 2 3; do
 	ip address add 10.0.0.$n/32 dev lo
 	systemd-run --unit=n$n -p BindPaths=/tmp/prod/n$n:/etc/ticketing -p EnvironmentFile=/tmp/prod/n$n/ticketing.env \
-		env LISTEN_ADDR=10.0.0.$n:5225 CLUSTER_LISTEN=10.0.0.$n:5290 HTTP_ADDR= ADMIN_ADDR= CLUSTER_DATA_DIR=/var/lib/n$n ticketing serve
+		env LISTEN_ADDR=10.0.0.$n:5225 CLUSTER_LISTEN=10.0.0.$n:5290 HTTP_ADDR= ADMIN_ADDR=127.0.0.1:528$n CLUSTER_DATA_DIR=/var/lib/n$n ticketing serve
 done
+ticketing cluster init --admin-addr=127.0.0.1:5281
 ticketing lock ready --wait=3m --addr=10.0.0.1:5225,10.0.0.2:5225,10.0.0.3:5225 --secret-file=prod/secrets --tls-ca=prod/clients-ca.crt -- true
 id app || useradd -U app
 `
