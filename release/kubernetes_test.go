@@ -78,6 +78,67 @@ func TestServicesOfASingleServerSelectOnePod(t *testing.T) {
 	}
 }
 
+// kustomize's namePrefix changes no label. With the line from the header of single.yaml, each Service still selects only its own server.
+func TestKustomizeKeepsTwoSingleServersApart(t *testing.T) {
+	needTools(t, "kubectl")
+	manifest := source(t, "", "deploy/kubernetes/single.yaml")
+	advice := regexp.MustCompile(`(?m)^#   (labels: .*)$`).FindStringSubmatch(manifest)
+	if advice == nil {
+		t.Fatal("the header of single.yaml has no labels for kustomize")
+	}
+	selectors, pods := map[string]map[string]string{}, map[string]map[string]string{}
+	for _, name := range []string{"a", "b"} {
+		dir := t.TempDir()
+		kustomization := strings.ReplaceAll("resources: [single.yaml]\nnamePrefix: NAME-\n"+advice[1], "NAME", name)
+		for file, text := range map[string]string{"single.yaml": manifest, "kustomization.yaml": kustomization} {
+			if err := os.WriteFile(filepath.Join(dir, file), []byte(text), 0o644); err != nil {
+				t.Fatal(err)
+			}
+		}
+		for document := range strings.SplitSeq(output(t, exec.Command("kubectl", "kustomize", dir)), "\n---\n") {
+			var object struct {
+				Kind     string
+				Metadata struct{ Name string }
+				Spec     struct {
+					Selector json.RawMessage
+					Template struct {
+						Metadata struct{ Labels map[string]string }
+					}
+				}
+			}
+			if err := yaml.Unmarshal([]byte(document), &object); err != nil {
+				t.Fatal(err)
+			}
+			switch object.Kind {
+			case "Service":
+				var selector map[string]string
+				if err := json.Unmarshal(object.Spec.Selector, &selector); err != nil {
+					t.Fatal(err)
+				}
+				selectors[object.Metadata.Name] = selector
+			case "StatefulSet":
+				labels := object.Spec.Template.Metadata.Labels
+				labels["apps.kubernetes.io/pod-index"] = "0" // Kubernetes adds it
+				pods[object.Metadata.Name] = labels
+			}
+		}
+	}
+	if len(selectors) != 4 || len(pods) != 2 {
+		t.Fatalf("the Services are %v and the pods %v, want four and two", selectors, pods)
+	}
+	for service, selector := range selectors {
+		for server, labels := range pods {
+			selects := true
+			for key, value := range selector {
+				selects = selects && labels[key] == value
+			}
+			if want := strings.HasPrefix(service, server); selects != want {
+				t.Errorf("Service %s selects the pod of %s: %v, want %v", service, server, selects, want)
+			}
+		}
+	}
+}
+
 // fits checks each document of a manifest. Unlike the schemas, it allows no field
 // that they do not know: most often, that is a misspelt one.
 func fits(dir, manifest string) error {

@@ -1,4 +1,9 @@
 # One server with a volume, for Kubernetes 1.28 or later. docs/operating/kubernetes.md says how to install it.
+#
+# Give each installation its own namespace. A namePrefix of kustomize changes no label, so the Services of two
+# installations would select both servers, and a key could get two holders. To share a namespace, give each
+# kustomization.yaml this line, with its own NAME, before you first apply it:
+#   labels: [{pairs: {app.kubernetes.io/instance: NAME}, includeSelectors: true}]
 apiVersion: v1
 kind: Service
 metadata:
