@@ -46,7 +46,8 @@ type pageHeader struct {
 	written         atomic.Uint64 // Plan.Tokens of the last successful write of the state; 0 before the first
 	writing         atomic.Uint64 // the same of the last write that has begun
 	void            atomic.Uint64 // not 0 if the lists may be wrong
-	_               [16]byte
+	device          uint64        // of the state directory
+	_               [8]byte
 	dir             [4096]byte // the absolute path of the state directory, padded with zeros
 }
 
@@ -147,6 +148,10 @@ func (d *Dir) NewHoldPage(lists, listSize int) (*HoldPage, error) {
 	if err != nil {
 		return nil, err
 	}
+	device, err := sys.Device(dir)
+	if err != nil {
+		return nil, err
+	}
 	// The ID needs no sync, because a power cut also loses the page.
 	if err := os.WriteFile(d.file(runFile), []byte(rand.Text()), 0o600); err != nil {
 		return nil, err
@@ -156,7 +161,7 @@ func (d *Dir) NewHoldPage(lists, listSize int) (*HoldPage, error) {
 		return nil, fmt.Errorf("creating the page of holds: %w", err)
 	}
 	h := (*pageHeader)(unsafe.Pointer(&mapped[0]))
-	h.lists, h.listSize = uint64(lists), uint64(listSize)
+	h.lists, h.listSize, h.device = uint64(lists), uint64(listSize), device
 	copy(h.dir[:], dir)
 	atomic.StoreUint64(&h.format, pageFormat) // last, because other servers then read the directory
 	return &HoldPage{file, mapped, h, d}, nil
@@ -202,11 +207,23 @@ func isAbandoned(path string) bool {
 		return false
 	}
 	dir := string(bytes.TrimRight(h.dir[:], "\x00"))
+	if !leadsToDevice(dir, h.device) { // its volume is unmounted, or mounted only in another namespace
+		return false
+	}
 	id, err := os.ReadFile(filepath.Join(dir, runFile))
 	if err != nil {
 		return errors.Is(err, fs.ErrNotExist)
 	}
 	return !strings.HasPrefix(filepath.Base(path), pagePrefix+string(id)+"-")
+}
+
+// leadsToDevice reports whether a path, or else its nearest ancestor that exists, is on this device.
+func leadsToDevice(path string, device uint64) bool {
+	found, err := sys.Device(path)
+	if parent := filepath.Dir(path); errors.Is(err, fs.ErrNotExist) && parent != path {
+		return leadsToDevice(parent, device)
+	}
+	return err == nil && found == device
 }
 
 // List returns the memory for a shard's list.

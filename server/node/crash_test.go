@@ -441,6 +441,28 @@ func TestAStartRemovesAbandonedPages(t *testing.T) {
 	}
 }
 
+// Servers in different mount namespaces can share /dev/shm. One of them then sees an empty mount point, or its own volume.
+func TestAStartLeavesThePageOfAVolumeThatItCannotSee(t *testing.T) {
+	if !servertest.Isolate(t) {
+		return
+	}
+	volume := mount(t, "tmpfs", "")
+	crashed := &crashRig{server: &server{t: t}, dir: volume + "/state", runtimeDir: mount(t, "tmpfs", "")}
+	crashed.start()
+	crashed.acquire("k")
+	for _, dir := range []string{servertest.StateDir(t), crashed.dir} {
+		crashed.Kill()
+		need.Require(t, unix.Mount("tmpfs", volume, "tmpfs", 0, ""))
+		other := &crashRig{server: &server{t: t}, dir: dir, runtimeDir: crashed.runtimeDir}
+		other.start()
+		other.Kill()
+		need.Require(t, unix.Unmount(volume, 0))
+		crashed.start()
+		crashed.wantPause(false)
+		crashed.wantHeld("k", true)
+	}
+}
+
 func TestServerRunsWithoutRoomForTheList(t *testing.T) {
 	if !servertest.Isolate(t) {
 		return

@@ -82,3 +82,10 @@ func FileID(f *os.File) (string, error) {
 	err := unix.Fstat(int(f.Fd()), &file)
 	return fmt.Sprintf("%x-%x", file.Dev, file.Ino), err
 }
+
+// Device identifies the file system of a directory.
+func Device(dir string) (uint64, error) {
+	var file unix.Stat_t
+	err := unix.Stat(dir, &file)
+	return file.Dev, err
+}

@@ -39,4 +39,5 @@ func ReadNow(int, []byte) bool                            { return false }
 func CreatePage(string, int) (*os.File, []byte, error) { return nil, nil, errors.ErrUnsupported }
 func UnmapPage([]byte) error                           { return nil }
 func OpenPage(string) (*os.File, error)                { return nil, errors.ErrUnsupported }
+func Device(string) (uint64, error)                    { return 0, errors.ErrUnsupported }
 func FileID(*os.File) (string, error)                  { return "", errors.ErrUnsupported }
