@@ -43,6 +43,11 @@ final class Connection {
   private final ByteBuffer input = ByteBuffer.allocate(16_384).flip();
   private InputStream in;
   private OutputStream out;
+  /**
+   * Whether an Error has interrupted a read or a write. A stack overflow can leave a lock of the socket locked, for
+   * which the next thread would wait forever, even after close.
+   */
+  private volatile boolean unusable;
 
   /** The handshake failed because the secret or TLS settings differ, or the server lacks the extensions. */
   static final class Mismatch extends IOException {
@@ -175,7 +180,13 @@ final class Connection {
   }
 
   void write(byte[] bytes) throws IOException {
-    out.write(bytes);
+    checkUsable();
+    try {
+      out.write(bytes);
+    } catch (Error e) {
+      unusable = true;
+      throw e;
+    }
   }
 
   void halfClose() throws IOException {
@@ -201,12 +212,25 @@ final class Connection {
   }
 
   private void fill() throws IOException {
+    checkUsable();
     input.compact().flip();
-    int count = in.read(input.array(), input.limit(), input.capacity() - input.limit());
+    int count;
+    try {
+      count = in.read(input.array(), input.limit(), input.capacity() - input.limit());
+    } catch (Error e) {
+      unusable = true;
+      throw e;
+    }
     if (count < 0) {
       throw new EOFException("the server closed the connection");
     }
     input.limit(input.limit() + count);
+  }
+
+  private void checkUsable() throws IOException {
+    if (unusable) {
+      throw new IOException(Engine.RESET);
+    }
   }
 
   private Socket startTls(SSLContext tls) throws IOException {

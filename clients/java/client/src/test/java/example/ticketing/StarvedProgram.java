@@ -3,8 +3,11 @@ package example.ticketing;
 import static example.ticketing.Rig.awaitRenewal;
 import static java.time.Duration.ofSeconds;
 
+import java.io.IOException;
+import java.net.InetSocketAddress;
 import java.time.Duration;
 import java.util.List;
+import java.util.concurrent.Callable;
 import java.util.concurrent.CopyOnWriteArrayList;
 import java.util.concurrent.CountDownLatch;
 import java.util.concurrent.Executors;
@@ -18,6 +21,7 @@ import java.util.stream.Stream;
 final class StarvedProgram {
   private static final Options SHORT = Options.defaults().lease(ofSeconds(6));
   private static final Duration KEEP = ofSeconds(600);
+  private static final byte[] PROBE = Wire.request('R', 0, "k");
 
   private final String address;
   private final TicketingClient client;
@@ -28,7 +32,20 @@ final class StarvedProgram {
   enum Scenario {
     FULL_HEAP, CLOSE_ON_FULL_HEAP, UNLOCK_ON_FULL_HEAP, KEEP_ON_FULL_HEAP, KEEP_FOR_ON_FULL_HEAP, WAIT_ON_FULL_HEAP,
     RENEW_ON_FULL_HEAP, NO_THREAD_TO_TELL, NO_THREAD_AND_A_BLOCKED_CALLBACK, NO_THREAD_AT_CLOSE, NO_THREAD_TO_RECONNECT,
-    NO_THREAD_FOR_MANY_CALLS, FULL_STACK
+    NO_THREAD_FOR_MANY_CALLS, FULL_STACK, FULL_STACK_IN_WRITE, FULL_STACK_IN_READ
+  }
+
+  private interface SocketUse {
+    void run(Connection connection) throws IOException;
+
+    default Void tryRun(Connection connection) {
+      try {
+        run(connection);
+      } catch (IOException ignored) {
+        // An overflow may end the connection.
+      }
+      return null;
+    }
   }
 
   private StarvedProgram(String address) {
@@ -65,6 +82,8 @@ final class StarvedProgram {
       case NO_THREAD_TO_RECONNECT -> reconnectWithoutThreads();
       case NO_THREAD_FOR_MANY_CALLS -> queueWithoutThreads();
       case FULL_STACK -> overflowStack();
+      case FULL_STACK_IN_WRITE -> overflowStackIn(connection -> connection.write(PROBE));
+      case FULL_STACK_IN_READ -> overflowStackIn(connection -> connection.readAll(1));
       default -> throw new AssertionError(scenario);
     }
     client.close();
@@ -259,10 +278,33 @@ final class StarvedProgram {
     client.hold("k", SHORT).close(); // a class whose initializer overflows would stay unusable
     AtomicInteger keys = new AtomicInteger();
     holdNextKey(keys);
-    FutureTask<Void> deep = new FutureTask<>(() -> {
-      holdAtEachDepth(keys);
+    callOnFullStack(() -> {
+      holdNextKey(keys);
       return null;
     });
+    check(keys.get() > 2, "no hold has overflowed");
+    while (keys.get() > 0) {
+      client.hold(Integer.toString(keys.getAndDecrement()), SHORT).close();
+    }
+  }
+
+  /** The overflow can leave a lock of the JDK's socket locked. The next thread must not wait for it. */
+  private void overflowStackIn(SocketUse use) throws Exception {
+    InetSocketAddress server = Settings.parseAddress(address);
+    Connection connection = new Connection(address, new InetSocketAddress(server.getHostString(), server.getPort()));
+    connection.open(null, 30_000);
+    use.run(connection); // loads the classes
+    callOnFullStack(() -> use.tryRun(connection));
+    SocketUse roundTrip = each -> {
+      each.write(PROBE);
+      each.readAll(0);
+    };
+    Server.until(new Task<>(() -> roundTrip.tryRun(connection))::isDone);
+    connection.close();
+  }
+
+  private static void callOnFullStack(Callable<Void> call) throws Exception {
+    FutureTask<Void> deep = new FutureTask<>(() -> callAtEachDepth(call));
     if (Thread.currentThread().isVirtual()) {
       Task.startVirtual(Executors.callable(deep));
     } else {
@@ -272,18 +314,14 @@ final class StarvedProgram {
     }
     Server.until(deep::isDone);
     deep.get();
-    check(keys.get() > 2, "no hold has overflowed");
-    while (keys.get() > 0) {
-      client.hold(Integer.toString(keys.getAndDecrement()), SHORT).close();
-    }
   }
 
-  /** Fills the stack, and tries a hold in each frame on the way back, until one succeeds. */
-  private void holdAtEachDepth(AtomicInteger keys) throws InterruptedException {
+  /** Fills the stack, and tries the call in each frame on the way back, until it succeeds. */
+  private static Void callAtEachDepth(Callable<Void> call) throws Exception {
     try {
-      holdAtEachDepth(keys);
+      return callAtEachDepth(call);
     } catch (StackOverflowError | InternalError e) {
-      holdNextKey(keys);
+      return call.call();
     }
   }
 
