@@ -46,7 +46,7 @@ type pageHeader struct {
 	written         atomic.Uint64 // Plan.Tokens of the last successful write of the state; 0 before the first
 	writing         atomic.Uint64 // the same of the last write that has begun
 	void            atomic.Uint64 // not 0 if the lists may be wrong
-	device          uint64        // of the state directory
+	device          uint64        // identifies the state directory's file system
 	_               [8]byte
 	dir             [4096]byte // the absolute path of the state directory, padded with zeros
 }
@@ -173,8 +173,8 @@ func (d *Dir) removePage() error {
 	return err
 }
 
-// RemoveAbandonedPages deletes this user's pages that no start will read: their server is dead, and their state directory
-// is gone or has had another run. It gives up waiting if such a directory hangs.
+// RemoveAbandonedPages deletes this user's pages whose server is dead, and whose state directory is gone from its file
+// system or has had another run. It gives up waiting if such a directory hangs.
 func (d *Dir) RemoveAbandonedPages() {
 	if d.RuntimeDir == "" {
 		return
@@ -207,7 +207,7 @@ func isAbandoned(path string) bool {
 		return false
 	}
 	dir := string(bytes.TrimRight(h.dir[:], "\x00"))
-	if !leadsToDevice(dir, h.device) { // its volume is unmounted, or mounted only in another namespace
+	if !leadsToDevice(dir, h.device) { // its file system may be mounted later, or in another namespace
 		return false
 	}
 	id, err := os.ReadFile(filepath.Join(dir, runFile))

@@ -416,18 +416,19 @@ func TestNeitherReleaseReadsThePageOfTheOther(t *testing.T) {
 func TestAStartRemovesAbandonedPages(t *testing.T) {
 	t.Parallel()
 	running := newCrashRig(t)
-	beside := func() *crashRig {
-		r := &crashRig{server: &server{t: t}, dir: servertest.StateDir(t), runtimeDir: running.runtimeDir}
+	beside := func(dir string) *crashRig {
+		r := &crashRig{server: &server{t: t}, dir: dir, runtimeDir: running.runtimeDir}
 		r.start()
 		return r
 	}
-	crashed, gone, reused := beside(), beside(), beside()
+	onDisk := t.TempDir()
+	crashed, gone, reused := beside(servertest.StateDir(t)), beside(onDisk+"/state"), beside(servertest.StateDir(t))
 	crashed.acquire("k")
 	for _, r := range []*crashRig{crashed, gone, reused} {
 		r.Kill()
 	}
-	for _, r := range []*crashRig{running, gone, reused} {
-		need.Require(t, os.RemoveAll(r.dir))
+	for _, dir := range []string{running.dir, onDisk, reused.dir} {
+		need.Require(t, os.RemoveAll(dir))
 	}
 	reused.start()
 	if !servertest.Until(func() bool { return len(running.pages()) == 3 }) {

@@ -295,11 +295,9 @@ final class StarvedProgram {
     connection.open(null, 30_000);
     use.run(connection); // loads the classes
     callOnFullStack(() -> use.tryRun(connection));
-    SocketUse roundTrip = each -> {
-      each.write(PROBE);
-      each.readAll(0);
-    };
-    Server.until(new Task<>(() -> roundTrip.tryRun(connection))::isDone);
+    for (SocketUse next : List.<SocketUse>of(each -> each.write(PROBE), each -> each.readAll(0))) {
+      Server.until(new Task<>(() -> next.tryRun(connection))::isDone);
+    }
     connection.close();
   }
 
