@@ -173,8 +173,8 @@ func (d *Dir) removePage() error {
 	return err
 }
 
-// RemoveAbandonedPages deletes this user's pages whose server is dead, and whose state directory is gone from its file
-// system or has had another run. It gives up waiting if such a directory hangs.
+// RemoveAbandonedPages deletes this user's pages whose server is dead, and whose state directory is no longer at its
+// path or has had another run. It leaves a page if that path leads to another file system, and gives up waiting if it hangs.
 func (d *Dir) RemoveAbandonedPages() {
 	if d.RuntimeDir == "" {
 		return
