@@ -144,7 +144,7 @@ func (g *Guard) Run(job Job, leaseExpiry func() time.Time, caught chan os.Signal
 				g.keyboard.groupMissedCtrlC = report.Interrupted
 				// If CMD got a signal from its sender too, it may have exited before the guard knew of that signal.
 				report.noteSignals(own.StoppedBy)
-				report.noteSignals(signals.Drain(caught)...)
+				report.noteLateSignals(&job, caught)
 				return report, nil
 			}
 			done := g.handleGuardKilled(job.Key)

@@ -73,9 +73,11 @@ type processState struct {
 
 func (s processState) isZombie() bool { return s.state == 'Z' || s.state == 'X' }
 
-func readProcess(entry int) (processState, error) {
+func readProcess(entry int) (processState, error) { return readStat(procPath(entry, "stat")) }
+
+func readStat(path string) (processState, error) {
 	var s processState
-	text, err := os.ReadFile(procPath(entry, "stat"))
+	text, err := os.ReadFile(path)
 	if err != nil {
 		return s, err
 	}

@@ -78,7 +78,6 @@ func TestAJobThatIsStoppedDirectlyIsNotKept(t *testing.T) {
 			guard := guardOf(t, r)
 			watcher := map[string]int{"lock": r.Cmd.Process.Pid, "guard": guard}[signalled]
 			need.Require(t, syscall.Kill(watcher, syscall.SIGTERM))
-			servertest.Until(func() bool { return !readSignalSet(watcher, "ShdPnd").has(syscall.SIGTERM) })
 			for _, pid := range readChildren(guard) {
 				syscall.Kill(pid, syscall.SIGTERM)
 			}
@@ -303,7 +302,6 @@ func TestAJobIsNotOverWhileAProcessOfAnotherUserRuns(t *testing.T) {
 	r, input := lockForeign(t, s, foreignDaemon, "--keep=10m")
 	awaitLongOver(1)
 	r.Signal(syscall.SIGTERM)
-	servertest.Until(func() bool { return !readSignalSet(r.Cmd.Process.Pid, "ShdPnd").has(syscall.SIGTERM) })
 	input.Close()
 	r.Exits(exitSignal + int(syscall.SIGTERM))
 	wantLocked(t, s, false, "k")

@@ -94,7 +94,7 @@ func (w *watcher) run() Report {
 		case e, more := <-w.child.events:
 			switch {
 			case !more:
-				w.report.noteSignals(signals.Drain(w.direct)...) // CMD may have got a signal first
+				w.report.noteLateSignals(&w.job.Job, w.direct)
 				return w.report
 			case e.stopSignal != 0:
 				w.handleStop(e.stopSignal)
