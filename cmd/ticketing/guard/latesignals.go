@@ -22,15 +22,15 @@ const (
 // noteLateSignals notes the signals that this process has yet to take when its job is over. A supervisor that signals
 // every process may have ended CMD first.
 func (r *Report) noteLateSignals(job *Job, caught <-chan os.Signal) {
-	hasSucceeded := r.Status == 0 && !r.LeaseExpired
-	if job.Keep && hasSucceeded && r.StoppedBy == 0 {
+	mayBeKept := job.Keep && r.Status == 0 && r.StoppedBy == 0 && !r.LeaseExpired
+	if mayBeKept && !r.LongOver {
 		awaitSignalHandlers()
 	}
 	r.noteSignals(signals.Drain(caught)...)
 }
 
-// awaitSignalHandlers waits until the runtime knows of the signals that were sent to this process. The kernel wakes any one
-// thread for a signal, which on a busy machine can then wait long for a CPU. It has run its handler once it sleeps again.
+// awaitSignalHandlers waits until each other thread has slept, for at most maxHandlerWait. The kernel wakes any one thread
+// for a signal, and on a busy machine that thread can wait long for a CPU. When it sleeps again, it has run the handler.
 func awaitSignalHandlers() {
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()

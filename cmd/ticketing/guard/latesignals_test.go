@@ -4,6 +4,7 @@ package guard
 
 import (
 	"os"
+	"runtime"
 	"syscall"
 	"testing"
 
@@ -15,12 +16,17 @@ import (
 func TestASignalCountsOnceItIsSent(t *testing.T) {
 	caught, stop := signals.Catch([]syscall.Signal{syscall.SIGTERM})
 	defer stop()
-	for try := range 50 {
-		var r Report
-		need.Require(t, syscall.Kill(os.Getpid(), syscall.SIGTERM))
-		r.noteLateSignals(&Job{Keep: true}, caught)
-		if r.StoppedBy != syscall.SIGTERM {
-			t.Fatalf("try %d: the job is stopped by signal %d, want %d", try, r.StoppedBy, syscall.SIGTERM)
+	defer runtime.SetDefaultGOMAXPROCS()
+	for _, cpus := range []int{1, 2} {
+		runtime.GOMAXPROCS(cpus)
+		for try := range 200 {
+			var r Report
+			need.Require(t, syscall.Kill(os.Getpid(), syscall.SIGTERM))
+			r.noteLateSignals(&Job{Keep: true}, caught)
+			if r.StoppedBy != syscall.SIGTERM {
+				<-caught // or it would kill this process after stop
+				t.Fatalf("try %d on %d CPUs: the job is stopped by signal %d, want %d", try, cpus, r.StoppedBy, syscall.SIGTERM)
+			}
 		}
 	}
 }

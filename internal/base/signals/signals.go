@@ -32,7 +32,10 @@ func Add(signals chan<- os.Signal, all []syscall.Signal) {
 // Drain empties a channel from Catch, and returns its signals. They include those that this process has
 // received, but that the runtime had yet to deliver.
 func Drain(signals <-chan os.Signal) (all []syscall.Signal) {
-	signal.Stop(make(chan os.Signal)) // waits for deliveries in progress, to any channel
+	// Stopping a subscribed channel waits for deliveries in progress, to any channel. The null signal changes no handler.
+	barrier := make(chan os.Signal, 1)
+	signal.Notify(barrier, syscall.Signal(0))
+	signal.Stop(barrier)
 	for len(signals) > 0 {
 		all = append(all, (<-signals).(syscall.Signal))
 	}
