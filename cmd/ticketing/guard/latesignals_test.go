@@ -7,6 +7,7 @@ import (
 	"runtime"
 	"syscall"
 	"testing"
+	"time"
 
 	"ticketing.example/internal/base/signals"
 	"ticketing.example/internal/test/need"
@@ -16,7 +17,7 @@ import (
 func TestASignalCountsOnceItIsSent(t *testing.T) {
 	caught, stop := signals.Catch([]syscall.Signal{syscall.SIGTERM})
 	defer stop()
-	defer runtime.SetDefaultGOMAXPROCS()
+	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(0))
 	for _, cpus := range []int{1, 2} {
 		runtime.GOMAXPROCS(cpus)
 		for try := range 200 {
@@ -24,7 +25,7 @@ func TestASignalCountsOnceItIsSent(t *testing.T) {
 			need.Require(t, syscall.Kill(os.Getpid(), syscall.SIGTERM))
 			r.noteLateSignals(&Job{Keep: true}, caught)
 			if r.StoppedBy != syscall.SIGTERM {
-				<-caught // or it would kill this process after stop
+				time.Sleep(time.Second) // a signal that is still on its way would kill this process after stop
 				t.Fatalf("try %d on %d CPUs: the job is stopped by signal %d, want %d", try, cpus, r.StoppedBy, syscall.SIGTERM)
 			}
 		}
