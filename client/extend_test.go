@@ -89,12 +89,12 @@ func TestClient_5_1_NoExtensions(t *testing.T) {
 // away for some seconds are harmless.
 func TestClient_5_2_RenewalsSurviveBriefFaults(t *testing.T) {
 	inVirtualTime(t, nil, func(r *rig) {
-		n := 0
+		var extensions atomic.Int32
 		r.srv.Otherwise(scripted.Choose(func(f scripted.Frame) scripted.Order {
 			if f.Op != codec.OpExtend {
 				return scripted.Honest()
 			}
-			switch n++; n {
+			switch extensions.Add(1) {
 			case 1, 6, 7:
 				return scripted.Hang()
 			case 3:
@@ -116,8 +116,8 @@ func TestClient_5_2_RenewalsSurviveBriefFaults(t *testing.T) {
 				t.Fatalf("after %v: held %v, %v", r.elapsed(), ticket.Held(), context.Cause(ctx))
 			}
 		}
-		if n < 10 {
-			t.Errorf("%d extensions", n)
+		if n := extensions.Load(); n < 10 {
+			t.Errorf("%d extensions, want at least 10", n)
 		}
 		if cancel(); ctx.Err() != context.Canceled {
 			t.Errorf("after cancel, the context's error is %v", ctx.Err())

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"math"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -99,17 +100,17 @@ func TestClient_3_1_AReleaseTimesOutAfterFiveSecondsInTotal(t *testing.T) {
 	})
 	t.Run("a server that breaks every connection is not flooded", func(t *testing.T) {
 		inVirtualTime(t, nil, func(r *rig) {
-			n := 0
+			var sent atomic.Int32
 			r.srv.Otherwise(scripted.Choose(func(scripted.Frame) scripted.Order {
-				if n++; n > 100 { // so that the test ends
+				if sent.Add(1) > 100 { // so that the test ends
 					return scripted.Silent()
 				}
 				return scripted.CutAfter()
 			}))
 			wantError(t, r.client.Release(r.ctx, "k", 7), client.ErrIndeterminate, client.ClassIndeterminate)
 			wantDuration(t, r.elapsed(), 5*sec)
-			if n > 20 {
-				t.Fatalf("it was sent %d times", n)
+			if n := sent.Load(); n > 20 {
+				t.Fatalf("it was sent %d times, want at most 20", n)
 			}
 		})
 	})

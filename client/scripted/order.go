@@ -24,7 +24,7 @@ func Func(act func(c *Conn, f Frame)) Order {
 	return whole(func(c *Conn, f Frame, _ func([]byte)) { act(c, f) })
 }
 
-// Choose carries out the order that choose returns for the frame.
+// Choose carries out the order that choose returns for the frame. Each connection calls choose on its own goroutine.
 func Choose(choose func(Frame) Order) Order {
 	return whole(func(c *Conn, f Frame, send func([]byte)) { choose(f).act(c, f, send) })
 }
