@@ -3,6 +3,7 @@ package cluster
 import (
 	"context"
 	"fmt"
+	"os"
 	"sync"
 	"testing"
 	"time"
@@ -19,6 +20,7 @@ type testCluster struct {
 	t       *testing.T
 	configs map[string]Config
 	nodes   map[string]*runningNode
+	dir     string // has the data directories, and is removed after the nodes have stopped
 
 	beforeRun func(*Node) // if set, startNode calls it between Open and Run
 }
@@ -34,14 +36,14 @@ type runningNode struct {
 // leader. The nodes that are left at the end of the test must stop without an error.
 func startCluster(t *testing.T, n int, change ...func(*Config)) *testCluster {
 	t.Helper()
-	r := &testCluster{t: t, configs: map[string]Config{}, nodes: map[string]*runningNode{}}
+	r := &testCluster{t: t, configs: map[string]Config{}, nodes: map[string]*runningNode{}, dir: servertest.DataDir(t)}
 	var peers []Peer
 	for i := 1; i <= n; i++ {
 		peers = append(peers, Peer{fmt.Sprint("n", i), servertest.FreeAddr()})
 	}
 	for _, p := range peers {
 		cfg := Config{Node: p.Name, Cluster: "test", Peers: peers, Client: "client-" + p.Name + ":1",
-			Dir: servertest.DataDir(t), Loops: 1, Logger: newTestLogger(t).With("me", p.Name), FirstToken: 1, randomOffsets: 1}
+			Dir: r.newDataDir(), Loops: 1, Logger: newTestLogger(t).With("me", p.Name), FirstToken: 1, randomOffsets: 1}
 		for _, f := range change {
 			f(&cfg)
 		}
@@ -58,6 +60,15 @@ func startCluster(t *testing.T, n int, change ...func(*Config)) *testCluster {
 		}
 	})
 	return r
+}
+
+func (r *testCluster) newDataDir() string {
+	r.t.Helper()
+	dir, err := os.MkdirTemp(r.dir, "")
+	if err != nil {
+		r.t.Fatal(err)
+	}
+	return dir
 }
 
 // startNode starts or restarts a node with its settings in configs, and a new server.
