@@ -53,9 +53,11 @@ func TestKubernetesSchemas(t *testing.T) {
 	}
 }
 
+// podName is the label in which Kubernetes puts the name of a StatefulSet's pod.
+const podName = "statefulset.kubernetes.io/pod-name"
+
 // A second pod of single.yaml would be an independent server, which grants the same keys.
 func TestServicesOfASingleServerSelectOnePod(t *testing.T) {
-	want := map[string]any{"app": "ticketing", "apps.kubernetes.io/pod-index": "0"} // no pod's name, which kustomize may change
 	services := 0
 	for document := range strings.SplitSeq(source(t, "", "deploy/kubernetes/single.yaml"), "\n---\n") {
 		var object struct {
@@ -69,8 +71,8 @@ func TestServicesOfASingleServerSelectOnePod(t *testing.T) {
 			continue
 		}
 		services++
-		if got := object.Spec.Selector; !maps.Equal(got, want) {
-			t.Errorf("service %d has the selector %v, want %v", services, got, want)
+		if got := object.Spec.Selector[podName]; got != "ticketing-0" {
+			t.Errorf("service %d selects the pod %v, want ticketing-0", services, got)
 		}
 	}
 	if services != 2 {
@@ -78,18 +80,19 @@ func TestServicesOfASingleServerSelectOnePod(t *testing.T) {
 	}
 }
 
-// kustomize's namePrefix changes no label. With the line from the header of single.yaml, each Service still selects only its own server.
+// kustomize's namePrefix changes no label, and yet no Service may select two servers of one namespace. With the patch from the
+// header of single.yaml, a Service selects its own.
 func TestKustomizeKeepsTwoSingleServersApart(t *testing.T) {
 	needTools(t, "kubectl")
 	manifest := source(t, "", "deploy/kubernetes/single.yaml")
-	advice := regexp.MustCompile(`(?m)^#   (labels: .*)$`).FindStringSubmatch(manifest)
-	if advice == nil {
-		t.Fatal("the header of single.yaml has no labels for kustomize")
+	var advice strings.Builder
+	for _, line := range regexp.MustCompile(`(?m)^#   (.*\n)`).FindAllStringSubmatch(manifest, -1) {
+		advice.WriteString(line[1])
 	}
 	selectors, pods := map[string]map[string]string{}, map[string]map[string]string{}
-	for _, name := range []string{"a", "b"} {
+	for _, changes := range []string{"", "namePrefix: unpatched-", advice.String()} {
 		dir := t.TempDir()
-		kustomization := strings.ReplaceAll("resources: [single.yaml]\nnamePrefix: NAME-\n"+advice[1], "NAME", name)
+		kustomization := "resources: [single.yaml]\n" + changes
 		for file, text := range map[string]string{"single.yaml": manifest, "kustomization.yaml": kustomization} {
 			if err := os.WriteFile(filepath.Join(dir, file), []byte(text), 0o644); err != nil {
 				t.Fatal(err)
@@ -118,24 +121,31 @@ func TestKustomizeKeepsTwoSingleServersApart(t *testing.T) {
 				selectors[object.Metadata.Name] = selector
 			case "StatefulSet":
 				labels := object.Spec.Template.Metadata.Labels
-				labels["apps.kubernetes.io/pod-index"] = "0" // Kubernetes adds it
-				pods[object.Metadata.Name] = labels
+				labels[podName] = object.Metadata.Name + "-0" // Kubernetes adds these two
+				labels["apps.kubernetes.io/pod-index"] = "0"
+				pods[labels[podName]] = labels
 			}
 		}
 	}
-	if len(selectors) != 4 || len(pods) != 2 {
-		t.Fatalf("the Services are %v and the pods %v, want four and two", selectors, pods)
-	}
+	got := map[string][]string{}
 	for service, selector := range selectors {
-		for server, labels := range pods {
+		for pod, labels := range pods {
 			selects := true
 			for key, value := range selector {
 				selects = selects && labels[key] == value
 			}
-			if want := strings.HasPrefix(service, server); selects != want {
-				t.Errorf("Service %s selects the pod of %s: %v, want %v", service, server, selects, want)
+			if selects {
+				got[service] = append(got[service], pod)
 			}
 		}
+	}
+	want := map[string][]string{
+		"ticketing": {"ticketing-0"}, "ticketing-http": {"ticketing-0"},
+		"unpatched-ticketing": {"ticketing-0"}, "unpatched-ticketing-http": {"ticketing-0"},
+		"prod-ticketing": {"prod-ticketing-0"}, "prod-ticketing-http": {"prod-ticketing-0"},
+	}
+	if !reflect.DeepEqual(got, want) {
+		t.Errorf("the Services select the pods %v, want %v", got, want)
 	}
 }
 

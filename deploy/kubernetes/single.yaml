@@ -1,16 +1,18 @@
-# One server with a volume, for Kubernetes 1.28 or later. docs/operating/kubernetes.md says how to install it.
+# One server with a volume. docs/operating/kubernetes.md says how to install it.
 #
-# Give each installation its own namespace. A namePrefix of kustomize changes no label, so the Services of two
-# installations would select both servers, and a key could get two holders. To share a namespace, give each
-# kustomization.yaml this line, with its own NAME, before you first apply it:
-#   labels: [{pairs: {app.kubernetes.io/instance: NAME}, includeSelectors: true}]
+# The Services select their pod by name, so that they can never lead to two servers. If kustomize renames the pod, patch them:
+#   namePrefix: prod-
+#   patches:
+#     - target: {kind: Service, labelSelector: app=ticketing}
+#       patch: |
+#         - {op: replace, path: /spec/selector/statefulset.kubernetes.io~1pod-name, value: prod-ticketing-0}
 apiVersion: v1
 kind: Service
 metadata:
   name: ticketing
   labels: {app: ticketing}
 spec:
-  selector: {app: ticketing, apps.kubernetes.io/pod-index: "0"}
+  selector: {app: ticketing, statefulset.kubernetes.io/pod-name: ticketing-0}
   ports:
     - {name: client, port: 5225}
 ---
@@ -20,7 +22,7 @@ metadata:
   name: ticketing-http # answers once settings.yaml is applied
   labels: {app: ticketing}
 spec:
-  selector: {app: ticketing, apps.kubernetes.io/pod-index: "0"}
+  selector: {app: ticketing, statefulset.kubernetes.io/pod-name: ticketing-0}
   ports:
     - {name: http, port: 5270, appProtocol: tcp} # by its name, Istio would read TLS as plain HTTP
 ---
