@@ -112,7 +112,7 @@ func TestLongLeasesStayOnDiskAfterACrash(t *testing.T) {
 	extend := func(key string, seconds uint32, keep bool) []byte {
 		return codec.AppendExtendWith(nil, p.mustAcquire(0, 5, key), seconds, 1, keep, key)
 	}
-	long, kept, nearlyOver := extend("long", 3600, false), extend("kept", 100, true), extend("nearly-over", 251, false)
+	long, kept, nearlyOver := extend("long", 3600, false), extend("kept", 300, true), extend("nearly-over", 251, false)
 	p.exchange(nearlyOver, codec.OpExtended)
 	undoWrites := r.copyDisk()
 	advanceClock(r.srv, 2*time.Second)

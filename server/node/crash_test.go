@@ -490,3 +490,43 @@ func TestServerRunsWithoutAPage(t *testing.T) {
 		r.crashAndWantPause(true)
 	}
 }
+
+// A limit on file sizes, like a quota, refuses the list with another error than a full tmpfs does.
+func TestAnIdleCrashNeedsNoPauseUnderALimitOnFileSizes(t *testing.T) {
+	t.Parallel()
+	r := newCrashRig(t)
+	r.stop()
+	cmd := servertest.Command(servertest.Program(t), "STATE_DIR="+r.dir, "RUNTIME_DIRECTORY="+r.runtimeDir)
+	cmd.Path, cmd.Args = "/bin/sh", append([]string{"sh", "-c", `ulimit -f 2048; exec "$@"`, "sh"}, cmd.Args...)
+	r.server = start(t, cmd)
+	r.useAndRelease()
+	r.crashAndWantPause(false)
+}
+
+// The disk has no room for short keeps, such as those of a rate limit, because the pause covers them.
+func TestShortKeepsSurviveACrashOnAFullDisk(t *testing.T) {
+	if !servertest.Isolate(t) {
+		return
+	}
+	const keeps = 1000
+	disk := mount(t, "tmpfs", "size=1m")
+	r := &crashRig{server: &server{t: t}, dir: disk + "/state", runtimeDir: mount(t, "tmpfs", "size=16m")}
+	r.start()
+	c := r.client()
+	for i := range keeps {
+		ticket, err := c.Acquire(t.Context(), fmt.Sprint("rate/", i), 0, client.Lease(120*time.Second))
+		if err == nil {
+			err = ticket.Keep(t.Context(), 100*time.Second)
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	if err := os.WriteFile(disk+"/filler", make([]byte, 1<<20), 0o600); !errors.Is(err, unix.ENOSPC) {
+		t.Fatalf("filling the disk: %v, want ENOSPC", err)
+	}
+	r.crashAndWantPause(false)
+	if got := len(r.holds()); got != keeps {
+		t.Errorf("%d keys are held, want %d", got, keeps)
+	}
+}
