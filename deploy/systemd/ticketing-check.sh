@@ -14,7 +14,7 @@ usage="usage: ticketing-check [BINARY], where BINARY replaces the installed tick
 [ $# -le 1 ] || fail "$usage"
 binary=${1:-ticketing}
 case $binary in -*) fail "$usage" ;; esac
-[ "$(id -u)" = 0 ] || fail "only root can run a check as the user ticketing"
+[ "$(id -u)" = 0 ] || fail "only root can run a check as the service's user"
 
 show() { systemctl show -P "$1" ticketing; }
 [ "$(show LoadState)" = loaded ] || fail "ticketing.service is masked, or is not installed"
@@ -31,7 +31,7 @@ END
 
 # StateDirectory gives a fresh volume to the user, as the service's start does.
 status=0
-systemd-run --quiet --pipe --collect --uid=ticketing "$@" \
+systemd-run --quiet --pipe --collect -p User="$(show User)" -p Group="$(show Group)" "$@" \
 	-p StateDirectory=ticketing -p StateDirectoryMode=0700 -p LimitNOFILE="$(show LimitNOFILE)" \
 	-p ProtectSystem=strict -p ProtectHome=yes -p PrivateTmp=yes \
 	-p ReadOnlyPaths='/tmp /var/tmp -/dev/shm' -p ReadWritePaths="/var/lib/ticketing $(show ReadWritePaths)" \

@@ -43,6 +43,8 @@ func TestStateDirOfThePackage(t *testing.T) {
 		host.fails(`printf '[Service]\n`+line+`\n' >`+dropIn+"; systemctl daemon-reload; ticketing-check", bad)
 	}
 	host.run(`printf '[Service]\nEnvironment=AUTH_SECRET=correct$horse\n' >`+dropIn+"; systemctl daemon-reload; ticketing-check", "^ok: ")
+	host.fails(`printf '[Service]\nUser=daemon\nGroup=adm\n' >`+dropIn+"; systemctl daemon-reload; ticketing-check", "/srv/locks: permission denied")
+	host.run("stat -c %U:%G /var/lib/ticketing", "daemon:adm") // a service of that user keeps its directory
 	host.run("rm " + dropIn + "; systemctl daemon-reload")
 	host.run("ticketing lock k --keep=1h -- true; systemctl restart ticketing")
 	host.fails("ticketing lock k --wait=0s -- true", "timed out")
