@@ -104,6 +104,13 @@ func TestBadDisksInABrowser(t *testing.T) {
 		`>n1<.*>disk hangs<.*"disk write">hung for 1 min 1 s<.*>n2<.*"disk write">snapshot hung for 1 min 2 s<`)
 }
 
+func TestLostQuorumOutranksThePauseInABrowser(t *testing.T) {
+	status := busyCluster()
+	status.Leader, status.Serving, status.QuorumLost, status.PauseSeconds = "", false, true, 3600
+	url, _ := listen(t, newClusterServer(t, &fakeCluster{status: status}))
+	pageShows(t, url, `role="status">quorum lost<`)
+}
+
 func TestLostQuorumClaimsNothingInABrowser(t *testing.T) {
 	status := busyCluster()
 	status.Leader, status.Serving, status.QuorumLost = "", false, true

@@ -14,7 +14,7 @@ export function setState(name, text) {
 export function showBanner(status, health) {
   setText(byId("cluster-name"), status.cluster?.cluster ?? "");
   const has = (code) => health.findings.some((f) => f.code === code);
-  if ((status.ready && status.paused_until) || has("paused")) {
+  if (status.ready && (status.paused_until || has("paused"))) {
     setState("paused"); // the finding below says why, and until when
   } else if (status.draining) {
     setState("draining");
