@@ -98,7 +98,7 @@ func refuseFormerMember(path string) error {
 	}
 	member := filepath.Join(path, filepath.Dir(logs[0]), "..")
 	return fmt.Errorf("STATE_DIR %s: %s has the data of a cluster's node, whose locks this server would grant again: start that node instead; "+
-		"or, once the cluster has stopped for good and its leases have expired, move that directory off this volume", path, member)
+		"or, once the cluster has stopped for good and its leases have expired, move that directory off this volume; %s", path, member, tokenAdvice)
 }
 
 func errImported(path, mark string) error {
