@@ -95,7 +95,7 @@ func (d *Dir) pagePath() string {
 }
 
 var (
-	errNoPage    = errors.New("the last server's page of holds is gone, as after a reboot or a restart of its container")
+	errNoPage    = errors.New("the last server's page of holds is gone, as after a reboot, in a new container, or after a stop during the pause")
 	errOtherPage = errors.New("the page of holds is damaged, or of another release or run")
 	errVoidPage  = errors.New("a panic may have damaged the last server's locks")
 )
