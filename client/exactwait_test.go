@@ -41,6 +41,20 @@ func TestClient_8_4_AShortWaitIsNotBlockedByItsOwnGrant(t *testing.T) {
 	})
 }
 
+// With several connections, a cancel can arrive after the next attempt, whose wait then ends behind the lost grant.
+func TestClient_8_4_ATimeoutBehindItsOwnGrantIsNoSkip(t *testing.T) {
+	for _, wait := range []time.Duration{1200 * time.Millisecond, 2 * time.Second} {
+		inVirtualTime(t, nil, func(r *rig) {
+			r.srv.Script(scripted.CutReply(0, scripted.Honest()))
+			r.srv.Script(scripted.After(wait+300*time.Millisecond, scripted.Honest()))
+			ran, err := r.client.TryHold(r.ctx, "k", noWork, client.Wait(wait))
+			if !ran || err != nil {
+				r.Errorf("TryHold with a wait of %v returns %v, %v, want true and no error", wait, ran, err)
+			}
+		})
+	}
+}
+
 func TestClient_1_AFractionalWaitMustBeBelowTheKeepTime(t *testing.T) {
 	inVirtualTime(t, nil, func(r *rig) {
 		const keep = 800 * time.Millisecond
