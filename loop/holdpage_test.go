@@ -128,6 +128,19 @@ func TestLongLeasesStayOnDiskAfterACrash(t *testing.T) {
 	}
 }
 
+// A short keep is not on disk, so after the crash too, the pause of a reboot must cover it.
+func TestThePauseCoversARestoredShortKeep(t *testing.T) {
+	r := newPageRig(t)
+	p := dialLevel2(t, r.srv, "worker")
+	p.exchange(codec.AppendExtendWith(nil, p.mustAcquire(0, 120, "k"), 100, 1, true, "k"), codec.OpExtended)
+	r.crash(func() {})
+	r.wantPause(false)
+	plan, _, err := mustOpenState(t, copyAsIfCrashed(t, r.path)).Read(func(statedir.Lock) {})
+	if plan.Pause < 90*time.Second || err != nil {
+		t.Errorf("the disk has a pause of %v and the error %v, want the rest of the keep's 100 s", plan.Pause, err)
+	}
+}
+
 func TestACrashResetsNeitherMaxHoldNorAQuota(t *testing.T) {
 	r := newPageRig(t, func(c *Config) { c.Access = newPolicy(t, "[quotas.'a/']\nholds = 1", "a") })
 	p := logInLevel2(t, r.srv, "a")
