@@ -1,6 +1,7 @@
 # One server with a volume. docs/operating/kubernetes.md says how to install it.
 #
-# The Services select their pod by name, so that they can never lead to two servers. If kustomize renames the pod, patch them:
+# The Services select their pod by name, so that they can never lead to two servers. If kustomize renames the pod, patch them.
+# Otherwise they select no pod, or the ticketing-0 of another installation in the namespace.
 #   namePrefix: prod-
 #   patches:
 #     - target: {kind: Service, labelSelector: app=ticketing}
