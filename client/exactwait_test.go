@@ -44,14 +44,30 @@ func TestClient_8_4_AShortWaitIsNotBlockedByItsOwnGrant(t *testing.T) {
 // With several connections, a cancel can arrive after the next attempt, whose wait then ends behind the lost grant.
 func TestClient_8_4_ATimeoutBehindItsOwnGrantIsNoSkip(t *testing.T) {
 	for _, wait := range []time.Duration{1200 * time.Millisecond, 2 * time.Second} {
-		inVirtualTime(t, nil, func(r *rig) {
-			r.srv.Script(scripted.CutReply(0, scripted.Honest()))
-			r.srv.Script(scripted.After(wait+300*time.Millisecond, scripted.Honest()))
-			ran, err := r.client.TryHold(r.ctx, "k", noWork, client.Wait(wait))
-			if !ran || err != nil {
-				r.Errorf("TryHold with a wait of %v returns %v, %v, want true and no error", wait, ran, err)
-			}
-		})
+		for name, c := range map[string]struct {
+			cancelAfter  time.Duration
+			next         scripted.Order
+			heldByOthers bool
+		}{
+			"the timeout is read first":      {wait + 300*time.Millisecond, scripted.Honest(), false},
+			"the confirmation is read first": {wait / 2, scripted.After(wait, scripted.Timeout()), false},
+			"another client holds the key":   {wait + 300*time.Millisecond, scripted.Honest(), true},
+		} {
+			inVirtualTime(t, nil, func(r *rig) {
+				lost := scripted.CutReply(0, scripted.Honest())
+				if c.heldByOthers {
+					r.srv.Hold("k", time.Hour)
+					lost = scripted.CutAfter()
+				}
+				r.srv.Script(lost)
+				r.srv.Script(scripted.After(c.cancelAfter, scripted.Honest()), c.next)
+				ran, err := r.client.TryHold(r.ctx, "k", noWork, client.Wait(wait))
+				if latest := wait + 400*time.Millisecond; ran == c.heldByOthers || err != nil || r.elapsed() > latest {
+					r.Errorf("%s: TryHold with a wait of %v returns %v, %v after %v, want %v and no error within %v",
+						name, wait, ran, err, r.elapsed(), !c.heldByOthers, latest)
+				}
+			})
+		}
 	}
 }
 
