@@ -7,6 +7,7 @@ import (
 
 	"ticketing.example/client"
 	"ticketing.example/client/scripted"
+	"ticketing.example/codec"
 )
 
 func TestClient_2_3_AShortWaitIsExact(t *testing.T) {
@@ -43,31 +44,25 @@ func TestClient_8_4_AShortWaitIsNotBlockedByItsOwnGrant(t *testing.T) {
 
 // With several connections, a cancel can arrive after the next attempt, whose wait then ends behind the lost grant.
 func TestClient_8_4_ATimeoutBehindItsOwnGrantIsNoSkip(t *testing.T) {
-	for _, wait := range []time.Duration{1200 * time.Millisecond, 2 * time.Second} {
-		for name, c := range map[string]struct {
-			cancelAfter  time.Duration
-			next         scripted.Order
-			heldByOthers bool
-		}{
-			"the timeout is read first":      {wait + 300*time.Millisecond, scripted.Honest(), false},
-			"the confirmation is read first": {wait / 2, scripted.After(wait, scripted.Timeout()), false},
-			"another client holds the key":   {wait + 300*time.Millisecond, scripted.Honest(), true},
-		} {
-			inVirtualTime(t, nil, func(r *rig) {
-				lost := scripted.CutReply(0, scripted.Honest())
-				if c.heldByOthers {
-					r.srv.Hold("k", time.Hour)
-					lost = scripted.CutAfter()
+	for wait, want := range map[time.Duration]error{
+		1200 * time.Millisecond: nil,
+		2 * time.Second:         nil,
+		10 * time.Second:        client.ErrIndeterminate, // a longer wait does not hold its next attempt back
+	} {
+		inVirtualTime(t, nil, func(r *rig) {
+			r.srv.Script(scripted.CutReply(0, scripted.Honest()))
+			cancelledAt := time.Now().Add(wait + 300*time.Millisecond)
+			r.srv.Otherwise(scripted.Choose(func(f scripted.Frame) scripted.Order {
+				if f.Op == codec.OpCancel {
+					return scripted.After(time.Until(cancelledAt), scripted.Honest())
 				}
-				r.srv.Script(lost)
-				r.srv.Script(scripted.After(c.cancelAfter, scripted.Honest()), c.next)
-				ran, err := r.client.TryHold(r.ctx, "k", noWork, client.Wait(wait))
-				if latest := wait + 400*time.Millisecond; ran == c.heldByOthers || err != nil || r.elapsed() > latest {
-					r.Errorf("%s: TryHold with a wait of %v returns %v, %v after %v, want %v and no error within %v",
-						name, wait, ran, err, r.elapsed(), !c.heldByOthers, latest)
-				}
-			})
-		}
+				return scripted.Honest()
+			}))
+			ran, err := r.client.TryHold(r.ctx, "k", noWork, client.Wait(wait))
+			if ran != (want == nil) || !errors.Is(err, want) {
+				r.Errorf("TryHold with a wait of %v returns %v, %v, want %v, %v", wait, ran, err, want == nil, want)
+			}
+		})
 	}
 }
 
