@@ -1,6 +1,7 @@
 package client_test
 
 import (
+	"context"
 	"errors"
 	"testing"
 	"time"
@@ -42,13 +43,9 @@ func TestClient_8_4_AShortWaitIsNotBlockedByItsOwnGrant(t *testing.T) {
 	})
 }
 
-// With several connections, a cancel can arrive after the next attempt, whose wait then ends behind the lost grant.
+// The slow cancel stands for one that the next attempt has overtaken on another connection.
 func TestClient_8_4_ATimeoutBehindItsOwnGrantIsNoSkip(t *testing.T) {
-	for wait, want := range map[time.Duration]error{
-		1200 * time.Millisecond: nil,
-		2 * time.Second:         nil,
-		10 * time.Second:        client.ErrIndeterminate, // a longer wait does not hold its next attempt back
-	} {
+	for _, wait := range []time.Duration{1200 * time.Millisecond, 2 * time.Second, 10 * time.Second} {
 		inVirtualTime(t, nil, func(r *rig) {
 			r.srv.Script(scripted.CutReply(0, scripted.Honest()))
 			cancelledAt := time.Now().Add(wait + 300*time.Millisecond)
@@ -58,9 +55,23 @@ func TestClient_8_4_ATimeoutBehindItsOwnGrantIsNoSkip(t *testing.T) {
 				}
 				return scripted.Honest()
 			}))
-			ran, err := r.client.TryHold(r.ctx, "k", noWork, client.Wait(wait))
-			if ran != (want == nil) || !errors.Is(err, want) {
-				r.Errorf("TryHold with a wait of %v returns %v, %v, want %v, %v", wait, ran, err, want == nil, want)
+			if ran, err := r.client.TryHold(r.ctx, "k", noWork, client.Wait(wait)); ran || !errors.Is(err, client.ErrIndeterminate) {
+				r.Errorf("TryHold with a wait of %v returns %v, %v, want false and ErrIndeterminate", wait, ran, err)
+			}
+		})
+	}
+}
+
+func TestClient_8_4_AContextThatEndsBeforeTheCancelIsConfirmedIsReported(t *testing.T) {
+	for _, wait := range []time.Duration{0, 500 * time.Millisecond, 2 * time.Second} {
+		inVirtualTime(t, nil, func(r *rig) {
+			r.srv.Script(scripted.CutReply(0, scripted.Honest()))
+			r.srv.Otherwise(scripted.Silent())
+			ctx, cancel := context.WithCancel(r.ctx)
+			time.AfterFunc(200*time.Millisecond, cancel)
+			err := r.client.Hold(ctx, "k", noWork, client.Wait(wait))
+			if !errors.Is(err, context.Canceled) || !errors.Is(err, client.ErrIndeterminate) {
+				r.Errorf("Hold with a wait of %v returns %v, want ErrIndeterminate and context.Canceled", wait, err)
 			}
 		})
 	}
