@@ -104,7 +104,7 @@ func TestDataOfAnotherClusterIsRefused(t *testing.T) {
 }
 
 // Release 0.19.0 refuses a hello without "stall", and takes a node without "backs" for one that backs its bid.
-func TestHelloHasWhatTheLastReleaseReads(t *testing.T) {
+func TestHelloHasWhatEarlierReleasesRead(t *testing.T) {
 	request := httptest.NewRequest(http.MethodPost, helloPath, strings.NewReader(`{"id":"1"}`))
 	answer := httptest.NewRecorder()
 	newSteppedNode(t).handleHello(answer, request)

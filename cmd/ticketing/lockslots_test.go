@@ -47,7 +47,7 @@ func TestLockGivesEachJobItsOwnSlot(t *testing.T) {
 func TestLockRunsNothingWithoutASlot(t *testing.T) {
 	need.Slow(t)
 	t.Parallel()
-	s := servertest.StartCommand(t, servertest.Command(servertest.ReleasedProgram(t, servertest.LastRelease)))
+	s := servertest.StartCommand(t, servertest.Command(servertest.ReleasedProgram(t, "0.19.0")))
 	stdout, stderr := servertest.StartJob(t, servertest.ClientCommand(s, nil, "lock", "k", "--slots=2", "--", "echo", "ran")).Exits(exitSetting)
 	if want := "slots need a server of 0.20.0"; stdout != "" || !strings.Contains(stderr, want) {
 		t.Errorf("stdout is %q and stderr %q, want nothing and %q", stdout, stderr, want)

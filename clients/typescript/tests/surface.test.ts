@@ -33,7 +33,7 @@ interface Ticket extends AsyncDisposable {
 
 interface KeyInfo
   extends Record<"holders" | "waiters" | "remainingMs" | "limit" | "largestLimit", number>,
-    Record<"shared" | "kept" | "reserved" | "own" | "paused", boolean> {
+    Record<"shared" | "kept" | "reserved" | "own" | "paused" | "disconnected", boolean> {
   key: string;
   names: string[];
 }

@@ -92,7 +92,7 @@ func TestSlotsInARollingUpgrade(t *testing.T) {
 	t.Parallel()
 	c := servertest.NewCluster(t, 3)
 	old, upgraded := c.Nodes[0], c.Nodes[1]
-	startWithProgram(t, old, servertest.ReleasedProgram(t, servertest.LastRelease))
+	startWithProgram(t, old, servertest.ReleasedProgram(t, "0.19.0"))
 	upgraded.Start()
 	c.Nodes[2].Start()
 	lead := func(n *servertest.Node) {

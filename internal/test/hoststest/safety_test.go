@@ -124,7 +124,7 @@ func TestDirectoryAndNodesOfThePreviousRelease(t *testing.T) {
 	for _, n := range first {
 		s.hosts[n].put(released, "/usr/bin/ticketing")
 	}
-	s.run(fmt.Sprintf("/tmp/%s%s; echo CLUSTER_FOUND=false >>prod/common.env; /tmp/%s", prepare, three, apply), allServe)
+	s.run(fmt.Sprintf("/tmp/%s%s; echo CLUSTER_FOUND=false >>prod/common.env; /tmp/%s", prepare, three, applyInit), allServe)
 	s.hosts[1].put(servertest.Program(t), "/usr/bin/ticketing")
 	before := s.each(first, invocation)
 

@@ -220,8 +220,8 @@ func TestOnlyAnOrderBootstraps(t *testing.T) {
 	s.each(first, "until curl -s 127.0.0.1:5280/cluster | grep ready_for_init; do sleep 0.1; done")
 	s.run(checkOut+apply+" || echo exit $?", namesBoth, "^exit 1$", "!bootstrap the cluster")
 
-	// The last release takes empty hosts for new ones, so the hosts refuse its order.
-	s.put(servertest.ReleasedProgram(t, servertest.LastRelease), "/tmp/ticketing")
+	// Release 0.19.0 takes empty hosts for new ones, so the hosts refuse its order.
+	s.put(servertest.ReleasedProgram(t, "0.19.0"), "/tmp/ticketing")
 	s.fails(checkOut+"/tmp/"+apply+" --timeout=3s --allow-rollback", "only cluster apply --init bootstraps a cluster")
 	for _, n := range first {
 		s.hosts[n].fails(hasCluster)

@@ -65,18 +65,23 @@ func TestUpgradeLoop(t *testing.T) {
 	s.each(first, asAdmin+"ticketing status", `^ticketing v99\.0\.0 `)
 }
 
-// The nodes keep the files that the last release has installed. Only the programs are replaced.
-func TestAClusterOfTheLastReleaseUpgradesWithNoStepByHand(t *testing.T) {
-	for name, setUp := range map[string]func(*site){
-		"apply": func(s *site) { s.run(apply, allServe) },
-		"install": func(s *site) {
+// The nodes keep the files that an earlier release has installed. Only the programs are replaced.
+func TestAnEarlierClusterUpgradesWithNoStepByHand(t *testing.T) {
+	for name, c := range map[string]struct {
+		release       string
+		clientSecrets string // the path in the client folder's settings
+		setUp         func(*site)
+	}{
+		"apply":           {servertest.LastRelease, "/etc/ticketing-cli/secrets", func(s *site) { s.run(applyInit, allServe) }},
+		"apply of 0.19.0": {"0.19.0", "/etc/ticketing/secrets", func(s *site) { s.run(apply, allServe) }},
+		"install of 0.19.0": {"0.19.0", "/etc/ticketing/secrets", func(s *site) {
 			for _, n := range first {
 				s.run(fmt.Sprintf("tar -C prod -c n%d | ssh root@10.0.0.%[1]d tar -x", n))
 				s.hosts[n].run(fmt.Sprintf("ticketing cluster install --dir=n%d; grep leaves_init /etc/ticketing/installed.json", n))
 			}
 			s.hosts[1].run("ticketing cluster init")
 			s.run("for n in 1 2 3; do echo CLUSTER_JOIN=true >prod/n$n.env; done; " + prepare) // as its manual says
-		},
+		}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := newSite(t, first...)
@@ -85,9 +90,9 @@ func TestAClusterOfTheLastReleaseUpgradesWithNoStepByHand(t *testing.T) {
 					m.put(program, "/usr/bin/ticketing")
 				}
 			}
-			putEverywhere(servertest.ReleasedProgram(t, servertest.LastRelease))
+			putEverywhere(servertest.ReleasedProgram(t, c.release))
 			s.run(prepare + three)
-			setUp(s)
+			c.setUp(s)
 			s.run("install -D -t /etc/ticketing-cli prod/client/*")
 			s.eventually("ticketing acquire job --lease=250s >token")
 
@@ -97,8 +102,8 @@ func TestAClusterOfTheLastReleaseUpgradesWithNoStepByHand(t *testing.T) {
 			s.run(apply, allServe, noRestart, "!install")
 			s.fails(applyInit, "without --init")
 
-			// The client folder is still the copy with the old paths.
-			s.run("grep =/etc/ticketing/secrets /etc/ticketing-cli/ticketing.env; ticketing inspect job", "held")
+			// The client folder is still the earlier release's copy.
+			s.run("grep ="+c.clientSecrets+" /etc/ticketing-cli/ticketing.env; ticketing inspect job", "held")
 			s.hosts[2].run("ticketing keys job", `\b`+strings.Fields(s.run("cat token"))[0]+`\b`)
 		})
 	}
