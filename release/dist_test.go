@@ -256,7 +256,7 @@ func TestEveryDependencyIsNamed(t *testing.T) {
 // A clone of the same commit in another directory gives the same program.
 func TestReproducible(t *testing.T) {
 	if out, err := exec.Command("git", "status", "--porcelain").Output(); err != nil || len(out) > 0 {
-		t.Skipf("the work tree has changes that a clone does not have: %v\n%s", err, out)
+		missing(t, fmt.Sprintf("the work tree has changes that a clone does not have: %v\n%s", err, out))
 	}
 	root, err := filepath.Abs("..")
 	if err != nil {

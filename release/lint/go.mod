@@ -1,10 +1,11 @@
-// The linters of make vet, cross and vulnerabilities. They have a module of their own, so that programs that import the client do not depend on them.
+// The tools of make vet, cross, stress and vulnerabilities. They have a module of their own, so that programs that import the client do not depend on them.
 module ticketing.example/release/lint
 
 go 1.27.0
 
 tool (
 	github.com/rhysd/actionlint/cmd/actionlint
+	golang.org/x/tools/cmd/stress
 	golang.org/x/vuln/cmd/govulncheck
 	honnef.co/go/tools/cmd/staticcheck
 )

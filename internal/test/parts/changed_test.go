@@ -51,6 +51,8 @@ func TestCheckOfChangedFiles(t *testing.T) {
 		"a sound client":        {change: "touch 'clients/python/é x.py'", want: "make clients/python"},
 		"a missing tool":        {change: "echo 'echo missing prerequisite: x' >clients/python/lint", want: "lack a tool"},
 		"only Go":               {change: "echo >>api/api.go", want: "small/api", never: "linted"},
+		"races":                 {change: "echo >>api/api.go; echo >>slow/cron_test.go", want: "make race PKG='./api ./slow'"},
+		"no races without Go":   {change: "touch docs/cron.md", want: "Not tested", never: "make race"},
 		"Go for another system": {change: "echo package api >api/api_windows.go", want: "make test-all"},
 		"a client in recipes":   {change: "touch clients/python/x.py", want: "go test ./internal/test/recipes"},
 		"the release workflow":  {change: "mkdir -p .github/workflows; touch .github/workflows/release.yml", want: "make dist"},

@@ -38,36 +38,53 @@ TEST = test $(TEST_JSON) -vet=off -toolexec="$(NICE)" -timeout=30m
 # The race detector needs a C compiler, and all dependencies once more, which is quicker without DWARF.
 RACE = $(if $(shell command -v gcc),CGO_ENABLED=1 go $(TEST) -race -gcflags=all=-dwarf=false,go $(TEST))
 
-.PHONY: no-results quick-parts lint-parts slow-parts quick vet race system guard checked simulation all-mixes portable cross once compare-once dist-test mild-faults $(MILD_FAULTS) clients $(CLIENTS) $(CLIENT_LINTERS)
+.PHONY: no-results group quick-parts lint-parts slow-parts quick vet race system guard checked simulation all-mixes portable cross once compare-once dist-test mild-faults $(MILD_FAULTS) clients $(CLIENTS) $(CLIENT_LINTERS)
 
 # A part is a target that can run beside others, with its log in RESULTS. SUMMARY sums up all that are there.
-RESULTS = bin/results
-SUMMARY = bin/parts sum $(RESULTS)
+RESULTS  = bin/results
+RUN_PART = bin/parts run $(RESULTS)
+SUMMARY  = bin/parts sum $(RESULTS)
+
+# The parts of make test-all, in groups that run one after another. MILD_FAULTS is the last group.
+QUICK_PARTS   = quick simulation
+LINT_PARTS    = vet $(CLIENT_LINTERS) clients/rust cross lease-model
+LONE_PARTS    = race system guard
+WAITING_PARTS = checked $(filter-out %/rust,$(CLIENTS)) all-mixes portable compare-once once
+ALL_PARTS     = $(QUICK_PARTS) $(LINT_PARTS) $(LONE_PARTS) $(WAITING_PARTS) $(MILD_FAULTS)
+
+# PARTS selects some of them, and % in it stands for any text. If it is empty, all run.
+selected      = $(addprefix part/,$(filter $(or $(PARTS),%),$1))
+UNKNOWN_PARTS = $(strip $(foreach part,$(PARTS),$(if $(filter $(part),$(ALL_PARTS)),,$(part))))
 
 part/%:
-	@bin/parts run $(RESULTS) $* $(MAKE) --silent $* TEST_JSON=-json
+	@$(RUN_PART) $* $(MAKE) --silent $* TEST_JSON=-json
 
 no-results:
+	$(if $(UNKNOWN_PARTS),$(error PARTS has $(UNKNOWN_PARTS), must be some of: $(ALL_PARTS)))
 	@[ "$$(uname -s)" = Linux ] || { echo "The tests need Linux. The short check for this system: go test ./internal/test/desktop"; exit 2; }
 	@rm -rf $(RESULTS) && go build -o bin/parts ./internal/test/parts
 
+# Without a target, make would print the help for a group of which no part is selected.
+group:
+	@:
+
 # Go commands that run at once would each compile what they share, so a part waits for the one that compiles it.
 part/quick part/simulation: part/build
-part/portable: part/checked
+part/portable: $(call selected,checked)
 
 quick-parts: no-results
-	@TEST_ALL= $(MAKE) --jobs=2 part/quick part/simulation
+	@TEST_ALL= $(MAKE) --jobs=2 group $(call selected,$(QUICK_PARTS))
 
 lint-parts:
-	@$(MAKE) --jobs=2 $(addprefix part/,vet $(CLIENT_LINTERS) clients/rust cross lease-model)
+	@$(MAKE) --jobs=2 group $(call selected,$(LINT_PARTS))
 
 # The parts race and system each test several packages at once, which keeps two processors busy. Beside other parts
 # they would save little time, and their TLS handshakes could take longer than the timeouts allow.
 # Each part of mild-faults runs alone, because it excuses a lost lock while the processors are busy.
 slow-parts:
-	@$(MAKE) --jobs=1 part/race part/system part/guard
-	@$(MAKE) --jobs=3 $(addprefix part/,checked $(filter-out %/rust,$(CLIENTS)) all-mixes portable compare-once once)
-	@$(MAKE) --jobs=1 $(addprefix part/,$(MILD_FAULTS))
+	@$(MAKE) --jobs=1 group $(call selected,$(LONE_PARTS))
+	@$(MAKE) --jobs=3 group $(call selected,$(WAITING_PARTS))
+	@$(MAKE) --jobs=1 group $(call selected,$(MILD_FAULTS))
 
 quick:
 	go $(TEST) -p 4 $(filter-out $(addprefix %/,$(SLOW)),$(shell go list ./...))
@@ -81,9 +98,9 @@ vet: formatted ## gofmt, go vet and staticcheck in every module, shellcheck and 
 	$(NICE) bin/staticcheck -tags debug,portable $(TAGGED)
 	$(if $(shell command -v shellcheck),shellcheck --severity=warning $(SCRIPTS),@.ci/skip "shell scripts: shellcheck is not installed")
 
-race: ## the tests within one process, and fuzz seeds, with the race detector and the checks of debug builds
+race: ## the tests within one process, and fuzz seeds, with the race detector and the checks of debug builds; PKG=./loop for some packages
 	@command -v gcc >/dev/null || .ci/skip "the race detector: gcc is not installed"
-	TEST_ALL=1 $(RACE) -tags debug -p 4 -skip '^TestMildFaults$$' $(RACED)
+	TEST_ALL=1 $(RACE) -tags debug -p 4 -skip '^TestMildFaults$$' $(or $(PKG),$(RACED))
 
 system: ## the tests that run the built program; most of them wait, so many run at once
 	TEST_ALL=1 go $(TEST) -p 5 $(addprefix ./,$(SYSTEM))
