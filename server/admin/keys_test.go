@@ -173,7 +173,7 @@ func TestFreeKey(t *testing.T) {
 		"a free key":       {"127.0.0.1:9", "", `{"key":"Tenant-0","token":"9223372036854775807"}`, nil, 409, "does not hold the key any more"},
 		"from elsewhere":   {"10.0.0.9:9", "", `{"key":"Tenant-0/job-0","token":"9223372036854775807"}`, nil, 403, "admin token"},
 		"with the token":   {"10.0.0.9:9", "s3cret", `{"key":"Tenant-0/job-0","token":"9223372036854775807"}`, nil, 200, ""},
-		"no JSON":          {"127.0.0.1:9", "", `key`, nil, 400, "invalid request body"},
+		"no JSON":          {"127.0.0.1:9", "", `key`, nil, 400, "must be one JSON object"},
 		"a follower":       {"127.0.0.1:9", "", `{"key":"Tenant-0/job-0","token":"1"}`, replica.ErrNotLeader, 409, "not the leader"},
 		"the lead is lost": {"127.0.0.1:9", "", `{"key":"Tenant-0/job-0","token":"1"}`, loop.ErrUnknown, 504, "may have been made"},
 	} {

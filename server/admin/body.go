@@ -1,0 +1,87 @@
+package admin
+
+import (
+	"encoding/json/jsontext"
+	"encoding/json/v2"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"reflect"
+	"strings"
+)
+
+// This file reads the body of a change.
+
+const maxChangeBytes = 4 << 10
+
+var errNotOneObject = errors.New("the body must be one JSON object")
+
+// decodeChange decodes the body of a change. If it returns false, it has written the error response.
+func decodeChange(w http.ResponseWriter, r *http.Request, body any) bool {
+	if err := readChange(r, body); err != nil {
+		writeError(w, http.StatusBadRequest, err.Error())
+		return false
+	}
+	return true
+}
+
+// readChange decodes the JSON body of a POST request into a struct. It needs version 2 of package json. The first
+// ignores case, lets the last duplicate win and replaces bad Unicode, so it could free other keys than the caller meant.
+func readChange(r *http.Request, into any) error {
+	body, err := io.ReadAll(io.LimitReader(r.Body, maxChangeBytes+1))
+	if err != nil {
+		return fmt.Errorf("reading the body: %w", err)
+	}
+	if len(body) > maxChangeBytes {
+		return fmt.Errorf("the body has more than %d bytes", maxChangeBytes)
+	}
+	err = json.Unmarshal(body, into, json.RejectUnknownMembers(true))
+	if syntax, ok := errors.AsType[*jsontext.SyntacticError](err); ok {
+		return explainSyntax(syntax, body)
+	}
+	if meaning, ok := errors.AsType[*json.SemanticError](err); ok {
+		return explainMeaning(meaning, into)
+	}
+	return err
+}
+
+// explainSyntax and explainMeaning reword the errors of package json, which name Go's packages and types.
+func explainSyntax(err *jsontext.SyntacticError, body []byte) error {
+	member := err.JSONPointer.LastToken()
+	switch {
+	case err.Err == jsontext.ErrDuplicateName:
+		return fmt.Errorf("%q is given twice", member)
+	case member != "" && jsontext.Value(body).IsValid(jsontext.AllowInvalidUTF8(true)):
+		return fmt.Errorf("%q must be valid UTF-8", member)
+	}
+	return fmt.Errorf("%w: %v, at byte %d", errNotOneObject, err.Err, err.ByteOffset)
+}
+
+func explainMeaning(err *json.SemanticError, into any) error {
+	member := err.JSONPointer.LastToken()
+	switch {
+	case err.JSONPointer == "":
+		return errNotOneObject
+	case err.Err == json.ErrUnknownName:
+		return fmt.Errorf("%q is unknown: must be one of %s", member, strings.Join(memberNames(into), ", "))
+	}
+	return fmt.Errorf("%q must be %s", member, valueRules[err.GoType.Kind()])
+}
+
+// valueRules has a row for each kind of field in the changes of package api.
+var valueRules = map[reflect.Kind]string{
+	reflect.String: "a string",
+	reflect.Bool:   "true or false",
+	reflect.Int:    "an integer",
+	reflect.Uint32: "a positive integer",
+	reflect.Uint64: "a fencing token, in quotes",
+}
+
+func memberNames(change any) (names []string) {
+	for field := range reflect.TypeOf(change).Elem().Fields() {
+		name, _, _ := strings.Cut(field.Tag.Get("json"), ",")
+		names = append(names, name)
+	}
+	return names
+}
