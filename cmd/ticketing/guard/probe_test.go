@@ -28,7 +28,7 @@ import (
 //	finishes           says "finished" a while after SIGTERM, then exits
 //	tells PLACE        moves to own-group or own-session, prints each SIGTERM, and finishes at SIGUSR1
 //	stubborn           ignores SIGTERM and stays until it is killed
-//	stays              stays until something ends it
+//	stays              stays until something ends it; so does the argument that makes coreutils a sleep
 //	ignored            prints which signals it was told to ignore
 //	continues          at SIGCONT says whether it has the foreground, then exits
 //	reads              prints the lines of its stdin, each as "got LINE"
@@ -73,7 +73,7 @@ func probe() {
 		signal.Ignore(syscall.SIGTERM)
 		fmt.Println("ready")
 		select {}
-	case "stays":
+	case "stays", "--coreutils-prog-shebang=sleep":
 		fmt.Println("ready")
 		select {}
 	case "ignored":

@@ -3,9 +3,12 @@ package guard
 import (
 	"os"
 	"os/exec"
+	"path/filepath"
 	"strings"
 	"testing"
 	"time"
+
+	"golang.org/x/sys/unix"
 
 	"ticketing.example/internal/test/need"
 	"ticketing.example/internal/test/servertest"
@@ -36,9 +39,7 @@ func TestLockDoesNotWaitForOrphanedSleeps(t *testing.T) {
 			s := servertest.Start(t)
 			args := append(strings.Fields("lock k "+c.flags), "--", "sh", "-c", c.script)
 			cmd := servertest.ClientCommand(s, nil, args...)
-			cmd.Dir = t.TempDir()
-			writeFile(t, cmd.Dir+"/sleep", "#!/bin/sh\nread line <fifo\necho finished\n")
-			need.Require(t, os.Chmod(cmd.Dir+"/sleep", 0o700))
+			cmd.Dir = filepath.Dir(writeSleep(t, "#!/bin/sh\nread line <fifo\necho finished\n"))
 			stdout, stderr := servertest.StartJob(t, cmd).Exits(0)
 			if stdout != c.stdout {
 				t.Errorf("stdout is %q, want %q", stdout, c.stdout)
@@ -48,6 +49,51 @@ func TestLockDoesNotWaitForOrphanedSleeps(t *testing.T) {
 			}
 			wantLocked(t, s, strings.Contains(c.flags, "--keep"), "k")
 		})
+	}
+}
+
+// In the images of Red Hat's family, sleep is a script for coreutils, whose part the probe plays here.
+func TestLockDoesNotWaitForTheSleepOfRedHat(t *testing.T) {
+	t.Parallel()
+	probe, err := exec.LookPath("probe")
+	need.Require(t, err)
+	sleep := writeSleep(t, "#!"+probe+" --coreutils-prog-shebang=sleep\n")
+	const script = `"$0" 600 & until grep -aq shebang=sleep /proc/$!/cmdline; do sleep 0.01; done; echo ready`
+	_, stderr := lockUp(t, servertest.Start(t), []string{"--linger=30s"}, "sh", "-c", script, sleep).Exits(0)
+	if stderr != "" {
+		t.Errorf("stderr is %q, want it empty", stderr)
+	}
+}
+
+func TestAScriptCalledSleepIsAWorker(t *testing.T) {
+	t.Parallel()
+	sleep := writeSleep(t, "#!/bin/sh\nread line <\"$0.fifo\"\n") // it has no child, which would be a worker itself
+	const script = `mkfifo "$0.fifo"; "$0" & until grep -aq ^/bin/sh /proc/$!/cmdline; do sleep 0.01; done; echo ready`
+	lockUp(t, servertest.Start(t), []string{"--linger=100ms"}, "sh", "-c", script, sleep).Exits(exitOverran)
+}
+
+// writeSleep writes a script called sleep, and returns its path.
+func writeSleep(t *testing.T, text string) string {
+	t.Helper()
+	path := t.TempDir() + "/sleep"
+	writeFile(t, path, text)
+	need.Require(t, os.Chmod(path, 0o700))
+	return path
+}
+
+// The guard looks for workers right after it has killed the sleeps, which lose their arguments as they exit.
+func TestASleepThatExitsIsNoWorker(t *testing.T) {
+	t.Parallel()
+	sleep := exec.Command("sleep", "600")
+	need.Require(t, sleep.Start())
+	defer sleep.Wait()
+	entry := entryOf(sleep.Process.Pid)
+	listed, _ := readDescendant(readProcView(), entry, 0)
+	need.Require(t, sleep.Process.Kill())
+	_, err := waitid(unix.P_PID, sleep.Process.Pid, unix.WEXITED|unix.WNOWAIT)
+	need.Require(t, err)
+	if listed.isWorker(entry) {
+		t.Error("a sleep that has exited since it was listed is a worker, want none")
 	}
 }
 

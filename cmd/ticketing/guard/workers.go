@@ -52,15 +52,14 @@ func isOfAnotherUser(entry int) bool {
 }
 
 func (d descendant) isWorker(entry int) bool {
-	// The name is read first, so that Getsid notices a sleep that has exited meanwhile.
-	isOrphanedSleep := readName(entry) == "sleep" && d.stat.parent == readProcView().self
+	kind := classifySleep(readProcView(), entry) // first, so that Getsid notices a sleep that is gone by now
 	own, _ := unix.Getsid(0)
 	session, err := unix.Getsid(d.pid)
 	isDaemon := err == nil && session != own
 	if isDaemon || err == syscall.ESRCH {
 		return false
 	}
-	return !isOrphanedSleep
+	return kind == noOrphanedSleep
 }
 
 // endDetector finds out when the job has been over for a second, while other descendants linger. A stop signal within
