@@ -83,15 +83,16 @@ func StartJob(t testing.TB, cmd *exec.Cmd) *Job {
 // output goes to the job's Out.
 func StartOnTerminal(t testing.TB, s *Server, script string, args ...string) (*Job, *Keyboard) {
 	t.Helper()
-	keyboard, err := os.OpenFile("/dev/ptmx", os.O_RDWR|syscall.O_NOCTTY, 0)
+	fd, err := unix.Open("/dev/ptmx", unix.O_RDWR|unix.O_NOCTTY|unix.O_CLOEXEC|unix.O_NONBLOCK, 0)
 	if err != nil {
 		need.Missing(t, "no terminals here: %v", err)
 	}
+	keyboard := os.NewFile(uintptr(fd), "/dev/ptmx") // non-blocking, or Close would wait for the Read below
 	t.Cleanup(func() { keyboard.Close() })
-	if err := unix.IoctlSetPointerInt(int(keyboard.Fd()), unix.TIOCSPTLCK, 0); err != nil {
+	if err := unix.IoctlSetPointerInt(fd, unix.TIOCSPTLCK, 0); err != nil {
 		t.Fatal(err)
 	}
-	number, err := unix.IoctlGetUint32(int(keyboard.Fd()), unix.TIOCGPTN)
+	number, err := unix.IoctlGetUint32(fd, unix.TIOCGPTN)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -130,6 +131,9 @@ func (k *Keyboard) Type(keys string) {
 		k.t.Fatal(err)
 	}
 }
+
+// HangUp closes the terminal, as the end of an ssh connection does.
+func (k *Keyboard) HangUp() { k.file.Close() }
 
 // AwaitStdout waits for text on stdout after the offset from, and returns the offset of its end.
 func (j *Job) AwaitStdout(from int, text string) int {
