@@ -2,16 +2,23 @@ package loop
 
 import (
 	"context"
+	"flag"
+	"log/slog"
 	"os"
+	"path/filepath"
+	"reflect"
 	"slices"
+	"strings"
 	"sync"
 	"testing"
 	"time"
 
 	"ticketing.example/codec"
+	"ticketing.example/internal/replica"
 	"ticketing.example/internal/statedir"
 	"ticketing.example/internal/test/need"
 	"ticketing.example/lease"
+	"ticketing.example/shard"
 	"ticketing.example/shard/holdlist"
 )
 
@@ -24,11 +31,15 @@ type pageRig struct {
 	stop             func()
 }
 
-func newPageRig(t *testing.T, changes ...func(*Config)) *pageRig {
-	runtimeDir, err := os.MkdirTemp("/dev/shm", "ticketing-test-")
+func newRuntimeDir(t *testing.T) string {
+	dir, err := os.MkdirTemp("/dev/shm", "ticketing-test-")
 	need.Require(t, err)
-	r := &pageRig{t: t, path: newStateDir(t), runtimeDir: runtimeDir, changes: changes}
-	t.Cleanup(func() { os.RemoveAll(runtimeDir) })
+	t.Cleanup(func() { os.RemoveAll(dir) })
+	return dir
+}
+
+func newPageRig(t *testing.T, changes ...func(*Config)) *pageRig {
+	r := &pageRig{t: t, path: newStateDir(t), runtimeDir: newRuntimeDir(t), changes: changes}
 	r.start()
 	return r
 }
@@ -174,6 +185,9 @@ func TestPanicVoidsThePage(t *testing.T) {
 	dial(t, r.srv).mustAcquire(0, 100, "k")
 	r.srv.loops[0].do(func() { panic("of a command") })
 	awaitTrue(t, "the panic is recovered", func() bool { return r.srv.panics.Load() > 0 })
+	if got := r.srv.Snapshot(t.Context(), 0).CrashPauses; got != errPanicked.Error() {
+		t.Errorf("operators are told %q, want %q", got, errPanicked)
+	}
 	r.crash(func() {})
 	r.wantPause(true)
 }
@@ -185,16 +199,87 @@ func TestAPageThatCannotBeTrueGivesThePause(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			r := newPageRig(t)
-			key := keysOnLoop(r.srv.loops[0], 1)[0]
-			h := holdlist.Hold{Keys: []byte(key), Token: dial(t, r.srv).mustAcquire(0, 100, key), Deadline: lease.Instant(time.Minute)}
-			forge(&h)
+			h := holdlist.Hold{Keys: []byte("k"), Token: dial(t, r.srv).mustAcquire(0, 100, "k"), Deadline: lease.Instant(time.Minute)}
 			r.crash(func() {
-				list := holdlist.New(r.srv.persister.page.List(1)) // that shard is idle
+				page := r.srv.persister.page.Load()
+				list := holdlist.New(page.Body(), 1, page.Reserve)[0]
+				list.Add(&h)
+				forge(&h)
 				list.Add(&h)
 				list.SetComplete(true)
 			})
 			r.wantPause(true)
 			r.wantKeys(0)
 		})
+	}
+}
+
+func TestAShortageIsLoggedOnceAMinute(t *testing.T) {
+	var log logBuffer
+	dir := mustOpenState(t, newStateDir(t))
+	srv := startServer(t, func(c *Config) { c.State, c.Logger = dir, slog.New(slog.NewTextHandler(&log, nil)) })
+	p := dial(t, srv)
+	lists := holdlist.New(make([]byte, holdlist.MinSize(len(srv.loops))), len(srv.loops), nil)
+	for i, l := range srv.loops {
+		l.do(func() { l.shard.SetList(lists[i]) })
+		p.mustAcquire(0, 250, keysOnLoop(l, 1)[0])
+	}
+	begun := srv.clock()
+	for range 150 {
+		advanceClock(srv, time.Second)
+		awaitLoopsIdle(srv)
+	}
+	most := 1 + int(srv.clock().Sub(begun)/time.Minute)
+	if got := strings.Count(log.text(), holdlist.ErrFull.Error()); got < 2 || got > most {
+		t.Errorf("the log has %d warnings, want 2 to %d", got, most)
+	}
+}
+
+var writePage = flag.Bool("write-page", false, "replace testdata/page, after a change of pageFormat")
+
+// A release that misread the last one's page could lose holds at an upgrade after a crash. So if this test fails, give
+// the layout a new pageFormat, and run it with -write-page.
+func TestThePageKeepsItsLayout(t *testing.T) {
+	const fixture = "testdata/page"
+	plan := statedir.Plan{Tokens: 1000}
+	worker := replica.NewClient(clientID("id"), "worker")
+	want := []shard.Restored{
+		{Keys: []byte("lock"), Token: 1, Lease: time.Minute, Elapsed: time.Second},
+		{Keys: []byte("pool"), Token: 2, Lease: time.Hour, Elapsed: time.Second, Terms: replica.Terms{Client: worker, Owner: 7, Limit: 3, Kept: true}},
+		{Keys: []byte(longKey + " " + strings.Repeat("l", codec.MaxKey) + " m"), Token: 3, Lease: time.Minute, Elapsed: time.Second},
+	}
+	dir := mustOpenState(t, newStateDir(t))
+	dir.RuntimeDir = newRuntimeDir(t)
+	page, err := dir.NewHoldPage(holdlist.MinSize(2), holdlist.MaxSize(2))
+	need.Require(t, err)
+	defer page.Remove()
+	paths, _ := filepath.Glob(dir.RuntimeDir + "/*")
+	if *writePage {
+		page.Written(plan)
+		const granted = lease.Instant(time.Hour)
+		lists := holdlist.New(page.Body(), 2, page.Reserve)
+		for i, r := range want {
+			list := lists[min(i, 1)]
+			list.SetClock(granted.Add(r.Elapsed))
+			list.Add(&holdlist.Hold{Keys: r.Keys, Token: r.Token, Granted: granted, Deadline: granted.Add(r.Lease), Terms: r.Terms})
+			list.SetComplete(true)
+		}
+		mustCopyFile(t, paths[0], fixture)
+	}
+	mustCopyFile(t, fixture, paths[0])
+	got, err := takeListedHolds(dir, plan)
+	if !reflect.DeepEqual(got, want) || err != nil {
+		t.Errorf("the page has %+v and the error %v, want %+v", got, err, want)
+	}
+}
+
+func mustCopyFile(t *testing.T, from, to string) {
+	t.Helper()
+	data, err := os.ReadFile(from)
+	if err == nil {
+		err = os.WriteFile(to, data, 0o600)
+	}
+	if err != nil {
+		t.Fatal(err)
 	}
 }

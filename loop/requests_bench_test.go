@@ -40,7 +40,9 @@ func BenchmarkTurn(b *testing.B) {
 			<-done
 		}
 		b.Run(fmt.Sprintf("loop/%d", depth), func(b *testing.B) { serve(b, nil) })
-		b.Run(fmt.Sprintf("listed/%d", depth), func(b *testing.B) { serve(b, holdlist.New(make([]byte, holdlist.Size(1)))) })
+		b.Run(fmt.Sprintf("listed/%d", depth), func(b *testing.B) {
+			serve(b, holdlist.New(make([]byte, holdlist.MaxSize(1)), 1, func(int, int) error { return nil })[0])
+		})
 		b.Run(fmt.Sprintf("floor/%d", depth), func(b *testing.B) {
 			var in [readBuffer]byte
 			var out []byte

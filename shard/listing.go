@@ -23,8 +23,20 @@ type listing struct {
 	missingCells   int // what the holds need that have found no room
 }
 
-// SetList gives an empty shard its list. MaybeMarkComplete must follow the holds that it restores.
-func (s *Shard) SetList(list *holdlist.List) { s.listing.List = list }
+// SetList gives the shard its only list. Advance adds the holds that the shard has already. MaybeMarkComplete must
+// follow the holds that it restores.
+func (s *Shard) SetList(list *holdlist.List) {
+	s.listing.List = list
+	s.forEachUnlisted(func(i uint32, e *entry) { s.listing.missingCells += s.cellsOf(i, e) })
+}
+
+// ListShortage returns why a hold has no room in the list, or nil.
+func (s *Shard) ListShortage() error {
+	if s.listing.missingCells == 0 {
+		return nil
+	}
+	return s.listing.Shortage()
+}
 
 // MaybeMarkComplete marks the list as complete if it is. The shard's owner must call it after the start and after a
 // pause, because an empty shard has no timer.
@@ -88,14 +100,22 @@ func (s *Shard) unlist(i uint32, e *entry) {
 	if ref := *s.entries.listed.At(i); ref != 0 {
 		s.listing.Remove(ref)
 	} else {
-		s.forgetMissing(i, e)
+		s.listing.missingCells -= s.cellsOf(i, e)
 	}
 }
 
-func (s *Shard) forgetMissing(i uint32, e *entry) {
+func (s *Shard) cellsOf(i uint32, e *entry) int {
 	var h holdlist.Hold
 	s.describe(&h, i, e)
-	s.listing.missingCells -= h.Cells()
+	return h.Cells()
+}
+
+func (s *Shard) forEachUnlisted(f func(i uint32, e *entry)) {
+	s.entries.Live(0, math.MaxInt, func(i uint32) {
+		if e := s.entries.At(i); e.isHold() && *s.entries.listed.At(i) == 0 {
+			f(i, e)
+		}
+	})
 }
 
 // due returns when updateList next has work.
@@ -114,13 +134,9 @@ func (s *Shard) updateList(now lease.Instant) {
 		return
 	}
 	l.SetClock(now)
-	if 0 < l.missingCells && l.missingCells <= l.FreeCells() {
+	if l.missingCells > 0 && l.MakeRoom(l.missingCells) {
 		l.missingCells = 0
-		s.entries.Live(0, math.MaxInt, func(i uint32) {
-			if e := s.entries.At(i); e.isHold() && *s.entries.listed.At(i) == 0 {
-				s.list(now, i, e)
-			}
-		})
+		s.forEachUnlisted(func(i uint32, e *entry) { s.list(now, i, e) })
 	}
 	s.MaybeMarkComplete(now)
 }

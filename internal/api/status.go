@@ -25,6 +25,7 @@ type Status struct {
 	PausedUntil   time.Time `json:"paused_until,omitzero"`  // no key is granted before this time, because the last server crashed
 	StateDir      string    `json:"state_dir,omitempty"`    // where a single node keeps its locks
 	StateError    string    `json:"state_error,omitempty"`  // why STATE_DIR cannot be written
+	CrashPauses   string    `json:"crash_pauses,omitempty"` // why a crash of a single node's process would pause all grants
 	ReloadError   string    `json:"reload_error,omitempty"` // why the last reload failed
 	// CertificateWarnings name this node's certificates that are due for renewal, expired or not accepted, with the cure.
 	CertificateWarnings []string `json:"certificate_warnings,omitempty"`

@@ -152,7 +152,8 @@ func makeStatus(snap *loop.Snapshot, build api.Build, queues int, now time.Time)
 	status := &api.Status{
 		Version: build.Version, Commit: build.Commit, GoVersion: build.GoVersion,
 		Started: afterClockSteps(snap.Started, now), UptimeSeconds: now.Sub(snap.Started).Seconds(),
-		Ready: snap.Ready, Draining: snap.Draining, PausedUntil: snap.PausedUntil, StateError: snap.StateError, Threads: snap.Threads, Busy: snap.Busy,
+		Ready: snap.Ready, Draining: snap.Draining, PausedUntil: snap.PausedUntil, Threads: snap.Threads, Busy: snap.Busy,
+		StateError: snap.StateError, CrashPauses: snap.CrashPauses,
 		Gauges: make([]api.Gauge, 0, len(snap.Gauges)+1),
 		Totals: makeTotals(snap, &total),
 		Loops:  make([]api.LoopStatus, 0, len(snap.Loops)),

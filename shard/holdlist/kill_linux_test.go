@@ -10,6 +10,7 @@ import (
 	"syscall"
 	"testing"
 
+	"ticketing.example/codec"
 	"ticketing.example/internal/replica"
 	"ticketing.example/internal/test/need"
 )
@@ -17,13 +18,18 @@ import (
 // steppedVariable names the file in which a child of the test makes its changes.
 const steppedVariable = "HOLDLIST_STEPPED_FILE"
 
+// steppedCells are more than a block, so that the list grows twice.
+const steppedCells = blockSize + maxCells
+
 // changes are those that the child makes. Each takes effect at once, and gives the list another meaning.
 func changes(l *List) []func() {
 	lock := Hold{Keys: []byte("k"), Token: 1, Granted: 10, Deadline: 100}
 	set := Hold{Keys: longKeys(5), Token: 2, Granted: 20, Deadline: 200, Terms: replica.Terms{Client: longestClient, Owner: 9}}
+	longestSet := Hold{Keys: longKeys(codec.MaxSetKeys), Token: 4, Granted: 40, Deadline: 400}
 	reader := Hold{Keys: []byte("another"), Token: 3, Granted: 30, Deadline: 300, Terms: replica.Terms{Limit: 2}}
 	var a, b Ref
 	return []func(){
+		func() { l.SetComplete(false) },
 		func() { l.SetComplete(true) },
 		func() { l.SetClock(10) },
 		func() { a = l.Add(&lock) },
@@ -36,6 +42,8 @@ func changes(l *List) []func() {
 		func() { l.Add(&reader) }, // into cells that were in use
 		func() { l.Remove(a) },
 		func() { l.Add(&set) },
+		func() { l.Add(&longestSet) },
+		func() { l.Add(&longestSet) }, // into both blocks
 		func() { l.SetComplete(false) },
 	}
 }
@@ -49,11 +57,11 @@ func init() {
 		return
 	}
 	f, _ := os.OpenFile(path, os.O_RDWR, 0)
-	memory, err := syscall.Mmap(int(f.Fd()), 0, len(roomFor(5)), syscall.PROT_READ|syscall.PROT_WRITE, syscall.MAP_SHARED)
+	memory, err := syscall.Mmap(int(f.Fd()), 0, len(roomFor(1, steppedCells)), syscall.PROT_READ|syscall.PROT_WRITE, syscall.MAP_SHARED)
 	if err != nil {
 		panic(err)
 	}
-	all := changes(New(memory))
+	all := changes(newLists(memory, 1)[0])
 	syscall.Tgkill(os.Getpid(), os.Getpid(), syscall.SIGSTOP)
 	for _, change := range all {
 		change()
@@ -66,8 +74,8 @@ func TestAKillAfterAnyInstruction(t *testing.T) {
 	if runtime.GOARCH != "amd64" {
 		t.Skip("single steps can starve the atomic instructions of other processors")
 	}
-	memory := roomFor(5)
-	all := changes(New(memory))
+	memory := roomFor(1, steppedCells)
+	all := changes(newLists(memory, 1)[0])
 	want := []string{meaningOf(memory)}
 	for _, change := range all {
 		change()
@@ -75,7 +83,7 @@ func TestAKillAfterAnyInstruction(t *testing.T) {
 	}
 
 	path := t.TempDir() + "/list"
-	need.Require(t, os.WriteFile(path, roomFor(5), 0o600))
+	need.Require(t, os.WriteFile(path, roomFor(1, steppedCells), 0o600))
 	runtime.LockOSThread() // only the thread that starts a tracee can control it
 	defer runtime.UnlockOSThread()
 	child := exec.Command(os.Args[0])

@@ -23,7 +23,19 @@ func longKeys(count int) []byte {
 	return []byte(strings.Join(keys, " "))
 }
 
-func roomFor(cells int) []byte { return make([]byte, headerSize+cells*cellSize) }
+func roomFor(lists, cells int) []byte { return make([]byte, MinSize(lists)+cells*cellSize) }
+
+// newLists returns complete lists in memory that needs no reservation.
+func newLists(memory []byte, lists int) []*List {
+	return markComplete(New(memory, lists, func(int, int) error { return nil }))
+}
+
+func markComplete(lists []*List) []*List {
+	for _, l := range lists {
+		l.SetComplete(true)
+	}
+	return lists
+}
 
 func TestCellsOfTheLongestHolds(t *testing.T) {
 	for keys, want := range map[int]int{1: 1, codec.MaxSetKeys: maxCells} {
@@ -38,9 +50,8 @@ func TestCellsOfTheLongestHolds(t *testing.T) {
 }
 
 func TestReadOmitsExpiredHolds(t *testing.T) {
-	memory := roomFor(2)
-	l := New(memory)
-	l.SetComplete(true)
+	memory := roomFor(1, 2)
+	l := newLists(memory, 1)[0]
 	live := Hold{Keys: []byte("live"), Token: 2, Granted: -5, Deadline: 101}
 	l.Add(&Hold{Keys: []byte("expired"), Token: 1, Deadline: 100})
 	l.Add(&live)
@@ -49,34 +60,37 @@ func TestReadOmitsExpiredHolds(t *testing.T) {
 	}
 	l.SetClock(100)
 	l.SetClock(99)
-	clock, holds, err := Read(memory)
-	if clock != 100 || !reflect.DeepEqual(holds, []Hold{live}) || err != nil {
-		t.Errorf("Read returns %v, %v, %v, want 100 and %v", clock, holds, err, live)
+	got, err := Read(memory)
+	if want := []Contents{{100, []Hold{live}}}; !reflect.DeepEqual(got, want) || err != nil {
+		t.Errorf("Read returns %v, %v, want %v", got, err, want)
 	}
 	l.SetComplete(false)
-	if _, _, err := Read(memory); !errors.Is(err, ErrIncomplete) {
+	if _, err := Read(memory); !errors.Is(err, ErrIncomplete) {
 		t.Errorf("Read returns %v, want %v", err, ErrIncomplete)
 	}
 }
 
 // Damage is either noticed, or has hit bytes that mean nothing.
 func TestDamageChangesNoHold(t *testing.T) {
-	memory := roomFor(5)
-	l := New(memory)
-	l.SetComplete(true)
+	memory := roomFor(3, blockSize+4)
+	lists := newLists(memory, 3) // the first stays empty, so that damage could hide the others behind it
+	l := lists[2]
 	l.SetClock(50)
 	ref := l.Add(&Hold{Keys: []byte("k"), Token: 7, Granted: 10, Deadline: 100, Terms: replica.Terms{Client: longestClient, Owner: 3, Limit: 2}})
 	l.SetExpiry(ref, 200, true)
-	l.Add(&Hold{Keys: longKeys(5), Token: 8, Granted: 20, Deadline: 300})
-	wantClock, want, err := Read(memory)
-	if err != nil || len(want) != 2 {
-		t.Fatalf("Read returns %v, %v, want two holds", want, err)
+	lists[1].Add(&Hold{Keys: longKeys(5), Token: 8, Granted: 20, Deadline: 300})
+	want, err := Read(memory)
+	if err != nil || len(want[1].Holds) != 1 || len(want[2].Holds) != 1 {
+		t.Fatalf("Read returns %v, %v, want a hold in each of two lists", want, err)
 	}
 	check := func(damage string, damaged []byte) {
-		clock, holds, err := Read(damaged)
-		if err == nil && (clock != wantClock || !reflect.DeepEqual(holds, want)) {
-			t.Fatalf("after %s, Read returns %v and %v, want an error, or %v and %v", damage, clock, holds, wantClock, want)
+		got, err := Read(damaged)
+		if err == nil && !reflect.DeepEqual(got, want) {
+			t.Fatalf("after %s, Read returns %v, want an error or %v", damage, got, want)
 		}
+	}
+	for size := range len(memory) {
+		check(fmt.Sprint("a cut at ", size), memory[:size])
 	}
 	for bit := range 8 * len(memory) {
 		damaged := bytes.Clone(memory)
@@ -93,7 +107,7 @@ func TestDamageChangesNoHold(t *testing.T) {
 }
 
 func TestChangesAllocateNothing(t *testing.T) {
-	l := New(roomFor(maxCells))
+	l := newLists(roomFor(1, maxCells), 1)[0]
 	for _, keys := range [][]byte{longKeys(1), longKeys(codec.MaxSetKeys)} {
 		h := Hold{Keys: keys, Token: 1, Terms: replica.Terms{Client: longestClient}}
 		allocations := testing.AllocsPerRun(10, func() {

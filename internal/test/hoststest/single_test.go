@@ -62,3 +62,13 @@ func TestFreshVolume(t *testing.T) {
 
 	s.run(prepare+three+"; "+applyInit, allServe)
 }
+
+// systemd deletes a RuntimeDirectory with the page of holds, unless the unit preserves it.
+func TestUnitThatLosesItsPage(t *testing.T) {
+	host := newSite(t, 1).hosts[1]
+	host.run(`mkdir /etc/systemd/system/ticketing.service.d
+		printf '[Service]\nRuntimeDirectoryPreserve=no\n' >/etc/systemd/system/ticketing.service.d/override.conf
+		systemctl daemon-reload; systemctl start ticketing`)
+	host.run("ticketing acquire held; systemctl kill --signal=KILL ticketing")
+	host.eventually("journalctl -u ticketing | grep 'unclean shutdown.*RuntimeDirectory with RuntimeDirectoryPreserve=yes'")
+}

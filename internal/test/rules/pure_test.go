@@ -15,8 +15,8 @@ var pure = map[string][]string{
 	"lease":                       {},
 	"codec":                       {},
 	"auth":                        {},
-	"shard":                       {"sync/atomic"},                            // the budgets that all shards share
-	"shard/holdlist":              {"unsafe", "github.com/cespare/xxhash/v2"}, // for memory that outlives the process
+	"shard":                       {"sync/atomic"},                                           // the budgets that all shards share
+	"shard/holdlist":              {"unsafe", "sync/atomic", "github.com/cespare/xxhash/v2"}, // for memory that outlives the process, and that all shards share
 	"cluster/state":               {},
 	"internal/replica":            {},
 	"cmd/ticketing/apply/plan":    {},
