@@ -1,6 +1,6 @@
 """The candidate of the client for asyncio. _candidacy.py explains its parts."""
 
-from __future__ import annotations
+from __future__ import annotations  # or inspect.signature would fail on the names under TYPE_CHECKING
 
 import asyncio
 import contextlib
