@@ -229,3 +229,39 @@ func TestGunicornReloadsUvicornsWorkers(t *testing.T) {
 		t.Errorf("the key was not released:\n%s", history)
 	}
 }
+
+// The terminal and systemd signal a step's children too. They are those of Python's default start method.
+func TestAStepWithAProcessPoolIsStopped(t *testing.T) {
+	t.Parallel()
+	const reports = pythonWork + "def render(report): work()\ndef pending_reports(): return [1]\n"
+	printed := reports + manual.Blocks(t, "guide/leader-election.md", "multiprocessing", "python")[0]
+	const initializer = "initializer=signal.signal, initargs=(signal.SIGINT, signal.SIG_IGN)"
+	for name, c := range map[string]struct {
+		program  string
+		signal   syscall.Signal
+		finished int
+	}{
+		"Ctrl-C":                         {printed, syscall.SIGINT, 1},
+		"Ctrl-C without the initializer": {strings.Replace(printed, initializer, "", 1), syscall.SIGINT, 0},
+		"SIGTERM to all":                 {printed, syscall.SIGTERM, 0},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			k, s := newKitchen(t, nil, name), servertest.Start(t, "MAX_HOLD=1h")
+			writeFile(t, k.dir+"/busy", "")
+			project := candidate{tool: "python3", files: map[string]string{"candidate.py": c.program}, run: "python3 candidate.py"}
+			leader := project.setUp(k, s.Client)()
+			k.await("begin", 1)
+			need.Require(t, syscall.Kill(-leader.Cmd.Process.Pid, c.signal))
+			if c.finished > 0 {
+				leader.AwaitStderr("still waits for its work")
+				need.Require(t, os.Remove(k.dir+"/busy"))
+			}
+			leader.Exits(0)
+			k.wants("end", c.finished)
+			if s.Holds("scheduler") {
+				t.Error("the leader has exited without releasing its key")
+			}
+		})
+	}
+}
