@@ -143,7 +143,8 @@ func TestAClosedTerminalStopsTheChildOfACMDThatHandlesSIGHUP(t *testing.T) {
 					t.Fatalf("the child has printed %q, want %q", text, want)
 				}
 			}
-			_, keyboard := servertest.StartOnTerminal(t, s, line, `exec >"$0"; trap : HUP`+withChild, log)
+			const script = `exec >"$0"; trap : HUP; probe ends & until wait; do :; done` // it ignores the hangup's SIGCONT
+			_, keyboard := servertest.StartOnTerminal(t, s, line, script, log)
 			awaitLog("ready\n")
 			keyboard.HangUp()
 			awaitLog("ready\nSIGHUP\n")
