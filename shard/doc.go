@@ -47,6 +47,6 @@
 // Reading order: acquire.go and release.go have the two main commands, entry.go the state of a key, queue.go
 // its waiters, table.go the hash table, and sweep.go the work of Advance. extend.go, cancel.go and inspect.go have
 // the other commands, and budgets.go and quotas.go the limits. sharedholds.go adds several holders of one key,
-// slots.go their numbers, and set.go one holder of several keys. stored.go and restart.go have what survives a restart, listing.go what survives
-// a crash of the process, and pause.go the recovery after any other crash.
+// slots.go their numbers, and set.go one holder of several keys. jobs.go and runs.go have scheduled jobs. stored.go and restart.go have
+// what survives a restart, listing.go what survives a crash of the process, and pause.go the recovery after any other crash.
 package shard

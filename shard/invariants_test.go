@@ -181,6 +181,7 @@ func checkEmpty(f failer, s *Shard) {
 	wantEqual(f, "empty shard: the number of items in the expiry heap", len(s.expiries.heap), 0)
 	wantEqual(f, "empty shard: the number of cancellable attempts", s.byOwner.count, 0)
 	wantEqual(f, "empty shard: the number of tallies", s.tallies.Len(), 0)
+	wantEqual(f, "empty shard: the number of watchers", len(s.watchers), 0)
 	for seconds, waiters := range s.awaitedLeases {
 		if waiters != 0 {
 			f.Fatalf("empty shard: %d waiters are counted for a lease of %d s, want 0", waiters, seconds)

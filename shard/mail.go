@@ -138,6 +138,9 @@ func (s *Shard) dropPart(now lease.Instant, p *part) {
 		s.promote(now, i, s.entries.At(i))
 	case p.entry != 0:
 		e := s.entries.At(p.entry)
+		if p.set.holdFlags()&kept != 0 {
+			s.dismissDoubts(now, p.entry, e)
+		}
 		s.vacate(now, p.entry, e)
 		adoptionRefused := p.set.adoption != nil && p.set.granted.Load() == 0
 		if now < s.pausedUntil && adoptionRefused { // undo its claim on the key and its quota

@@ -14,26 +14,31 @@ import (
 // counters of key groups. It is a single node with three shards, the groups testGroups, and one client named "job".
 // Mail between shards arrives at once, so a request has had its full effect when its method returns.
 type observedNode struct {
-	now          lease.Instant
-	shards       []*Shard
-	lastOwner    uint64
-	waitedBefore time.Duration // Attempt.Waited of the following acquires
+	now            lease.Instant
+	shards         []*Shard
+	lastOwner      uint64
+	waitedBefore   time.Duration // Attempt.Waited of the following acquires
+	isJob, isAgain bool          // likewise
+	hasHungUp      bool          // the client has disconnected
+
+	outcomes map[uint64]Outcome // of the acquires, by owner
 
 	// The notes so far.
 	cancelledWaits []string // as "NAME waited DURATION for KEY"
 	shortHolds     []string // their keys
+	notes          []Note   // all, without their keys
 }
 
 // observedLeaseSeconds is the lease that observedNode.acquire asks for.
 const observedLeaseSeconds = 30
 
 func newObservedNode() *observedNode {
-	o := &observedNode{now: start}
+	o := &observedNode{now: start, outcomes: map[uint64]Outcome{}}
 	budgets := NewBudgets(100, 100)
 	for i := range worldShards {
 		o.shards = append(o.shards, New(Config{
 			MaxWaiters: 10, Budgets: budgets, Loops: 1, MaxHold: time.Hour,
-			Index: i, Locator: byFirstByte{}, Observer: o, Groups: testGroups,
+			Index: i, Locator: byFirstByte{}, Observer: o, Presence: o, Groups: testGroups,
 		}, start))
 	}
 	return o
@@ -46,7 +51,11 @@ func (o *observedNode) Observe(n Note) {
 	if n.Ending == WaitCancelled {
 		o.cancelledWaits = append(o.cancelledWaits, fmt.Sprintf("%s waited %v for %s", n.Name, n.Waited, n.Keys))
 	}
+	n.Keys = nil
+	o.notes = append(o.notes, n)
 }
+
+func (o *observedNode) HasDisconnected(replica.Client) bool { return o.hasHungUp }
 
 func (o *observedNode) shardOf(key []byte) *Shard {
 	i, _ := byFirstByte{}.Locate(key)
@@ -70,6 +79,12 @@ func (o *observedNode) advance(d time.Duration) {
 			}
 		}
 	}
+	for _, s := range o.shards {
+		for _, e := range s.Events() {
+			o.outcomes[e.Owner] = e.Kind
+		}
+		s.ClearEvents()
+	}
 }
 
 // acquire sends an attempt for a key or a set, and returns it whatever its outcome.
@@ -82,7 +97,8 @@ func (o *observedNode) acquire(keys string, limit uint16, wait time.Duration) *A
 	a.Waited = o.waitedBefore
 	a.LeaseSeconds = observedLeaseSeconds
 	a.Client = replica.NewClient([16]byte{1}, "job")
-	o.shardOf(a.Key).Acquire(o.now, &a)
+	a.IsJob, a.IsAgain = o.isJob, o.isAgain
+	o.outcomes[a.Owner], _ = o.shardOf(a.Key).Acquire(o.now, &a)
 	o.advance(0)
 	return &a
 }

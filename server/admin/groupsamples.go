@@ -9,9 +9,9 @@ import (
 	"ticketing.example/loop"
 )
 
-const maxGroupSamples = int(time.Hour/scanInterval) + 1
+const maxGroupSamples = int(overviewPeriod/scanInterval) + 1
 
-// groupSamples keeps the groups' counters of each scan in the last hour, so that the overview can show a recent period.
+// groupSamples keeps the groups' counters of each scan in the period that the overview shows.
 type groupSamples struct {
 	mu      sync.Mutex
 	samples []groupSample // oldest first
@@ -40,16 +40,16 @@ func (g *groupSamples) add(sample groupSample) {
 	g.samples = append(g.samples, sample)
 }
 
-// before returns the sample at which the period of length age before current begins. The period is shorter if the
+// periodStart returns the sample at which the overviewPeriod before current begins. The period is shorter if the
 // samples do not reach that far back, or if the epoch has changed within it, because only a leader counts.
-func (g *groupSamples) before(current groupSample, age time.Duration) groupSample {
+func (g *groupSamples) periodStart(current groupSample) groupSample {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if len(g.samples) == 0 {
 		return current
 	}
 	for _, sample := range slices.Backward(g.samples) {
-		if sample.epoch != current.epoch || current.at.Sub(sample.at) >= age {
+		if sample.epoch != current.epoch || current.at.Sub(sample.at) >= overviewPeriod {
 			return sample
 		}
 	}
