@@ -47,10 +47,14 @@ func (s *session) submitCancels() {
 	}
 	s.c.ticks.schedule(next)
 	for _, k := range cancels {
-		if s.c.cancels.Add(1) > maxCancels || !s.c.submit(k) { // an unseen grant then expires with its lease
-			s.c.cancels.Add(-1)
-			s.c.free(k)
-		}
+		s.c.submitCancel(k)
+	}
+}
+
+func (c *Client) submitCancel(k *call) {
+	if c.cancels.Add(1) > maxCancels || !c.submit(k) { // an unseen grant then expires with its lease
+		c.cancels.Add(-1)
+		c.free(k)
 	}
 }
 

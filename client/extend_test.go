@@ -374,7 +374,7 @@ func TestClient_5_2_ALockSurvivesSecondsOfFailedRenewals(t *testing.T) {
 }
 
 // Keep fails because there is no leader. The key is free when its lease ends: the client does not
-// go on extending it after Hold has returned.
+// go on extending it after Hold has returned. With a limit, the hold is no scheduled job, whose keep would go on.
 func TestClient_5_4_KeepWithoutALeader(t *testing.T) {
 	inVirtualTime(t, nil, func(r *rig) {
 		r.answerWithErrorBetween("no_leader", 10*sec, 35*sec, func(scripted.Frame) bool { return true })
@@ -382,7 +382,7 @@ func TestClient_5_4_KeepWithoutALeader(t *testing.T) {
 		err := r.client.Hold(r.ctx, "k", func(context.Context, *client.Ticket) error {
 			r.sleepUntil(16 * sec)
 			return nil
-		}, client.Lease(200*sec), client.Keep(200*sec))
+		}, client.Lease(200*sec), client.Keep(200*sec), client.Limit(1))
 		if _, failed := errors.AsType[*client.ReleaseError](err); !failed {
 			t.Errorf("Hold returned %v", err)
 		}

@@ -35,6 +35,7 @@ type Conn struct {
 
 	extended bool                     // the server accepts the hellos, in which a client identifies itself
 	noSlots  bool                     // see Server.NoSlots
+	noJobs   bool                     // see Server.NoJobs
 	client   [codec.ClientIDSize]byte // client id from the hello; guarded by table.mu
 
 	user    string
@@ -257,7 +258,7 @@ func (c *Conn) consume(r *codec.Command, n int) (f Frame, takesOrder bool) {
 		return Frame{}, false
 	case c.mayAnswerGreeting && auth.HasOpenResponse(c.in):
 		c.parser.Dialect = codec.Undecided
-	case r.WantsSlot && c.noSlots:
+	case r.WantsSlot && c.noSlots, needsJobs(r) && c.noJobs:
 		c.Cut()
 	case r.Verb != codec.VerbNone:
 		f, takesOrder = c.frame(op, r), true
@@ -266,6 +267,8 @@ func (c *Conn) consume(r *codec.Command, n int) (f Frame, takesOrder bool) {
 	c.mayAnswerGreeting = false
 	return f, takesOrder
 }
+
+func needsJobs(r *codec.Command) bool { return r.IsJob || r.Verb == codec.VerbRelease && r.Keep }
 
 func (c *Conn) frame(op codec.Op, r *codec.Command) Frame {
 	f := Frame{Conn: c.id, At: time.Now(), Op: op, ID: r.ID, Key: string(r.Keys), Keep: r.Keep, Name: c.name}
@@ -277,6 +280,8 @@ func (c *Conn) frame(op codec.Op, r *codec.Command) Frame {
 		f.Lease = uint8(r.Seconds)
 	case codec.VerbExtend:
 		f.Op, f.Seconds = codec.OpExtend, r.Seconds
+	case codec.VerbRelease:
+		f.Op = codec.OpRelease
 	}
 	if f.Op != op { // an acquire or extend in its extended form
 		f.LongWait, f.Limit = waitSeconds, r.Limit
@@ -286,6 +291,7 @@ func (c *Conn) frame(op codec.Op, r *codec.Command) Frame {
 		f.Waited = time.Duration(r.WaitedMillis) * time.Millisecond
 		f.MixLimits = r.MixLimits
 		f.Slot = r.WantsSlot
+		f.Job, f.Again = r.IsJob, r.IsAgain
 		f.Renew = r.Renew
 		f.Channel = c.channel.number
 	}
@@ -316,8 +322,11 @@ func (c *Conn) hello(text []byte) {
 	c.client, c.name, _ = codec.ParseHello(text)
 	c.srv.table.mu.Unlock()
 	welcome := answer(codec.StatusWelcome, Frame{ID: c.srv.table.maxHoldSeconds()})
+	revisionAt := bytes.LastIndexByte(welcome, '+')
 	if c.noSlots {
-		welcome = append(welcome[:bytes.LastIndexByte(welcome, '+')], '\n')
+		welcome = append(welcome[:revisionAt], '\n')
+	} else if c.noJobs {
+		welcome = append(welcome[:revisionAt], "+1\n"...)
 	}
 	c.Send(welcome)
 }

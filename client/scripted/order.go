@@ -29,7 +29,8 @@ func Choose(choose func(Frame) Order) Order {
 	return whole(func(c *Conn, f Frame, send func([]byte)) { choose(f).act(c, f, send) })
 }
 
-// Honest treats the frame as a real server does. It ignores Frame.Waited and Frame.MixLimits.
+// Honest treats the frame as a real server does. It ignores Frame.Waited and Frame.MixLimits, and doubts only the
+// holder of [Server.HoldDeadJob].
 func Honest() Order {
 	return whole(func(c *Conn, f Frame, send func([]byte)) {
 		switch f.Op {

@@ -34,6 +34,8 @@ type Frame struct {
 	Waited    time.Duration // time that the caller waited in earlier attempts
 	MixLimits bool          // the acquire may join semaphore holders with other limits
 	Slot      bool          // the acquire asks for a slot, or the extension says that its hold has one
+	Job       bool          // the acquire or the extension is that of a job (E14). A keep of 0 s has Op OpRelease, and Keep
+	Again     bool          // the job's last attempt was doubted
 	Renew     bool          // the extension must not shorten the lease
 	Channel   uint32        // a connection number that survives reconnects
 }
@@ -50,6 +52,7 @@ type Server struct {
 	greeting  []byte
 	extended  bool
 	noSlots   bool
+	noJobs    bool
 	user      string
 	dials     []dialOrder
 	frames    []Frame
@@ -116,6 +119,14 @@ func (s *Server) NoSlots() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.noSlots = true
+}
+
+// NoJobs makes new connections act like those of a server without jobs: they announce only slots, and close at a flag of
+// a job, or at a keep of 0 s.
+func (s *Server) NoJobs() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.noJobs = true
 }
 
 func (s *Server) setExtended(extended bool) {
@@ -205,7 +216,8 @@ func (s *Server) Accept(conn net.Conn) bool {
 	}
 	c := &Conn{
 		srv: s, conn: conn, id: len(s.conns) + 1,
-		otherwise: s.otherwise, secrets: s.secrets, greeting: s.greeting, extended: s.extended, noSlots: s.noSlots, user: s.user,
+		otherwise: s.otherwise, secrets: s.secrets, greeting: s.greeting, extended: s.extended, user: s.user,
+		noSlots: s.noSlots, noJobs: s.noJobs || s.noSlots,
 		wake:      make(chan struct{}, 1),
 		closingCh: make(chan struct{}), readerDone: make(chan struct{}),
 	}

@@ -33,6 +33,7 @@ type attempt struct {
 	ends    time.Time   // when timer fires
 	kept    bool
 	orphan  bool // created by Server.HoldDisconnected
+	isDead  bool // created by Server.HoldDeadJob
 }
 
 func (f Frame) keys() []string { return strings.Split(f.Key, " ") }
@@ -57,7 +58,7 @@ func (t *table) acquire(c *Conn, f Frame, send func([]byte)) {
 	}
 	switch {
 	case t.maybeGrant(a):
-	case f.Wait == 0:
+	case f.Wait == 0, f.Again && t.isWatched(a):
 		t.end(a)
 	default:
 		t.endAfter(a, cmp.Or(f.ExactWait, time.Duration(max(uint32(f.Wait), f.LongWait))*time.Second))
@@ -119,7 +120,10 @@ func (a *attempt) stop() {
 // end removes a waiter with a timeout reply, or a holder without a reply.
 func (t *table) end(a *attempt) {
 	if a.token == 0 {
-		a.send(codec.AppendTimeout(nil, a.ID, a.Key))
+		a.send(t.timeoutOf(a))
+	}
+	if a.kept {
+		t.skipWatchers(a)
 	}
 	t.remove(a)
 }
@@ -169,6 +173,7 @@ func (t *table) release(f Frame, send func([]byte)) {
 		return
 	}
 	send(codec.AppendReleased(nil, f.ID, f.Key))
+	a.kept = a.kept || f.Keep
 	t.end(a)
 }
 
@@ -281,16 +286,24 @@ func (s *Server) Granted(key string) int {
 }
 
 // Hold locks a free key for d, as another client would.
-func (s *Server) Hold(key string, d time.Duration) { s.table.plant(key, d, false) }
+func (s *Server) Hold(key string, d time.Duration) { s.table.plant(key, d, &attempt{}) }
 
 // HoldDisconnected is Hold by a client that was then killed.
-func (s *Server) HoldDisconnected(key string, d time.Duration) { s.table.plant(key, d, true) }
+func (s *Server) HoldDisconnected(key string, d time.Duration) {
+	s.table.plant(key, d, &attempt{orphan: true})
+}
 
-func (t *table) plant(key string, d time.Duration, orphan bool) {
+// HoldDeadJob is Hold by a job whose host has died. So other jobs that time out behind it are told of a doubt (E14).
+func (s *Server) HoldDeadJob(key string, d time.Duration) {
+	s.table.plant(key, d, &attempt{isDead: true})
+}
+
+func (t *table) plant(key string, d time.Duration, a *attempt) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.token++
-	a := &attempt{Frame: Frame{Key: key}, token: t.token, granted: time.Now(), orphan: orphan}
+	a.Key = key
+	a.token, a.granted = t.token, time.Now()
 	t.queues[key] = []*attempt{a}
 	t.endAfter(a, d)
 }

@@ -57,8 +57,8 @@ func wantSilentSkip(t *testing.T, s *servertest.Server, flags string) {
 	}
 }
 
-// The job dies with its guard, as in a container that is killed, so nothing releases the key.
-func TestARetryBesideAKilledJobFails(t *testing.T) {
+// The job dies with its guard, as in a container that is killed, so nothing releases the key. One retry waits to take over.
+func TestAFurtherRetryBesideAKilledJobFails(t *testing.T) {
 	t.Parallel()
 	for _, keys := range []string{"", "--also=a", "--also=a --atomic"} {
 		s := start(t, nil)
@@ -75,9 +75,14 @@ func TestARetryBesideAKilledJobFails(t *testing.T) {
 		job.Signal(syscall.SIGKILL)
 		job.AwaitExit()
 		s.AwaitMetric("ticketing_connections", 0)
-		code, output := rerun(t, s, flags)
-		if code != exitTimeout || !strings.Contains(output, "has disconnected; its lease expires in ") {
-			t.Errorf("with %q, the exit code is %d and the output %q, want 10 and the holder's state", flags, code, output)
+		// A retry that comes between two attempts of the waiting one takes its place, so either may fail.
+		args = slices.Concat([]string{"lock", "k", "--wait=0s", "-E0"}, strings.Fields(flags), []string{"--", "true"})
+		first, second := servertest.StartJob(t, servertest.ClientCommand(s, nil, args...)), servertest.StartJob(t, servertest.ClientCommand(s, nil, args...))
+		select {
+		case <-first.Ended:
+			exitsSaying(t, first, exitTimeout, "has disconnected; its lease expires in ")
+		case <-second.Ended:
+			exitsSaying(t, second, exitTimeout, "has disconnected; its lease expires in ")
 		}
 		wantSilentSkip(t, s, keys) // without --keep, no run is owed
 	}

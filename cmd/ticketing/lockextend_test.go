@@ -188,8 +188,8 @@ func TestLockAsksForItsLeaseWhateverItKeeps(t *testing.T) {
 func TestLockFailsIfTheKeyIsNotKept(t *testing.T) {
 	t.Parallel()
 	s := newPeer(t, nil, scripted.Silent())
-	s.Script(scripted.Honest(), scripted.Honest()) // the acquire, and the extension of its first lease
-	r := servertest.StartJob(t, servertest.ClientCommand(nil, []string{"TICKETING_ADDR=" + s.addr}, "lock", "k", "--keep=10m", "--", "true"))
+	s.Script(scripted.Honest()) // the acquire
+	r := servertest.StartJob(t, servertest.ClientCommand(nil, []string{"TICKETING_ADDR=" + s.addr}, "lock", "k", "--keep=10m", "--lease=20s", "--", "true"))
 	if _, stderr := r.Exits(exitIndeterminate); !strings.Contains(stderr, "may not stay locked") {
 		t.Errorf("stderr %q", stderr)
 	}

@@ -61,7 +61,7 @@ func testCronRecipe(t *testing.T, shell, flags string) {
 	need.Tool(t, "curl")
 	need.Tool(t, "jq")
 	recipe := manual.Blocks(t, "guide/http.md", "Cron on several hosts", "sh")[0]
-	_, c := start(t)
+	s, c := start(t, "KEY_GROUPS=nightly-report")
 	for _, run := range []struct {
 		job, output string
 		exit        int
@@ -80,6 +80,8 @@ func testCronRecipe(t *testing.T, shell, flags string) {
 	if a := c.want("ok", "inspect", `{"key":"nightly-report"}`); !a.Kept || a.LeftMillis <= 250_000 {
 		t.Errorf("inspect shows %+v, want a key that is kept for over 250 s", a)
 	}
+	s.AwaitMetric(`ticketing_group_unfinished_total{group="nightly-report"}`, 1)
+	s.AwaitMetric(`ticketing_group_ungranted_total{group="nightly-report",result="skipped"}`, 1)
 }
 
 // The lease covers a raised time limit, or else the job does not start.

@@ -93,6 +93,24 @@ func TestKeepAfterAndBeforeACrash(t *testing.T) {
 	c.wantAllKept()
 }
 
+func TestJobIsMarkedAgainByAnExtension(t *testing.T) {
+	t.Parallel()
+	s, c := start(t, "STATE_DIR="+t.TempDir(), "KEY_GROUPS=a/")
+	for _, kind := range []string{`"limit":2`, `"slots":1`, `"shared":true`} {
+		c.want("bad_request", "acquire", `{"key":"a/k","job":true,%s}`, kind)
+	}
+	marked := c.want("ok", "acquire", `{"key":"a/marked","job":true,"limit":1,"lease_seconds":250}`).Token
+	unmarked := c.want("ok", "acquire", `{"key":"a/unmarked","job":true,"lease_seconds":250}`).Token
+	s.Kill()
+	c.client.CloseIdleConnections()
+	s = s.Restart()
+	c.want("timeout", "acquire", `{"key":"a/marked","job":true}`) // a doubt
+	c.want("ok", "extend", `{"key":"a/marked","token":"%d","job":true,"limit":1,"lease_seconds":600}`, marked)
+	c.want("ok", "release", `{"key":"a/marked","token":"%d"}`, marked)
+	c.want("ok", "release", `{"key":"a/unmarked","token":"%d"}`, unmarked)
+	s.AwaitMetric(`ticketing_group_unfinished_total{group="a/"}`, 1)
+}
+
 func TestUserKeepsThroughAFollower(t *testing.T) {
 	t.Parallel()
 	rules, write := accessFile(t)
