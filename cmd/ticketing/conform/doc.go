@@ -11,6 +11,7 @@
 //   - Its form is the client API that runs it: hold, lock (the block form of acquire), or, for leader election,
 //     lead or candidate.
 //   - A keep leaves the key locked after the work.
+//   - A scheduled job is a job with a keep time, under an exclusive lock.
 //   - A channel is a connection's number, which a reconnect preserves. A connection that takes over a channel
 //     replaces the older one, which the server closes, or "fences" (§7.7).
 //

@@ -59,6 +59,8 @@ func Cases() []Case {
 		unfinishedCases,
 		slotCases,
 		shortWaitCases,
+		scheduledCases,
+		doubtCases,
 	)
 	for i := range all {
 		all[i].Number = i + 1

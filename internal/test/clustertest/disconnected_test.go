@@ -11,7 +11,7 @@ import (
 	"ticketing.example/internal/test/servertest"
 )
 
-// A scheduled job skips beside any holder that may still work, and fails beside one that the leader has seen go.
+// A scheduled job skips beside any holder that may still work, and fails beside one that the leader has seen go, and that is no job.
 func TestScheduledJobFailsOnlyBesideADisconnectedHolder(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 3)
@@ -63,6 +63,10 @@ func TestScheduledJobFailsOnlyBesideADisconnectedHolder(t *testing.T) {
 	wantSkips("after the HTTP caller's node has restarted", "http", "running")
 
 	stopGracefully(c.AwaitLeader().Server)
-	wantSkips("after the leader has stopped", "running", "http", "first")
+	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second)
+	defer cancel()
+	if _, err := other.TryHold(ctx, "first", func(context.Context, *client.Ticket) error { return nil }, client.Keep(time.Minute)); err == nil {
+		t.Fatal("after the leader has stopped, the job has skipped or run, want it to wait for a sign of life")
+	}
 	killHolder("second")
 }

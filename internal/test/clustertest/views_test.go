@@ -108,7 +108,7 @@ func TestHistoryOfAListedKeyAcrossLeaders(t *testing.T) {
 	}
 }
 
-// A hold that spans a failover or a restart has lost some of its age, so it may have been a long success.
+// A hold that has not been renewed since a failover has no verdict, so the latest run is the one before it.
 func TestHistoryJudgesAJobAcrossLeaders(t *testing.T) {
 	t.Parallel()
 	c := servertest.NewCluster(t, 3, "KEY_GROUPS=job")
@@ -122,5 +122,5 @@ func TestHistoryJudgesAJobAcrossLeaders(t *testing.T) {
 	c.AwaitLeader()
 	servertest.Run(t, 0, "release", "job", token, addr)
 	awaitCommandOutput(t, second.Server, "history job",
-		`(?s)job: latest run .* on host-2, released after a restart or failover; the history cannot tell.*kept, then freed +exclusive +host-1`)
+		`(?s)covered since [^\n]*\n\nGRANTED.*\nbefore .* released after a restart or failover +exclusive +host-2.*kept, then freed +exclusive +host-1`)
 }

@@ -21,6 +21,7 @@ type scheduler struct {
 	faster            [2]string // replaces the example's period or keep time
 	install, build    string
 	run               string
+	killedRuns        float64 // only these may raise an alarm
 }
 
 var schedulers = map[string]scheduler{
@@ -43,7 +44,7 @@ var schedulers = map[string]scheduler{
 	"Celery": {
 		language: "python", harness: "tasks.py", faster: [2]string{"wait=45, keep=120", "**terms(wait=45, keep=120)"},
 		tools: []string{"python3", "redis-server"}, client: "python/src",
-		run: "PYTHONPATH=src env/bin/python tasks.py",
+		run: "PYTHONPATH=src env/bin/python tasks.py", killedRuns: 1,
 	},
 }
 
@@ -55,7 +56,8 @@ func TestTenTicksGiveTenRuns(t *testing.T) {
 			for _, tool := range s.tools {
 				need.Tool(t, tool)
 			}
-			shell := s.prepare(t, servertest.Start(t, "MAX_HOLD=1h").Client)
+			server := servertest.Start(t, "MAX_HOLD=1h", "KEY_GROUPS=gocron/,cron/,celery/")
+			shell := s.prepare(t, server.Client)
 			if out, err := shell(s.install).CombinedOutput(); err != nil {
 				need.Missing(t, "cannot install %s: %v: %s", name, err, out)
 			}
@@ -73,6 +75,9 @@ func TestTenTicksGiveTenRuns(t *testing.T) {
 				if !strings.HasPrefix(job.Out.String(), strings.Repeat("1\n", ticks)) {
 					t.Fatalf("tick %d did not give one run", ticks)
 				}
+			}
+			if got := server.Metrics().Sum("ticketing_group_unfinished_total"); got > s.killedRuns {
+				t.Errorf("%v runs are unfinished, want at most %v", got, s.killedRuns)
 			}
 		})
 	}

@@ -106,7 +106,8 @@ func (c *caller) contend(ctx context.Context, who string) {
 	j := job{claim: w.drawClaim(who), wait: pick(w, 0, sec, 5*sec, 60*sec, 600*sec), work: pick(w, 10*ms, 10*ms, sec, w.work)}
 	if w.intn(6) == 0 {
 		j.Slot = false
-		j.Key, j.Limit, j.wait, j.keep = fmt.Sprint("shared/cron", w.intn(4)), 1, 0, pick(w, 20*sec, 20*sec, 100*sec, longestKeep)
+		j.Key, j.Limit, j.wait, j.keep = fmt.Sprint("shared/cron", w.intn(4)), 1, 0, pick(w, sec, 20*sec, 20*sec, 100*sec, longestKeep)
+		j.tries = w.intn(2) == 0
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -131,11 +132,12 @@ func (c *caller) takeFreeKey(ctx context.Context, who string) {
 	c.hold(ctx, job{claim: c.w.newClaim(who, c.w.newKey("own/")), wait: time.Duration(c.w.intn(13)) * sec, work: ms, free: true})
 }
 
-// job is one Hold.
+// job is one Hold or TryHold.
 type job struct {
 	*claim
 	wait, work, keep time.Duration
 	free             bool // nobody else wants its key
+	tries            bool // the call is TryHold, which may outwait a holder that is in doubt
 }
 
 func (j job) options() []client.Option {
@@ -162,7 +164,7 @@ func (c *caller) hold(ctx context.Context, j job) {
 	stopped := make(chan struct{})
 	defer close(stopped)
 	var lost bool
-	err := c.HoldSet(ctx, strings.Fields(j.Key), func(held context.Context, t *client.Ticket) error {
+	work := func(held context.Context, t *client.Ticket) error {
 		answered()
 		w.begin(j.claim, t.Token(), stopped)
 		w.wantLease(j.claim, w.at(t.Deadline()))
@@ -177,13 +179,20 @@ func (c *caller) hold(ctx context.Context, j job) {
 			w.wantLease(j.claim, w.at(t.Deadline().Add(min(j.lease/10, 500*ms))))
 		}
 		return held.Err()
-	}, j.options()...)
+	}
+	var err error
+	if j.tries {
+		_, err = c.TryHoldSet(ctx, strings.Fields(j.Key), work, j.options()...)
+	} else {
+		err = c.HoldSet(ctx, strings.Fields(j.Key), work, j.options()...)
+	}
 	w.trace("%s is done with %s: %v", j.who, j.Key, err)
 	switch {
+	case j.Token == 0 && j.tries: // skipped, or failed after a doubt of any length
 	case j.Token == 0 && ctx.Err() == nil:
 		w.judgeWait(j, asked, err)
 	case err == nil && j.keep > 0:
-		w.rely(j.claim, max(j.To, asked.Add(j.keep)))
+		w.noteKeep(j, asked)
 		select {
 		case w.kept <- struct{}{}:
 		default:

@@ -1,0 +1,111 @@
+package conform
+
+import (
+	"slices"
+	"time"
+
+	"ticketing.example/client/scripted"
+	"ticketing.example/codec"
+)
+
+// doubtCases test a scheduled job whose key is held by a runner that may be dead.
+var doubtCases = []Case{
+	{
+		Name: "try-hold with keep takes over from a dead runner when its lease ends",
+		Rule: "client-rules.md §13.4",
+		Why:  "It would skip the job in silence, and nobody would do the work.",
+		run: func(r *run) {
+			// The second lease outlasts the 5 s that a try-lock has for itself.
+			for i, lease := range []time.Duration{2500 * time.Millisecond, 6500 * time.Millisecond} {
+				j := r.newJob(formTryKeep)
+				j.server.HoldDeadJob("k", lease)
+				j.begin(request{Keys: oneKeyAndASet[i], Wait: new(seconds(1 - i))}, 250)
+				j.checkTicket()
+				j.wantAskedAgain(int(lease/time.Second) + 1)
+				j.end(stepReturn, done)
+				if len(j.sentOf(stepKeep)) == 0 {
+					r.fail("the run that has taken over was not kept")
+				}
+			}
+		},
+	},
+	{
+		Name: "try-hold with keep skips at the doubted runner's sign of life",
+		Rule: "client-rules.md §13.4",
+		Why:  "After each failover, a caller beside a sound job would fail, or wait for its end.",
+		run: func(r *run) {
+			j := r.newJob(formTryKeep)
+			j.server.Hold("k", time.Hour)
+			j.setAnswers(otherRequests, once(codec.OpAcquire, scripted.Doubt()))
+			j.begin(request{Wait: new(seconds)}, 30)
+			j.want(skipped)
+			j.wantAskedAgain(1)
+		},
+	},
+	{
+		Name: "a caller that has doubted a runner does not repeat the job that this one finishes",
+		Rule: "client-rules.md §13.3, §13.4",
+		Why:  "After its keep time, a success frees the key at once, and the job would run twice.",
+		run: func(r *run) {
+			runner := r.outlastKeep(nil, 30)
+			runner.setAnswers(otherRequests, scripted.Choose(func(f scripted.Frame) scripted.Order {
+				if f.Op == codec.OpAcquire && !f.Again {
+					return scripted.Doubt()
+				}
+				return scripted.Honest()
+			}))
+			caller := r.jobOn(runner.server, formTryKeep)
+			caller.begin(request{Wait: new(seconds)}, 30)
+			caller.queue(request{Step: stepReturn}) // for a client that runs the work
+			r.until("the caller asks again", func() bool { return runner.server.Waiting("k") == 1 })
+			runner.end(stepReturn, done)
+			caller.want(skipped)
+		},
+	},
+	{
+		Name: "hold takes a doubt for a timeout",
+		Rule: "client-rules.md §13.4",
+		Why:  "It fails aloud anyway, and its wait is exact.",
+		run: func(r *run) {
+			j := r.tryBehind((*scripted.Server).HoldDeadJob, formHoldKeep, nil)
+			j.wantNotGranted("timeout")
+			if n := r.acquires("k"); n != 1 {
+				r.fail("%d acquires have arrived, want 1", n)
+			}
+		},
+	},
+	{
+		Name: "a cancellation or a close ends a doubt at once",
+		Rule: "client-rules.md §13.4",
+		Why:  "A shutdown would hang for the dead runner's lease, or pass for a skip.",
+		run: func(r *run) {
+			for _, closes := range []bool{false, true} {
+				j := r.tryBehind((*scripted.Server).HoldDeadJob, formTryKeep, nil)
+				r.until("the caller asks again", func() bool { return j.server.Waiting("k") == 1 })
+				if closes || j.has(noCancel) {
+					r.closeClient()
+					j.want(notExecuted, indeterminate)
+				} else {
+					r.cancel(j.call)
+					j.want(cancelled)
+				}
+			}
+		},
+	},
+}
+
+// wantAskedAgain requires that up to most acquires have followed the first, each with the flag again and a wait of a second.
+func (j *job) wantAskedAgain(most int) {
+	acquires := slices.DeleteFunc(j.server.Frames(), func(f scripted.Frame) bool { return f.Op != codec.OpAcquire })
+	if n := len(acquires) - 1; n < 1 || n > most {
+		j.r.failSlow("the caller has asked again %d times, want 1 to %d", n, most)
+	}
+	for i, f := range acquires {
+		if !f.Job || f.Again != (i > 0) {
+			j.r.fail("acquire %d has the flag job: %v, and again: %v, want true and %v", i+1, f.Job, f.Again, i > 0)
+		}
+		if f.Again && (f.ExactWait > time.Second || f.ExactWait < time.Second/2) {
+			j.r.failSlow("acquire %d waits for %v, want 1s", i+1, f.ExactWait)
+		}
+	}
+}
