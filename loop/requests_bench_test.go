@@ -101,7 +101,7 @@ func runTurns(b *testing.B, depth int, last uint64, in []byte, turn func(n int))
 }
 
 // threadCPU is the processor time of this thread, in ns.
-func threadCPU(b *testing.B) int64 {
+func threadCPU(b testing.TB) int64 {
 	var ts unix.Timespec
 	if err := unix.ClockGettime(unix.CLOCK_THREAD_CPUTIME_ID, &ts); err != nil {
 		b.Fatal(err)

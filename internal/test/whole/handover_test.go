@@ -1,0 +1,408 @@
+//go:build linux && portable
+
+package whole
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"net"
+	"net/netip"
+	"testing"
+	"time"
+
+	"ticketing.example/auth"
+	"ticketing.example/client"
+	"ticketing.example/codec"
+	"ticketing.example/internal/test/need"
+	"ticketing.example/internal/test/simnet"
+)
+
+// These tests are about a grant whose predecessor was stored on a single node's disk.
+
+// slowWrite is a write of STATE_DIR if each of its two successive syncs takes 1.6 s.
+const slowWrite = 3200 * ms
+
+// holdKind is a way to hold the key own/k.
+type holdKind struct {
+	name     string
+	isPool   bool
+	otherKey bool // it is a set, whose first key is its holder's own
+	options  []client.Option
+}
+
+var holdKinds = []holdKind{
+	{name: "lock"},
+	{name: "set", otherKey: true},
+	{name: "reader", options: []client.Option{client.Shared()}},
+	{name: "semaphore", isPool: true, options: []client.Option{client.Limit(2)}},
+	{name: "slot", isPool: true, options: []client.Option{client.Slots(2)}},
+}
+
+func (k holdKind) keysOf(c *caller) []string {
+	if k.otherKey {
+		return []string{"own/" + c.name, "own/k"}
+	}
+	return []string{"own/k"}
+}
+
+// store takes a hold, and keeps it for longer than the pause would cover.
+func (c *caller) store(kind holdKind, keep time.Duration) (ticket *client.Ticket) {
+	must(c.HoldSet(context.Background(), kind.keysOf(c), func(ctx context.Context, t *client.Ticket) error {
+		ticket = t
+		return t.Keep(ctx, keep)
+	}, kind.options...))
+	return ticket
+}
+
+// Two readers are no pair, because neither waits for the other.
+func TestSuccessorOfAStoredHoldSurvivesACrashOfTheHost(t *testing.T) {
+	endings := map[string]func(w *world, old *client.Ticket){
+		"release": func(_ *world, old *client.Ticket) { _ = old.Release(context.Background()) }, // the crash may take its answer
+		"expiry":  func(*world, *client.Ticket) {},
+		"free": func(w *world, old *client.Ticket) {
+			p := w.leader()
+			_, _ = p.srv.Free(p.alive, "own/k", old.Token())
+		},
+	}
+	writes := []time.Duration{slowWrite}
+	if need.All() {
+		writes = append(writes, 20*ms, 1600*ms)
+	}
+	var seed uint64 // it chooses the number of shards
+	for _, old := range holdKinds {
+		for _, next := range holdKinds {
+			if old.name == "reader" && next.name == "reader" {
+				continue
+			}
+			seed++
+			for ending, end := range endings {
+				for _, write := range writes {
+					t.Run(fmt.Sprintf("%s to %s by %s with writes of %v", old.name, next.name, ending, write), func(t *testing.T) {
+						run(t, seed, singleNode, func(w *world) { w.crashAfterHandover(old, next, write, end) })
+					})
+				}
+			}
+		}
+	}
+}
+
+var singleNode = mix{nodes: 1, stateDir: true, sync: ms, maxWaiters: 2048}
+
+func (w *world) crashAfterHandover(old, next holdKind, write time.Duration, end func(*world, *client.Ticket)) {
+	first, successor, n := w.newCaller("a", otherUser), w.newCaller("b", otherUser), w.members[0]
+	ticket := first.store(old, 40*sec)
+	if old.isPool && next.isPool {
+		first.store(old, longestKeep)
+	}
+	w.leastSync.Store(int64(write))
+	time.AfterFunc(sec, func() { end(w, ticket) })
+	asked := time.Now()
+	err := successor.HoldSet(context.Background(), next.keysOf(successor), func(held context.Context, _ *client.Ticket) error {
+		if time.Since(asked) < sec {
+			w.wrong("the script has missed its case: the successor has not waited")
+		}
+		crashNode(w, n, ms)
+		select {
+		case <-held.Done():
+		case <-time.After(60 * sec):
+		}
+		return held.Err()
+	}, append(next.options, client.Wait(100*sec))...)
+	if err != nil {
+		w.wrong("the successor has failed: %v", err)
+	}
+}
+
+// rawClient speaks protocol 1 alone, so that no rule of a library hides when a reply leaves.
+type rawClient struct {
+	w *world
+	net.Conn
+	input []byte
+}
+
+// onRawClients runs a script on a single node whose pause covers 30 s.
+func onRawClients(t *testing.T, f func(w *world, dial func() *rawClient)) {
+	for seed := range uint64(4) { // it chooses the number of shards
+		run(t, seed, singleNode, func(w *world) {
+			dial := func() *rawClient {
+				conn, err := w.net.Dial(context.Background(), "raw", netip.MustParseAddr("10.0.4.1"), w.members[0].addr(clientPort))
+				must(err)
+				must(auth.Login(conn, nil))
+				return &rawClient{w: w, Conn: conn}
+			}
+			dial().take("cover")
+			f(w, dial)
+		})
+	}
+}
+
+func (c *rawClient) send(frame []byte) {
+	_, err := c.Write(frame)
+	must(err)
+}
+
+// queue sends an acquire with a long wait, and lets it arrive.
+func (c *rawClient) queue(key string, leaseSeconds uint8) {
+	c.send(codec.AppendAcquire(nil, 1, 200, leaseSeconds, key))
+	time.Sleep(50 * ms)
+}
+
+// await returns the token of the next reply, which must have this op.
+func (c *rawClient) await(op codec.Op) uint64 {
+	must(c.SetReadDeadline(time.Now().Add(300 * sec)))
+	for {
+		var r codec.Reply
+		size, err := codec.ParseReply(c.input, &r)
+		must(err)
+		if size > 0 {
+			c.input = c.input[size:]
+			if r.Op != op {
+				c.w.wrong("the reply is %c %q, want %c", r.Op, r.Text, op)
+			}
+			return r.Token
+		}
+		more := make([]byte, 4096)
+		size, err = c.Read(more)
+		if err != nil {
+			c.w.wrong("reading the reply: %v, want %c", err, op)
+			return 0
+		}
+		c.input = append(c.input, more[:size]...)
+	}
+}
+
+// awaitAfter is await for a reply that must arrive that long after since, give or take the network's delay.
+func (c *rawClient) awaitAfter(op codec.Op, since time.Time, want time.Duration) {
+	c.await(op)
+	if got := time.Since(since); (got - want).Abs() > 60*ms {
+		c.w.wrong("%c has arrived after %v, want %v", op, got, want)
+	}
+}
+
+func (c *rawClient) take(key string) (token uint64) {
+	c.send(codec.AppendAcquire(nil, 1, 0, 30, key))
+	return c.await(codec.OpGranted)
+}
+
+func (c *rawClient) store(key string) (token uint64) {
+	token = c.take(key)
+	c.send(codec.AppendExtend(nil, token, 600, key))
+	c.await(codec.OpExtended)
+	return token
+}
+
+// release does not wait for the reply. It returns the present time.
+func (c *rawClient) release(key string, token uint64) time.Time {
+	c.send(codec.AppendRelease(nil, token, key))
+	return time.Now()
+}
+
+func TestALeaseStartsWhenItsGrantLeaves(t *testing.T) {
+	onRawClients(t, func(w *world, dial func() *rawClient) {
+		holder, waiters := dial(), []*rawClient{dial(), dial(), dial(), dial()}
+		token := holder.store("k")
+		for _, c := range waiters {
+			c.queue("k", 1)
+		}
+		w.leastSync.Store(int64(slowWrite))
+		released := holder.release("k", token)
+		for i, c := range waiters {
+			c.awaitAfter(codec.OpGranted, released, slowWrite+time.Duration(i)*sec)
+		}
+	})
+}
+
+func TestALeaseThatWaitsForItsPauseStartsWhenItsGrantLeaves(t *testing.T) {
+	script(t, func(*mix) {}, func(w *world) {
+		const lease = 40 * sec
+		w.leastSync.Store(int64(slowWrite))
+		_, err := w.newCaller("c", otherUser).Acquire(context.Background(), "own/k", 0, client.Lease(lease))
+		must(err)
+		lock, _, _, _ := w.leader().srv.Lock(context.Background(), "own/k", 0)
+		if left := time.Until(lock.Ends); left > lease || left < lease-60*ms {
+			w.wrong("the server's lease has %v left, want %v", left, lease)
+		}
+	})
+}
+
+func TestHowLongAGrantWaitsForItsPredecessor(t *testing.T) {
+	for name, c := range map[string]struct {
+		prepare func(w *world, other *rawClient)
+		want    time.Duration
+	}{
+		"one write": {func(w *world, _ *rawClient) { w.leastSync.Store(int64(slowWrite)) }, slowWrite},
+		"behind another write": {func(w *world, other *rawClient) {
+			token := other.store("other")
+			w.leastSync.Store(int64(slowWrite))
+			other.release("other", token)
+			time.Sleep(100 * ms)
+		}, 4 * sec},
+		"a disk that hangs": {func(w *world, _ *rawClient) { w.members[0].stalledUntil.Store(int64(w.now().Add(30 * sec))) }, 4 * sec},
+		"a write that fails": {func(w *world, _ *rawClient) {
+			w.leastSync.Store(int64(sec))
+			w.members[0].failsUntil.Store(int64(w.now().Add(30 * sec)))
+		}, sec},
+		"a disk that has failed": {func(w *world, other *rawClient) {
+			token := other.store("other")
+			w.leastSync.Store(int64(sec))
+			w.members[0].failsUntil.Store(int64(w.now().Add(30 * sec)))
+			other.release("other", token)
+			other.await(codec.OpReleased)
+		}, 0},
+	} {
+		for acquire, isQueued := range map[string]bool{"a waiter": true, "a try-lock": false} {
+			t.Run(name+"/"+acquire, func(t *testing.T) {
+				onRawClients(t, func(w *world, dial func() *rawClient) {
+					holder, next := dial(), dial()
+					token := holder.store("k")
+					if isQueued {
+						next.queue("k", 30)
+					}
+					c.prepare(w, dial())
+					released := holder.release("k", token)
+					if !isQueued {
+						time.Sleep(20 * ms)
+						next.send(codec.AppendAcquire(nil, 1, 0, 30, "k"))
+					}
+					next.awaitAfter(codec.OpGranted, released, c.want)
+				})
+			})
+		}
+	}
+}
+
+// The hold is no longer stored when it ends, but the disk still has its long lease.
+func TestAGrantWaitsForAPredecessorThatHasShortenedItsLease(t *testing.T) {
+	onRawClients(t, func(w *world, dial func() *rawClient) {
+		holder, next := dial(), dial()
+		token := holder.store("k")
+		next.queue("k", 30)
+		w.leastSync.Store(int64(slowWrite))
+		holder.send(codec.AppendExtend(nil, token, 1, "k"))
+		next.awaitAfter(codec.OpGranted, time.Now(), slowWrite)
+	})
+}
+
+func TestAHalfClosedClientGetsTheGrantThatWaits(t *testing.T) {
+	onRawClients(t, func(w *world, dial func() *rawClient) {
+		holder, next := dial(), dial()
+		token := holder.store("k")
+		next.queue("k", 30)
+		w.leastSync.Store(int64(slowWrite))
+		released := holder.release("k", token)
+		time.Sleep(sec)
+		must(next.Conn.(interface{ CloseWrite() error }).CloseWrite())
+		next.awaitAfter(codec.OpGranted, released, slowWrite)
+		if _, err := next.Read(make([]byte, 1)); err != io.EOF || time.Since(released) > slowWrite+sec {
+			w.wrong("after %v, the connection ends with %v, want EOF at once", time.Since(released), err)
+		}
+		holder.await(codec.OpReleased)
+		holder.send(codec.AppendAcquire(nil, 1, 0, 30, "k"))
+		holder.await(codec.OpTimeout)
+	})
+}
+
+func TestAGrantThatWaitsIsReleasedIfItsConnectionBreaks(t *testing.T) {
+	onRawClients(t, func(w *world, dial func() *rawClient) {
+		holder, gone, next := dial(), dial(), dial()
+		token := holder.store("k")
+		gone.queue("k", 30)
+		next.queue("k", 30)
+		w.leastSync.Store(int64(slowWrite))
+		released := holder.release("k", token)
+		time.Sleep(sec)
+		gone.Conn.(*simnet.Conn).ResetBoth()
+		next.awaitAfter(codec.OpGranted, released, slowWrite)
+	})
+}
+
+func TestAProbeStaysBehindTheGrantThatWaits(t *testing.T) {
+	onRawClients(t, func(w *world, dial func() *rawClient) {
+		holder, next := dial(), dial()
+		token := holder.store("k")
+		next.queue("k", 30)
+		w.leastSync.Store(int64(slowWrite))
+		holder.release("k", token)
+		time.Sleep(sec)
+		next.release("k", 0)
+		next.await(codec.OpGranted)
+		next.await(codec.OpNotHeld)
+	})
+}
+
+// More grants wait on the connection than it may have requests in flight.
+func TestNoOtherGrantWaitsForAStoredPredecessor(t *testing.T) {
+	onRawClients(t, func(w *world, dial func() *rawClient) {
+		const stored = 300
+		holders, c := []*rawClient{dial(), dial()}, dial()
+		var tokens []uint64
+		for i := range stored {
+			tokens = append(tokens, holders[0].store(fmt.Sprint(i)))
+			c.send(codec.AppendAcquire(nil, 1, 200, 30, fmt.Sprint(i)))
+		}
+		ordinary := dial()
+		token := ordinary.take("ordinary")
+		c.queue("ordinary", 30)
+		w.leastSync.Store(int64(slowWrite))
+		for i, token := range tokens {
+			holders[i%2].release(fmt.Sprint(i), token)
+		}
+		time.Sleep(100 * ms)
+		c.awaitAfter(codec.OpGranted, ordinary.release("ordinary", token), 0)
+		c.send(codec.AppendAcquire(nil, 1, 0, 30, "free"))
+		c.awaitAfter(codec.OpGranted, time.Now(), 0)
+	})
+}
+
+// No client knows the token of a grant that has not left, so its hold would block the key for nothing.
+func TestAKillRestoresNoGrantThatWaits(t *testing.T) {
+	for _, hasLeft := range []bool{false, true} {
+		onRawClients(t, func(w *world, dial func() *rawClient) {
+			holder, next, n := dial(), dial(), w.members[0]
+			token := holder.store("k")
+			next.queue("k", 30)
+			w.leastSync.Store(int64(slowWrite))
+			holder.release("k", token)
+			time.Sleep(sec)
+			var want uint64
+			if hasLeft {
+				want = next.await(codec.OpGranted)
+			}
+			w.leastSync.Store(0)
+			killNode(w, n, ms)
+			lock, _, _, _ := w.leader().srv.Lock(context.Background(), "k", 0)
+			if lock.Token != want {
+				w.wrong("the key has the token %d, want %d", lock.Token, want)
+			}
+			if left := time.Until(lock.Ends); hasLeft && (left-30*sec).Abs() > 100*ms {
+				w.wrong("the restored lease has %v left, want 30s", left)
+			}
+		})
+	}
+}
+
+// Hold renews at once if its grant is late, and stops no work before nine tenths of the lease.
+func TestHoldSurvivesALateGrant(t *testing.T) {
+	run(t, 1, singleNode, func(w *world) {
+		ticket := w.newCaller("a", otherUser).store(holdKinds[0], longestKeep)
+		succeeds := w.newCaller("b", otherUser).begin("own/k", 20*sec, client.Lease(5*sec))
+		w.leastSync.Store(int64(slowWrite))
+		must(ticket.Release(context.Background()))
+		succeeds()
+	})
+}
+
+func TestAStopDeliversTheGrantThatWaits(t *testing.T) {
+	onRawClients(t, func(w *world, dial func() *rawClient) {
+		holder, next := dial(), dial()
+		token := holder.store("k")
+		next.queue("k", 30)
+		w.leastSync.Store(int64(500 * ms)) // less than the drain's timeout
+		holder.release("k", token)
+		time.Sleep(100 * ms)
+		w.leader().drain()
+		next.await(codec.OpGranted)
+		next.await(codec.OpError)
+	})
+}
