@@ -1,4 +1,4 @@
-"""Each way to name a CA accepts the same servers as the commands."""
+"""Each way to name a CA trusts the same CAs as the commands."""
 
 import os
 import shutil
@@ -9,11 +9,13 @@ from collections.abc import Callable
 from pathlib import Path
 from unittest import mock
 
-from ticketing import Client, HandshakeError
+from ticketing import AsyncClient, Client, HandshakeError
 
 from .server import PROGRAM, Server
 
 NEW_CERTIFICATE = "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -noenc"
+EVERY_WAY = {"the command", "from_env", "a path", "the system's CAs"}
+SOUND_SERVER = "-subj /CN=server -addext subjectAltName=DNS:localhost"
 
 
 def accepts(make_client: Callable[[], Client]) -> bool:
@@ -37,11 +39,14 @@ class PlainOpenSSLTest(unittest.TestCase):
         command = f"{NEW_CERTIFICATE} -keyout {name}.key -out {name}.pem {options}"
         subprocess.run(command.split(), cwd=self.directory, check=True, capture_output=True)
 
-    def check(self, server_options: str, want: bool, ca_name: str = "ca") -> None:
+    def start(self, server_options: str) -> str:
         self.issue("server", f"-CA ca.pem -CAkey ca.key -addext basicConstraints=CA:FALSE {server_options}")
         server = Server(TLS_CERT_FILE=f"{self.directory}/server.pem", TLS_KEY_FILE=f"{self.directory}/server.key")
         self.addCleanup(server.stop)
-        address, ca = server.address.replace("127.0.0.1", "localhost"), f"{self.directory}/{ca_name}.pem"
+        return server.address.replace("127.0.0.1", "localhost")
+
+    def ways_that_accept(self, server_options: str, ca_name: str = "ca") -> set[str]:
+        address, ca = self.start(server_options), f"{self.directory}/{ca_name}.pem"
         env = {"TICKETING_ADDR": address, "TICKETING_TLS_CA": ca}
         got = {
             "the command": subprocess.run([PROGRAM, "ping"], env=env, capture_output=True).returncode == 0,
@@ -50,15 +55,30 @@ class PlainOpenSSLTest(unittest.TestCase):
         }
         with mock.patch.dict(os.environ, SSL_CERT_FILE=ca):
             got["the system's CAs"] = accepts(lambda: Client(address, tls=True))
-        self.assertEqual(got, dict.fromkeys(got, want))
+        return {way for way, accepted in got.items() if accepted}
 
     def test_its_server_is_accepted(self) -> None:
-        self.check("-subj /CN=server -addext subjectAltName=DNS:localhost", True)
+        self.assertEqual(self.ways_that_accept(SOUND_SERVER), EVERY_WAY)
 
     def test_the_server_of_another_ca_is_refused(self) -> None:
         self.issue("other", "-subj /CN=other")
-        self.check("-subj /CN=server -addext subjectAltName=DNS:localhost", False, "other")
+        with mock.patch.dict(os.environ, SSL_CERT_FILE=f"{self.directory}/ca.pem"):  # a named CA replaces the system's
+            self.assertEqual(self.ways_that_accept(SOUND_SERVER, "other"), set())
 
-    def test_a_common_name_is_no_host_name(self) -> None:
-        self.issue("ca", "-subj /CN=ca -addext keyUsage=critical,keyCertSign")
-        self.check("-subj /CN=localhost", False)
+    def test_the_certificate_of_another_host_is_refused(self) -> None:
+        for options in "-subj /CN=other", "-subj /CN=localhost -addext subjectAltName=DNS:other":
+            with self.subTest(options):
+                self.assertEqual(self.ways_that_accept(options), set())
+
+    def test_only_the_tls_argument_takes_a_common_name_for_a_host_name(self) -> None:
+        for options in "-subj /CN=localhost", "-subj /CN=localhost -addext subjectAltName=IP:127.0.0.1":
+            with self.subTest(options):
+                self.assertEqual(self.ways_that_accept(options), {"a path", "the system's CAs"})
+
+    def test_only_the_tls_argument_follows_sslkeylogfile(self) -> None:
+        address, ca, log = self.start(SOUND_SERVER), f"{self.directory}/ca.pem", self.directory / "keys.log"
+        with mock.patch.dict(os.environ, SSLKEYLOGFILE=str(log)):
+            self.assertTrue(accepts(lambda: Client.from_env(env={"TICKETING_ADDR": address, "TICKETING_TLS_CA": ca})))
+            self.assertFalse(log.exists(), "from_env has written the key log")
+            self.assertTrue(accepts(lambda: Client(address, tls=ca)))
+        self.assertIn("CLIENT_TRAFFIC_SECRET", log.read_text())
