@@ -1,4 +1,4 @@
-"""Each way to name a CA trusts the same CAs as the commands."""
+"""Each way to name a CA trusts the same CAs as the commands, and none turns TLS off by mistake."""
 
 import os
 import shutil
@@ -7,6 +7,7 @@ import tempfile
 import unittest
 from collections.abc import Callable
 from pathlib import Path
+from typing import Any
 from unittest import mock
 
 from ticketing import AsyncClient, Client, HandshakeError
@@ -25,6 +26,26 @@ def accepts(make_client: Callable[[], Client]) -> bool:
         except HandshakeError:
             return False
     return True
+
+
+class PlaintextTest(unittest.TestCase):
+    def test_an_empty_path_is_refused(self) -> None:
+        """It comes from a variable that is set to nothing."""
+        for kind in Client, AsyncClient:
+            with self.assertRaisesRegex(ValueError, "tls is empty"):
+                kind("127.0.0.1:1", tls="")
+
+    def test_other_false_values_are_refused(self) -> None:
+        values: list[Any] = [b"", 0, {}]
+        for tls in values:
+            with self.subTest(tls), self.assertRaisesRegex(TypeError, "must be True, the path"):
+                Client("127.0.0.1:1", tls=tls)
+
+    def test_none_and_false_mean_plaintext(self) -> None:
+        server = Server()
+        self.addCleanup(server.stop)
+        self.assertTrue(accepts(lambda: Client(server.address, tls=None)))
+        self.assertTrue(accepts(lambda: Client(server.address, tls=False)))
 
 
 @unittest.skipUnless(shutil.which("openssl"), "openssl is not installed")
