@@ -17,9 +17,10 @@ const maxChangeBytes = 4 << 10
 
 var errNotOneObject = errors.New("the body must be one JSON object")
 
-// decodeChange decodes the body of a change. If it returns false, it has written the error response.
-func decodeChange(w http.ResponseWriter, r *http.Request, body any) bool {
-	if err := readChange(r, body); err != nil {
+// decodeChange decodes the body of a change, which must have the required members. If it returns false, it has written
+// the error response.
+func decodeChange(w http.ResponseWriter, r *http.Request, body any, required ...string) bool {
+	if err := readChange(r, body, required...); err != nil {
 		writeError(w, http.StatusBadRequest, err.Error())
 		return false
 	}
@@ -28,7 +29,7 @@ func decodeChange(w http.ResponseWriter, r *http.Request, body any) bool {
 
 // readChange decodes the JSON body of a POST request into a struct. It needs version 2 of package json. The first
 // ignores case, lets the last duplicate win and replaces bad Unicode, so it could free other keys than the caller meant.
-func readChange(r *http.Request, into any) error {
+func readChange(r *http.Request, into any, required ...string) error {
 	body, err := io.ReadAll(io.LimitReader(r.Body, maxChangeBytes+1))
 	if err != nil {
 		return fmt.Errorf("reading the body: %w", err)
@@ -43,7 +44,24 @@ func readChange(r *http.Request, into any) error {
 	if meaning, ok := errors.AsType[*json.SemanticError](err); ok {
 		return explainMeaning(meaning, into)
 	}
-	return err
+	if err != nil {
+		return err
+	}
+	return requireMembers(body, required)
+}
+
+// requireMembers looks at the body itself, because in the struct a missing token looks like the 0 of a reserved key.
+func requireMembers(body []byte, names []string) error {
+	var members map[string]any
+	if err := json.Unmarshal(body, &members); err != nil {
+		return err
+	}
+	for _, name := range names {
+		if members[name] == nil {
+			return fmt.Errorf("%q is required", name)
+		}
+	}
+	return nil
 }
 
 // explainSyntax and explainMeaning reword the errors of package json, which name Go's packages and types.

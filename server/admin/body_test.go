@@ -1,6 +1,9 @@
 package admin
 
-import "testing"
+import (
+	"strings"
+	"testing"
+)
 
 // A lenient decoder would read a part of some of these bodies, or another key, and free that.
 func TestMalformedChangeFreesNothing(t *testing.T) {
@@ -22,6 +25,12 @@ func TestMalformedChangeFreesNothing(t *testing.T) {
 		"a number as a key":  {"/keys/free", `{"key":7,"token":` + token + `}`, `"key" must be a string`},
 		"a number in quotes": {"/connections/end", `{"number":"7"}`, `"number" must be a positive integer`},
 		"a flag in quotes":   {"/cluster/init", `{"force":"true"}`, `"force" must be true or false`},
+		"no token":           {"/keys/free", `{"key":"Tenant-0/job-0"}`, `"token" is required`},
+		"null as a token":    {"/keys/free", `{"key":"Tenant-0/job-0","token":null}`, `"token" is required`},
+		"no key":             {"/keys/free", `{"token":` + token + `}`, `"key" is required`},
+		"null":               {"/keys/free", `null`, `"key" is required`},
+		"no number":          {"/connections/end", `{"address":"10.0.0.7:3"}`, `"number" is required`},
+		"no address":         {"/connections/end", `{"number":7}`, `"address" is required`},
 	} {
 		t.Run(name, func(t *testing.T) {
 			source := newFake()
@@ -39,5 +48,17 @@ func TestMalformedChangeFreesNothing(t *testing.T) {
 				t.Errorf("the freed keys are %q, want none", source.freed)
 			}
 		})
+	}
+}
+
+// A reserved key is listed with that token, and "keys free" sends it.
+func TestATokenOfZeroIsNotMissing(t *testing.T) {
+	source := newFake()
+	source.locks = manyLocks(1)
+	source.locks[0].Reserved = true
+	url, _ := listen(t, newServer(t, source))
+	_, answer := post(t, url, "/keys/free", `{"key":"Tenant-0/job-0","token":"0"}`)
+	if want := "the key is reserved by a set"; !strings.Contains(answer.Error, want) {
+		t.Errorf("the error is %q, want %q in it", answer.Error, want)
 	}
 }

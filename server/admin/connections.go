@@ -94,7 +94,7 @@ func largestGroups(all []loop.LiveConnection, groupOf func(*loop.Connection) api
 // handleEndConnection closes a client's connection, if both its number and its address match the request.
 func (s *Server) handleEndConnection(w http.ResponseWriter, r *http.Request) {
 	var body api.EndConnection
-	decoded := decodeChange(w, r, &body)
+	decoded := decodeChange(w, r, &body, "number", "address")
 	if !decoded {
 		return
 	}

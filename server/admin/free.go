@@ -22,7 +22,7 @@ const (
 // handleFree frees a key, if the fencing token that the operator has seen still holds it.
 func (s *Server) handleFree(w http.ResponseWriter, r *http.Request) {
 	var body api.FreeKey
-	decoded := decodeChange(w, r, &body)
+	decoded := decodeChange(w, r, &body, "key", "token")
 	if !decoded {
 		return
 	}
