@@ -56,6 +56,19 @@ func TestAReloadReachesCMDAlone(t *testing.T) {
 	}
 }
 
+// There, CMD's entry in /proc is not its pid.
+func TestAReloadReachesCMDAloneUnderAnOuterProc(t *testing.T) {
+	t.Parallel()
+	if !servertest.Isolate(t) {
+		return
+	}
+	b := lockInSandbox(t, outerProc, `trap "echo handled" USR2; probe signals 1 0 &`, 1)
+	need.Require(t, syscall.Kill(b.lock, syscall.SIGUSR2))
+	b.AwaitStdout(0, "handled\n")
+	need.Require(t, syscall.Kill(b.lock, syscall.SIGWINCH))
+	b.AwaitStdout(0, "SIGWINCH\n") // the child prints only its first signal
+}
+
 // Such a program installs no handler.
 func TestAReloadReachesCMDAloneIfItWaitsForTheSignal(t *testing.T) {
 	t.Parallel()

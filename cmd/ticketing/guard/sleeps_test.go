@@ -72,6 +72,13 @@ func TestAScriptCalledSleepIsAWorker(t *testing.T) {
 	lockUp(t, servertest.Start(t), []string{"--linger=100ms"}, "sh", "-c", script, sleep).Exits(exitOverran)
 }
 
+// Only an orphan is known to hold nobody up.
+func TestASleepThatHasAParentIsAWorker(t *testing.T) {
+	t.Parallel()
+	const script = `sh -c 'sleep 600 & echo ready; exec sleep 600' &`
+	lockUp(t, servertest.Start(t), []string{"--linger=1s"}, "sh", "-c", script).Exits(exitOverran)
+}
+
 // writeSleep writes a script called sleep, and returns its path.
 func writeSleep(t *testing.T, text string) string {
 	t.Helper()
@@ -81,8 +88,9 @@ func writeSleep(t *testing.T, text string) string {
 	return path
 }
 
-// The guard looks for workers right after it has killed the sleeps, which lose their arguments as they exit.
-func TestASleepThatExitsIsNoWorker(t *testing.T) {
+// The guard looks for workers right after it has killed the sleeps, which lose their arguments as they exit. A script
+// called sleep has none either while it starts, and must not be killed.
+func TestASleepWithoutArgumentsIsNeitherAWorkerNorIdle(t *testing.T) {
 	t.Parallel()
 	sleep := exec.Command("sleep", "600")
 	need.Require(t, sleep.Start())
@@ -94,6 +102,9 @@ func TestASleepThatExitsIsNoWorker(t *testing.T) {
 	need.Require(t, err)
 	if listed.isWorker(entry) {
 		t.Error("a sleep that has exited since it was listed is a worker, want none")
+	}
+	if isIdleSleep(readProcView(), entry) {
+		t.Error("a sleep without arguments would be killed early, want it spared")
 	}
 }
 
