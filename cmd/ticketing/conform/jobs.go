@@ -282,8 +282,8 @@ var jobCases = []Case{
 		},
 	},
 	{
-		Name: "a keep in the last second of MAX_HOLD releases the key",
-		Rule: "client-rules.md §5.4",
+		Name: "a keep in the last second of MAX_HOLD releases the key, as a keep of 0 s",
+		Rule: "client-rules.md §5.4, §13.3",
 		Why:  "No extension is possible, and the lease would lock the key for much longer than the keep time.",
 		run: func(r *run) {
 			j := r.newJob(formHold)
@@ -292,6 +292,7 @@ var jobCases = []Case{
 			j.step(request{Step: stepSleep, Wait: new(seconds(2.2))})
 			j.end(stepReturn, done)
 			j.awaitFree("k")
+			j.wantOneRelease(true)
 		},
 	},
 }

@@ -96,20 +96,6 @@ var scheduledCases = []Case{
 		},
 	},
 	{
-		Name: "a success in the last second of MAX_HOLD sends a keep of 0 s",
-		Rule: "client-rules.md §13.3",
-		Why:  "MAX_HOLD refuses any longer keep, and a release would mark the run as unfinished.",
-		run: func(r *run) {
-			j := r.newJob(formHold)
-			j.server.MaxHold(3 * time.Second)
-			j.begin(request{Keep: 3, Wait: new(seconds)}, 250)
-			j.step(request{Step: stepSleep, Wait: new(seconds(2.2))})
-			j.end(stepReturn, done)
-			j.awaitFree("k")
-			j.wantOneRelease(true)
-		},
-	},
-	{
 		Name: "a keep outlasts an outage within the lease, and asks only for what is left of the keep time",
 		Rule: "client-rules.md §13.3",
 		Why:  "A waiting host would run the finished job again. A keep that ends late can make the next run skip.",
@@ -205,7 +191,7 @@ func (r *run) wantJobFlags(f form, q request, want bool) {
 	j.end(stepReturn, done)
 	for _, frame := range j.server.Frames() {
 		if (frame.Op == codec.OpAcquire || frame.Renew) && frame.Job != want {
-			r.fail("%v with %+v: the flag job of a request %c is %v, want %v", f, q, rune(frame.Op), frame.Job, want)
+			r.fail("%v: the flag job of a request %c with the limit %d is %v, want %v", f, rune(frame.Op), frame.Limit, frame.Job, want)
 		}
 	}
 }
