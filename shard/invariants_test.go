@@ -104,7 +104,7 @@ func checkEntry(f failer, s *Shard, i uint32, inHeap map[expiry]bool) {
 	if e.kind == sharedKey {
 		var slotHolders uint16
 		for _, h := range s.holdsOf(i, e) {
-			if s.readExtra(h).mayHaveSlot {
+			if s.readExtra(h).mayHaveSlot() {
 				slotHolders++
 			}
 		}

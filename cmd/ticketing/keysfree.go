@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -81,6 +82,11 @@ func (c *freeKeyCmd) writeFreed(out io.Writer, held *api.Key, freed *api.Freed, 
 	case held.Waiters > 0:
 		next = "the next waiter gets it"
 	}
+	if held.Slot != nil {
+		what = slotText(held) + " of " + label(held)
+	} else if held.PossibleSlot != nil {
+		what += " (" + slotText(held) + ")"
+	}
 	result := what + " is free: " + next
 	if wasPaused || freed.InPause != nil {
 		result = "freed " + what
@@ -126,17 +132,17 @@ func nothingFreed(why string, paused bool) error {
 // holdToFree returns the hold of k that has the token, or for token 0 its only hold. sharedHolds lists the
 // holders of a semaphore or read lock.
 func holdToFree(k *api.Key, sharedHolds []api.Key, token uint64) (*api.Key, error) {
-	index := slices.IndexFunc(sharedHolds, func(s api.Key) bool { return s.Token == token })
+	index := slices.IndexFunc(sharedHolds, func(s api.Key) bool { return s.Token == cmp.Or(token, k.Token) })
 	switch {
 	case k.Reserved:
 		return nil, fmt.Errorf("%s is reserved by %s, which waits for another key of the set %s; free that one",
 			label(k), holderName(k.Name, k.Holder), oneLine(strings.Join(k.Set, " ")))
 	case token == 0 && k.Holders > 1:
 		return nil, fmt.Errorf("%s has %d holders; add the token of one, which `ticketing keys KEY` lists, or use --all", label(k), k.Holders)
-	case token == 0 || token == k.Token:
-		return k, nil
 	case index >= 0:
 		return &sharedHolds[index], nil
+	case token == 0 || token == k.Token:
+		return k, nil
 	case k.Holders > 1: // the list may be incomplete, so the server decides
 		return &api.Key{Label: k.Label, Token: token, Holders: k.Holders}, nil
 	}

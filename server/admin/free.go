@@ -29,7 +29,7 @@ func (s *Server) handleFree(w http.ResponseWriter, r *http.Request) {
 	ctx, cancel := context.WithTimeout(r.Context(), changeTimeout)
 	defer cancel()
 	var lock loop.Lock
-	holders, _ := s.source.Holders(ctx, body.Key, maxQueue) // Free reports any error
+	holders, _ := s.source.Holders(ctx, body.Key, maxShares) // Free reports any error
 	if i := slices.IndexFunc(holders, func(h loop.Lock) bool { return h.Token == body.Token }); i >= 0 {
 		lock = holders[i]
 	}
@@ -38,7 +38,7 @@ func (s *Server) handleFree(w http.ResponseWriter, r *http.Request) {
 	if c := s.client(lock.Connection); c != nil {
 		holder = c.Address
 	}
-	s.withError(err).Warn("operator request to free a key", "key", escapeLabel(body.Key), "holder", holder, "freed", freed,
+	withSlot(s.withError(err), &lock).Warn("operator request to free a key", "key", escapeLabel(body.Key), "holder", holder, "freed", freed,
 		"from", r.RemoteAddr, "name", escapeLabel(lock.Name), "user", lock.User, "set", escapeLabel(strings.Join(lock.Set, " ")))
 	if err == nil && !freed {
 		err = errors.New("nothing was freed: " + s.whyNotFreed(ctx, &body))

@@ -319,8 +319,9 @@ func TestBlockedKeys(t *testing.T) {
 	}
 }
 
-func (f *fakeSource) Holders(_ context.Context, key string, _ int) ([]loop.Lock, error) {
-	return slices.DeleteFunc(slices.Clone(f.locks), func(l loop.Lock) bool { return string(l.Key) != key }), nil
+func (f *fakeSource) Holders(_ context.Context, key string, limit int) ([]loop.Lock, error) {
+	holders := slices.DeleteFunc(slices.Clone(f.locks), func(l loop.Lock) bool { return string(l.Key) != key })
+	return holders[:min(limit, len(holders))], nil
 }
 
 func TestSharedKeyIsOneSeries(t *testing.T) {

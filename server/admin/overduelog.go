@@ -38,7 +38,7 @@ func (l *overdueLog) add(hold *loop.Lock) {
 	}
 	l.lines++
 	l.loggedGroups[group.Prefix] = true
-	l.server.log.Warn("a hold is overdue",
+	withSlot(l.server.log, hold).Warn("a hold is overdue",
 		"key", escapeLabel(string(hold.Key)), "holder", l.server.holderLabel(hold), "held", l.now.Sub(hold.Granted).Round(time.Second).String(),
 		"group", escapeLabel(group.Prefix), "overdue_after", group.OverdueAfter.String())
 }

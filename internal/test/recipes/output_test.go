@@ -63,6 +63,19 @@ func TestOutputOfKeysAndHistory(t *testing.T) {
 	manual.Compare(t, free.output, printed)
 }
 
+func TestOutputOfAPool(t *testing.T) {
+	t.Parallel()
+	pool := examples(t, "operating/stuck-lock.md", "Free one slot of a pool")
+	keys, free := pool[0], pool[1]
+	s := servertest.Start(t, "FIRST_TOKEN=254137670966874")
+	for _, name := range []string{"train-a", "train-b", "train-c"} {
+		servertest.StartJob(t, shell(s, "exec ticketing lock gpu --slots=4 --name="+name+" -- sh -c 'echo held; exec sleep 600'")).AwaitStdout(0, "held")
+	}
+	keys.await(t, s)
+	printed, _ := servertest.StartJob(t, shell(s, free.command)).Exits(0)
+	manual.Compare(t, free.output, printed)
+}
+
 func TestOutputOfAJobsHistory(t *testing.T) {
 	t.Parallel()
 	s := servertest.Start(t, "MAX_HOLD=24h", "KEY_GROUPS=nightly-report=45m")
