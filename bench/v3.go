@@ -82,7 +82,7 @@ func translateV3(frame *codec.V3Reply) reply {
 	case codec.OpReleaseSet:
 		r.Op = codec.OpReleased
 	case codec.OpMoved, codec.OpLeader:
-		r.Text = fmt.Append(nil, "slot ", frame.Slot) // here, the leader's index in the address list
+		r.Text = fmt.Append(nil, "protocol 3 slot ", frame.Slot) // the leader's index in the address list
 	case codec.OpError:
 		r.Text = fmt.Append(nil, "code ", frame.Code)
 		if frame.Code == v3BadKey {

@@ -23,7 +23,7 @@ func (n *Node) updateAgreement(peers *peerTable, v *view) {
 	if now := peers.duplicateSlots(v); !slices.Equal(now, t.duplicates) {
 		t.duplicates = now
 		if len(now) > 0 {
-			n.log.Warn("duplicate slots: if clients use protocol 3, give each node its own V3_SLOT", "duplicates", strings.Join(now, "; "))
+			n.log.Warn("duplicate protocol 3 slots: if clients use that protocol, give each node its own V3_SLOT", "duplicates", strings.Join(now, "; "))
 		}
 	}
 	unfit := slices.DeleteFunc(slices.Clone(v.Voters), func(id uint64) bool { return peers.whyUnfit(v, id) == "" })

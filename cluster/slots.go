@@ -112,7 +112,7 @@ func (t *peerTable) duplicateSlots(v *view) (all []string) {
 	}
 	for slot, claimed := range names {
 		if len(claimed) > 1 {
-			all = append(all, fmt.Sprintf("%s have slot %d", strings.Join(claimed, " and "), slot))
+			all = append(all, fmt.Sprintf("%s have protocol 3 slot %d", strings.Join(claimed, " and "), slot))
 		}
 	}
 	return all
