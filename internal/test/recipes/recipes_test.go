@@ -63,7 +63,7 @@ func script(name string) func(context.Context, ...string) error {
 
 var report, migrate, handle = script("./report"), script("./migrate"), script("./handle")
 var callPartner, transfer, edit = script("./call-partner"), script("./transfer"), script("./edit")
-var train = script("./train")
+var train, check, job = script("./train"), script("./check"), script("./job")
 `
 
 // Each recipe does what it says when it is run exactly as it is printed, against the
@@ -131,8 +131,16 @@ func testRecipes(t *testing.T, way string) {
 			if got := len(regexp.MustCompile("(?m)^begin gpu-[0-3]$").FindAllString(k.log(), -1)); got != 12 {
 				t.Errorf("%d jobs have had a GPU of their own, want 12:\n%s", got, k.log())
 			}
+			if way == "shell" {
+				k.program("train", "#!/bin/sh\ntrap 'exit 7' TERM\necho training >> log\nwhile :; do sleep 0.1; done\n")
+				stopped := servertest.StartJob(t, exec.Command("sh", "-c", "cd "+k.dir+" && exec "+k.shell[0]))
+				k.await("training", 1)
+				stopped.Signal(syscall.SIGTERM)
+				stopped.Exits(7) // without exec, the code is that of the shell
+			}
 		},
-		"Rate limit": func(t *testing.T, k *kitchen) { k.limitsFailingCalls() },
+		"A broken item in a pool": func(t *testing.T, k *kitchen) { k.passesABrokenItem() },
+		"Rate limit":              func(t *testing.T, k *kitchen) { k.limitsFailingCalls() },
 		"Read-write lock": func(t *testing.T, k *kitchen) {
 			k.program("report", "#!/bin/sh\necho begin >> log\nuntil [ $(grep -c begin log) = 3 ]; do sleep 0.1; done\n"+
 				"ticketing lock catalog --wait=0s -- true\necho \"writer: $?\" >> log\n")
@@ -287,9 +295,10 @@ func newKitchen(t *testing.T, r *recipe, way string) *kitchen {
 		servertest.Until(func() bool { return os.RemoveAll(dir) == nil })
 	})
 	k := &kitchen{t, r, way, dir}
-	for _, name := range []string{"report", "migrate", "scheduler", "call-partner", "transfer", "edit", "handle", "deploy", "train"} {
+	for _, name := range []string{"report", "migrate", "scheduler", "call-partner", "transfer", "edit", "handle", "deploy", "train", "job"} {
 		k.program(name, work)
 	}
+	k.program("check", "#!/bin/sh\n[ ! -e broken-$1 ] || { echo \"broken $1\" >> log; exit 1; }\n")
 	k.program("start", "#!/bin/sh\necho started >> log\n")
 	writeFile(t, k.dir+"/log", "")
 	k.lasts("0.3")
