@@ -317,17 +317,38 @@ func TestAGrantThatWaitsIsReleasedIfItsConnectionBreaks(t *testing.T) {
 	})
 }
 
-func TestAProbeStaysBehindTheGrantThatWaits(t *testing.T) {
+// The client counts its lease from that probe (client rules §2.11), so the lease must start later.
+func TestAProbePassesTheGrantThatWaits(t *testing.T) {
 	onRawClients(t, func(w *world, dial func() *rawClient) {
-		holder, next := dial(), dial()
+		holder, next, last := dial(), dial(), dial()
 		token := holder.store("k")
+		next.queue("k", 2)
+		last.queue("k", 30)
+		w.leastSync.Store(int64(slowWrite))
+		holder.release("k", token)
+		time.Sleep(slowWrite - 100*ms)
+		probed := next.release("k", 0)
+		next.awaitAfter(codec.OpNotHeld, probed, 0)
+		next.await(codec.OpGranted)
+		last.awaitAfter(codec.OpGranted, probed, 100*ms+2*sec)
+	})
+}
+
+// Its token would reach one client as the key goes to another.
+func TestAGrantThatHasEndedDoesNotLeave(t *testing.T) {
+	onRawClients(t, func(w *world, dial func() *rawClient) {
+		holder, freed, next := dial(), dial(), dial()
+		token := holder.store("k")
+		freed.queue("k", 30)
 		next.queue("k", 30)
 		w.leastSync.Store(int64(slowWrite))
 		holder.release("k", token)
 		time.Sleep(sec)
-		next.release("k", 0)
+		if ok, err := w.leader().srv.Free(context.Background(), "k", token+1); !ok {
+			w.wrong("the script has missed its case: the grant is not freed: %v", err)
+		}
+		freed.await(codec.OpBusy)
 		next.await(codec.OpGranted)
-		next.await(codec.OpNotHeld)
 	})
 }
 
