@@ -114,7 +114,7 @@ func (w *world) crashAfterHandover(old, next holdKind, write time.Duration, end 
 	}
 }
 
-// rawClient speaks protocol 1 alone, so that no rule of a library hides when a reply leaves.
+// rawClient sends frames itself, so that no rule of a library hides when a reply leaves.
 type rawClient struct {
 	w *world
 	net.Conn
@@ -152,8 +152,11 @@ func (c *rawClient) queue(key string, leaseSeconds uint8) {
 func (c *rawClient) await(op codec.Op) uint64 {
 	must(c.SetReadDeadline(time.Now().Add(300 * sec)))
 	for {
-		var r codec.Reply
-		size, err := codec.ParseReply(c.input, &r)
+		var r codec.Reply2
+		size, err := codec.ParseReply(c.input, &r.Reply)
+		if err != nil {
+			size, err = codec.ParseReply2(c.input, &r)
+		}
 		must(err)
 		if size > 0 {
 			c.input = c.input[size:]
@@ -352,28 +355,54 @@ func TestAGrantThatHasEndedDoesNotLeave(t *testing.T) {
 	})
 }
 
-// More grants wait on the connection than it may have requests in flight.
-func TestNoOtherGrantWaitsForAStoredPredecessor(t *testing.T) {
-	onRawClients(t, func(w *world, dial func() *rawClient) {
-		const stored = 300
-		holders, c := []*rawClient{dial(), dial()}, dial()
-		var tokens []uint64
-		for i := range stored {
-			tokens = append(tokens, holders[0].store(fmt.Sprint(i)))
-			c.send(codec.AppendAcquire(nil, 1, 200, 30, fmt.Sprint(i)))
+// More grants wait on the connection than it may have requests in flight, and so many probes or cancels follow them.
+func TestNoOtherRequestWaitsForAStoredPredecessor(t *testing.T) {
+	followers := map[string]func(key string) []byte{
+		"probes":  func(key string) []byte { return codec.AppendRelease(nil, 0, key) },
+		"cancels": func(key string) []byte { return codec.AppendCancel(nil, 1, key) },
+	}
+	for acquires, wait := range map[string]uint8{"waiters": 200, "try-locks": 0} {
+		for name, follower := range followers {
+			t.Run(acquires+" and "+name, func(t *testing.T) {
+				onRawClients(t, func(w *world, dial func() *rawClient) { w.passWaitingGrants(dial, wait, follower) })
+			})
 		}
-		ordinary := dial()
-		token := ordinary.take("ordinary")
-		c.queue("ordinary", 30)
-		w.leastSync.Store(int64(slowWrite))
-		for i, token := range tokens {
-			holders[i%2].release(fmt.Sprint(i), token)
+	}
+}
+
+func (w *world) passWaitingGrants(dial func() *rawClient, wait uint8, follower func(key string) []byte) {
+	holders, ordinary, c := []*rawClient{dial(), dial()}, dial(), dial()
+	c.send(codec.AppendHello(nil, [16]byte{1}, "c"))
+	c.await(codec.OpWelcome)
+	tokens := make([]uint64, 300)
+	for i := range tokens {
+		tokens[i] = holders[0].store(fmt.Sprint(i))
+	}
+	token := ordinary.take("ordinary")
+	c.queue("ordinary", 30)
+	w.leastSync.Store(int64(slowWrite))
+	steps := []func(i int, key string){
+		func(i int, key string) { holders[i%2].release(key, tokens[i]) },
+		func(_ int, key string) { c.send(codec.AppendAcquire(nil, 1, wait, 30, key)) },
+		func(_ int, key string) { c.send(follower(key)) },
+	}
+	if wait > 0 {
+		steps[0], steps[1] = steps[1], steps[0]
+	}
+	for _, step := range steps {
+		for i := range tokens {
+			step(i, fmt.Sprint(i))
 		}
 		time.Sleep(100 * ms)
-		c.awaitAfter(codec.OpGranted, ordinary.release("ordinary", token), 0)
-		c.send(codec.AppendAcquire(nil, 1, 0, 30, "free"))
-		c.awaitAfter(codec.OpGranted, time.Now(), 0)
-	})
+	}
+	if isProbe := codec.Op(follower("k")[0]) == codec.OpRelease; isProbe {
+		for range tokens {
+			c.await(codec.OpNotHeld)
+		}
+	}
+	c.awaitAfter(codec.OpGranted, ordinary.release("ordinary", token), 0)
+	c.send(codec.AppendAcquire(nil, 1, 0, 30, "free"))
+	c.awaitAfter(codec.OpGranted, time.Now(), 0)
 }
 
 // No client knows the token of a grant that has not left, so its hold would block the key for nothing.
