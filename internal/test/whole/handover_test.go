@@ -142,6 +142,13 @@ func (c *rawClient) send(frame []byte) {
 	must(err)
 }
 
+// hello asks for the protocol extensions.
+func (c *rawClient) hello() *rawClient {
+	c.send(codec.AppendHello(nil, [codec.ClientIDSize]byte{1}, "raw"))
+	c.await(codec.OpWelcome)
+	return c
+}
+
 // queue sends an acquire with a long wait, and lets it arrive.
 func (c *rawClient) queue(key string, leaseSeconds uint8) {
 	c.send(codec.AppendAcquire(nil, 1, 200, leaseSeconds, key))
@@ -371,9 +378,7 @@ func TestNoOtherRequestWaitsForAStoredPredecessor(t *testing.T) {
 }
 
 func (w *world) passWaitingGrants(dial func() *rawClient, wait uint8, follower func(key string) []byte) {
-	holders, ordinary, c := []*rawClient{dial(), dial()}, dial(), dial()
-	c.send(codec.AppendHello(nil, [16]byte{1}, "c"))
-	c.await(codec.OpWelcome)
+	holders, ordinary, c := []*rawClient{dial(), dial()}, dial(), dial().hello()
 	tokens := make([]uint64, 300)
 	for i := range tokens {
 		tokens[i] = holders[0].store(fmt.Sprint(i))
@@ -432,14 +437,93 @@ func TestAKillRestoresNoGrantThatWaits(t *testing.T) {
 	}
 }
 
-// Hold renews at once if its grant is late, and stops no work before nine tenths of the lease.
-func TestHoldSurvivesALateGrant(t *testing.T) {
-	run(t, 1, singleNode, func(w *world) {
-		ticket := w.newCaller("a", otherUser).store(holdKinds[0], longestKeep)
-		succeeds := w.newCaller("b", otherUser).begin("own/k", 20*sec, client.Lease(5*sec))
-		w.leastSync.Store(int64(slowWrite))
-		must(ticket.Release(context.Background()))
-		succeeds()
+// A waiter counts its lease from its last probe, and a try-lock from its request.
+func TestAShortLeaseOrWaitSurvivesASlowPredecessor(t *testing.T) {
+	callers := map[string]func(w *world, keys []string, lease, wait time.Duration) error{
+		"Hold": func(w *world, keys []string, lease, wait time.Duration) error {
+			return w.newCaller("b", otherUser).HoldSet(context.Background(), keys, func(held context.Context, _ *client.Ticket) error {
+				time.Sleep(2 * lease)
+				return held.Err()
+			}, client.Lease(lease), client.Wait(wait))
+		},
+		"Acquire": func(w *world, keys []string, lease, wait time.Duration) error {
+			_, err := w.newCaller("b", otherUser).AcquireSet(context.Background(), keys, lease/3, client.Lease(lease), client.Wait(wait))
+			return err
+		},
+		"HTTP": func(w *world, keys []string, lease, wait time.Duration) error {
+			asked := time.Now()
+			r, err := w.members[0].post(context.Background(), otherUser, "acquire", request{Keys: keys, Lease: int(lease / sec), Wait: int(wait / sec)})
+			if left := r.valid() - time.Since(asked); err == nil && left < lease/3 {
+				return fmt.Errorf("%v is left of the lease, want about half or more", left)
+			}
+			return err
+		},
+	}
+	m := singleNode
+	m.http = true
+	for name, call := range callers {
+		for _, keys := range [][]string{{"own/k"}, {"own/a", "own/k"}} {
+			for _, lease := range []time.Duration{sec, 5 * sec} {
+				for _, wait := range []time.Duration{0, 2 * sec, 30 * sec} {
+					t.Run(fmt.Sprintf("%s of %v with a lease of %v and a wait of %v", name, keys, lease, wait), func(t *testing.T) {
+						run(t, 1, m, func(w *world) {
+							ticket := w.newCaller("a", otherUser).store(holdKinds[0], longestKeep)
+							w.leastSync.Store(int64(6 * sec))
+							go func() { _ = ticket.Release(context.Background()) }()
+							time.Sleep(100 * ms)
+							if err := call(w, keys, lease, wait); err != nil {
+								w.wrong("%v", err)
+							}
+						})
+					})
+				}
+			}
+		}
+	}
+}
+
+func TestAGrantLeavesBeforeItsClientGivesUp(t *testing.T) {
+	for name, c := range map[string]struct {
+		lease        uint8
+		wait, queued time.Duration // queued is the part of the wait before the release
+		want         time.Duration // after the release
+	}{
+		"a try-lock with a short lease": {lease: 4, want: 2 * sec},
+		"a try-lock with a longer one":  {lease: 7, want: slowWrite},
+		"a short wait":                  {lease: 1, wait: 2 * sec, want: 1500 * ms},
+		"a longer wait":                 {lease: 1, wait: 5 * sec, want: slowWrite},
+		"the end of a wait":             {lease: 1, wait: 10 * sec, queued: 8 * sec, want: 1500 * ms},
+		"the middle of a wait":          {lease: 1, wait: 10 * sec, queued: 5 * sec, want: slowWrite},
+	} {
+		for _, keys := range []string{"k", "a k"} {
+			t.Run(name+"/"+keys, func(t *testing.T) {
+				onRawClients(t, func(w *world, dial func() *rawClient) {
+					holder, next := dial(), dial().hello()
+					token := holder.store("k")
+					w.leastSync.Store(int64(slowWrite))
+					acquire := codec.AppendAcquireWith(nil, 1, uint32(c.wait/sec), c.lease, 1, keys)
+					time.AfterFunc(20*ms, func() { next.send(acquire) })
+					time.Sleep(c.queued)
+					next.awaitAfter(codec.OpGranted, holder.release("k", token), c.want)
+				})
+			})
+		}
+	}
+}
+
+// Only its limit's timer may let a grant leave early, and not the report of an earlier write.
+func TestAGrantNearItsDeadlineWaitsForAFastDisk(t *testing.T) {
+	onRawClients(t, func(w *world, dial func() *rawClient) {
+		const write = 100 * ms
+		holder, next := dial(), dial()
+		other, token := holder.store("other"), holder.store("k")
+		w.leastSync.Store(int64(write))
+		next.send(codec.AppendAcquire(nil, 1, 1, 30, "k"))
+		time.Sleep(700 * ms)
+		begun := holder.release("other", other)
+		time.Sleep(10 * ms)
+		holder.release("k", token)
+		next.awaitAfter(codec.OpGranted, begun, 2*write)
 	})
 }
 
