@@ -22,6 +22,7 @@ var doubtCases = []Case{
 				j.begin(request{Keys: oneKeyAndASet[i], Wait: new(seconds(1 - i))}, 250)
 				j.checkTicket()
 				j.wantAskedAgain(int(lease/time.Second) + 1)
+				j.wantShortFirstLease()
 				j.end(stepReturn, done)
 				if len(j.sentOf(stepKeep)) == 0 {
 					r.fail("the run that has taken over was not kept")
@@ -92,6 +93,39 @@ var doubtCases = []Case{
 			}
 		},
 	},
+	{
+		Name: "a doubt survives a short outage, as a try-lock does",
+		Rule: "client-rules.md §13.4",
+		Why:  "A failover that outlasts the current second would fail the one caller that takes over.",
+		run: func(r *run) {
+			for _, losesAttempt := range []bool{false, true} {
+				j := r.newJob(formTryKeep)
+				j.server.HoldDeadJob("k", 3*time.Second)
+				j.begin(request{Wait: new(seconds)}, 30)
+				r.until("the caller asks again", func() bool { return j.server.Waiting("k") == 1 })
+				j.failFor(2500*time.Millisecond, otherRequests)
+				if losesAttempt {
+					j.server.cutAll()
+				}
+				j.queue(request{Step: stepReturn})
+				if rep := j.report(defaultTimeout); rep.Result != done {
+					r.failSlow("%s ends with %q (%s), want %s", j.what, rep.Result, rep.Message, done)
+				}
+			}
+		},
+	},
+}
+
+// wantShortFirstLease requires that a job with a long lease has waited for a short one, and has marked its extension (§8.5).
+func (j *job) wantShortFirstLease() {
+	for _, f := range j.server.Frames() {
+		if f.Again && f.Lease != 30 {
+			j.r.fail("a repeated acquire asks for a lease of %d s, want 30", f.Lease)
+		}
+	}
+	if renewals := j.sentOf(renewal); len(renewals) == 0 || !renewals[0].Job {
+		j.r.fail("the renewals before the work are %+v, want one with the flag job", renewals)
+	}
 }
 
 // wantAskedAgain requires that up to most acquires have followed the first, each with the flag again and a wait of a second.

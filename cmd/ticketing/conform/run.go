@@ -61,6 +61,7 @@ func Cases() []Case {
 		shortWaitCases,
 		scheduledCases,
 		doubtCases,
+		successCases,
 	)
 	for i := range all {
 		all[i].Number = i + 1

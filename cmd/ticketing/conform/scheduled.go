@@ -204,16 +204,22 @@ func (r *run) outlastKeep(keys []string, lease seconds) *job {
 	return j
 }
 
-// failFor answers requests of these kinds as a cluster without a leader does, for d from now. It returns when that ends.
-func (j *job) failFor(d time.Duration, kinds ...string) (end time.Time) {
+// outage returns an order that answers as a cluster without a leader does, for d from now, and when that ends.
+func outage(d time.Duration) (_ scripted.Order, end time.Time) {
 	end = time.Now().Add(d)
+	return scripted.Choose(func(f scripted.Frame) scripted.Order {
+		if f.At.Before(end) {
+			return scripted.Error(codec.ReasonNoLeader.String())
+		}
+		return scripted.Honest()
+	}), end
+}
+
+// failFor begins an outage for requests of these kinds. It returns when that ends.
+func (j *job) failFor(d time.Duration, kinds ...string) time.Time {
+	order, end := outage(d)
 	for _, kind := range kinds {
-		j.setAnswers(kind, scripted.Choose(func(f scripted.Frame) scripted.Order {
-			if f.At.Before(end) {
-				return scripted.Error(codec.ReasonNoLeader.String())
-			}
-			return scripted.Honest()
-		}))
+		j.setAnswers(kind, order)
 	}
 	return end
 }
