@@ -101,11 +101,11 @@ python)
 	dns=$!
 	run hold python -W error -m unittest tests.test_hold tests.test_jobs & # they wait most of the time
 	hold=$!
-	run shortages python -W error -m unittest tests.test_shortages tests.test_logging & # so do these
+	run shortages python -W error -m unittest tests.test_shortages tests.test_logging tests.test_scheduled & # so do these
 	shortages=$!
 	run twine twine check --strict "$temporary"/dist/*
 	# shellcheck disable=SC2010,SC2046 # the names are plain
-	run tests python -W error -m unittest $(ls tests/test_*.py | grep -v -e test_hold -e test_jobs -e test_shortages -e test_logging)
+	run tests python -W error -m unittest $(ls tests/test_*.py | grep -v -e test_hold -e test_jobs -e test_shortages -e test_logging -e test_scheduled)
 	wait $asyncio
 	wait $threads
 	wait $failover
