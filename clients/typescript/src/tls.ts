@@ -34,7 +34,8 @@ export class Tls {
 
   constructor(tls: ClientOptions["tls"]) {
     if (typeof tls === "function") this.#source = new Source(NAME, "certificate", tls, (given) => this.store(given));
-    else if (tls) this.#latest = this.#fallback = readTls(typeof tls === "object" ? tls : {});
+    else if (tls === true || isOptions(tls)) this.#latest = this.#fallback = readTls(tls === true ? {} : tls);
+    else if (tls !== undefined && tls !== false) throw wrongTypeError(tls);
   }
 
   /** Call the function, and wait briefly for it. Return undefined if there is none. */
@@ -62,7 +63,7 @@ export class Tls {
   }
 
   private store(given: ConnectionOptions): void {
-    if (!given || typeof given !== "object") throw new TypeError(`${NAME} must return options of node:tls`);
+    if (!isOptions(given)) throw new TypeError(`${NAME} must return options of node:tls`);
     const { cert, key, pfx, passphrase, secureContext } = given;
     const identity = { cert: readPem(cert), key: readPem(key), pfx, passphrase, secureContext };
     const last = this.#identity;
@@ -77,6 +78,20 @@ export class Tls {
     this.#fallback = this.#accepted;
     this.#refusedLatest.clear();
   }
+}
+
+/** Other objects, such as a Buffer, a URL or a SecureContext, have none of the options, and would mean the public CAs. */
+function isOptions(value: unknown): value is ConnectionOptions {
+  return Object.prototype.toString.call(value) === "[object Object]" && !("context" in (value as object));
+}
+
+/** The message names only the type, because the value may be a private key. */
+function wrongTypeError(tls: unknown): TypeError {
+  const type = tls === null ? "null" : typeof tls === "object" ? tls.constructor?.name : typeof tls;
+  return new TypeError(
+    `tls has the type ${type}, must be a boolean, options of node:tls, or a function that returns them; ` +
+      "for a CA file, give { ca: readFileSync(path) }",
+  );
 }
 
 /** Throw for what Node.js would take without an error: an empty file, or a certificate that is not valid now. */

@@ -7,6 +7,7 @@ import { join } from "node:path";
 import { after, test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { type ConnectionOptions, createSecureContext } from "node:tls";
+import { pathToFileURL } from "node:url";
 import { inspect } from "node:util";
 
 import { Client, HandshakeError } from "../src/index.js";
@@ -37,6 +38,31 @@ test("a plain or an async function gives the certificate, and printing the clien
     await using client = new Client(server.address, { tls });
     await use(client);
     assert.doesNotMatch(inspect(client, { depth: null, showHidden: true }), /PRIVATE/);
+  }
+});
+
+test("a tls of another type is refused, and the error does not show it", () => {
+  const { ca, key } = files("a");
+  const secureContext = createSecureContext({ ca });
+  const wrong = ["", 0, 1, null, "false", join(dir, "clients-ca.crt"), key, Buffer.from(String(ca)), [ca]];
+  for (const tls of [...wrong, pathToFileURL(dir), secureContext, Promise.resolve({ ca })]) {
+    const create = () => new Client(server.address, { tls: tls as never });
+    assert.throws(
+      create,
+      { name: "TypeError", message: /^tls has the type \w+, must be a boolean, options/ },
+      inspect(tls),
+    );
+  }
+  for (const result of [Buffer.from(String(ca)), secureContext]) {
+    assert.throws(() => new Client(server.address, { tls: () => result as never }), /must return options of node:tls/);
+  }
+});
+
+test("every tls that the types allow is accepted, and only false and undefined mean plaintext", () => {
+  for (const tls of [false, undefined]) assert.equal(new Tls(tls).pick("a:1"), undefined);
+  const inherited = Object.create({ servername: "s" }) as ConnectionOptions;
+  for (const tls of [true, {}, Object.create(null) as ConnectionOptions, inherited, files("a")]) {
+    assert.ok(new Tls(tls).pick("a:1")?.secureContext, inspect(tls));
   }
 });
 
