@@ -19,12 +19,16 @@ export const HELLO = "\xffTCKEXT1";
 export const HELLO_2 = "\xffTCKEXT2";
 /** Modes of a lease extension (X): set the expiry, and mark the work done; never shorten the lease. */
 export const [KEEP, RENEW] = [1, 2];
-/** Added to the mode of an extension whose hold has a slot. */
-export const HAS_SLOT = 4;
+/** Added to the mode of an extension: the hold has a slot; it is that of a scheduled job. */
+export const [HAS_SLOT, RENEWS_JOB] = [4, 8];
 /** Flags of an acquire (W): join a semaphore whose holders have other limits; get a slot. */
 export const [MIX_LIMITS, WANT_SLOT] = [1, 2];
+/** Further flags: the caller is a scheduled job; it asks again after a doubt. */
+export const [JOB, AGAIN] = [4, 8];
 /** Reasons in an F (refused) reply. */
-export const [CANNOT_STORE, ABOVE_MAX_HOLD, DENIED] = [1, 2, 3];
+export const [CANNOT_STORE, ABOVE_MAX_HOLD, DENIED, DOUBT] = [1, 2, 3, 4];
+/** The revisions from which a server has slots, and scheduled jobs. An older one closes the connection at their flags. */
+export const [SLOTS_REVISION, JOBS_REVISION] = [1, 2];
 /** The holder limit that means a read lock. */
 export const SHARED = 65535;
 
@@ -81,7 +85,7 @@ export function channelFrame(channel: number, generation: number): string {
 
 /**
  * Encode an acquire that may have a holder limit, a key set or a long wait. With `waitedMs`, a retry keeps its place in
- * the server's queue. `flags` is a sum of MIX_LIMITS and WANT_SLOT.
+ * the server's queue. `flags` is a sum of MIX_LIMITS, WANT_SLOT, JOB and AGAIN.
  */
 export function waitFrame(
   owner: string,
@@ -136,9 +140,9 @@ export function parseReply(data: string, start: number): Reply | undefined {
   return reply;
 }
 
-/** Return whether the text of the first hello's reply announces slots: `1+N`, with a revision N of at least 1. */
-export function announcesSlots(text: string): boolean {
-  return Number(/^1\+(\d+)$/.exec(text)?.[1]) >= 1;
+/** Return the revision N from the text of the first hello's reply, `1+N`, or 0 if that has none. */
+export function parseRevision(text: string): number {
+  return Number(/^1\+(\d+)$/.exec(text)?.[1] ?? 0);
 }
 
 /** Return whether the server requires a secret, and its nonce. */

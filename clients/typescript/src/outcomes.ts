@@ -30,12 +30,13 @@ export interface Completer {
   park(call: Call, until: number): void;
 }
 
-/** Handle A (granted), T (timeout), U (unavailable), V (unsupported) or B (busy). */
+/** Handle A (granted), T (timeout), U (unavailable), B (busy), or F for a doubt. */
 export function completeAcquire(core: Completer, call: Call, reply: codec.Reply): void {
   if (reply.op === "A") {
     call.token = reply.token;
     core.complete(call);
-  } else if (reply.op === "T") {
+  } else if (reply.op === "T" || reply.op === "F") {
+    call.doubted = reply.op === "F";
     core.complete(call, new WaitTimeoutError("timed out waiting for the lock: another program has the key"));
   } else if (reply.op === "U") {
     core.complete(
@@ -68,8 +69,10 @@ export function completeResendable(
     call.resent = true;
     call.parkedError = new IndeterminateError("an earlier extension is unanswered, and may still shorten the lease");
     core.park(call, now);
-  } else if (call.confirmed || (call.resent && now < call.expiry)) {
-    core.complete(call); // a resent release that gets N within the lease: an earlier copy probably succeeded (§3.2)
+  } else if (call.confirmed || (call.resent && call.keptUntil <= now && now < call.expiry)) {
+    // If a resent release gets N within the lease, an earlier copy has probably succeeded (§3.2). So has that of a
+    // scheduled job's keep, whose time has run out since (§13.3).
+    core.complete(call);
   } else {
     const again = call.resent ? ", or an earlier release did it, whose answer was lost" : "";
     core.complete(call, new NotHeldError(`the token does not hold the key: its lease has expired${again}`));
@@ -106,7 +109,10 @@ export function completeRefused(core: Completer, session: Connection, call: Call
 /** Handle an extension that was refused because it would exceed the server's MAX_HOLD. */
 function handleAboveMaxHold(core: Completer, session: Connection, call: Call, now: number): void {
   const shorter = call.seconds - 1 - Math.floor((now - call.sentAt) / SECOND); // expires up to a second earlier
-  if (now + call.seconds * SECOND <= call.maxExpiry) {
+  if (call.succeededLease && shorter <= 0) {
+    call.seconds = 0; // a keep of 0 s follows (§13.3)
+    core.requeue([call], now, false);
+  } else if (now + call.seconds * SECOND <= call.maxExpiry) {
     // The known MAX_HOLD allows this extension, so it was lowered.
     core.complete(call, new NoExtensionsError(`the server's MAX_HOLD is ${session.maxHold / SECOND} s now`));
   } else if (!call.renewedLease && shorter > 0) {

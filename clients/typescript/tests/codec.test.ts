@@ -32,9 +32,9 @@ test("greetings", () => {
   }
 });
 
-test("a revision of at least 1 announces slots", () => {
-  for (const text of ["1+1", "1+2", "1+10"]) assert.equal(codec.announcesSlots(text), true, text);
-  for (const text of ["1", "1+", "1+0", "1+x", "2=a+1"]) assert.equal(codec.announcesSlots(text), false, text);
+test("the reply to the first hello has a revision", () => {
+  for (const revision of [1, 2, 10]) assert.equal(codec.parseRevision(`1+${revision}`), revision);
+  for (const text of ["1", "1+", "1+0", "1+x", "2=a+1"]) assert.equal(codec.parseRevision(text), 0, text);
 });
 
 function encode(vector: Vector): string {

@@ -128,7 +128,7 @@ describe("outage", { concurrency: true, timeout: 120_000 }, () => {
   test("keep without an answer: the key is free when its lease ends", async () => {
     await using client = new Client(extending.address);
     await using other = new Client(extending.address);
-    const options = { leaseMs: 3000, keepMs: 5000, waitMs: 4000 };
+    const options = { leaseMs: 3000, keepMs: 5000, waitMs: 4000, limit: 1 }; // a scheduled job would not ask for MAX_HOLD
     const work = client.hold("kept-away", options, () => {
       client.maxHoldMs = () => Promise.reject(new UnavailableError("away"));
     });

@@ -8,7 +8,7 @@ import { newHello } from "../src/settings.js";
 export const newCore = (...addresses: string[]) => new Core(addresses, new Secrets(), false, newHello());
 
 /** Return the replies to both hellos. `maxHold` is in seconds. */
-export const welcome = (maxHold = 3600n) => `H${encodeToken(maxHold)}1\nH${encodeToken(maxHold)}2\n`;
+export const welcome = (maxHold = 3600n) => `H${encodeToken(maxHold)}1+2\nH${encodeToken(maxHold)}2\n`;
 
 /** Return the newest connection. It has sent its hellos, which are unanswered. */
 export function greet(core: Core, now: number): Session {
