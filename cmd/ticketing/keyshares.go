@@ -8,6 +8,8 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/dustin/go-humanize/english"
+
 	"ticketing.example/internal/api"
 	"ticketing.example/internal/base/printable"
 )
@@ -20,7 +22,7 @@ func writeShares(out io.Writer, exact *api.Keys) {
 	shares := slices.SortedStableFunc(slices.Values(exact.Shares), func(a, b api.Key) int { return cmp.Compare(slotRank(&a), slotRank(&b)) })
 	hasSlots := slotText(&shares[0]) != ""
 	if exact.FreeSlots != nil {
-		fmt.Fprintln(out, "free slots:", cmp.Or(formatRanges(exact.FreeSlots), "none"))
+		fmt.Fprintln(out, formatFreeSlots(exact.FreeSlots))
 	}
 	tableWithUsers(out, func(fullRow func(cells ...any)) {
 		row := func(slot string, cells ...any) {
@@ -55,8 +57,12 @@ func slotText(k *api.Key) string {
 	return ""
 }
 
-// formatRanges writes ascending numbers as in "0, 2-5, 7".
-func formatRanges(numbers []int) string {
+// formatFreeSlots writes ascending numbers as in "6 free slots: 0, 2-5, 7". Without the count, a single number would pass for it.
+func formatFreeSlots(numbers []int) string {
+	if len(numbers) == 0 {
+		return "no free slot"
+	}
+	count := english.Plural(len(numbers), "free slot", "")
 	var ranges []string
 	for len(numbers) > 0 {
 		length := 1
@@ -70,5 +76,5 @@ func formatRanges(numbers []int) string {
 		ranges = append(ranges, text)
 		numbers = numbers[length:]
 	}
-	return strings.Join(ranges, ", ")
+	return count + ": " + strings.Join(ranges, ", ")
 }

@@ -8,9 +8,11 @@ import (
 	"ticketing.example/internal/test/manual"
 )
 
-func TestFormatRanges(t *testing.T) {
-	for want, numbers := range map[string][]int{"": {}, "0": {0}, "0-1": {0, 1}, "0, 2-5, 7": {0, 2, 3, 4, 5, 7}, "1, 1022-1023": {1, 1022, 1023}} {
-		if got := formatRanges(numbers); got != want {
+func TestFormatFreeSlots(t *testing.T) {
+	for want, numbers := range map[string][]int{
+		"no free slot": {}, "1 free slot: 3": {3}, "2 free slots: 0-1": {0, 1}, "6 free slots: 0, 2-5, 7": {0, 2, 3, 4, 5, 7},
+	} {
+		if got := formatFreeSlots(numbers); got != want {
 			t.Errorf("%v is written as %q, want %q", numbers, got, want)
 		}
 	}

@@ -50,7 +50,7 @@ func TestEveryViewNamesTheSlot(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "history")
 	s := servertest.Start(t, "LOOPS=2", "HISTORY_LOG="+file)
 	tokens := takeSlots(t, newNamedClient(t, "job", s.Client), 4)
-	awaitCommandOutput(t, s, "keys gpu", `^gpu is held by job at \S+ \[slot \d\] and 3 more \[limit 4\]\nfree slots: none\n`+slotRows(tokens, ""))
+	awaitCommandOutput(t, s, "keys gpu", `^gpu is held by job at \S+ \[slot \d\] and 3 more \[limit 4\]\nno free slot\n`+slotRows(tokens, ""))
 	awaitCommandOutput(t, s, "keys gpu --json", fmt.Sprintf(`"token": "%d",[^}]*}[^}]*"slot": 2\n`, tokens[2]))
 	awaitCommandOutput(t, s, "keys", `\ngpu .* job at \S+ \[slot \d\] and 3 more \[limit 4\] `)
 	awaitCommandOutput(t, s, "keys free gpu --all", fmt.Sprintf(` \[slot 1\] \[limit 4\] +%d\n`, tokens[1]))
@@ -58,7 +58,7 @@ func TestEveryViewNamesTheSlot(t *testing.T) {
 	for _, slot := range []int{0, 2, 3} {
 		awaitCommandOutput(t, s, fmt.Sprint("keys free gpu ", tokens[slot]), fmt.Sprintf(`^slot %d of gpu is free: \d still held; it was held by job`, slot))
 	}
-	awaitCommandOutput(t, s, "keys gpu", `\nfree slots: 0, 2-3\n`)
+	awaitCommandOutput(t, s, "keys gpu", `\n3 free slots: 0, 2-3\n`)
 	awaitCommandOutput(t, s, "keys free gpu", `^slot 1 of gpu is free: no client waits for it`)
 	awaitCommandOutput(t, s, "history gpu", `freed +limit 4, slot 0 +job\n$`)
 	awaitCommandOutput(t, s, "history gpu --json", `"slot": 0\n`)
@@ -78,7 +78,7 @@ func TestTheLargestPoolIsListedWhole(t *testing.T) {
 	t.Parallel()
 	s := servertest.Start(t)
 	tokens := takeSlots(t, newNamedClient(t, "job", s.Client), codec.MaxSlots)
-	awaitCommandOutput(t, s, "keys gpu", `\nfree slots: none\n`+slotRows(tokens, ""))
+	awaitCommandOutput(t, s, "keys gpu", `\nno free slot\n`+slotRows(tokens, ""))
 }
 
 func TestRestoredSlotsAreInDoubtUntilTheirRenewal(t *testing.T) {
@@ -123,6 +123,6 @@ func wantDoubtAfter(t *testing.T, addrs []string, fault func() *servertest.Serve
 	renew("gpu", tokens[1], client.Slots(4))
 	awaitCommandOutput(t, s, "keys gpu", `\[limit 4\]\n\n.*\n.* slot 0  .*\n.* slot 1  .*\n.* slot 2`+doubt)
 	renew("gpu", tokens[2], client.Slots(4))
-	awaitCommandOutput(t, s, "keys gpu", `\nfree slots: 3\n`+slotRows(tokens[:3], ""))
+	awaitCommandOutput(t, s, "keys gpu", `\n1 free slot: 3\n`+slotRows(tokens[:3], ""))
 	awaitCommandOutput(t, s, "history gpu", `holding +limit 4, slot 2 `)
 }
