@@ -430,13 +430,12 @@ func (a textAddr) Network() string { return "tcp" }
 func (a textAddr) String() string  { return string(a) }
 
 func TestPageOfAClusterInABrowser(t *testing.T) {
-	path := chromium(t)
 	f := &fakeCluster{status: busyCluster()}
 	f.status.Members[1].Active = new(false)
 	f.status = withReports(f.status)
 	f.status.Members[0].Vitals.Closed = []string{"waiters"}
 	url, _ := listen(t, newClusterServer(t, f))
-	dom := browse(t, path, url, "--dump-dom")
+	dom := browse(t, url, "--dump-dom")
 	for what, pattern := range map[string]string{
 		"the section":  `<section id="cluster" class="wide" aria-labelledby="cluster-title">`,
 		"the node":     `ticketing · this is n1`,
@@ -458,13 +457,12 @@ func TestPageOfAClusterInABrowser(t *testing.T) {
 
 // A node without a leader says so, and what is missing.
 func TestPageWithoutALeaderInABrowser(t *testing.T) {
-	path := chromium(t)
 	f := &fakeCluster{status: busyCluster()}
 	f.status.Leader, f.status.Serving = "", false
 	f.status.Members[1].Active = nil
 	f.status = withReports(f.status)
 	url, _ := listen(t, newClusterServer(t, f))
-	dom := browse(t, path, url, "--dump-dom")
+	dom := browse(t, url, "--dump-dom")
 	for _, want := range []string{
 		`class="state leaderless" role="status">no leader<`, `<title>ticketing – no leader – Ticketing</title>`,
 		`class="level-critical">CRITICAL: n1 reaches no other member`, `a quorum needs 2 of 2 voters, and only 1 can be reached`,

@@ -20,7 +20,7 @@ import (
 // pageShows opens the dashboard in a browser, and looks for each pattern.
 func pageShows(t *testing.T, url string, patterns ...string) (shown string) {
 	t.Helper()
-	shown, _, _ = strings.Cut(browse(t, chromium(t), url, "--dump-dom"), "<script>")
+	shown, _, _ = strings.Cut(browse(t, url, "--dump-dom"), "<script>")
 	for _, pattern := range patterns {
 		if !regexp.MustCompile(pattern).MatchString(shown) {
 			t.Errorf("the page lacks %s", pattern)

@@ -7,16 +7,16 @@ import (
 	"net/http/httptest"
 	neturl "net/url"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
 
 	"ticketing.example/internal/replica"
-	"ticketing.example/internal/test/need"
+	"ticketing.example/internal/test/browser"
 	"ticketing.example/loop"
 	"ticketing.example/server/history"
 	"ticketing.example/shard"
@@ -42,28 +42,10 @@ func TestPageLoadsNothingFromElsewhere(t *testing.T) {
 	}
 }
 
-// chromium returns the browser's path.
-func chromium(t *testing.T) string {
-	t.Helper()
-	need.Slow(t)
-	for _, name := range []string{"chromium", "chromium-browser", "google-chrome"} {
-		if path, err := exec.LookPath(name); err == nil {
-			return path
-		}
-	}
-	need.Missing(t, "no chromium here: the page was not tried in a browser")
-	return ""
-}
-
 // browse opens url in a browser for some seconds of the page's own time.
-func browse(t *testing.T, path, url string, more ...string) string {
+func browse(t *testing.T, url string, more ...string) string {
 	t.Helper()
-	args := append([]string{
-		"--headless", "--no-sandbox", "--disable-gpu", "--disable-quic", "--no-first-run",
-		"--disable-background-networking", "--disable-component-update", "--disable-sync",
-		"--hide-scrollbars", "--virtual-time-budget=9000", "--user-data-dir=" + t.TempDir(),
-	}, append(more, url)...)
-	cmd := exec.Command(path, args...)
+	cmd := browser.Command(t, slices.Concat([]string{"--virtual-time-budget=9000"}, more, []string{url})...)
 	var errs strings.Builder
 	cmd.Stderr = &errs
 	out, err := cmd.Output()
@@ -113,7 +95,6 @@ func movingSource() *fakeSource {
 
 // After Esc, the key's row has the focus, which each poll must leave there without scrolling.
 func TestPollsDoNotScrollThePage(t *testing.T) {
-	path := chromium(t)
 	url := serveWithScript(t, newServer(t, movingSource()), `
 	  const row = await shown("#keys button");
 	  row.click();
@@ -121,18 +102,17 @@ func TestPollsDoNotScrollThePage(t *testing.T) {
 	  scrollTo(0, 0);
 	  await new Promise((r) => setTimeout(r, 6000));
 	  document.body.dataset.result = [row.isConnected, document.activeElement.matches("#keys button"), scrollY];`)
-	got := regexp.MustCompile(`data-result="[^"]*"`).FindString(browse(t, path, url, "--dump-dom", "--window-size=500,300"))
+	got := regexp.MustCompile(`data-result="[^"]*"`).FindString(browse(t, url, "--dump-dom", "--window-size=500,300"))
 	if want := `data-result="true,true,0"`; got != want {
 		t.Errorf("the old row is shown, a row has the focus, scroll position: %s, want %s", got, want)
 	}
 }
 
 func TestPageInABrowser(t *testing.T) {
-	path := chromium(t)
 	source := movingSource()
 	url, _ := listen(t, newServer(t, source))
 
-	dom := browse(t, path, url+"/#"+neturl.PathEscape(nastyKeys[0]), "--dump-dom")
+	dom := browse(t, url+"/#"+neturl.PathEscape(nastyKeys[0]), "--dump-dom")
 	for what, pattern := range map[string]string{
 		"the linked key":    `<p id="one-holder">Held by reports at 10\.0\.0\.7:1 for `,
 		"state":             `<p id="state" class="state refusing" role="status">limit reached</p>`,
@@ -163,7 +143,7 @@ func TestPageInABrowser(t *testing.T) {
 }
 
 func TestSharesAndHistoryInABrowser(t *testing.T) {
-	path, source, now := chromium(t), newFake(), time.Now()
+	source, now := newFake(), time.Now()
 	const name, shown = "<b>\u202e", `&lt;b&gt;\\u202e`
 	for token := range uint64(2) {
 		source.locks = append(source.locks, loop.Lock{Key: []byte("pool"), Token: token + 1, Name: name, Limit: 3, Holders: 2, Granted: now})
@@ -172,7 +152,7 @@ func TestSharesAndHistoryInABrowser(t *testing.T) {
 	s.history = history.New(history.Config{Loops: 1}, now)
 	s.history.Observe(0, now, shard.Note{Keys: []byte("pool"), Name: name, Waited: 3 * time.Second, Held: 7 * time.Second, Ending: shard.ByExpiry})
 	url, _ := listen(t, s)
-	dom := browse(t, path, url+"/#pool", "--dump-dom")
+	dom := browse(t, url+"/#pool", "--dump-dom")
 	for _, pattern := range []string{
 		`data-label="by">` + shown + ` and 1 more \[limit 3\]<`,
 		`<tbody id="shares">.*value="1">Free….*value="2">Free…`,
@@ -186,22 +166,22 @@ func TestSharesAndHistoryInABrowser(t *testing.T) {
 }
 
 func TestKeptKeyInABrowser(t *testing.T) {
-	path, source := chromium(t), newFake()
+	source := newFake()
 	source.locks = []loop.Lock{{Key: []byte("job"), Token: 1, Name: "host-1", Granted: time.Now(), Kept: true}}
 	s := newServer(t, source)
 	s.history = history.New(history.Config{Loops: 1}, time.Now())
 	url, _ := listen(t, s)
-	timeline := regexp.MustCompile(`<tbody id="timeline">.*?</tbody>`).FindString(browse(t, path, url+"/#job", "--dump-dom"))
+	timeline := regexp.MustCompile(`<tbody id="timeline">.*?</tbody>`).FindString(browse(t, url+"/#job", "--dump-dom"))
 	if !strings.Contains(timeline, ">kept</td>") {
 		t.Errorf("timeline: %s", timeline)
 	}
 }
 
 func TestClusterNameInABrowser(t *testing.T) {
-	path, f := chromium(t), &fakeCluster{status: busyCluster()}
+	f := &fakeCluster{status: busyCluster()}
 	f.status.Cluster = "staging"
 	url, _ := listen(t, newClusterServer(t, f))
-	dom := browse(t, path, url, "--dump-dom")
+	dom := browse(t, url, "--dump-dom")
 	for _, want := range []string{`<h1>Ticketing <span id="cluster-name">staging</span></h1>`, `<title>staging – `} {
 		if !strings.Contains(dom, want) {
 			t.Errorf("the page lacks %s", want)
@@ -226,7 +206,6 @@ func (c forwardingCluster) AskLeader(_ context.Context, method, uri string, _ []
 }
 
 func TestConnectionsOfAFollowerInABrowser(t *testing.T) {
-	path := chromium(t)
 	leader := &fakeCluster{status: busyCluster()}
 	leader.status.Node, leader.status.Leader = "n2", "n2"
 	leaderHandler := newClusterServer(t, leader).Handler()
@@ -246,7 +225,7 @@ func TestConnectionsOfAFollowerInABrowser(t *testing.T) {
 			s := newClusterServer(t, f)
 			s.cluster = forwardingCluster{f, leaderHandler, c.leaderLost}
 			url := serveWithScript(t, s, `(await shown("#connections-details")).open = true;`)
-			_, got, _ := strings.Cut(browse(t, path, url, "--dump-dom"), `<small id="connections-about">`)
+			_, got, _ := strings.Cut(browse(t, url, "--dump-dom"), `<small id="connections-about">`)
 			got, _, _ = strings.Cut(got, "</small>")
 			if want := "3 " + c.source + "; those that wait come first"; got != want {
 				t.Errorf("the caption of the connections is %q, want %q", got, want)
@@ -256,13 +235,12 @@ func TestConnectionsOfAFollowerInABrowser(t *testing.T) {
 }
 
 func TestPageOfADrainingServerInABrowser(t *testing.T) {
-	path := chromium(t)
 	source := newFake()
 	source.snap = func(int) loop.Snapshot {
 		return loop.Snapshot{Draining: true, Gauges: []loop.Gauge{{Name: "keys", Limit: 10, Open: true}}}
 	}
 	url, _ := listen(t, newServer(t, source))
-	dom := browse(t, path, url, "--dump-dom")
+	dom := browse(t, url, "--dump-dom")
 	for _, want := range []string{
 		`class="state draining" role="status">draining<`, `<title>draining – Ticketing</title>`,
 		`<p id="no-keys" class="empty">No key is held.</p>`, `<p id="no-refusals" class="empty">Nothing was refused.</p>`,
@@ -274,10 +252,10 @@ func TestPageOfADrainingServerInABrowser(t *testing.T) {
 }
 
 func TestCertificateWarningInABrowser(t *testing.T) {
-	path, s := chromium(t), newServer(t, newFake())
+	s := newServer(t, newFake())
 	s.certificateWarnings = func() []string { return []string{"it expires <soon>"} }
 	url, _ := listen(t, s)
-	if dom := browse(t, path, url, "--dump-dom"); !strings.Contains(dom, `level-warning">it expires &lt;soon&gt;</li>`) {
+	if dom := browse(t, url, "--dump-dom"); !strings.Contains(dom, `level-warning">it expires &lt;soon&gt;</li>`) {
 		t.Errorf("the page lacks the warning:\n%s", dom)
 	}
 }
@@ -298,7 +276,6 @@ func TestPageClaimsNothingBeforeItHasLoaded(t *testing.T) {
 
 // The node is a follower. It serves the page and its own status, and all other requests fail.
 func TestPageAfterFailedRequestsInABrowser(t *testing.T) {
-	path := chromium(t)
 	f := &fakeCluster{status: busyCluster()}
 	f.status.Leader, f.status.Serving = "n2", false
 	node := newClusterServer(t, f).Handler()
@@ -318,8 +295,8 @@ func TestPageAfterFailedRequestsInABrowser(t *testing.T) {
 				fail(w, r)
 			}
 		}))
-		shown, _, _ := strings.Cut(browse(t, path, front.URL+"/#deploy", "--dump-dom"), "<script>")
-		front.Close()
+		t.Cleanup(front.Close)
+		shown, _, _ := strings.Cut(browse(t, front.URL+"/#deploy", "--dump-dom"), "<script>")
 		if claim := claims.FindString(shown); claim != "" {
 			t.Errorf("%s: the page claims %q", want, claim)
 		}
@@ -339,7 +316,6 @@ func TestPagePictures(t *testing.T) {
 	if f := flag.Lookup("test.artifacts"); f == nil || f.Value.String() != "true" {
 		t.Skip("pictures of the page are made with -artifacts only")
 	}
-	path := chromium(t)
 	url, _ := listen(t, newServer(t, movingSource()))
 	job := serveWithScript(t, newServerWithFailedJob(t), `(await shown("#groups button")).click();`)
 	pause, _ := listen(t, newServer(t, paused()))
@@ -354,7 +330,7 @@ func TestPagePictures(t *testing.T) {
 		"pause.png": {pause, []string{"--window-size=1200,700"}},
 	} {
 		file := filepath.Join(t.ArtifactDir(), name)
-		browse(t, path, picture.url, append(picture.options, "--screenshot="+file)...)
+		browse(t, picture.url, append(picture.options, "--screenshot="+file)...)
 		info, err := os.Stat(file)
 		if err != nil {
 			t.Fatal(err)

@@ -13,6 +13,7 @@ import (
 
 	"ticketing.example/internal/replica"
 	"ticketing.example/loop"
+	"ticketing.example/server/history"
 )
 
 // These tests act as the dashboard's reader, in a browser.
@@ -34,7 +35,7 @@ const readerTools = `
 // wantReading runs a script on the page at path, and compares what it notes with one pattern for each note.
 func wantReading(t *testing.T, s *Server, path, script string, patterns ...string) {
 	t.Helper()
-	dom := browse(t, chromium(t), serveWithScript(t, s, readerTools+script)+path, "--dump-dom", "--window-size=500,600", "--virtual-time-budget=40000")
+	dom := browse(t, serveWithScript(t, s, readerTools+script)+path, "--dump-dom", "--window-size=500,600", "--virtual-time-budget=40000")
 	_, notes, _ := strings.Cut(dom, `data-notes="`)
 	notes, _, _ = strings.Cut(notes, `"`)
 	notes = html.UnescapeString(notes)
@@ -121,6 +122,21 @@ func TestFiguresOfAHungLeaderAreMarkedInABrowser(t *testing.T) {
 	  await loaded("old-figures");
 	  note(seen("old-figures"), seen("verdict").includes("does not answer"));`,
 		`Limits on the leader n2 \| `, `The leader n2 has not answered yet, so the figures below are old: .* \| false`)
+}
+
+// The history is loaded only every fifth poll. Until then, it would say "no client waits now" beside a lost leader.
+func TestHistoryIsReloadedWhenTheLeaderIsLostInABrowser(t *testing.T) {
+	wantReading(t, newClusterServer(t, &fakeCluster{status: busyCluster()}), "", `
+	  await loaded("no-top");
+	  let isReloaded = false;
+	  window.fetch = async (path, options) => {
+	    isReloaded ||= path.includes("/history/top");
+	    const text = await (await realFetch(path, options)).text();
+	    return new Response(text.replaceAll('"serving": true', '"serving": false').replaceAll('"leader": "n1"', '"leader": ""'));
+	  };
+	  await loaded("own-figures");
+	  note(isReloaded);`,
+		"true")
 }
 
 func TestDeadlockNeedsAttentionInABrowser(t *testing.T) {
@@ -336,4 +352,50 @@ func TestTargetsFitAFingerInABrowser(t *testing.T) {
 	  const targets = [...document.querySelectorAll("a, button, summary, input, select")].filter((e) => e.checkVisibility());
 	  note(targets.length > 20, targets.filter((e) => e.offsetHeight < %d).map((e) => e.textContent + ": " + e.offsetHeight + " px"));`, leastPixels),
 		`true \| `)
+}
+
+// The browser's language is American English, in which a time would have "PM".
+func TestTimesHaveOneFormInABrowser(t *testing.T) {
+	t.Setenv("TZ", "Asia/Tokyo")
+	at := time.Date(2026, 1, 31, 6, 0, 0, 0, time.UTC)
+	source := soundSource("a")
+	source.locks[0].Granted, source.locks[0].GaveUp = at, at.Add(time.Second)
+	source.snap = func(int) loop.Snapshot {
+		snap := busySnapshot(0)
+		snap.PausedUntil = at.Add(2 * time.Second).In(time.FixedZone("", -5*3600))
+		return snap
+	}
+	s := newServer(t, source)
+	s.history = history.New(history.Config{Loops: 1}, at)
+	s.certificateWarnings = func() []string {
+		return []string{"/tls/2026-01-31T06:00:00Z.pem expires at 2026-01-31T06:00:03Z: renew it"}
+	}
+	wantReading(t, s, "/#a", `
+	  await loaded("one-numbers", "timeline", "findings");
+	  note(seen("timeline").match(/2026\S+ \S+/), seen("one-numbers").match(/gave up.*/));
+	  note(seen("findings").match(/until \S+ \S+/), seen("findings").match(/\S+ expires.*/));
+	  const chart = document.querySelector("[data-rate=keys] svg");
+	  chart.dispatchEvent(new PointerEvent("pointermove"));
+	  window.fetch = () => Promise.reject(new TypeError());
+	  await loaded("old-figures");
+	  note(chart.parentNode.innerText.match(/ at .*/), seen("old-figures").match(/from .*/), seen("time-zone"));`,
+		`2026-01-31 15:00:00 \| gave up at 2026-01-31 15:00:01`,
+		`until 2026-01-31 15:00:02 \| /tls/2026-01-31T06:00:00Z.pem expires at 2026-01-31 15:00:03: renew it`,
+		` at \d\d:\d\d:\d\d \| from \d\d:\d\d:\d\d. \| Times are in Asia/Tokyo`)
+}
+
+// The page has signed in with a read token that the server no longer has.
+func TestReplacedTokenIsNotCalledTheAdminTokenInABrowser(t *testing.T) {
+	s := newServer(t, soundSource("a"))
+	s.token, s.readToken, s.tokenForReads = []byte("sesame"), []byte("old"), true
+	wantReading(t, s, "/#a", `
+	  await shown("#login:not([hidden])");
+	  byId("login-token").value = "old";
+	  document.querySelector("#login button").click();
+	  (await shown("#one-free:not([hidden])")).click();
+	  window.fetch = (path, options) => realFetch(path, { ...options, headers: { ...options.headers, Authorization: "Bearer replaced" } });
+	  byId("ask-yes").click();
+	  await loaded("ask-error", "login");
+	  note(seen("state"), seen("ask-error"));`,
+		`the token is wrong \| the token is wrong`)
 }

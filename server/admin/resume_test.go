@@ -71,13 +71,30 @@ func TestPauseInABrowser(t *testing.T) {
 
 func TestForgottenHoldersInABrowser(t *testing.T) {
 	url, _ := listen(t, newServer(t, paused()))
-	dom := browse(t, chromium(t), url+"/#deploy", "--dump-dom")
+	dom := browse(t, url+"/#deploy", "--dump-dom")
 	for _, id := range []string{"no-keys", "one-holder"} {
 		text := regexp.MustCompile(`id="` + id + `"[^<]*`).FindString(dom)
 		if want := "may have forgotten holders"; !strings.Contains(text, want) {
 			t.Errorf("the page has %s, want %q there", text, want)
 		}
 	}
+}
+
+// One holder of a pool has renewed its lease since the crash, so the server knows it. It may have forgotten others.
+func TestNoCountOfHoldersIsAFactInThePauseInABrowser(t *testing.T) {
+	holder := poolHolders(4, 2)[0]
+	holder.Key = []byte("order/gpu")
+	s, source := newServerWithGroups(t, holder)
+	source.snap = paused().snap
+	wantReading(t, s, "/#order/gpu", `
+	  await loaded("groups-about", "one-holder");
+	  const holders = (group) => byId("groups").querySelector("[value='" + group + "']").closest("tr").querySelector("[data-label=holders]").textContent;
+	  note(holders("order/"), holders("report"), seen("groups-about"));
+	  note(seen("one-holder"), seen("free-slots"));
+	  note(document.querySelector("[data-rate=keys] .total").textContent, document.querySelector("#limits [data-gauge=keys] .numbers").textContent);`,
+		`1 known \| 0 known \| .* holders may be unknown: in the pause after a crash.*`,
+		`Held by job-a .* It may have other holders: in the pause after a crash.* \| `,
+		`more may be held, in the pause \| 7 known, of 1,048,576 .*`)
 }
 
 // electedCluster is a leader that serves after some looks at its status.

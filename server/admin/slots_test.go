@@ -103,3 +103,91 @@ func TestOverdueLogNamesTheSlot(t *testing.T) {
 		t.Errorf("the log is %q, want %q in it", &log, want)
 	}
 }
+
+// readShares notes the rows of the panel's holders, without their times.
+const readShares = `
+  await shown("#shares tr");
+  const row = (tr) => [...tr.cells].filter((td) => td.checkVisibility() && !td.matches(".number")).map((td) => td.textContent).join("; ");
+  const noteShares = () => note(...[...byId("shares").rows].map(row));
+`
+
+func TestPoolInABrowser(t *testing.T) {
+	holders := poolHolders(8, 2, 3, 0)
+	for i := range holders {
+		holders[i].Key = []byte("order/gpu")
+	}
+	holders[0].Granted = time.Now().Add(-3 * time.Hour)
+	s, source := newServerWithGroups(t, holders...)
+	source.snap = soundSource().snap
+	s.history = history.New(history.Config{Loops: 1}, time.Now())
+	s.history.Observe(0, time.Now(), shard.Note{Keys: holders[0].Key, Name: "dead", Limit: 8, Slot: holders[2].Slot, Ending: shard.ByExpiry})
+	wantReading(t, s, "/#order/gpu", readShares+`
+	  await loaded("timeline", "keys", "problems");
+	  noteShares();
+	  note(seen("free-slots"));
+	  note(byId("keys").rows[0].lastChild.textContent);
+	  note(...[...byId("timeline").rows].map((tr) => tr.firstChild.textContent));
+	  note(...[...byId("problems").rows].map((tr) => tr.lastChild.textContent).filter(Boolean));
+	  byId("shares").querySelector("[value='8002']").click();
+	  note(seen("ask-text"));
+	  byId("ask-yes").click();
+	  await loaded("notice");
+	  note(seen("notice-text"));`,
+		`slot 0; 8016; job-c \[limit 8\] \| slot 2; 8002; job-a \[limit 8\] \[overdue\] \| slot 3; 8011; job-b \[limit 8\]`,
+		`5 free slots: 1, 4-7`,
+		`job-a \[slot 2\] and 2 more \[limit 8\] \[overdue\]`,
+		`job-c \[slot 0\] .* \| job-b \[slot 3\] .* \| job-a \[slot 2\] .* \| dead \[slot 0\] \[limit 8\]`,
+		`longest by job-a \[slot 2\] \| last lost by dead \[slot 0\]`,
+		`Free slot 2 of order/gpu, held by job-a with the token 8002\? .*`,
+		`Freed slot 2 of order/gpu, held by job-a.`)
+}
+
+func TestSlotsInDoubtInABrowser(t *testing.T) {
+	source := soundSource()
+	source.locks = poolHolders(4, 2, 3, 0)
+	source.locks[0].Slot.State = shard.PossibleSlot
+	source.locks[2].Slot = shard.Slot{}
+	s := newServer(t, source)
+	s.history = history.New(history.Config{Loops: 1}, time.Now())
+	wantReading(t, s, "/#gpu", readShares+`
+	  await loaded("timeline", "keys");
+	  noteShares();
+	  note(seen("free-slots"), seen("keys").match(/slot \d/g), seen("timeline").match(/slot \d/g));
+	  byId("shares").querySelector("button").click();
+	  note(seen("ask-text"));`,
+		`slot 2, if it asked for one; 4002; job-a .* \| slot 3; 4007; job-b .* \| 4008; job-c .*`,
+		` \|  \| slot 3`,
+		`Free one share of gpu \(slot 2, if it asked for one\), held by job-a .*`)
+}
+
+func TestLargestPoolInABrowser(t *testing.T) {
+	source := soundSource()
+	source.locks = largestPool()
+	wantReading(t, newServer(t, source), "/#gpu", readShares+`
+	  const rows = [...byId("shares").rows];
+	  note(rows.length, rows.every((tr, slot) => tr.firstChild.textContent === "slot " + slot), seen("free-slots"), seen("more-shares"));
+	  note(byId("shares-part").offsetHeight < innerHeight, document.documentElement.scrollWidth <= innerWidth);`,
+		`1024 \| true \| No free slot \| `, `true \| true`)
+}
+
+// A slot's next holder gets the same row, so a click that was meant for a hung job could free its successor.
+func TestAMovingPointerHoldsTheSlotsInABrowser(t *testing.T) {
+	source := soundSource()
+	source.locks = poolHolders(4, 2, 3)
+	wantReading(t, newServer(t, source), "/#gpu", readShares+`
+	  window.matchMedia = () => ({ matches: true });
+	  byId("shares").matches = () => true;
+	  const move = () => byId("shares").dispatchEvent(new PointerEvent("pointermove", { bubbles: true }));
+	  move();
+	  let answers = 0;
+	  window.fetch = async (path, options) => {
+	    const text = await (await realFetch(path, options)).text();
+	    if (path.includes("/keys?key=")) answers++;
+	    return new Response(text.replaceAll('"4002"', '"4014"'));
+	  };
+	  while (answers < 2) await sleep(200).then(move);
+	  noteShares();
+	  await shown("#shares [value='4014']");
+	  noteShares();`,
+		`slot 2; 4002; .*`, `slot 2; 4014; .*`)
+}

@@ -54,7 +54,7 @@ func TestQuotaMetrics(t *testing.T) {
 }
 
 func TestPrivatePageOfTeamsInABrowser(t *testing.T) {
-	path, s := chromium(t), newServer(t, newShared())
+	s := newServer(t, newShared())
 	s.token, s.tokenForReads = []byte("sésame"), true
 	// The script signs in and reloads. Then it searches, and notes where else the token could be.
 	const signIn = `
@@ -70,7 +70,7 @@ func TestPrivatePageOfTeamsInABrowser(t *testing.T) {
 	  byId("search").value = "REPORTS at 10.0.0.7:1";
 	  byId("search").dispatchEvent(new Event("input"));
 	  document.body.dataset.elsewhere = window.name + localStorage.length + document.cookie;`
-	dom := browse(t, path, serveWithScript(t, s, signIn)+"/#billing/a", "--dump-dom")
+	dom := browse(t, serveWithScript(t, s, signIn)+"/#billing/a", "--dump-dom")
 	for _, pattern := range []string{
 		`<form id="login" class="tools" hidden`,
 		`>a quota is full, so acquires get busy \(holds of billing/\)`,

@@ -2,8 +2,8 @@
 
 import { load } from "./api.js";
 import { coverageText } from "./history.js";
-import { isUnknown } from "./source.js";
-import { byId, integer, make, number, setText } from "./text.js";
+import { isIncomplete, isUnknown } from "./source.js";
+import { byId, clock, integer, make, number, setText } from "./text.js";
 
 export const pollMillis = 2000;
 export const stepMillis = 10000; // between two samples of the history
@@ -88,7 +88,7 @@ for (const [name, label, kind] of charts) {
     mark.setAttribute("x1", near.x);
     mark.setAttribute("x2", near.x);
     mark.setAttribute("visibility", "visible");
-    setText(hoverLabel, `${number(near.value)} at ${new Date(near.at).toLocaleTimeString()}`);
+    setText(hoverLabel, `${number(near.value)} at ${clock(near.at)}`);
   });
   picture.addEventListener("pointerleave", () => {
     mark.setAttribute("visibility", "hidden");
@@ -128,6 +128,12 @@ function drawLine(tile, since) {
   tile.line.setAttribute("points", tile.points.map((p) => `${p.x.toFixed(1)},${yOf(p).toFixed(1)}`).join(" "));
 }
 
+/** @param {string} name */
+function levelNote(name) {
+  if (isUnknown(name)) return "not known without the leader";
+  return isIncomplete(name) ? "more may be held, in the pause" : "\u00a0";
+}
+
 // The time axis starts with the history, so that the charts of a recently started server are readable.
 function drawCharts() {
   const latest = recentPolls[recentPolls.length - 1];
@@ -139,8 +145,7 @@ function drawCharts() {
     const current = tile.kind === "level" ? latest[name] : rateOf(name);
     const isKnown = current !== null && current !== undefined;
     setText(tile.value, isKnown ? number(current) : "–");
-    const note = isUnknown(name) ? "not known without the leader" : "\u00a0";
-    setText(tile.total, tile.kind === "level" ? note : `${integer.format(latest[name])} total`);
+    setText(tile.total, tile.kind === "level" ? levelNote(name) : `${integer.format(latest[name])} total`);
     tile.points = pointsOf(name, tile.kind, latest.at, span);
     if (isKnown) tile.points.push({ at: latest.at, x: 1000, value: current });
     drawLine(tile, since);

@@ -13,16 +13,18 @@ import { showTop } from "./history.js";
 import { searchKeys } from "./keys.js";
 import { showLimits } from "./limits.js";
 import { showOverview } from "./overview.js";
-import { markCurrent, markStale, setSource } from "./source.js";
+import { markCurrent, markStale, setSource, sourceSuffix } from "./source.js";
 import { byId } from "./text.js";
 
 // An answer counts as current for this long: the pause between two polls, and the time that a node in trouble needs.
 const currentMillis = 3 * pollMillis;
 
-// An unreachable node delays the history requests, so nothing awaits them.
+// An unreachable node delays the history requests, so nothing awaits them. A new or lost leader outdates their answers.
 let historyAsked = -Infinity;
+let historySource = "";
 function maybeRefreshHistory() {
-  if (performance.now() - historyAsked < stepMillis) return;
+  if (performance.now() - historyAsked < stepMillis && historySource === sourceSuffix) return;
+  historySource = sourceSuffix;
   historyAsked = performance.now();
   showTop(openKey).catch(() => {});
   loadChartHistory().catch(() => {});
@@ -57,7 +59,7 @@ async function refreshSections(status) {
     const figures = ofLeader.error ? status : ofLeader;
     setSource(figures, !ofLeader.error);
     showFigures(figures);
-    await Promise.all([searchKeys(true), showDetail(), showConnections()]);
+    await Promise.all([searchKeys(true), showDetail(true), showConnections()]);
     if (refreshing === refresh) markCurrent(refresh.began);
   } finally {
     if (refreshing === refresh) refreshing = null;

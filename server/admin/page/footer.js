@@ -4,6 +4,8 @@
 import { request } from "./api.js";
 import { byId, setText } from "./text.js";
 
+setText(byId("time-zone"), `Times are in ${new Intl.DateTimeFormat().resolvedOptions().timeZone}`);
+
 /** @param {boolean} needsToken */
 export function showFooter(needsToken) {
   for (const link of document.querySelectorAll("footer .without-token")) link.hidden = needsToken;

@@ -1,11 +1,17 @@
 // The verdict of `ticketing health` and its findings. The server judges; this page has no rules of its own.
 
 import { setContent } from "./redraw.js";
-import { byId, counted, make, printable, setText } from "./text.js";
+import { byId, counted, dayAndTime, make, printable, setText } from "./text.js";
+
+// A time that is a word of its own, in RFC 3339.
+const serverTime = /(?<=^| )\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(?:Z|[+-]\d\d:\d\d)(?=[,:;.)]?(?: |$))/g;
+
+/** Writes the times in a sentence of the server as all others on the page. @param {string} text */
+const withLocalTimes = (text) => printable(text).replace(serverTime, (time) => dayAndTime(time));
 
 /** Shows the parts of a finding between backticks as code. @param {{severity: string, text: string}} finding */
 function findingItem({ severity, text }) {
-  const parts = printable(text).split(/`([^`]+)`/);
+  const parts = withLocalTimes(text).split(/`([^`]+)`/);
   return make("li", `notice level-${severity}`, ...parts.map((part, i) => (i % 2 ? make("code", "", part) : part)));
 }
 
@@ -22,7 +28,7 @@ export function showHealth(health) {
   setText(byId("health-about"), notes ? counted(notes, "note") : "");
   byId("health").hidden = false;
   byId("verdict").className = `level-${health.verdict}`;
-  setText(byId("verdict"), `${health.verdict.toUpperCase()}: ${printable(health.summary)}`);
+  setText(byId("verdict"), `${health.verdict.toUpperCase()}: ${withLocalTimes(health.summary)}`);
   setContent(byId("findings"), ...health.findings.map(findingItem));
 }
 

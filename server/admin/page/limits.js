@@ -1,6 +1,6 @@
 // The usage of limits, quotas and event loops, and the work that was refused.
 
-import { isUnknown } from "./source.js";
+import { isIncomplete, isUnknown } from "./source.js";
 import { byId, fillTable, integer, keyText, make, number, setText } from "./text.js";
 
 const quotasShown = 4; // only the fullest quotas are shown until the user expands the list
@@ -39,11 +39,10 @@ function showGauges(id, gauges) {
   for (const g of gauges) {
     const row = gaugeRow(id, g.name);
     const share = g.limit > 0 ? Math.min(1, g.used / g.limit) : 0;
+    const used = integer.format(g.used) + (isIncomplete(g.name) ? " known," : "");
     setText(
       row.numbers,
-      isUnknown(g.name)
-        ? "not known"
-        : `${integer.format(g.used)} of ${integer.format(g.limit)} (${number(share * 100)} %)`,
+      isUnknown(g.name) ? "not known" : `${used} of ${integer.format(g.limit)} (${number(share * 100)} %)`,
     );
     row.item.classList.toggle("closed", !g.open);
     row.fill.style.width = `${share * 100}%`;

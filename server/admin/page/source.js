@@ -1,12 +1,13 @@
 // Which node the figures on the page come from, what it cannot know, and whether they are current.
 
-import { byId, setText } from "./text.js";
+import { byId, clock, setText } from "./text.js";
 
 // sourceSuffix ends a caption. In a cluster, it names the node that the figures are from.
 export let sourceSuffix = "";
 
 // Only a serving leader knows the locks. Any other node of a cluster reports 0 for them.
 let knowsLocks = true;
+let isPaused = false;
 let shownSince = null; // when the figures were asked for; null before the first
 
 /** Says why a member has no figures of a serving leader. @param {{node: string, leader?: string}} cluster @param {boolean} answered */
@@ -16,7 +17,8 @@ function whyNoLeader({ node, leader }, answered) {
 }
 
 /** @param {object} figures the status that has them @param {boolean} answered the leader has, if it was asked */
-export function setSource({ cluster }, answered) {
+export function setSource({ cluster, paused_until: pausedUntil }, answered) {
+  isPaused = Boolean(pausedUntil || cluster?.pause_seconds);
   knowsLocks = !cluster || cluster.serving;
   sourceSuffix = "";
   if (cluster) sourceSuffix = knowsLocks ? ` on the leader ${cluster.node}` : ` on ${cluster.node} alone`;
@@ -32,6 +34,9 @@ export function setSource({ cluster }, answered) {
 /** @param {string} name of a gauge */
 export const isUnknown = (name) => !knowsLocks && ["keys", "waiters", "waiters_per_key"].includes(name);
 
+/** In the pause, the server may have forgotten held keys. @param {string} name of a gauge */
+export const isIncomplete = (name) => isPaused && name === "keys";
+
 /** @param {Date} asked when the figures that are now shown were asked for */
 export function markCurrent(asked) {
   shownSince = asked;
@@ -43,6 +48,6 @@ export function markCurrent(asked) {
 export function markStale(cause) {
   document.body.classList.add("stale");
   byId("old-figures").hidden = false;
-  const age = shownSince ? `, so the figures below are old: they are from ${shownSince.toLocaleTimeString()}` : "";
+  const age = shownSince ? `, so the figures below are old: they are from ${clock(shownSince)}` : "";
   setText(byId("old-figures"), `${cause}${age}.`);
 }
