@@ -19,6 +19,8 @@ final class Extension extends Call {
   long promisedUntil = Long.MAX_VALUE;
   /** Whether the caller has asked for more than a second beyond MAX_HOLD. */
   boolean farAboveMaxHold;
+  /** Whether a scheduled job's keep has failed because no time is left to ask for, so that one of 0 s must follow. */
+  boolean isTimeOver;
 
   private final Lease lease;
   private final long until; // unused in a renewal, which asks for maxSeconds
@@ -31,6 +33,7 @@ final class Extension extends Call {
     this.mode = mode;
     this.until = until;
     this.maxSeconds = maxSeconds;
+    reportsSuccess = mode == Wire.Mode.KEEP && lease.options.isScheduledJob();
   }
 
   /** Asks for a lease of this many seconds. */
@@ -61,15 +64,22 @@ final class Extension extends Call {
     long end = now + seconds * SECOND;
     // The request is silently capped at MAX_HOLD. It fails if less than a second is left, if it would shorten the
     // lease although the caller did not ask for that, or if `until` is more than a second beyond the limit.
-    boolean shrinksUnasked = (renews || seconds < wanted) && end < lease.expires();
+    // A scheduled job's keep must be sent, so it may shorten the lease.
+    boolean shrinksUnasked = (renews || seconds < wanted) && end < lease.expires() && !reportsSuccess;
     farAboveMaxHold = !renews && until > maxExpiry + SECOND;
-    if (seconds < 1 || shrinksUnasked || farAboveMaxHold) {
+    isTimeOver = reportsSuccess && (until <= now || seconds < 1 && until <= now + SECOND);
+    if (seconds < 1 || shrinksUnasked || farAboveMaxHold || isTimeOver) {
       throw aboveMaxHold(keys, server.maxHoldNanos);
     }
     promisedUntil = Math.min(promisedUntil, end);
-    // A leader without slots would close the connection at the flag. It extends the token, and so the slot, without it.
+    return Wire.extend(id, seconds, lease.options.limit, mode, flagsFor(server), keys);
+  }
+
+  /** An older leader would close the connection at a flag. It extends the token, and so a slot, without it. */
+  private int flagsFor(Connection server) {
     boolean hasSlot = lease.options.slots > 0 && server.hasSlots;
-    return Wire.extend(id, seconds, lease.options.limit, mode, hasSlot, keys);
+    boolean renewsJob = mode == Wire.Mode.RENEW && lease.options.isScheduledJob() && server.hasJobs;
+    return (hasSlot ? Wire.HAS_SLOT : 0) + (renewsJob ? Wire.RENEWS_JOB : 0);
   }
 
   @Override

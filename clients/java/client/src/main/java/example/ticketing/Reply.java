@@ -17,6 +17,7 @@ record Reply(char op, ByteBuffer header, String text) {
   static final int UNAVAILABLE = 1;
   static final int ABOVE_MAX_HOLD = 2;
   static final int DENIED = 3;
+  static final int DOUBT = 4; // a scheduled job has timed out behind a holder that may be dead
 
   private static final int MAX_NOTICE_BYTES = 192; // for the notices M, L and E, which answer no particular request
   private static final int MAX_BYTES = 2080; // a grant of the largest key set

@@ -25,8 +25,11 @@ final class Wire {
   // The flags of an acquire.
   static final int MIX_LIMITS = 1; // tolerates holders with other limits
   static final int WANTS_SLOT = 2;
-
-  private static final int HAS_SLOT = 4; // added to the mode of an extension
+  static final int JOB = 4; // the caller is a scheduled job
+  static final int AGAIN = 8; // it asks again after a doubt
+  // The flags of an extension, which are added to its mode.
+  static final int HAS_SLOT = 4;
+  static final int RENEWS_JOB = 8;
 
   private Wire() {}
 
@@ -53,9 +56,9 @@ final class Wire {
     return request('R', HELLO, clientId + name.replace(' ', '\t'));
   }
 
-  /** Whether the text of the first hello's reply, "1" or "1+N", has a revision N of at least 1. */
-  static boolean announcesSlots(String welcome) {
-    return welcome.matches("1\\+0*[1-9][0-9]*");
+  /** Returns the revision N from the text of the first hello's reply, "1+N", or 0 if that has none. */
+  static int parseRevision(String welcome) {
+    return welcome.matches("1\\+[0-9]{1,9}") ? Integer.parseInt(welcome.substring(2)) : 0;
   }
 
   /** Asks for level 2. The text is channel 0 and a generation (a connection count; see Session), 8 hex digits each. */
@@ -77,9 +80,9 @@ final class Wire {
         .put((byte) flags).putInt((int) waitedMillis).putInt((int) clock).array();
   }
 
-  static byte[] extend(long token, long seconds, int limit, Mode mode, boolean hasSlot, String keys) {
-    int flags = mode.ordinal() + (hasSlot ? HAS_SLOT : 0);
-    return frame('X', 15, keys).putLong(token).putInt((int) seconds).putShort((short) limit).put((byte) flags).array();
+  static byte[] extend(long token, long seconds, int limit, Mode mode, int flags, String keys) {
+    return frame('X', 15, keys).putLong(token).putInt((int) seconds).putShort((short) limit)
+        .put((byte) (mode.ordinal() + flags)).array();
   }
 
   static byte[] sha256(String text) {

@@ -5,7 +5,6 @@ import static java.time.Duration.ofSeconds;
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assertions.assertThrows;
-import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import java.util.HashMap;
 import java.util.List;
@@ -85,12 +84,12 @@ class SlotsTest extends Rig {
   }
 
   @Test
-  void everyRevisionFromOneOnHasSlots() {
-    for (String welcome : List.of("1+1", "1+2", "1+10")) {
-      assertTrue(Wire.announcesSlots(welcome), welcome);
+  void theFirstHellosReplyHasARevision() {
+    for (int revision : List.of(1, 2, 10)) {
+      assertEquals(revision, Wire.parseRevision("1+" + revision));
     }
     for (String welcome : List.of("1", "1+", "1+0", "1+x", "2=a+1")) {
-      assertFalse(Wire.announcesSlots(welcome), welcome);
+      assertEquals(0, Wire.parseRevision(welcome), welcome);
     }
   }
 }

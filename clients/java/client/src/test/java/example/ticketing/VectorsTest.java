@@ -92,8 +92,8 @@ class VectorsTest {
         case "release" -> Wire.request('R', number(v, "token"), keys);
         case "cancel" -> Wire.request('C', number(v, "owner"), keys);
         case "extend" -> Wire.extend(number(v, "token"), number(v, "seconds"), limit,
-            "true".equals(text(v, "keep")) ? Wire.Mode.KEEP : Wire.Mode.SET, false, keys);
-        case "renew" -> Wire.extend(number(v, "token"), number(v, "seconds"), limit, Wire.Mode.RENEW, false, keys);
+            "true".equals(text(v, "keep")) ? Wire.Mode.KEEP : Wire.Mode.SET, 0, keys);
+        case "renew" -> Wire.extend(number(v, "token"), number(v, "seconds"), limit, Wire.Mode.RENEW, 0, keys);
         case "inspect" -> Wire.request('I', number(v, "owner"), keys);
         default -> Wire.acquire(number(v, "wait_ms"), v.get("lease").getAsInt(), limit, number(v, "owner"),
             v.get("mix").getAsBoolean() ? Wire.MIX_LIMITS : 0, number(v, "waited_ms"), number(v, "clock_ms"), keys);

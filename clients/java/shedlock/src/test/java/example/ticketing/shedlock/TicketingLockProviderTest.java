@@ -9,11 +9,17 @@ import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import example.ticketing.Log;
 import example.ticketing.NotExecutedException;
+import example.ticketing.Options;
 import example.ticketing.Server;
+import example.ticketing.Ticket;
 import example.ticketing.TicketingClient;
 import example.ticketing.UnavailableException;
 import example.ticketing.UnsupportedException;
+import java.io.IOException;
+import java.io.UncheckedIOException;
+import java.nio.file.Files;
 import java.nio.file.Path;
+import java.util.List;
 import java.util.Optional;
 import java.util.concurrent.FutureTask;
 import java.util.concurrent.TimeUnit;
@@ -65,6 +71,34 @@ class TicketingLockProviderTest extends AbstractExtensibleLockProviderIntegratio
     assertTrue(client.inspect("shedlock/nightly%20report").left().toMinutes() >= 58);
     lock.unlock();
     assertTrue(client.inspect("shedlock/nightly%20report").left().toMinutes() >= 58);
+  }
+
+  /** ShedLock releases after a success. For a scheduled job, the server would report that as an unfinished run. */
+  @Test
+  void unlockRaisesNoAlarm(@TempDir Path dir) throws Exception {
+    Path log = Files.createFile(dir.resolve("history.log"));
+    try (Server logging = new Server("MAX_HOLD=1h", "HISTORY_LOG=" + log)) {
+      TicketingClient own = logging.client();
+      var locks = new TicketingLockProvider(own);
+      locks.lock(lockConfig("released", ofSeconds(600), ZERO)).orElseThrow().unlock();
+      locks.lock(lockConfig("extended", ofSeconds(600), ZERO)).orElseThrow().extend(ofSeconds(900), ZERO).orElseThrow()
+          .unlock();
+      locks.lock(lockConfig("kept", ofSeconds(600), ofSeconds(1))).orElseThrow().unlock();
+      locks.lock(lockConfig("expired", ofSeconds(1), ZERO)).orElseThrow();
+      Server.until(() -> own.inspect("shedlock/kept").holders() + own.inspect("shedlock/expired").holders() == 0);
+      own.hold("job", Options.defaults().keep(ofSeconds(600)), Ticket::release);
+
+      Server.until(() -> !unfinishedRuns(log).isEmpty());
+      assertTrue(unfinishedRuns(log).getFirst().contains("\"job\""), unfinishedRuns(log).toString());
+    }
+  }
+
+  private static List<String> unfinishedRuns(Path log) {
+    try {
+      return Files.readAllLines(log).stream().filter(line -> line.contains("\"unkept\":true")).toList();
+    } catch (IOException e) {
+      throw new UncheckedIOException(e);
+    }
   }
 
   @Test
