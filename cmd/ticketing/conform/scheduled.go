@@ -8,8 +8,12 @@ import (
 	"ticketing.example/codec"
 )
 
-// briefKeep is a keep time that work outlasts with outlastKeep.
-const briefKeep seconds = 0.05
+const (
+	// briefKeep is a keep time that work outlasts with outlastKeep.
+	briefKeep seconds = 0.05
+	// zeroKeep stands for 0, which a request would omit. It is over at once, also in a client that counts it from the call.
+	zeroKeep seconds = 1e-9
+)
 
 var (
 	scheduledForms = []form{formHoldKeep, formTryKeep}
@@ -89,7 +93,7 @@ var scheduledCases = []Case{
 			}
 			for _, step := range []string{stepKeep, stepRelease} {
 				j := r.outlastKeep(nil, 30)
-				j.wantStep(request{Step: step, Keep: 0.001}, done)
+				j.wantStep(request{Step: step, Keep: zeroKeep}, done)
 				j.end(stepReturn, done)
 				j.wantOneRelease(step == stepKeep)
 			}

@@ -44,7 +44,7 @@ var successCases = []Case{
 
 			j = r.outlastKeep(nil, 30)
 			j.setAnswers(stepRelease, append(slices.Clip(unanswered), scripted.Honest())...)
-			j.wantStep(request{Step: stepKeep, Keep: 0.001}, indeterminate)
+			j.wantStep(request{Step: stepKeep, Keep: zeroKeep}, indeterminate)
 			j.end(stepReturn, done)
 			j.awaitFree("k")
 			j.wantNoPlainRelease()
