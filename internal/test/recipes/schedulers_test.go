@@ -21,7 +21,7 @@ type scheduler struct {
 	faster            [2]string // replaces the example's period or keep time
 	install, build    string
 	run               string
-	killedRuns        float64 // only these may raise an alarm
+	unfinishedRuns    float64 // the harness fails or kills these; no other may raise an alarm
 }
 
 var schedulers = map[string]scheduler{
@@ -44,7 +44,7 @@ var schedulers = map[string]scheduler{
 	"Celery": {
 		language: "python", harness: "tasks.py", faster: [2]string{"wait=45, keep=120", "**terms(wait=45, keep=120)"},
 		tools: []string{"python3", "redis-server"}, client: "python/src",
-		run: "PYTHONPATH=src env/bin/python tasks.py", killedRuns: 1,
+		run: "PYTHONPATH=src env/bin/python tasks.py", unfinishedRuns: 2,
 	},
 }
 
@@ -76,8 +76,8 @@ func TestTenTicksGiveTenRuns(t *testing.T) {
 					t.Fatalf("tick %d did not give one run", ticks)
 				}
 			}
-			if got := server.Metrics().Sum("ticketing_group_unfinished_total"); got > s.killedRuns {
-				t.Errorf("%v runs are unfinished, want at most %v", got, s.killedRuns)
+			if got := server.Metrics().Sum("ticketing_group_unfinished_total"); got != s.unfinishedRuns {
+				t.Errorf("%v runs are unfinished, want %v", got, s.unfinishedRuns)
 			}
 		})
 	}
