@@ -126,8 +126,13 @@ func TestWhenAHolderIsInDoubt(t *testing.T) {
 			j.extendBy(Extension{Seconds: 1, Renew: true})
 			j.advance(maxSilence)
 		}, TimedOut},
-		"kept":                    {func(j *jobStory) { j.keep(); j.advance(2 * maxSilence); j.hasHungUp = true }, TimedOut},
-		"keep above MAX_HOLD":     {func(j *jobStory) { j.extendBy(Extension{Seconds: 7200, Keep: true}); j.hasHungUp = true }, TimedOut},
+		"kept":                {func(j *jobStory) { j.keep(); j.advance(2 * maxSilence); j.hasHungUp = true }, TimedOut},
+		"keep above MAX_HOLD": {func(j *jobStory) { j.extendBy(Extension{Seconds: 7200, Keep: true}); j.hasHungUp = true }, TimedOut},
+		"refused keep, then more work": {func(j *jobStory) {
+			j.extendBy(Extension{Seconds: 7200, Keep: true})
+			j.renew()
+			j.hasHungUp = true
+		}, Doubted},
 		"5 minutes left":          {func(j *jobStory) { j.extendBy(Extension{Seconds: 300}); j.hasHungUp = true }, Doubted},
 		"more left":               {func(j *jobStory) { j.extendBy(Extension{Seconds: 301}); j.hasHungUp = true }, TimedOut},
 		"restored":                {func(j *jobStory) { j.failOver(time.Minute, false) }, Doubted},
@@ -218,6 +223,60 @@ func TestADoubtingCallerDoesNotRepeatAFinishedJob(t *testing.T) {
 			})
 		})
 	}
+}
+
+// The shards of a set's other keys learn of its end by mail, so a caller can find such a key still reserved.
+func TestACallerMeetsASetThatHasJustEnded(t *testing.T) {
+	for how, want := range map[Ending]Outcome{ByRelease: Doubted, ByKeep: TimedOut} {
+		j := &jobStory{observedNode: newObservedNode(), t: t, wanted: "b"}
+		j.isJob = true
+		j.begin("a b")
+		j.shardOf(j.runner.Key).Release(j.now, j.runner.Key, j.runner.Hash, j.runner.Set, j.token, how)
+		j.wantOutcome("a try-lock", j.try(), want)
+	}
+}
+
+func TestAWatcherDoesNotSkipARunThatFailsAsItsWaitEnds(t *testing.T) {
+	j := &jobStory{observedNode: newObservedNode(), t: t, wanted: "a"}
+	j.isJob = true
+	j.begin("a")
+	j.advance(tick / 2) // so that the timer of the wait fires after its deadline
+	watcher := j.askAgain()
+	j.now = j.now.Add(time.Second)
+	j.end(ByRelease)
+	j.wantOutcome("the watcher", watcher, Doubted)
+	j.wantOutcome("its next attempt", j.askAgain(), Granted)
+}
+
+func TestAJobThatHasWaitedForItsKeyIsMarked(t *testing.T) {
+	forEachKindOfJob(t, func(j *jobStory) {
+		next := j.acquire(j.wanted, oneHolder, time.Second)
+		j.cancel(j.runner)
+		j.release(j.t, next)
+		j.wantUnfinishedRuns(1)
+	})
+}
+
+// An extension need not state the limit, so the codec cannot refuse its flag.
+func TestASharedHoldIsNeverMarked(t *testing.T) {
+	j := &jobStory{observedNode: newObservedNode(), t: t}
+	j.runner = j.acquire("a", 2, noWait)
+	j.token = j.lastToken()
+	j.runner.IsJob, j.runner.Limit = true, 0
+	j.renew()
+	j.end(ByRelease)
+	j.wantUnfinishedRuns(0)
+}
+
+func TestAFormerLeaderStillSeesWhoHasHungUp(t *testing.T) {
+	j := &jobStory{observedNode: newObservedNode(), t: t, wanted: "a"}
+	s := j.shardOf([]byte("a"))
+	s.journal = &journal{}
+	s.Abandon(j.now)
+	j.isJob, j.hasHungUp = true, true
+	j.begin("a")
+	s.Confirm(j.now, s.Grants())
+	j.wantOutcome("a try-lock", j.try(), Doubted)
 }
 
 func TestAnEarlierSuccessDoesNotPreventATakeover(t *testing.T) {
