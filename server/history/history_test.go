@@ -261,3 +261,12 @@ func TestStandbysAreNotContended(t *testing.T) {
 		t.Errorf("top: %+v", got)
 	}
 }
+
+func TestASkipIsNoFailedWait(t *testing.T) {
+	r := newRecorder(1)
+	r.note(1, "job", shard.Note{Ending: shard.ByTimeout, Waited: time.Second, Skipped: true})
+	r.note(2, "job", timeout)
+	if got := r.Failures(start)["job"].Timeouts.Count; got != 1 {
+		t.Errorf("%d waits have failed, want 1", got)
+	}
+}

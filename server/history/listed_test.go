@@ -117,3 +117,17 @@ func TestCoverageOfAListedKeyIsExact(t *testing.T) {
 		}
 	}
 }
+
+func TestAFloodOfShortRunsSparesListedKeys(t *testing.T) {
+	r := newListingRecorder()
+	shortRun := func(key string) shard.Note {
+		return shard.Note{Keys: []byte(key), Name: "host-1", Short: true, Unfinished: true}
+	}
+	for range 2 * ringItems {
+		r.Observe(0, at(1), shortRun("unlisted"))
+	}
+	r.Observe(0, at(2), shortRun("job"))
+	if got := r.Runs([]string{"job"})[0]; got.Latest == nil || !got.Since.Equal(start) {
+		t.Errorf("the runs are %+v, want a latest one, and none missing since %v", got, start)
+	}
+}
