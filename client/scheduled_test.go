@@ -117,6 +117,38 @@ func TestClient_13_3_TheWorksOwnKeepDoesNotHoldUpAShutdown(t *testing.T) {
 	})
 }
 
+// The keep begins while a renewal is unanswered.
+func TestClient_13_3_ARenewalDoesNotProlongAShutdown(t *testing.T) {
+	inVirtualTime(t, nil, func(r *rig) {
+		r.failBetween(sec, time.Hour)
+		ctx, cancel := context.WithTimeout(r.ctx, 12*sec)
+		defer cancel()
+		_, _ = r.client.TryHold(ctx, "k", func(context.Context, *client.Ticket) error {
+			r.sleepUntil(11 * sec)
+			return nil
+		}, client.Lease(250*sec), client.Keep(time.Hour))
+		if r.elapsed() > 27*sec {
+			t.Errorf("the call has returned %v after its cancellation, want at most 15 s", r.elapsed()-12*sec)
+		}
+	})
+}
+
+func TestClient_13_3_TheContextOfAKeepEndsItsRounds(t *testing.T) {
+	for _, keep := range []time.Duration{0, time.Hour} {
+		inVirtualTime(t, nil, func(r *rig) {
+			r.failBetween(sec, time.Hour)
+			ctx, cancel := context.WithTimeout(r.ctx, 22*sec)
+			defer cancel()
+			ticket := r.mustAcquire("k", client.Lease(250*sec), client.Keep(time.Hour), client.AutoExtend())
+			r.sleepUntil(2 * sec)
+			if err := ticket.Keep(ctx, keep); !errors.Is(err, context.DeadlineExceeded) {
+				t.Errorf("a keep of %v: the error is %v, want %v", keep, err, context.DeadlineExceeded)
+			}
+			wantDuration(t, r.elapsed(), 22*sec)
+		})
+	}
+}
+
 func TestClient_13_4_ADeadlineEndsADoubtWithAnError(t *testing.T) {
 	inVirtualTime(t, nil, func(r *rig) {
 		r.srv.HoldDeadJob("k", time.Minute)
