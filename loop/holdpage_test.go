@@ -214,24 +214,71 @@ func TestAPageThatCannotBeTrueGivesThePause(t *testing.T) {
 	}
 }
 
-func TestAShortageIsLoggedOnceAMinute(t *testing.T) {
+func TestThePauseWarningComesOnceAMinuteAndSaysItsEnd(t *testing.T) {
 	var log logBuffer
-	dir := mustOpenState(t, newStateDir(t))
-	srv := startServer(t, func(c *Config) { c.State, c.Logger = dir, slog.New(slog.NewTextHandler(&log, nil)) })
-	p := dial(t, srv)
-	lists := holdlist.New(make([]byte, holdlist.MinSize(len(srv.loops))), len(srv.loops), nil)
-	for i, l := range srv.loops {
-		l.do(func() { l.shard.SetList(lists[i]) })
-		p.mustAcquire(0, 250, keysOnLoop(l, 1)[0])
+	w := pauseWarning{log: slog.New(slog.NewTextHandler(&log, nil))}
+	for _, step := range []struct {
+		at             time.Duration
+		reason         error
+		warnings, ends int
+	}{
+		{0, nil, 0, 0},
+		{time.Second, holdlist.ErrFull, 1, 0},
+		{60 * time.Second, holdlist.ErrFull, 1, 0},
+		{61 * time.Second, holdlist.ErrFull, 2, 0},
+		{62 * time.Second, nil, 2, 1},
+		{63 * time.Second, holdlist.ErrFull, 2, 1},
+		{64 * time.Second, nil, 2, 1},
+	} {
+		w.update(lease.Instant(step.at), step.reason)
+		warnings, ends := strings.Count(log.text(), crashWouldPause), strings.Count(log.text(), "no longer")
+		if warnings != step.warnings || ends != step.ends {
+			t.Fatalf("at %v, the log has %d warnings and %d ends, want %d and %d", step.at, warnings, ends, step.warnings, step.ends)
+		}
 	}
-	begun := srv.clock()
-	for range 150 {
-		advanceClock(srv, time.Second)
-		awaitLoopsIdle(srv)
+}
+
+func TestAFullPageIsReplacedOnlyIfItsHoldsFit(t *testing.T) {
+	p := &persister{srv: &Server{budgets: shard.NewBudgets(1<<20, 1)}}
+	for range holdlist.Holds {
+		p.srv.budgets.Keys.Take(0)
 	}
-	most := 1 + int(srv.clock().Sub(begun)/time.Minute)
-	if got := strings.Count(log.text(), holdlist.ErrFull.Error()); got < 2 || got > most {
-		t.Errorf("the log has %d warnings, want 2 to %d", got, most)
+	for _, want := range []bool{true, false} {
+		if got := p.needsNewPage(holdlist.ErrFull); got != want {
+			t.Errorf("with %d keys, a new page is made: %v, want %v", p.srv.budgets.Keys.Used(), got, want)
+		}
+		p.srv.budgets.Keys.Take(0)
+	}
+}
+
+// The old page still says that it is complete, but lacks the later grants.
+func TestACrashWhileThePageIsReplacedGivesThePause(t *testing.T) {
+	r := newPageRig(t)
+	c, p := dial(t, r.srv), r.srv.persister
+	c.mustAcquire(0, 100, "before")
+	p.writeMu.Lock() // a slow write, which the replacement waits for
+	defer p.writeMu.Unlock()
+	paths, _ := filepath.Glob(r.runtimeDir + "/*")
+	if err := os.Rename(paths[0], paths[0]+".away"); err != nil {
+		t.Fatal(err)
+	}
+	hasList := func(l *loop) bool { // a list's clock is due ten times a second
+		return runOnLoop(l, func() bool { return l.shard.Next() <= l.now.Add(100*time.Millisecond) })
+	}
+	awaitTrue(t, "the shards have left the page", func() bool { return p.page.Load() == nil && !slices.ContainsFunc(r.srv.loops, hasList) })
+	c.mustAcquire(0, 100, "meanwhile")
+	if got := r.srv.Snapshot(t.Context(), 0).CrashPauses; got != errPageDeleted.Error() {
+		t.Errorf("operators are told %q, want %q", got, errPageDeleted)
+	}
+	if err := os.Rename(paths[0]+".away", paths[0]); err != nil {
+		t.Fatal(err)
+	}
+	plan, _, err := mustOpenState(t, copyAsIfCrashed(t, r.path)).Read(func(statedir.Lock) {})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if holds, err := takeListedHolds(p.dir, plan); err == nil || !strings.Contains(err.Error(), "gave up") {
+		t.Errorf("the next start would get %d holds and the error %v, want one about a void page", len(holds), err)
 	}
 }
 
@@ -251,7 +298,9 @@ func TestThePageKeepsItsLayout(t *testing.T) {
 	dir := mustOpenState(t, newStateDir(t))
 	dir.RuntimeDir = newRuntimeDir(t)
 	page, err := dir.NewHoldPage(holdlist.MinSize(2), holdlist.MaxSize(2))
-	need.Require(t, err)
+	if err != nil {
+		t.Fatal(err)
+	}
 	defer page.Remove()
 	paths, _ := filepath.Glob(dir.RuntimeDir + "/*")
 	if *writePage {

@@ -23,11 +23,17 @@ type listing struct {
 	missingCells   int // what the holds need that have found no room
 }
 
-// SetList gives the shard its only list. Advance adds the holds that the shard has already. MaybeMarkComplete must
-// follow the holds that it restores.
+// SetList gives the shard a new list, or none. The shard no longer touches its former list, which nobody may trust then.
+// Advance adds the holds that the shard has already. MaybeMarkComplete must follow the holds that it restores.
 func (s *Shard) SetList(list *holdlist.List) {
-	s.listing.List = list
-	s.forEachUnlisted(func(i uint32, e *entry) { s.listing.missingCells += s.cellsOf(i, e) })
+	s.listing = listing{List: list}
+	if list == nil {
+		return
+	}
+	s.forEachHold(func(i uint32, e *entry) {
+		*s.entries.listed.At(i) = 0
+		s.listing.missingCells += s.cellsOf(i, e)
+	})
 }
 
 // ListShortage returns why a hold has no room in the list, or nil.
@@ -110,9 +116,9 @@ func (s *Shard) cellsOf(i uint32, e *entry) int {
 	return h.Cells()
 }
 
-func (s *Shard) forEachUnlisted(f func(i uint32, e *entry)) {
+func (s *Shard) forEachHold(f func(i uint32, e *entry)) {
 	s.entries.Live(0, math.MaxInt, func(i uint32) {
-		if e := s.entries.At(i); e.isHold() && *s.entries.listed.At(i) == 0 {
+		if e := s.entries.At(i); e.isHold() {
 			f(i, e)
 		}
 	})
@@ -136,7 +142,11 @@ func (s *Shard) updateList(now lease.Instant) {
 	l.SetClock(now)
 	if l.missingCells > 0 && l.MakeRoom(l.missingCells) {
 		l.missingCells = 0
-		s.forEachUnlisted(func(i uint32, e *entry) { s.list(now, i, e) })
+		s.forEachHold(func(i uint32, e *entry) {
+			if *s.entries.listed.At(i) == 0 {
+				s.list(now, i, e)
+			}
+		})
 	}
 	s.MaybeMarkComplete(now)
 }

@@ -17,7 +17,9 @@ func TestSuccessorOfAKeepSurvivesACrashOfTheHostWithASlowDisk(t *testing.T) {
 	servertest.Conclusive(t, func() bool {
 		r := newCrashRig(t)
 		old := r.acquire("k")
-		need.Require(t, old.Keep(t.Context(), time.Hour))
+		if err := old.Keep(t.Context(), time.Hour); err != nil {
+			t.Fatal(err)
+		}
 		endSlowness, err := r.SlowDisk(1600 * time.Millisecond)
 		need.Require(t, err)
 		defer endSlowness()

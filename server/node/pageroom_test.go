@@ -47,7 +47,9 @@ func oneKey(int) string       { return "k" }
 
 func (r *crashRig) pageSize() int64 {
 	info, err := os.Stat(r.pages()[0])
-	need.Require(r.t, err)
+	if err != nil {
+		r.t.Fatal(err)
+	}
 	return info.Size()
 }
 
@@ -191,16 +193,60 @@ func TestThePageIsCreatedOnceThereIsRoom(t *testing.T) {
 	r.wantWarning("no space left on device")
 	free()
 	r.awaitWarning("")
+	r.awaitNewPage()
+	r.crashAndWantPause(false)
+	r.wantHeld("k", true)
+}
+
+// awaitNewPage waits until the log says that the warning is over, and the next start would trust the page.
+func (r *crashRig) awaitNewPage() {
+	r.t.Helper()
+	r.Logs(r.Logs(0, crashWouldPause), "a crash would no longer pause")
 	r.awaitComplete()
 	hasTokens := func() bool { // a write of the state sets the header's second word
 		page, _ := os.ReadFile(r.pages()[0])
 		return binary.NativeEndian.Uint64(page[8:]) != 0
 	}
 	if !servertest.Until(hasTokens) {
-		t.Fatal("the page has no tokens, want those of the state")
+		r.t.Fatal("the page has no tokens, want those of the state")
+	}
+}
+
+// systemd's RemoveIPC deletes the page when the server's user logs out.
+func TestADeletedPageIsReplaced(t *testing.T) {
+	need.Slow(t)
+	t.Parallel()
+	r := newCrashRig(t)
+	released := r.acquire("released")
+	r.acquireMany(100, longestKey)
+	if err := os.Remove(r.pages()[0]); err != nil {
+		t.Fatal(err)
+	}
+	r.Logs(r.Logs(0, crashWouldPause), "deleted")
+	r.awaitNewPage()
+	r.release(released)
+	r.acquire("later")
+	r.crashAndWantPause(false)
+	r.Logs(0, "locks=101")
+	r.wantHeld("released", false)
+	r.wantHeld("later", true)
+}
+
+// A shard keeps its cells after a burst, so the other shards get none.
+func TestAPageThatABurstHasUsedUpIsReplaced(t *testing.T) {
+	need.Slow(t)
+	t.Parallel()
+	r := newCrashRig(t)
+	for _, ticket := range r.acquireMany(2*holdlist.Holds, oneKey, client.Shared()) {
+		r.release(ticket)
+	}
+	r.acquireMany(holdlist.Holds, longestKey)
+	r.awaitNewPage()
+	if pages := r.pages(); len(pages) != 1 {
+		t.Errorf("the pages are %q, want one", pages)
 	}
 	r.crashAndWantPause(false)
-	r.wantHeld("k", true)
+	r.Logs(0, fmt.Sprint("locks=", holdlist.Holds))
 }
 
 func TestServerRunsWithoutAPage(t *testing.T) {
