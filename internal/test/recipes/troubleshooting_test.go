@@ -83,6 +83,8 @@ var mistakes = map[string]mistake{
 	"address already in use": {"", "MAX_CONNECTIONS=100 ticketing serve"},
 	"no cluster yet":         {withPeers, "ticketing cluster status"},
 
+	"a crash would pause all grants": {"STATE_DIR=$DIR/state RUNTIME_DIRECTORY=$DIR/missing", "ticketing status"},
+
 	"must name a node's admin endpoint": {"", stopped + "ticketing keys"},
 	"add the name to ADMIN_HOSTS":       {"", byDomainName},
 	"asking the server at":              {"", "unset ADMIN_ADDR; TICKETING_ADDR=lock1.invalid:5225 ticketing keys"},
