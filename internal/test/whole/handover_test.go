@@ -344,6 +344,24 @@ func TestAProbePassesTheGrantThatWaits(t *testing.T) {
 	})
 }
 
+func TestOperatorsSeeAGrantThatWaits(t *testing.T) {
+	onRawClients(t, func(w *world, dial func() *rawClient) {
+		holder, next := dial(), dial().hello()
+		token := holder.store("k")
+		next.send(codec.AppendAcquireWith(nil, 1, 200, 30, 1, "a k"))
+		w.leastSync.Store(int64(slowWrite))
+		holder.release("k", token)
+		time.Sleep(sec)
+		for _, key := range []string{"a", "k"} {
+			lock, _, _, _ := w.leader().srv.Lock(context.Background(), key, 0)
+			if left := time.Until(lock.Ends); lock.Token != token+1 || (left-30*sec).Abs() > 60*ms {
+				w.wrong("%s has the token %d and %v left, want %d and its whole lease", key, lock.Token, left, token+1)
+			}
+		}
+		next.await(codec.OpGranted)
+	})
+}
+
 // Its token would reach one client as the key goes to another.
 func TestAGrantThatHasEndedDoesNotLeave(t *testing.T) {
 	onRawClients(t, func(w *world, dial func() *rawClient) {
