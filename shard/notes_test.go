@@ -43,6 +43,33 @@ type lastNote struct{ Note }
 
 func (l *lastNote) Observe(n Note) { l.Note = n }
 
+func TestWhichShortHoldsAreNotedWithoutKeyGroups(t *testing.T) {
+	for name, c := range map[string]struct {
+		waited  time.Duration
+		isJob   bool
+		isNoted bool
+	}{
+		"a plain one":            {},
+		"one after a short wait": {waited: notableDuration - 1},
+		"one after a long wait":  {waited: notableDuration, isNoted: true},
+		"an unfinished run":      {isJob: true, isNoted: true},
+	} {
+		s, _ := newListingShard(2)
+		a, now := attempt("k"), start.Add(c.waited)
+		a.IsJob, a.Wait = c.isJob, time.Minute
+		_, token := s.Acquire(start, a)
+		if c.waited > 0 {
+			s.Acquire(start, a)
+			s.Release(now, a.Key, a.Hash, nil, token, ByRelease)
+			token = s.Events()[0].Token
+		}
+		var last lastNote
+		s.observer = &last
+		s.Release(now, a.Key, a.Hash, nil, token, ByRelease)
+		wantEqual(t, "the note of "+name, last.Keys != nil, c.isNoted)
+	}
+}
+
 func TestEachKeyOfARestoredSetIsInherited(t *testing.T) {
 	o := newObservedNode()
 	o.shardOf([]byte("a")).Restore(o.now, &Restored{Keys: []byte("a b"), Token: 7, Lease: time.Minute})

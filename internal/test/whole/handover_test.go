@@ -558,3 +558,44 @@ func TestAStopDeliversTheGrantThatWaits(t *testing.T) {
 		next.await(codec.OpError)
 	})
 }
+
+// Chance decides whether the stop comes before the grant's write begins.
+func TestAStopSavesAGrantOnlyIfItHasLeft(t *testing.T) {
+	onRawClients(t, func(w *world, dial func() *rawClient) {
+		holder, next := dial(), dial()
+		token, other := holder.store("k"), holder.store("other")
+		next.queue("k", 30)
+		w.leastSync.Store(int64(1500 * ms)) // more than the drain's timeout
+		holder.release("other", other)
+		time.Sleep(20 * ms)
+		holder.release("k", token)
+		time.Sleep(20 * ms)
+		received := make(chan []byte)
+		go func() {
+			all, _ := io.ReadAll(next) // the stop may reset the connection
+			received <- all
+		}()
+		restartNode(w, w.members[0], ms)
+		var reply codec.Reply
+		_, err := codec.ParseReply(<-received, &reply)
+		must(err)
+		if lock, _, _, _ := w.leader().srv.Lock(context.Background(), "k", 0); lock.Token != reply.Token {
+			w.wrong("the key has the token %d, and the client %d", lock.Token, reply.Token)
+		}
+	})
+}
+
+func TestEachGrantHasItsOwnLimit(t *testing.T) {
+	onRawClients(t, func(w *world, dial func() *rawClient) {
+		holder, patient, hasty := dial(), dial().hello(), dial().hello()
+		token := holder.store("k")
+		readers := func(wait uint32) []byte { return codec.AppendAcquireWith(nil, 1, wait, 2, codec.LimitShared, "k") }
+		patient.send(readers(200))
+		w.leastSync.Store(int64(slowWrite))
+		released := holder.release("k", token)
+		time.Sleep(sec)
+		hasty.send(readers(0))
+		hasty.awaitAfter(codec.OpGranted, released, 2*sec)
+		patient.awaitAfter(codec.OpGranted, released, slowWrite)
+	})
+}
