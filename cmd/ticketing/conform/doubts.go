@@ -134,7 +134,12 @@ func (j *job) wantAskedAgain(most int) {
 	if n := len(acquires) - 1; n < 1 || n > most {
 		j.r.failSlow("the caller has asked again %d times, want 1 to %d", n, most)
 	}
+	var waited time.Duration // by the earlier attempts
 	for i, f := range acquires {
+		if f.Waited < waited/2 { // the history would show only the last second of a takeover
+			j.r.fail("acquire %d says that its caller has waited %v, want about %v", i+1, f.Waited, waited)
+		}
+		waited += f.ExactWait
 		if !f.Job || f.Again != (i > 0) {
 			j.r.fail("acquire %d has the flag job: %v, and again: %v, want true and %v", i+1, f.Job, f.Again, i > 0)
 		}
