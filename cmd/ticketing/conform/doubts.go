@@ -15,11 +15,12 @@ var doubtCases = []Case{
 		Rule: "client-rules.md §13.4",
 		Why:  "It would skip the job in silence, and nobody would do the work.",
 		run: func(r *run) {
-			// The second lease outlasts the 5 s that a try-lock has for itself.
-			for i, lease := range []time.Duration{2500 * time.Millisecond, 6500 * time.Millisecond} {
+			// The first lease outlasts the 5 s that a try-lock has for itself. The wait of 1 s comes second, because a
+			// driver that has just started can need longer than that to connect.
+			for i, lease := range []time.Duration{6500 * time.Millisecond, 2500 * time.Millisecond} {
 				j := r.newJob(formTryKeep)
 				j.server.HoldDeadJob("k", lease)
-				j.begin(request{Keys: oneKeyAndASet[i], Wait: new(seconds(1 - i))}, 250)
+				j.begin(request{Keys: oneKeyAndASet[i], Wait: new(seconds(i))}, 250)
 				j.checkTicket()
 				j.wantAskedAgain(int(lease/time.Second) + 1)
 				j.wantShortFirstLease()
