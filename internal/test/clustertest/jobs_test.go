@@ -95,6 +95,28 @@ func TestNextCallerTakesOverFromADeadRunner(t *testing.T) {
 	wantAlert(t, s, "job", false)
 }
 
+// The server knows the runner's connection only from a renewal.
+func TestRunnerThatIsKilledAfterARenewalAtARestartedServer(t *testing.T) {
+	t.Parallel()
+	s, hosts := startJobServer(t)
+	runner := hosts.startRunner("job --lease=12s")
+	s = restartGracefully(s)
+	s.AwaitMetric(`ticketing_extensions_total{result="extended"}`, 1)
+	runner.kill()
+	s.AwaitMetric("ticketing_connections", 0)
+	hosts.wantRun(hosts.start("job"), true)
+	s.AwaitMetric(`ticketing_group_unfinished_total{group="job"}`, 1)
+}
+
+func TestClusterReportsADeadRunner(t *testing.T) {
+	t.Parallel()
+	c := servertest.NewCluster(t, 3, "KEY_GROUPS=job", maxHoldOneDay)
+	leader := c.StartAll().Server
+	newCron(t, joinClientAddrs(c)).startRunner("job --lease=5s").kill()
+	awaitProblems(t, leader, "not_kept job", "locks_lost job")
+	wantAlert(t, leader, "job", true)
+}
+
 func TestStopSignalEndsADoubt(t *testing.T) {
 	t.Parallel()
 	s, hosts := startJobServer(t)
