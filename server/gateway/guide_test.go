@@ -80,6 +80,10 @@ func testCronRecipe(t *testing.T, shell, flags string) {
 	if a := c.want("ok", "inspect", `{"key":"nightly-report"}`); !a.Kept || a.LeftMillis <= 250_000 {
 		t.Errorf("inspect shows %+v, want a key that is kept for over 250 s", a)
 	}
+	host, _ := os.Hostname()
+	if _, holders := s.Get("/keys"); !strings.Contains(holders, `"name": "`+host+`"`) {
+		t.Errorf("the keys are %s, want a holder with the name %q", holders, host)
+	}
 	s.AwaitMetric(`ticketing_group_unfinished_total{group="nightly-report"}`, 1)
 	s.AwaitMetric(`ticketing_group_ungranted_total{group="nightly-report",result="skipped"}`, 1)
 }
