@@ -21,11 +21,11 @@ import (
 
 type freeKeyCmd struct {
 	nodesFlags
-	Key   string `arg:"" optional:"" help:"The key."`
-	Token uint64 `arg:"" optional:"" help:"Free the key only if this token holds it; required if the key has several holders."`
+	Key   string  `arg:"" optional:"" help:"The key."`
+	Token *uint64 `arg:"" optional:"" help:"Free the key only if this token holds it; required if the key has several holders."`
 
 	Prefix setting.Text `placeholder:"TEXT" range:"the beginning of keys" help:"Free all holds on keys with this prefix."`
-	Holder setting.Text `placeholder:"TEXT" range:"a part of a holder's name" help:"Free all holds whose holder's name contains this."`
+	Holder setting.Text `placeholder:"TEXT" range:"a part of a holder's name" help:"Free all holds whose holder's name contains this, in the same case."`
 	All    bool         `help:"Free all holders of the key."`
 	Yes    bool         `help:"Do not ask for a confirmation."`
 }
@@ -129,20 +129,23 @@ func nothingFreed(why string, paused bool) error {
 	return errors.New("keys: nothing was freed: " + why)
 }
 
-// holdToFree returns the hold of k that has the token, or for token 0 its only hold. sharedHolds lists the
+// holdToFree returns the hold of k that has the token, or without one its only hold. sharedHolds lists the
 // holders of a semaphore or read lock.
-func holdToFree(k *api.Key, sharedHolds []api.Key, token uint64) (*api.Key, error) {
-	index := slices.IndexFunc(sharedHolds, func(s api.Key) bool { return s.Token == cmp.Or(token, k.Token) })
+func holdToFree(k *api.Key, sharedHolds []api.Key, given *uint64) (*api.Key, error) {
+	token := *cmp.Or(given, &k.Token)
+	index := slices.IndexFunc(sharedHolds, func(s api.Key) bool { return s.Token == token })
 	switch {
 	case k.Reserved:
 		return nil, fmt.Errorf("%s is reserved by %s, which waits for another key of the set %s; free that one",
 			label(k), holderName(k.Name, k.Holder), oneLine(strings.Join(k.Set, " ")))
-	case token == 0 && k.Holders > 1:
+	case given == nil && k.Holders > 1:
 		return nil, fmt.Errorf("%s has %d holders; add the token of one, which `ticketing keys KEY` lists, or use --all", label(k), k.Holders)
 	case index >= 0:
 		return &sharedHolds[index], nil
-	case token == 0 || token == k.Token:
+	case token == k.Token:
 		return k, nil
+	case token < uint64(k.Limit):
+		return nil, fmt.Errorf("%d is not a token: pass the TOKEN that `ticketing keys KEY` lists, not a slot's number", token)
 	case k.Holders > 1: // the list may be incomplete, so the server decides
 		return &api.Key{Label: k.Label, Token: token, Holders: k.Holders}, nil
 	}
