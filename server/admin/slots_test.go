@@ -191,3 +191,24 @@ func TestAMovingPointerHoldsTheSlotsInABrowser(t *testing.T) {
 	  noteShares();`,
 		`slot 2; 4002; .*`, `slot 2; 4014; .*`)
 }
+
+// Only the rows wait for the pointer: a slot that has been taken meanwhile must not look free.
+func TestAMovingPointerDoesNotHoldTheFreeSlotsInABrowser(t *testing.T) {
+	source := soundSource()
+	source.locks = poolHolders(4, 2, 3)
+	wantReading(t, newServer(t, source), "/#gpu", readShares+`
+	  note(seen("free-slots"));
+	  window.matchMedia = () => ({ matches: true });
+	  byId("shares").matches = () => true;
+	  const move = () => byId("shares").dispatchEvent(new PointerEvent("pointermove", { bubbles: true }));
+	  move();
+	  let answers = 0;
+	  window.fetch = async (path, options) => {
+	    const answer = await (await realFetch(path, options)).json();
+	    if (path.includes("/keys?key=")) answers++;
+	    return Response.json({ ...answer, free_slots: [1] });
+	  };
+	  while (answers < 2) await sleep(200).then(move);
+	  note(seen("free-slots"));`,
+		`2 free slots: 0-1`, `1 free slot: 1`)
+}
