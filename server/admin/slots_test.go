@@ -212,3 +212,10 @@ func TestAMovingPointerDoesNotHoldTheFreeSlotsInABrowser(t *testing.T) {
 	  note(seen("free-slots"));`,
 		`2 free slots: 0-1`, `1 free slot: 1`)
 }
+
+func TestAnInheritedHoldHasNoWaitInABrowser(t *testing.T) {
+	s := newServer(t, soundSource())
+	s.history = history.New(history.Config{Loops: 1}, time.Now())
+	s.history.Observe(0, time.Now(), shard.Note{Keys: []byte("gpu"), Name: "job", Ending: shard.ByOperator, Inherited: true})
+	wantReading(t, s, "/#gpu", `note((await shown("#timeline [data-label=waited]")).textContent);`, `–`)
+}
