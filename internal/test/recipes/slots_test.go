@@ -60,6 +60,10 @@ func (k *kitchen) passesABrokenItem() {
 	start(12)
 	awaitRunning(1)
 	k.wants("finished", 11)
+	saysWhy := func(j *servertest.Job) bool { return strings.Contains(j.Err.String(), "waiting for database 2") }
+	if !slices.ContainsFunc(jobs, saysWhy) {
+		k.Errorf("no job has printed that it waits for database 2")
+	}
 
 	for db := range 4 {
 		writeFile(k.T, broken(db), "")
