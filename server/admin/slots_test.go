@@ -51,6 +51,7 @@ func TestFreeSlotsAreNamedOnlyIfCertain(t *testing.T) {
 		"a restored holder": {newFake(), func(l *loop.Lock) { l.Slot.State = shard.PossibleSlot }, "null"},
 		"a plain holder":    {newFake(), func(l *loop.Lock) { l.Slot = shard.Slot{} }, "null"},
 		"two sizes":         {newFake(), func(l *loop.Lock) { l.Limit, l.Slot.Number = 8, 7 }, "null"},
+		"a smaller size":    {newFake(), func(l *loop.Lock) { l.Limit = 4 }, "null"},
 		"an unlisted grant": {newFake(), func(l *loop.Lock) { l.Key = []byte("other") }, "null"},
 		"the pause":         {paused(), func(*loop.Lock) {}, "null"},
 	} {
