@@ -395,7 +395,8 @@ func TestReplacedTokenIsNotCalledTheAdminTokenInABrowser(t *testing.T) {
 	  (await shown("#one-free:not([hidden])")).click();
 	  window.fetch = (path, options) => realFetch(path, { ...options, headers: { ...options.headers, Authorization: "Bearer replaced" } });
 	  byId("ask-yes").click();
-	  await loaded("ask-error", "login");
+	  await loaded("ask-error");
+	  await until(() => seen("state") !== "ready"); // the next poll is refused too
 	  note(seen("state"), seen("ask-error"));`,
 		`the token is wrong \| the token is wrong`)
 }
