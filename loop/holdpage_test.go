@@ -2,6 +2,7 @@ package loop
 
 import (
 	"context"
+	"errors"
 	"flag"
 	"log/slog"
 	"os"
@@ -10,6 +11,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"syscall"
 	"testing"
 	"time"
 
@@ -280,6 +282,23 @@ func TestACrashWhileThePageIsReplacedGivesThePause(t *testing.T) {
 	if holds, err := takeListedHolds(p.dir, plan); err == nil || !strings.Contains(err.Error(), "gave up") {
 		t.Errorf("the next start would get %d holds and the error %v, want one about a void page", len(holds), err)
 	}
+}
+
+// A write reports a hung disk to the requests that wait for it, so it must be able to begin.
+func TestAReplacementThatHangsDelaysNoWrite(t *testing.T) {
+	r := newPageRig(t)
+	pages, _ := filepath.Glob(r.runtimeDir + "/*")
+	run := r.path + "/run" // names the page; the read of a pipe hangs
+	if err := errors.Join(os.Remove(run), syscall.Mkfifo(run, 0o600), os.Remove(pages[0])); err != nil {
+		t.Fatal(err)
+	}
+	var pipe *os.File
+	awaitTrue(t, "the replacement reads the pipe", func() bool {
+		pipe, _ = os.OpenFile(run, os.O_WRONLY|syscall.O_NONBLOCK, 0)
+		return pipe != nil
+	})
+	defer pipe.Close()
+	dial(t, r.srv).mustAcquire(0, 100, "a-longer-lease")
 }
 
 var writePage = flag.Bool("write-page", false, "replace testdata/page, after a change of pageFormat")
