@@ -131,3 +131,48 @@ func TestAFloodOfShortRunsSparesListedKeys(t *testing.T) {
 		t.Errorf("the runs are %+v, want a latest one, and none missing since %v", got, start)
 	}
 }
+
+// A program can take a job's key in a tight loop, and fail or keep it for 0 s each time.
+func TestAFloodOfOneListedKeySparesTheVerdicts(t *testing.T) {
+	unfinished, kept := shard.Note{Short: true, Unfinished: true}, shard.Note{Short: true, Kept: true, Ending: shard.ByKeep}
+	for name, c := range map[string]struct {
+		flood         shard.Note
+		after         []shard.Note
+		wantUnkept    bool
+		wantIsInDoubt bool
+	}{
+		"failures":                  {flood: unfinished, wantUnkept: true},
+		"successes":                 {flood: kept},
+		"failures, then a success":  {flood: unfinished, after: []shard.Note{kept}},
+		"successes, then a failure": {flood: kept, after: []shard.Note{unfinished}, wantUnkept: true},
+		"the last run is dropped":   {flood: kept, after: []shard.Note{unfinished, kept}, wantUnkept: true, wantIsInDoubt: true},
+	} {
+		r := newListingRecorder()
+		var now time.Time
+		observe := func(keys string, n shard.Note) {
+			n.Keys, now = []byte(keys), now.Add(time.Microsecond)
+			r.Observe(0, now, n)
+		}
+		for burst := range 2 {
+			now = at(1 + burst)
+			for range 2 * ringItems {
+				observe("job", c.flood)
+			}
+			for _, n := range c.after {
+				observe("job", n)
+			}
+			observe("idle", unfinished)
+			runs := r.Runs([]string{"job", "idle"})
+			if other := runs[1]; other.Latest == nil || !other.Latest.Time.Equal(now) || !other.Since.Equal(start) {
+				t.Fatalf("%s: the other job has %+v, want its run of %v, and none missing since %v", name, other, now, start)
+			}
+			job := runs[0]
+			if got := job.Latest.Unkept; got != c.wantUnkept {
+				t.Errorf("%s: the latest run is unfinished: %t, want %t", name, got, c.wantUnkept)
+			}
+			if got := job.Since.After(job.Latest.Time); got != c.wantIsInDoubt {
+				t.Errorf("%s: a later run may be missing: %t, want %t", name, got, c.wantIsInDoubt)
+			}
+		}
+	}
+}
