@@ -149,6 +149,23 @@ func TestClient_13_3_TheContextOfAKeepEndsItsRounds(t *testing.T) {
 	}
 }
 
+// Close waits a second for the requests in flight. The keep's round ends within that second.
+func TestClient_13_3_NoRoundOfAKeepBeginsDuringClose(t *testing.T) {
+	for keep, roundEnd := range map[time.Duration]time.Duration{0: 7 * sec, time.Hour: 17 * sec} {
+		inVirtualTime(t, nil, func(r *rig) {
+			r.failBetween(sec, time.Hour)
+			ticket := r.mustAcquire("k", client.Lease(250*sec), client.Keep(time.Hour), client.AutoExtend())
+			time.AfterFunc(roundEnd-sec/2, func() { _ = r.client.Close() })
+			r.sleepUntil(2 * sec)
+			err := ticket.Keep(r.ctx, keep)
+			if client.ClassOf(err) != client.ClassIndeterminate {
+				t.Errorf("a keep of %v: the error is %v, want an indeterminate one", keep, err)
+			}
+			wantDuration(t, r.elapsed(), roundEnd)
+		})
+	}
+}
+
 func TestClient_13_4_ADeadlineEndsADoubtWithAnError(t *testing.T) {
 	inVirtualTime(t, nil, func(r *rig) {
 		r.srv.HoldDeadJob("k", time.Minute)
