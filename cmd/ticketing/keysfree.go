@@ -13,6 +13,7 @@ import (
 	"strings"
 
 	"ticketing.example/cmd/ticketing/prepare"
+	"ticketing.example/codec"
 	"ticketing.example/internal/api"
 	"ticketing.example/internal/base/printable"
 	"ticketing.example/internal/config/credentials"
@@ -144,7 +145,7 @@ func holdToFree(k *api.Key, sharedHolds []api.Key, given *uint64) (*api.Key, err
 		return &sharedHolds[index], nil
 	case token == k.Token:
 		return k, nil
-	case token < uint64(k.Limit):
+	case token < uint64(k.Limit) && k.Limit <= codec.MaxSlots:
 		return nil, fmt.Errorf("%d is not a token: pass the TOKEN that `ticketing keys KEY` lists, not a slot's number", token)
 	case k.Holders > 1: // the list may be incomplete, so the server decides
 		return &api.Key{Label: k.Label, Token: token, Holders: k.Holders}, nil

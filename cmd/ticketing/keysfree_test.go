@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"ticketing.example/client"
+	"ticketing.example/codec"
 	"ticketing.example/internal/replica"
 	"ticketing.example/internal/test/servertest"
 	"ticketing.example/loop"
@@ -242,4 +243,24 @@ func TestEachLostAnswerToAChangeIsTold(t *testing.T) {
 			})
 		}
 	}
+}
+
+// With a low FIRST_TOKEN, a token can be below a semaphore's limit. Its holder may be beyond those that the server lists.
+func TestFreeTakesNoTokenOfALargeSemaphoreForASlot(t *testing.T) {
+	t.Parallel()
+	s := start(t, []string{"FIRST_TOKEN=1"})
+	holders, err := client.New(client.Config{Addrs: []string{s.Client}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer holders.Close()
+	var last *client.Ticket
+	for range codec.MaxSlots + 1 {
+		last, err = holders.Acquire(t.Context(), "k", 0, client.Limit(2000), client.Lease(250*time.Second))
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	out := servertest.Run(t, exitOK, "keys", "free", "k", fmt.Sprint(last.Token()), "--admin-addr="+s.Admin)
+	wantMatch(t, out, `^one share of k is free: 1024 still held`)
 }
