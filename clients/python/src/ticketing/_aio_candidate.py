@@ -5,9 +5,10 @@ from __future__ import annotations  # or inspect.signature would fail on the nam
 import asyncio
 import contextlib
 from collections.abc import Awaitable, Callable
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
-from ._candidacy import OVERRUN_POLL, SIGNAL_POLL, BaseCandidate, LeaderTerm
+from ._campaigner import AsyncCampaigner, resolve
+from ._candidacy import OVERRUN_POLL, BaseCandidate, LeaderTerm
 from ._errors import TicketingError
 from ._inputs import Duration
 from ._nesting import begin_block, end_block
@@ -17,7 +18,7 @@ if TYPE_CHECKING:
     from ._aio import AsyncClient, AsyncTicket
 
 
-class AsyncCandidate(BaseCandidate):
+class AsyncCandidate(BaseCandidate, AsyncCampaigner):
     """Campaigns for a key in the background, and calls its work while it leads. See `AsyncClient.candidate`."""
 
     def __init__(
@@ -29,70 +30,27 @@ class AsyncCandidate(BaseCandidate):
         lease: Duration,
         name: str | None,
         slots: int | None,
+        logs_loss: bool = True,
     ) -> None:
-        self._runner = runner = client._runner
-        super().__init__(runner, key, work, interval, lease, name, slots)
+        runner = client._runner
+        super().__init__(runner, key, work, interval, lease, name, slots, logs_loss)
         self._client = client
         self._work = work
-        self._loop = runner.bind_loop()
-        self._stopping: asyncio.Future[None] = self._loop.create_future()
         self._worker: asyncio.Task[object] | None = None  # runs the steps of the latest term
-        self._register()
-        self._task = self._loop.create_task(self._campaign(), name="ticketing-candidate")
-        self._task.add_done_callback(lambda _: self._unregister())
+        self._start(runner, "ticketing-candidate", self._campaign)
 
-    def stop_on_signals(self) -> None:
-        """Have SIGTERM and SIGINT `stop` the candidate. See `Candidate.stop_on_signals`."""
-        super().stop_on_signals()
-        self._loop.call_soon_threadsafe(self._poll_signals)
-
-    async def wait(self) -> None:
-        """Wait until the candidate has ended: it was stopped, its work has returned, and its key is released.
-
-        In the work's own task, it returns at once. The work must not await it in another task, as `asyncio.gather` and
-        `wait_for` may: it would wait for itself. Cancelling the caller does not affect the candidate.
-        """
-        if not self._inherited and asyncio.current_task() is not self._worker:
-            await asyncio.wait([self._task])
-
-    async def close(self) -> None:
-        """`stop`, and then `wait`. The lease is renewed meanwhile, and the client stays open."""
-        self.stop()
-        await self.wait()
-
-    async def __aenter__(self) -> AsyncCandidate:
-        return self
-
-    async def __aexit__(self, *_: object) -> None:
-        await self.close()
-
-    def _poll_signals(self) -> None:
-        """Keep waking the loop, so that handlers run. Its add_signal_handler would replace the program's handlers."""
-        if not self._stopped:
-            self._loop.call_later(SIGNAL_POLL, self._poll_signals)
-
-    def _wake_campaign(self) -> None:
-        with contextlib.suppress(RuntimeError):  # the loop is closed
-            self._loop.call_soon_threadsafe(_resolve, self._stopping)
+    def _is_called_by_work(self) -> bool:
+        return asyncio.current_task() is self._worker
 
     async def _campaign(self) -> None:
         while not self._stopped:
             ticket = None
             try:
-                ticket = await self._elect()
+                ticket = await self._run_until_stopped(self._client._acquire(self._wire_key, self._terms))
                 rest = await self._lead(ticket) if ticket else 0
             except Exception as error:
                 rest = self._handle_election_error(error, ticket)
             await self._wait_for_any(self._stopping, seconds=rest)
-
-    async def _elect(self) -> AsyncTicket | None:
-        """Wait for the key. Return None if the candidate is stopped first."""
-        election = self._loop.create_task(self._client._acquire(self._wire_key, self._terms))
-        await self._wait_for_any(election, self._stopping)
-        election.cancel()
-        while not election.done():
-            await self._wait_for_any(election)
-        return None if election.cancelled() else election.result()
 
     async def _lead(self, ticket: AsyncTicket) -> float:
         """Run one term, and release the key. Return the seconds to rest."""
@@ -109,7 +67,7 @@ class AsyncCandidate(BaseCandidate):
     async def _supervise(self, ticket: AsyncTicket, term: LeaderTerm) -> None:
         """Run the steps in a task of their own, tell them of a loss or a stop, and wait for them."""
         lost: asyncio.Future[None] = self._loop.create_future()
-        self._runner.core.on_lost(ticket._lease, lambda: _resolve(lost))
+        self._runner.core.on_lost(ticket._lease, lambda: resolve(lost))
         self._runner.schedule_turn(self._loop)
         steps = self._loop.create_task(self._run_steps(ticket, term), name="ticketing-leader")
         try:
@@ -142,15 +100,3 @@ class AsyncCandidate(BaseCandidate):
             term.fail(error)
             if isinstance(error, SystemExit):  # it ends the event loop, as in any task
                 raise
-
-    async def _wait_for_any(self, *futures: asyncio.Future[Any], seconds: float | None = None) -> None:
-        """Wait for the first of the futures. A cancellation, as at the end of asyncio.run, counts as a stop."""
-        try:
-            await asyncio.wait(futures, timeout=seconds, return_when=asyncio.FIRST_COMPLETED)
-        except asyncio.CancelledError:
-            self.stop()
-
-
-def _resolve(future: asyncio.Future[None]) -> None:
-    if not future.done():
-        future.set_result(None)
