@@ -45,7 +45,7 @@ type Config struct {
 	// report an exact byte count, because that count decides whether a request was sent.
 	DialContext func(ctx context.Context, network, addr string) (net.Conn, error)
 	// Logger receives opened and closed connections, redirects, and server faults. Nil logs nothing, except that
-	// the errors of a Candidate go to slog.Default. Its handler must not block: the client logs while it reconnects,
+	// the errors of a Candidate or a Spread go to slog.Default. Its handler must not block: the client logs while it reconnects,
 	// so a stuck handler, such as one that writes to a full pipe, can let every lease expire.
 	Logger *slog.Logger
 	// Name shows operators who holds a lock: up to 96 bytes without control characters.
