@@ -10,6 +10,7 @@
 //   - A job is work that the client runs under a lock.
 //   - Its form is the client API that runs it: hold, lock (the block form of acquire), or, for leader election,
 //     lead or candidate.
+//   - A group is the workers that spread one list of keys. A peer is a worker that the kit runs itself.
 //   - A keep leaves the key locked after the work.
 //   - A scheduled job is a job with a keep time, under an exclusive lock.
 //   - A channel is a connection's number, which a reconnect preserves. A connection that takes over a channel

@@ -49,14 +49,14 @@ type request struct {
 	Keys []string `json:"keys,omitempty"`
 	Keep seconds  `json:"keep,omitempty"` // how long the keys stay locked after the work
 
-	Form string `json:"form,omitempty"` // job: hold, try_hold, lead or candidate
+	Form string `json:"form,omitempty"` // job: hold, try_hold, lead, candidate or spread
 	Step string `json:"step,omitempty"` // step: the work's next action; Call is the job's ID
 
 	Interval *seconds `json:"interval,omitempty"` // job: the time between two calls of a candidate's work
 
 	Ticket int    `json:"ticket,omitempty"` // release, held, slot: the id of the acquire
 	Token  string `json:"token,omitempty"`  // release by key and token
-	Call   int    `json:"call,omitempty"`   // cancel, status, close_candidate: the id of the call
+	Call   int    `json:"call,omitempty"`   // cancel, status, close_candidate, fail: the id of the call
 }
 
 type seconds float64
@@ -79,6 +79,7 @@ type report struct {
 	Differences []string `json:"differences"` // permitted deviations from the rules for jobs (client-rules.md §9.8)
 	Candidates  bool     `json:"candidates"`  // a job may have the form candidate
 	Slots       bool     `json:"slots"`       // the client has slots, and the driver the request and the step slot
+	Spread      bool     `json:"spread"`      // a job may have the form spread
 	FirstDial   bool     `json:"first_dial"`  // the client's first dial has a short limit (client-rules.md §4)
 
 	Certificates        bool `json:"certificates"`         // open takes a client certificate, and the client follows its renewals
@@ -92,6 +93,10 @@ type report struct {
 	// status, whose Held says whether the candidate leads
 	Log       []string `json:"log"`       // the client's messages since the candidate began
 	Signalled *bool    `json:"signalled"` // the context or signal of the work's latest call is cancelled; nil if the client has none
+
+	// status of a worker, which also has Log
+	Leading []string          `json:"leading"`
+	Tokens  map[string]string `json:"tokens"` // the token of each key's latest call of the work
 
 	// inspect
 	Names   []string `json:"names"`
@@ -147,8 +152,12 @@ func startDriver(argv []string) (*driver, error) {
 	return d, nil
 }
 
+// maxReport is the longest line of a driver, in bytes. A status can have a long log.
+const maxReport = 16 << 20
+
 func (d *driver) read(out io.Reader) {
 	lines := bufio.NewScanner(out)
+	lines.Buffer(nil, maxReport)
 	for lines.Scan() {
 		var rep report
 		err := json.Unmarshal(lines.Bytes(), &rep)

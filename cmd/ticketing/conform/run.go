@@ -62,6 +62,7 @@ func Cases() []Case {
 		scheduledCases,
 		doubtCases,
 		successCases,
+		spreadCases,
 	)
 	for i := range all {
 		all[i].Number = i + 1

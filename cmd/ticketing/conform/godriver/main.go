@@ -71,11 +71,15 @@ type report struct {
 	Differences []string `json:"differences,omitempty"`
 	FirstDial   bool     `json:"first_dial,omitempty"`
 	Candidates  bool     `json:"candidates,omitempty"`
+	Spread      bool     `json:"spread,omitempty"`
 	Log         []string `json:"log,omitempty"`
 	Signalled   *bool    `json:"signalled,omitempty"`
 	Run         int      `json:"run,omitempty"`
 	Held        bool     `json:"held,omitempty"`
 	Told        int      `json:"told,omitempty"`
+
+	Leading []string          `json:"leading,omitempty"`
+	Tokens  map[string]string `json:"tokens,omitempty"`
 
 	Certificates        bool `json:"certificates,omitempty"`
 	CertificateFallback bool `json:"certificate_fallback,omitempty"`
@@ -89,6 +93,7 @@ var capabilities = report{
 	Jobs:                true,
 	Candidates:          true,
 	Slots:               true,
+	Spread:              true,
 	Certificates:        true,
 	CertificateFallback: true,
 	FirstDial:           true,
@@ -105,6 +110,7 @@ type driver struct {
 	holdEnders map[int]func() error  // each lets the work of a "hold" return, and returns the outcome
 	steps      map[int]chan *request // queued steps for the work of a "job" (job.go)
 	candidates map[int]*client.Candidate
+	workers    map[int]*worker
 	contexts   map[int]context.Context // the context of each job's latest call of the work
 	log        []string                // what candidates have logged since the last one began
 }
@@ -113,6 +119,7 @@ func main() {
 	d := &driver{
 		cancels: make(map[int]context.CancelFunc), tickets: make(map[int]*client.Ticket), holdEnders: make(map[int]func() error),
 		steps: make(map[int]chan *request), candidates: make(map[int]*client.Candidate), contexts: make(map[int]context.Context),
+		workers: make(map[int]*worker),
 	}
 	log.SetOutput(d) // slog.Default writes there
 	lines := bufio.NewScanner(os.Stdin)
@@ -138,11 +145,14 @@ func main() {
 				d.steps[q.ID] = make(chan *request, 16)
 			}
 			d.mu.Unlock()
-			if q.Form == "candidate" {
+			switch q.Form {
+			case "candidate":
 				d.startCandidate(ctx, &q)
-				continue
+			case "spread":
+				d.startWorker(ctx, &q)
+			default:
+				go func(c *client.Client) { d.report(q.ID, d.call(ctx, c, &q)) }(d.client)
 			}
-			go func(c *client.Client) { d.report(q.ID, d.call(ctx, c, &q)) }(d.client)
 		}
 	}
 }
@@ -183,8 +193,11 @@ func (d *driver) control(q *request) report {
 func (d *driver) call(ctx context.Context, c *client.Client, q *request) report {
 	d.mu.Lock()
 	ticket, endHold := d.tickets[q.Ticket], d.holdEnders[q.Ticket]
+	worker := d.workers[q.Call]
 	d.mu.Unlock()
 	switch {
+	case worker != nil:
+		return d.callWorker(worker, q)
 	case q.Do == "job":
 		return d.job(ctx, c, q)
 	case q.Do == "status":
