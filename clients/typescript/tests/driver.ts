@@ -23,6 +23,7 @@ import {
   NotGrantedError,
   NotHeldError,
   ReleaseError,
+  type Spread,
   type Ticket,
   WaitTimeoutError,
 } from "../src/index.js";
@@ -53,7 +54,7 @@ interface Request {
   ticket?: number;
   token: string;
   call: number;
-  form: "hold" | "try_hold" | "lead" | "candidate";
+  form: "hold" | "try_hold" | "lead" | "candidate" | "spread";
   interval?: number;
   step: string;
 }
@@ -68,6 +69,9 @@ interface Report {
   message?: string;
   jobs?: boolean;
   candidates?: boolean;
+  spread?: boolean;
+  leading?: string[];
+  tokens?: Record<string, string>;
   slots?: boolean;
   slot?: number;
   certificates?: boolean;
@@ -88,11 +92,14 @@ const cancels = new Map<number, AbortController>();
 const jobs = new Map<number, () => Promise<Report>>();
 
 const candidates = new Map<number, Candidate>();
-/** The warnings since the last candidate began. */
+/** The jobs of the form spread, each with the token of each key's latest step, and the keys whose steps fail. */
+const workers = new Map<number, { spread: Spread; tokens: Map<string, string>; failing: string[] }>();
+/** The warnings since the last candidate or worker began. */
 let log: string[] = [];
 process.on("warning", (warning) => log.push(warning.message));
 process.on("SIGTERM", () => {
   for (const candidate of candidates.values()) candidate.stop();
+  for (const { spread } of workers.values()) spread.stop();
 });
 
 function failed(error: unknown): Report {
@@ -145,6 +152,7 @@ async function control(request: Request): Promise<Report> {
     level: 2,
     jobs: true,
     candidates: true,
+    spread: true,
     slots: true,
     certificates: true,
     certificate_fallback: true,
@@ -257,7 +265,40 @@ async function job(request: Request): Promise<Report> {
   }
 }
 
+/** Report when the worker has ended. */
+async function runWorker(request: Request): Promise<Report> {
+  const cancel = new AbortController();
+  cancels.set(request.id, cancel);
+  log = [];
+  const intervalMs = request.interval && request.interval * 1000;
+  const options = { ...given(terms(request)), name: request.name, intervalMs, signal: cancel.signal };
+  const tokens = new Map<string, string>();
+  const spread = client.spread(request.keys ?? [], options, ({ key, token }) => {
+    tokens.set(key, String(token));
+    if (workers.get(request.id)!.failing.includes(key)) throw new Error("failed");
+  });
+  workers.set(request.id, { spread, tokens, failing: [] });
+  await spread.wait();
+  return { result: "ok" };
+}
+
+async function callWorker(request: Request): Promise<Report> {
+  const worker = workers.get(request.call)!;
+  switch (request.do) {
+    case "status":
+      return { result: "ok", leading: worker.spread.leading, tokens: Object.fromEntries(worker.tokens), log };
+    case "fail":
+      worker.failing = request.keys ?? [];
+      return { result: "ok" };
+    case "close_candidate":
+      await worker.spread.close();
+      return { result: "ok" };
+  }
+  return { result: "unsupported" };
+}
+
 async function call(request: Request): Promise<Report> {
+  if (workers.has(request.call)) return callWorker(request);
   const ticket = tickets.get(request.ticket ?? 0);
   switch (request.do) {
     case "acquire": {
@@ -271,7 +312,7 @@ async function call(request: Request): Promise<Report> {
       return { result: "granted", token: String(granted.token) };
     }
     case "job":
-      return job(request);
+      return request.form === "spread" ? runWorker(request) : job(request);
     case "status": {
       const signalled = tickets.get(request.call)?.signal.aborted ?? false;
       return { result: "ok", held: candidates.get(request.call)!.isLeader, log, signalled };
