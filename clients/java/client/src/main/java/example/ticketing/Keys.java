@@ -5,12 +5,16 @@ import static java.nio.charset.StandardCharsets.UTF_8;
 import java.util.Arrays;
 import java.util.Collection;
 import java.util.HexFormat;
+import java.util.List;
 import java.util.Set;
 
 /** Builds and validates lock keys. A key has 1..128 bytes of UTF-8, and no space or line break. */
 public final class Keys {
   private static final int MAX_BYTES = 128;
   private static final int MAX_SET = 16;
+  private static final int MAX_SPREAD = 1024;
+  /** A worker's first key must leave room for the suffix of the last seat (§14.1). */
+  private static final int MAX_FIRST_BYTES = MAX_BYTES - "/workers-01234567/1023".length();
   private static final int PREFIX_BYTES = 62; // leaves room for "%%" and a SHA-256 in hex
 
   private Keys() {}
@@ -58,8 +62,26 @@ public final class Keys {
     if (Set.copyOf(keys).size() < keys.size()) {
       throw new IllegalArgumentException("duplicate key in " + keys);
     }
-    return String.join(" ", keys.stream().map(Keys::check)
-        .sorted((a, b) -> Arrays.compareUnsigned(a.getBytes(UTF_8), b.getBytes(UTF_8))).toList());
+    return String.join(" ", keys.stream().map(Keys::check).sorted(Keys::compare).toList());
+  }
+
+  /** Checks the keys of a worker, and returns the distinct ones, sorted (§14.1). */
+  static List<String> checkSpread(Collection<String> keys) {
+    List<String> distinct = Deal.distinctKeys(keys.stream().map(Keys::check).toList());
+    if (distinct.isEmpty() || distinct.size() > MAX_SPREAD) {
+      throw new IllegalArgumentException("the list has " + distinct.size() + " distinct keys, must be 1..1024");
+    }
+    int size = distinct.getFirst().getBytes(UTF_8).length;
+    if (size > MAX_FIRST_BYTES) {
+      throw new IllegalArgumentException("key \"" + distinct.getFirst() + "\" has " + size + " bytes, but the first of"
+          + " the sorted keys must have at most " + MAX_FIRST_BYTES + ", because the group's keys begin with it");
+    }
+    return distinct;
+  }
+
+  /** Orders keys by their UTF-8 bytes. The order of String is that of UTF-16. */
+  static int compare(String a, String b) {
+    return Arrays.compareUnsigned(a.getBytes(UTF_8), b.getBytes(UTF_8));
   }
 
   /** Returns the longest prefix of whole characters within this size. */

@@ -33,6 +33,7 @@ public final class Driver {
   private final Map<Integer, Ticket> tickets = new ConcurrentHashMap<>();
   private final Set<Integer> jobs = ConcurrentHashMap.newKeySet();
   private final Map<Integer, DriverJob> jobsById = new ConcurrentHashMap<>();
+  private final Map<Integer, DriverWorker> workers = new ConcurrentHashMap<>();
   /** Each lets the work of a hold return, and throws what that hold throws. */
   private final Map<Ticket, Runnable> workEnds = new ConcurrentHashMap<>();
   private volatile TicketingClient client;
@@ -50,7 +51,9 @@ public final class Driver {
 
   private void start(JsonObject request) {
     int id = request.get("id").getAsInt();
-    if (text(request, "do").equals("job")) {
+    if ("spread".equals(text(request, "form"))) {
+      workers.put(id, new DriverWorker(client));
+    } else if (text(request, "do").equals("job")) {
       jobsById.put(id, new DriverJob(this, client, text(request, "form").equals("candidate")));
     }
     if (text(request, "do").equals("step")) {
@@ -81,6 +84,14 @@ public final class Driver {
   }
 
   private Map<String, Object> execute(int id, JsonObject q) throws InterruptedException {
+    if (workers.containsKey(id)) {
+      return workers.get(id).run(q);
+    }
+    DriverWorker worker = q.has("call") ? workers.get(q.get("call").getAsInt()) : null;
+    return worker == null ? call(id, q) : worker.call(q);
+  }
+
+  private Map<String, Object> call(int id, JsonObject q) throws InterruptedException {
     Ticket ticket = q.has("ticket") ? tickets.get(q.get("ticket").getAsInt()) : null;
     List<String> keys = q.has("key") ? List.of(text(q, "key")) : texts(q, "keys");
     switch (text(q, "do")) {
@@ -88,7 +99,7 @@ public final class Driver {
         open(q);
         return Map.ofEntries(entry("extensions", true), entry("level", 2), entry("jobs", true),
             entry("candidates", true), entry("certificates", true), entry("certificate_fallback", true),
-            entry("first_dial", true), entry("slots", true), entry("differences", DIFFERENCES));
+            entry("first_dial", true), entry("slots", true), entry("spread", true), entry("differences", DIFFERENCES));
       }
       case "acquire" -> {
         return granted(id, client.acquire(keys, time(q, "budget"), options(q)));
@@ -248,7 +259,8 @@ public final class Driver {
         default -> options;
       };
     }
-    return "candidate".equals(text(q, "form")) ? options : options.onLost(() -> { }); // onLost replaces the warning
+    boolean logsLoss = "candidate".equals(text(q, "form")) || "spread".equals(text(q, "form"));
+    return logsLoss ? options : options.onLost(() -> { }); // onLost replaces the warning
   }
 
   static String text(JsonObject q, String field) {

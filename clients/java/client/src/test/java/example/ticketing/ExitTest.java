@@ -69,6 +69,11 @@ class ExitTest extends Rig {
   }
 
   @Test
+  void aSlowHookOverlapsNoSuccessorOfAWorker() throws Exception {
+    assertKeyIsKeptUntilTheHalt(Form.SPREAD, "outer", "inner");
+  }
+
+  @Test
   void aSlowHookOverlapsNoSuccessorOfLead() throws Exception {
     assertKeyIsKeptUntilTheHalt(Form.INTERRUPTED_LEAD, "outer", "inner");
   }
@@ -108,6 +113,14 @@ class ExitTest extends Rig {
     start(Form.CANDIDATE, Caller.BYSTANDER, SHORT_LEASE);
     awaitLine("still waits for its work");
     assertExitAwaitsTheWork(3);
+  }
+
+  @Test
+  void sigtermWaitsForTheStepsOfAWorkerAndReleases() throws Exception {
+    start(Form.SPREAD, Caller.NOBODY, SHORT_LEASE);
+    awaitLine("working");
+    program.toHandle().destroy();
+    assertExitAwaitsTheWork(128 + 15);
   }
 
   @Test

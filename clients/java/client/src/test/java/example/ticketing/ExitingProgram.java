@@ -3,6 +3,7 @@ package example.ticketing;
 import java.io.IOException;
 import java.io.UncheckedIOException;
 import java.time.Duration;
+import java.util.List;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CountDownLatch;
 import java.util.concurrent.ExecutionException;
@@ -15,7 +16,9 @@ import java.util.logging.Logger;
  */
 final class ExitingProgram {
   /** How the work is run, and how the hook ends it. */
-  enum Form { CANDIDATE, STOPPED_CANDIDATE, CANDIDATE_AND_KEEP, HOLD, INTERRUPTED_LEAD, NESTED_LEAD, CLOSED_LEAD }
+  enum Form {
+    CANDIDATE, STOPPED_CANDIDATE, CANDIDATE_AND_KEEP, SPREAD, HOLD, INTERRUPTED_LEAD, NESTED_LEAD, CLOSED_LEAD
+  }
 
   /** Who calls System.exit. For a BYSTANDER and NOBODY, the work goes on until the end of stdin. */
   enum Caller { WORK, WORK_WITH_CHILD, STOPPED_WORK, BYSTANDER, NOBODY }
@@ -27,6 +30,7 @@ final class ExitingProgram {
   private final Event inputEnded = new Event();
   private final Event jobEnded = new Event();
   private final CompletableFuture<Candidate> candidate = new CompletableFuture<>();
+  private final CompletableFuture<Spread> spread = new CompletableFuture<>();
   private final Thread main = Thread.currentThread();
   private volatile Ticket workTicket;
   private volatile Ticket otherTicket; // a renewed lock that has nothing to do with the work
@@ -67,6 +71,10 @@ final class ExitingProgram {
           });
           jobEnded.set();
         }
+        case SPREAD -> client.hold("outer", options, outer -> {
+          spread.complete(client.spread(List.of("k"), options, nested));
+          spread.join().await();
+        });
         case HOLD -> client.hold("k", options, this::work);
         case NESTED_LEAD -> client.hold("outer", options,
             outer -> client.lead("middle", options, middle -> client.lead("k", options, nested)));
@@ -80,6 +88,7 @@ final class ExitingProgram {
   private void close(Form form) {
     switch (form) {
       case CANDIDATE -> candidate.join().close();
+      case SPREAD -> spread.join().close();
       case STOPPED_CANDIDATE -> {
         candidate.join().stop();
         while (!workTicket.lease.trapped) {

@@ -6,6 +6,7 @@ import static org.junit.jupiter.api.Assertions.assertNull;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
+import com.google.gson.Gson;
 import com.google.gson.JsonElement;
 import com.google.gson.JsonObject;
 import com.google.gson.JsonParser;
@@ -60,6 +61,16 @@ class VectorsTest {
     }
     assertEquals("%ED%BF%BF%ED%A0%80", Keys.of("\udfff\ud800"));
     assertThrows(IllegalArgumentException.class, () -> Keys.check("\ud800"));
+  }
+
+  @Test
+  void spreads() throws IOException {
+    for (JsonObject v : vectors("spreads")) {
+      List<String> keys = Deal.distinctKeys(Driver.texts(v, "keys"));
+      List<?> shares = new Gson().fromJson(v.get("shares"), List.class);
+      assertEquals(text(v, "group"), Deal.groupKey(keys));
+      assertEquals(shares, Deal.deal(keys, shares.size()));
+    }
   }
 
   @Test
