@@ -32,7 +32,7 @@ final class StarvedProgram {
   enum Scenario {
     FULL_HEAP, CLOSE_ON_FULL_HEAP, UNLOCK_ON_FULL_HEAP, KEEP_ON_FULL_HEAP, KEEP_FOR_ON_FULL_HEAP, WAIT_ON_FULL_HEAP,
     RENEW_ON_FULL_HEAP, NO_THREAD_TO_TELL, NO_THREAD_AND_A_BLOCKED_CALLBACK, NO_THREAD_AT_CLOSE, NO_THREAD_TO_RECONNECT,
-    NO_THREAD_FOR_MANY_CALLS, FULL_STACK, FULL_STACK_IN_WRITE, FULL_STACK_IN_READ
+    NO_THREAD_FOR_MANY_CALLS, NO_THREAD_FOR_A_KEY, FULL_STACK, FULL_STACK_IN_WRITE, FULL_STACK_IN_READ
   }
 
   private interface SocketUse {
@@ -81,6 +81,7 @@ final class StarvedProgram {
       case NO_THREAD_AT_CLOSE -> closeWithoutThreads();
       case NO_THREAD_TO_RECONNECT -> reconnectWithoutThreads();
       case NO_THREAD_FOR_MANY_CALLS -> queueWithoutThreads();
+      case NO_THREAD_FOR_A_KEY -> spreadWithoutThreads();
       case FULL_STACK -> overflowStack();
       case FULL_STACK_IN_WRITE -> overflowStackIn(connection -> connection.write(PROBE));
       case FULL_STACK_IN_READ -> overflowStackIn(connection -> connection.readAll(1));
@@ -301,6 +302,21 @@ final class StarvedProgram {
     connection.close();
   }
 
+  /** A worker that cannot lead its share says why, and recovers. */
+  private void spreadWithoutThreads() throws Exception {
+    List<String> keys = List.of("a", "b");
+    String seat = Deal.seatKey(Deal.groupKey(keys), 0);
+    Ticket onlySeat = client.acquire(seat, Duration.ZERO, SHORT.autoExtend()); // delays the share
+    try (Log log = new Log(); Spread worker = client.spread(keys, _ -> { })) {
+      Server.until(() -> hasThread("leader")); // the member's, whose stack denyThreads must count
+      denyThreads();
+      onlySeat.release();
+      log.await("the worker in \"a/workers-.*OutOfMemoryError");
+      Shortage.allowThreads();
+      Server.until(() -> worker.leading().equals(keys));
+    }
+  }
+
   private static void callOnFullStack(Callable<Void> call) throws Exception {
     FutureTask<Void> deep = new FutureTask<>(() -> callAtEachDepth(call));
     if (Thread.currentThread().isVirtual()) {
@@ -363,8 +379,12 @@ final class StarvedProgram {
   }
 
   private static void awaitNoThread(String roles) {
-    Server.until(() -> Thread.getAllStackTraces().keySet().stream()
-        .noneMatch(thread -> thread.getName().matches("ticketing-(" + roles + ")")));
+    Server.until(() -> !hasThread(roles));
+  }
+
+  private static boolean hasThread(String roles) {
+    return Thread.getAllStackTraces().keySet().stream()
+        .anyMatch(thread -> thread.getName().matches("ticketing-(" + roles + ")"));
   }
 
   private static void check(boolean condition, String otherwise) {
