@@ -354,6 +354,32 @@ var spreadCases = []Case{
 			w.wantWithin(3*time.Second, done) // an inspect times out after 5 s
 		},
 	},
+	{
+		Name: "a worker keeps its seat between two terms, although another is free",
+		Rule: "client-rules.md §14.7",
+		Why:  "At MAX_HOLD, workers would swap their seats and all their keys.",
+		run: func(r *run) {
+			g, seats := r.newGroup(), seatKeys(shardsGroup, 2)
+			g.addIdleMembers(shardsGroup, 1)
+			g.server.Hold(seats[1], time.Hour)
+			g.awaitLeading(g.startWorker(shortLease), shards[:3])
+			r.until("the worker has the free seat", func() bool { return g.server.Held(seats[0]) != 0 })
+			g.server.Hold(seats[1], 0)
+			g.answerWith(func(f scripted.Frame) scripted.Order {
+				switch {
+				case f.Key == seats[0] && kindOf(f) == renewal:
+					return scripted.Freed()
+				case f.Key == seats[0] && f.Op == codec.OpAcquire:
+					return scripted.Hold(scripted.Honest()) // the seat is granted, but the worker does not learn that
+				}
+				return scripted.Honest()
+			})
+			g.awaitFrames(codec.OpInspect, seats[1], 4)
+			if n := r.acquires(seats[1]); n > 0 {
+				r.fail("the worker has asked %d times for the other seat, want never", n)
+			}
+		},
+	},
 }
 
 // deny refuses every request for key, and answers all others.
