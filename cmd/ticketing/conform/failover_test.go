@@ -32,9 +32,9 @@ func driverArgs(t testing.TB) []string {
 func drivesPython() bool { return strings.Contains(os.Getenv(driverVariable), "driver.py") }
 
 // GoDriver builds the driver of the Go client and returns its path.
-func GoDriver(t testing.TB) string {
+func GoDriver(t testing.TB, buildFlags ...string) string {
 	program := filepath.Join(t.TempDir(), "godriver")
-	cmd := exec.Command("go", "build", "-buildvcs=false", "-o", program, "./godriver")
+	cmd := exec.Command("go", slices.Concat([]string{"build", "-buildvcs=false", "-o", program}, buildFlags, []string{"./godriver"})...)
 	cmd.Env = append(os.Environ(), "CGO_ENABLED=0") // matches the other builds, so nothing is compiled twice
 	if out, err := cmd.CombinedOutput(); err != nil {
 		t.Fatalf("%v\n%s", err, out)
