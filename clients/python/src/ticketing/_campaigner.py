@@ -114,7 +114,7 @@ class ThreadCampaigner(Campaigner):
     def _start(self, runner: Runner, thread_name: str, campaign: Callable[[], None]) -> None:
         self._runner = runner
         self._cancellation = Cancellation(runner)
-        self._alarm = Alarm(runner.runtime)  # wakes the campaign
+        self._alarm = Alarm(runner.runtime, runner.relay)  # wakes the campaign
         self._ended = Alarm(runner.runtime)
         self._has_returned = False
 
