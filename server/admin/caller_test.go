@@ -25,7 +25,7 @@ func TestASecretProtectsReadsFromOtherHosts(t *testing.T) {
 		{"/keys", here, "X-Real-IP: 192.0.2.7", "admin", 401, "through a proxy"},
 		{"/keys", there, "Authorization: Bearer admin", "admin", 200, ""},
 		{"/keys", there, "Authorization: Bearer read", "", 200, ""},
-		{"/keys", there, "Authorization: Bearer guess", "admin", 401, "the token is wrong"},
+		{"/keys", there, "Authorization: Bearer guess", "admin", 401, "the bearer token is wrong"},
 		{"/keys", there, "Authorization: Bearer ", "", 401, ""},
 		{"/metrics", there, "", "admin", 200, ""},
 		{"/healthz", there, "", "admin", 200, ""},

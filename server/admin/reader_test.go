@@ -398,5 +398,5 @@ func TestReplacedTokenIsNotCalledTheAdminTokenInABrowser(t *testing.T) {
 	  await loaded("ask-error");
 	  await until(() => seen("state") !== "ready"); // the next poll is refused too
 	  note(seen("state"), seen("ask-error"));`,
-		`the token is wrong \| the token is wrong`)
+		`the bearer token is wrong \| the bearer token is wrong`)
 }

@@ -93,9 +93,9 @@ func TestPrivateAdminPort(t *testing.T) {
 	}
 	for _, command := range []string{"status", "keys", "history", "top", "resume"} {
 		servertest.Run(t, 0, command, "--admin-addr="+s.Admin, "--admin-token-file="+dir+"/right")
-		for _, token := range [][]string{nil, {"--admin-token-file=" + dir + "/wrong"}} {
-			if out, code := servertest.Output(t, append([]string{command, "--admin-addr=" + s.Admin}, token...)...); code == 0 || !strings.Contains(out, "admin token") {
-				t.Errorf("%s %v: exit %d: %s", command, token, code, out)
+		for want, token := range map[string][]string{"admin token": nil, "bearer token is wrong": {"--admin-token-file=" + dir + "/wrong"}} {
+			if out, code := servertest.Output(t, append([]string{command, "--admin-addr=" + s.Admin}, token...)...); code == 0 || !strings.Contains(out, want) {
+				t.Errorf("%s %v: exit %d: %s, want a failure with %q", command, token, code, out, want)
 			}
 		}
 	}

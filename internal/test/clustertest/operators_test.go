@@ -41,7 +41,7 @@ func TestOperatorsListAndFreeThroughAFollower(t *testing.T) {
 		}
 		c.Run("transfer", follower.Name, at)
 		c.AwaitLeader()
-		if out := keys(); !strings.HasPrefix(out, "held keys: 1") || !strings.Contains(out, "an unknown client  unknown") {
+		if out := keys(); !strings.HasPrefix(out, "held keys: 1") || !strings.Contains(out, "an unknown client") {
 			return 1, fmt.Errorf("the next leader knows of:\n%s", out)
 		}
 		if out := keys("report"); !strings.HasPrefix(out, "report is held by an unknown client: the key was granted before") {

@@ -141,7 +141,7 @@ func TestInterruptedRestarts(t *testing.T) {
 	s.run("cp good.env prod/common.env; echo MAX_WAITERS=5 >>prod/common.env; echo LOOPS=2 >prod/n1.env; cp prod/admin-token old; echo new >prod/admin-token")
 	s.fails(apply+" --timeout=30s", "^n1: waiting until it is ready", "^n1: serves; the restart failed, so it runs with the previous settings: not ready after 30s")
 	s.run("ssh root@10.0.0.1 'cat >old' <old")
-	s.hosts[1].fails("ticketing reload --admin-token-file=old", "the token is wrong")
+	s.hosts[1].fails("ticketing reload --admin-token-file=old", "the bearer token is wrong")
 	s.run("rm prod/n1.env; "+apply, allServe, "!^n1: restart")
 }
 
