@@ -1,6 +1,7 @@
 package conform
 
 import (
+	"context"
 	"fmt"
 	"slices"
 	"strconv"
@@ -292,6 +293,23 @@ var spreadCases = []Case{
 			g.awaitLeading(p, shards)
 			w.failOn()
 			g.awaitRest(w, p)
+		},
+	},
+	{
+		Name: "a worker that has left its group, and whose keys nobody takes, joins again and takes those of a dead one",
+		Rule: "client-rules.md §14.9",
+		Why:  "Sound keys would have no owner for as long as the others fail.",
+		run: func(r *run) {
+			g, deadSeat := r.newGroup(), seatKeys(shardsGroup, 2)[1]
+			deadSlot := g.addIdleMembers(shardsGroup, 1)[0]
+			g.server.Hold(deadSeat, time.Hour)
+			w := g.startWorker(shortLease)
+			g.awaitLeading(w, shards[:3])
+			w.failOn(shards[:3]...)
+			w.awaitLog(logLeaving, shardsGroup)
+			r.check(deadSlot.Release(context.Background()))
+			g.server.Hold(deadSeat, 0)
+			g.awaitSteps(w, shards[3:])
 		},
 	},
 	{

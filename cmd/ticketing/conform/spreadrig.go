@@ -241,12 +241,14 @@ func (g *group) newClient(name string, dial dialFunc) *client.Client {
 }
 
 // addIdleMembers holds n slots of a group's key, without any seat or key.
-func (g *group) addIdleMembers(groupKey string, n int) {
+func (g *group) addIdleMembers(groupKey string, n int) (slots []*client.Ticket) {
 	c := g.newClient("idle", g.server.DialContext)
 	for range n {
-		_, err := c.Acquire(context.Background(), groupKey, 0, client.Slots(codec.MaxSlots), client.Lease(codec.MaxLease*time.Second))
+		slot, err := c.Acquire(context.Background(), groupKey, 0, client.Slots(codec.MaxSlots), client.Lease(codec.MaxLease*time.Second))
 		g.r.check(err)
+		slots = append(slots, slot)
 	}
+	return slots
 }
 
 // awaitRest waits until these workers have divided the shards, each has a seat, and nobody waits.
