@@ -302,16 +302,17 @@ final class StarvedProgram {
     connection.close();
   }
 
-  /** A worker that cannot lead its share says why, and recovers. */
+  /** A worker that cannot lead its share says why, leaves its keys to the others after a lease, and recovers. */
   private void spreadWithoutThreads() throws Exception {
     List<String> keys = List.of("a", "b");
     String seat = Deal.seatKey(Deal.groupKey(keys), 0);
     Ticket onlySeat = client.acquire(seat, Duration.ZERO, SHORT.autoExtend()); // delays the share
-    try (Log log = new Log(); Spread worker = client.spread(keys, _ -> { })) {
+    try (Log log = new Log(); Spread worker = client.spread(keys, SHORT, _ -> { })) {
       Server.until(() -> hasThread("leader")); // the member's, whose stack denyThreads must count
       denyThreads();
       onlySeat.release();
       log.await("the worker in \"a/workers-.*OutOfMemoryError");
+      log.await("fails for all keys.*a/workers-");
       Shortage.allowThreads();
       Server.until(() -> worker.leading().equals(keys));
     }
