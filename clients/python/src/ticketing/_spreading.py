@@ -90,6 +90,3 @@ class BaseSpread[C: BaseCandidate](Campaigner):
     def _resign(self) -> None:
         for candidate in self._running.copy():
             candidate.stop()
-
-    def _is_called_by_work(self) -> bool:
-        return any(candidate._is_called_by_work() for candidate in self._running.copy())
