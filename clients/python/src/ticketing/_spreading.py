@@ -32,7 +32,7 @@ class BaseSpread[C: BaseCandidate](Campaigner):
         lease: Duration,
         name: str | None,
     ) -> None:
-        group = Group(keys)
+        self._group = group = Group(keys)
         self._lease, self._name = lead_terms(lease, name, None).lease, name
         self._interval = check_interval(interval)
         check_takes_ticket(work)
