@@ -120,8 +120,10 @@ class ThreadCampaigner(Campaigner):
 
         def run() -> None:
             try:
+                runner.campaign_threads.add(runner.ident())
                 campaign()
             finally:
+                runner.campaign_threads.discard(runner.ident())
                 self._unregister()
                 self._has_returned = True
                 self._ended.ring()
