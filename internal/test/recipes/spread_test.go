@@ -30,7 +30,7 @@ func TestSpread(t *testing.T) {
 		for _, w := range running {
 			k.awaitShards(w, 30/len(running))
 		}
-		s.AwaitMetric(`ticketing_group_holders{group="orders/"}`, float64(30+2*len(running)))
+		s.AwaitMetric("ticketing_keys", float64(30+2*len(running)))
 		worker.Signal(syscall.SIGTERM)
 		worker.Exits(0)
 	}
