@@ -111,7 +111,7 @@ class ThreadCampaigner(Campaigner):
     def __exit__(self, *_: object) -> None:
         self.close()
 
-    def _start(self, runner: Runner, thread_name: str, campaign: Callable[[], None]) -> None:
+    def _start(self, runner: Runner, thread_name: str, campaign: Callable[[], None], gated: bool = False) -> None:
         self._runner = runner
         self._cancellation = Cancellation(runner)
         self._alarm = Alarm(runner.runtime, runner.relay)  # wakes the campaign
@@ -120,10 +120,11 @@ class ThreadCampaigner(Campaigner):
 
         def run() -> None:
             try:
-                runner.campaign_threads.add(runner.ident())
+                if gated:
+                    runner.gated_threads.add(runner.ident())
                 campaign()
             finally:
-                runner.campaign_threads.discard(runner.ident())
+                runner.gated_threads.discard(runner.ident())
                 self._unregister()
                 self._has_returned = True
                 self._ended.ring()
