@@ -271,7 +271,11 @@ var spreadCases = []Case{
 			g := r.newGroup()
 			patient, quick := g.startWorker(30), g.startWorker(shortLease)
 			g.wantNoMove(func() {
-				broken := quick.leading()[1:]
+				leading := quick.leading()
+				if len(leading) < 2 {
+					r.failSlow("%s leads %q, want at least two keys", quick.holderName(), leading)
+				}
+				broken := leading[1:]
 				patient.failOn(shards...)
 				quick.failOn(broken...)
 				g.awaitFrames(codec.OpAcquire, broken[0], int(shortLease)+4) // it rests for a second after each failure
