@@ -77,7 +77,7 @@ final class LeadTerm {
     }
     try {
       termOver.await();
-    } catch (InterruptedException | OutOfMemoryError e) { // both mean an interrupt (see Event)
+    } catch (InterruptedException | OutOfMemoryError e) { // a full heap has no room for the former
       worker.interrupt();
       startExitWatch();
       throw e;
