@@ -1,15 +1,13 @@
 /**
- * Chooses the TLS options of each connection, so that the client's certificate can be renewed
- * (docs/reference/client-rules.md §4.4).
- *
- * A server that refuses the latest options gets the last accepted ones, and then both in turn. That is tracked for each
- * address: with two addresses and one switch, each would always get the same.
+ * Turns the client's option `tls` into the TLS options of each connection. If it is a function, it is called for each
+ * connection, so that the client's certificate can be renewed (docs/reference/client-rules.md §4.4).
  */
 import { X509Certificate } from "node:crypto";
 import type { ConnectionOptions } from "node:tls";
 import { isDeepStrictEqual } from "node:util";
 
 import type { ClientOptions } from "./options.js";
+import { Rollover } from "./rollover.js";
 import { readPem, readTls } from "./settings.js";
 import { Source } from "./source.js";
 
@@ -22,62 +20,58 @@ export class Tls {
   /** Undefined if the options never change. */
   readonly #source: Source<ConnectionOptions> | undefined;
   /** Undefined without TLS, and until an async function has given its first result. */
-  #latest: ConnectionOptions | undefined;
-  /** What #latest was built from. */
+  #rollover: Rollover | undefined;
+  /** The identity in the function's last usable result. */
   #identity: Identity | undefined;
-  /** The first options, until a server has accepted others. */
-  #accepted: ConnectionOptions | undefined;
-  /** What was accepted before #latest was read: one node may accept what the next refuses. */
-  #fallback: ConnectionOptions | undefined;
-  /** The addresses that get #fallback next. */
-  readonly #refusedLatest = new Set<string>();
 
   constructor(tls: ClientOptions["tls"]) {
     if (typeof tls === "function") this.#source = new Source(NAME, "certificate", tls, (given) => this.store(given));
-    else if (tls === true || isOptions(tls)) this.#latest = this.#fallback = readTls(tls === true ? {} : tls);
+    else if (tls === true) this.#rollover = Rollover.first(readTls({}));
+    else if (isOptions(tls)) this.#rollover = Rollover.first(readTls(tls));
     else if (tls !== undefined && tls !== false) throw wrongTypeError(tls);
   }
 
   /** Call the function, and wait briefly for it. Return undefined if there is none. */
   refresh(): Promise<void> | undefined {
-    return this.#source?.refresh(this.#refusedLatest.size > 0);
+    return this.#source?.refresh(this.#rollover?.isNewerRefused ?? false);
   }
 
   /** Return the options for a new connection, or undefined for plaintext. Call it after refresh. */
   pick(address: string): ConnectionOptions | undefined {
-    return this.#refusedLatest.has(address) ? this.#fallback : this.#latest;
+    return this.#rollover?.pick(address);
   }
 
   handleAccepted(options: ConnectionOptions): void {
-    if (options !== this.#latest && this.#refusedLatest.size > 0) {
-      const message = "the server refuses the new client certificate; using the last accepted one";
-      process.emitWarning(message, "TicketingWarning");
-    }
-    this.#accepted = options;
-    this.#refusedLatest.clear();
+    this.#rollover?.handleAccepted(options);
   }
 
   handleRefused(address: string, options: ConnectionOptions): void {
-    if (options === this.#latest) this.#refusedLatest.add(address);
-    else this.#refusedLatest.delete(address);
+    this.#rollover?.handleRefused(address, options);
   }
 
+  /** Take a result of the function. If it is unusable, throw and change nothing. */
   private store(given: ConnectionOptions): void {
     if (!isOptions(given)) throw new TypeError(`${NAME} must return options of node:tls`);
-    const { cert, key, pfx, passphrase, secureContext } = given;
-    const identity = { cert: readPem(cert), key: readPem(key), pfx, passphrase, secureContext };
-    const last = this.#identity;
-    if (last) {
-      // Any two contexts are deeply equal, because their contents are native.
-      if (secureContext === last.secureContext && isDeepStrictEqual(identity, last)) return;
+    const identity = readIdentity(given);
+    if (this.#identity && isSameIdentity(identity, this.#identity)) return;
+    if (this.#rollover) {
       checkRenewed(identity);
+      const renewed = readTls({ ...this.#rollover.newer, ...identity });
+      this.#rollover = this.#rollover.next(renewed);
+    } else {
+      this.#rollover = Rollover.first(readTls({ ...given, ...identity }));
     }
-    this.#latest = readTls({ ...(this.#latest ?? given), ...identity });
     this.#identity = identity;
-    this.#accepted ??= this.#latest;
-    this.#fallback = this.#accepted;
-    this.#refusedLatest.clear();
   }
+}
+
+function readIdentity({ cert, key, pfx, passphrase, secureContext }: ConnectionOptions): Identity {
+  return { cert: readPem(cert), key: readPem(key), pfx, passphrase, secureContext };
+}
+
+function isSameIdentity(a: Identity, b: Identity): boolean {
+  // Any two contexts are deeply equal, because their contents are native.
+  return a.secureContext === b.secureContext && isDeepStrictEqual(a, b);
 }
 
 /** Other objects, such as a Buffer, a URL or a SecureContext, have none of the options, and would mean the public CAs. */
