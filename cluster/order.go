@@ -10,7 +10,6 @@ import (
 	"sync"
 	"time"
 
-	"ticketing.example/cluster/internal/storage"
 	"ticketing.example/internal/replica"
 )
 
@@ -134,37 +133,4 @@ func (b *bootstrapState) nodeWithData() string {
 		return ""
 	}
 	return slices.Min(slices.Collect(maps.Keys(b.withData)))
-}
-
-// updateBids places or withdraws this node's bid, and chooses the bid to back. Of several bidders, the first by name
-// wins. It returns this node's bid, or 0.
-func (l *links) updateBids(wantsToBid bool) uint64 {
-	state := &l.node.bootstrap
-	bid, backs := state.currentBids()
-	var rival *peerInfo
-	for _, name := range slices.Sorted(maps.Keys(l.known)) {
-		p := l.known[name]
-		switch info := l.infoOf(p); {
-		case backs != 0 && info.ID != 0 && !info.Empty: // the bid may have succeeded
-			return 0
-		case info.Bid == 0:
-		case info.Bid == backs: // also if the bidder is unreachable, because it may have written its snapshot
-			return 0
-		case rival == nil && p.failures == 0:
-			rival = info
-		}
-	}
-	switch {
-	case wantsToBid && (rival == nil || l.node.cfg.Node < rival.Node):
-		if bid == 0 {
-			bid, l.lastBid = storage.UniqueNumber(), time.Now()
-		}
-		backs = bid
-	case rival != nil:
-		bid, backs = 0, rival.Bid
-	default:
-		bid, backs = 0, 0
-	}
-	state.setBids(bid, backs)
-	return bid
 }
