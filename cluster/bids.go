@@ -9,37 +9,70 @@ import (
 	"ticketing.example/cluster/internal/storage"
 )
 
+// Several nodes may get the order to bootstrap at once, and must not write different first snapshots. So a node bids
+// first, with a random number in its hellos, and writes only once every node that is to vote backs that bid. A node
+// backs one bid at a time, until the bidder itself withdraws it. A node learns of a bid only by asking the bidder.
+
+const (
+	noBid    = 0               // in place of a bid's number, in bootstrapState and in a hello
+	quietBid = 3 * time.Second // how long a bidder waits for backing before it says whose is missing
+)
+
 // updateBids places or withdraws this node's bid, and chooses the bid to back. Of several bidders, the first by name
-// wins. It returns this node's bid, or 0.
+// wins. It returns the bid on which this node may act, or noBid.
 func (l *links) updateBids(wantsToBid bool) uint64 {
 	state := &l.node.bootstrap
 	bid, backs := state.currentBids()
-	var rival *peerInfo
+	var rival *peerInfo // the first other bidder that still answers
 	for _, name := range slices.Sorted(maps.Keys(l.known)) {
 		p := l.known[name]
-		switch info := l.infoOf(p); {
-		case backs != 0 && info.ID != 0 && !info.Empty: // the bid may have succeeded
-			return 0
-		case info.Bid == 0:
-		case info.Bid == backs: // also if the bidder is unreachable, because it may have written its snapshot
-			return 0
+		info := l.infoOf(p)
+		peerHasData := info.ID != 0 && !info.Empty
+		switch {
+		case backs != noBid && peerHasData: // the backed bid may have succeeded, so nothing changes
+			return noBid
+		case info.Bid == noBid:
+			continue
+		case info.Bid == backs: // keep backing it, even if the bidder is unreachable: it may have written its snapshot
+			return noBid
 		case rival == nil && p.failures == 0:
 			rival = info
 		}
 	}
+	precedesRivals := rival == nil || l.node.cfg.Node < rival.Node
 	switch {
-	case wantsToBid && (rival == nil || l.node.cfg.Node < rival.Node):
-		if bid == 0 {
-			bid, l.lastBid = storage.UniqueNumber(), time.Now()
+	case wantsToBid && precedesRivals:
+		if bid == noBid {
+			bid = storage.UniqueNumber()
+			l.lastBid = time.Now()
 		}
 		backs = bid
 	case rival != nil:
-		bid, backs = 0, rival.Bid
+		bid, backs = noBid, rival.Bid
 	default:
-		bid, backs = 0, 0
+		bid, backs = noBid, noBid
 	}
 	state.setBids(bid, backs)
 	return bid
+}
+
+// checkBacking returns a wait unless this node has a bid, and all other voters back it.
+func (l *links) checkBacking(initial *initialCluster, bid uint64) *bootstrapWait {
+	undecided := l.votersNotBacking(initial, bid)
+	if bid != noBid && len(undecided) == 0 {
+		return nil
+	}
+	if bidder := l.silentBidder(); bidder != "" {
+		reason := "node " + bidder + " may have bootstrapped the cluster, and cannot be reached: start it; " +
+			"if it is lost for good, restart the other nodes"
+		return &bootstrapWait{kind: waitForNodes, reason: reason}
+	}
+	if bid == noBid || time.Since(l.lastBid) < quietBid {
+		return &bootstrapWait{kind: waitInProgress}
+	}
+	reason := "not all nodes have agreed to the bootstrap: check that " + strings.Join(undecided, ", ") +
+		" can reach this node at " + l.node.cfg.peerAddr() + ", and see their logs"
+	return &bootstrapWait{kind: waitForNodes, reason: reason}
 }
 
 // votersNotBacking returns the names of the other voters that do not back a bid.
@@ -53,23 +86,10 @@ func (l *links) votersNotBacking(initial *initialCluster, bid uint64) (names []s
 	return names
 }
 
-// whyNotBacked returns "" while the bidding may still be in progress. A node learns of a bid only by asking the bidder.
-func (l *links) whyNotBacked(bid uint64, undecided []string) string {
-	if bidder := l.silentBidder(); bidder != "" {
-		return "node " + bidder + " may have bootstrapped the cluster, and cannot be reached: start it; " +
-			"if it is lost for good, restart the other nodes"
-	}
-	if bid == 0 || time.Since(l.lastBid) < missingAfter {
-		return ""
-	}
-	return "not all nodes have agreed to the bootstrap: check that " + strings.Join(undecided, ", ") +
-		" can reach this node at " + l.node.cfg.peerAddr() + ", and see their logs"
-}
-
 // silentBidder returns the name of a node that has bid and no longer answers, or "".
 func (l *links) silentBidder() string {
 	for name, p := range l.known {
-		if p.failures != 0 && l.infoOf(p).Bid != 0 {
+		if p.failures != 0 && l.infoOf(p).Bid != noBid {
 			return name
 		}
 	}

@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"cmp"
+	"fmt"
 	"slices"
 
 	"go.etcd.io/raft/v3/raftpb"
@@ -10,18 +11,19 @@ import (
 	"ticketing.example/cluster/state"
 )
 
-const (
-	maxFirstToken = 9_000_000_000_000_000_000 // the limit of FIRST_TOKEN, as in package loop
-	randomOffsets = 1 << 24                   // small, because with FIRST_TOKEN=1 users may store a cluster's tokens in 32 bits
-)
-
-// addRandomOffset makes it unlikely that a cluster grants a key with the same token as a lost one did. The old
-// holder's renewal or release would otherwise match the new lock.
-func (c *Config) addRandomOffset(firstToken uint64) uint64 {
-	if firstToken >= maxFirstToken {
-		return firstToken
+// writeFirstSnapshot hands a new cluster's first snapshot to the Raft goroutine, which stores it. It stops the node
+// if the members are invalid.
+func (l *links) writeFirstSnapshot(initial *initialCluster) {
+	n := l.node
+	firstToken := n.cfg.addRandomOffset(initial.firstToken)
+	snapshot, err := genesis(state.Seed{Counter: firstToken - 1}, initial.members)
+	if err != nil {
+		n.stop(fmt.Errorf("CLUSTER_PEERS: %w", err))
+		return
 	}
-	return firstToken + storage.UniqueNumber()%min(cmp.Or(c.randomOffsets, randomOffsets), maxFirstToken-firstToken+1)
+	n.log.Info("bootstrapping a new cluster", "peers", n.cfg.peersText(), "missing", initial.missing)
+	l.hasBootstrapped = true // so the bid is never withdrawn
+	n.inbox.call(func(d *driver) { d.core.Found(snapshot) })
 }
 
 // genesis returns a cluster's first snapshot. A member whose node ID is still unknown (0) gets no vote until
@@ -44,4 +46,20 @@ func genesis(seed state.Seed, members []state.Member) (*raftpb.Snapshot, error) 
 	return &raftpb.Snapshot{Data: m.Snapshot(), Metadata: &raftpb.SnapshotMetadata{
 		Index: new(m.Index()), Term: new(m.Term()), ConfState: conf,
 	}}, nil
+}
+
+const (
+	maxFirstToken = 9_000_000_000_000_000_000 // the limit of FIRST_TOKEN, as in package loop
+	randomOffsets = 1 << 24                   // small, because with FIRST_TOKEN=1 users may store a cluster's tokens in 32 bits
+)
+
+// addRandomOffset makes it unlikely that a cluster grants a key with the same token as a lost one did. The old
+// holder's renewal or release would otherwise match the new lock.
+func (c *Config) addRandomOffset(firstToken uint64) uint64 {
+	if firstToken >= maxFirstToken {
+		return firstToken
+	}
+	offsets := cmp.Or(c.randomOffsets, randomOffsets)
+	offsetsWithinLimit := maxFirstToken - firstToken + 1
+	return firstToken + storage.UniqueNumber()%min(offsets, offsetsWithinLimit)
 }

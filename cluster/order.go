@@ -1,7 +1,6 @@
 package cluster
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -14,9 +13,21 @@ import (
 )
 
 // Empty nodes cannot know whether they are new or have lost their data, so they wait for an operator's order to
-// bootstrap. Several nodes may get that order at once, and must not write different first snapshots. So a node bids
-// first, with a random number in its hellos, and writes only once every node that is to vote backs that bid. A node
-// backs one bid at a time, until the bidder itself withdraws it.
+// bootstrap: `ticketing cluster init`.
+
+// initOrder is the strongest order among a node's calls of Init in progress.
+type initOrder uint8
+
+const (
+	noOrder initOrder = iota
+	plainOrder
+	forcedOrder // one node of CLUSTER_PEERS may be missing
+)
+
+// needsInit reports whether a new cluster needs an operator's order. One that only this host can use does not.
+func (c *Config) needsInit() bool {
+	return c.ServesOtherHosts || slices.ContainsFunc(c.PeerAddrs(), func(addr string) bool { return !IsLoopback(addr) })
+}
 
 // orderPollInterval is how often Init looks whether the cluster serves.
 const orderPollInterval = 50 * time.Millisecond
@@ -25,16 +36,9 @@ const orderPollInterval = 50 * time.Millisecond
 type bootstrapState struct {
 	mu             sync.Mutex
 	orders, forced int             // calls of Init in progress, and those among them with force
-	bid, backs     uint64          // this node's bid, and the bid that it backs, which may be its own; 0 for none
+	bid, backs     uint64          // this node's bid, and the bid that it backs, which may be its own; or noBid (bids.go)
 	withData       map[string]bool // the names of the nodes whose last hello said that they have data
 	wait           bootstrapWait
-}
-
-// bootstrapWait says why there is no cluster yet.
-type bootstrapWait struct {
-	reason       string // empty while the node is still finding out
-	refuses      bool   // waiting does not help: an order is refused
-	readyForInit bool   // only the order is missing
 }
 
 // Init orders this node to bootstrap a cluster, and waits until that serves. With force, one node of CLUSTER_PEERS may
@@ -62,10 +66,12 @@ func (n *Node) whyNotInitialized() error {
 			"or see docs/operating/recover.md", n.cfg.Node, n.whyNotReady())
 	case len(n.view.Load().Members) != 0:
 		return fmt.Errorf("%w: %s", replica.ErrWaiting, n.whyNotReady())
-	case wait.refuses:
+	case wait.kind == waitRefused:
 		return errors.New(wait.reason)
+	case wait.kind == waitInProgress:
+		return fmt.Errorf("%w: the nodes are finding each other", replica.ErrWaiting)
 	default:
-		return fmt.Errorf("%w: %s", replica.ErrWaiting, cmp.Or(wait.reason, "the nodes are finding each other"))
+		return fmt.Errorf("%w: %s", replica.ErrWaiting, wait.reason)
 	}
 }
 
@@ -78,10 +84,16 @@ func (b *bootstrapState) addOrder(count int, force bool) {
 	}
 }
 
-func (b *bootstrapState) currentOrder() (ordered, forced bool) {
+func (b *bootstrapState) currentOrder() initOrder {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	return b.orders > 0, b.forced > 0
+	switch {
+	case b.forced > 0:
+		return forcedOrder
+	case b.orders > 0:
+		return plainOrder
+	}
+	return noOrder
 }
 
 func (b *bootstrapState) currentWait() bootstrapWait {
@@ -94,7 +106,7 @@ func (b *bootstrapState) currentWait() bootstrapWait {
 func (b *bootstrapState) setWait(wait bootstrapWait) (isNew bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	isNew = wait.reason != "" && wait.reason != b.wait.reason
+	isNew = wait.kind != waitInProgress && wait.reason != b.wait.reason
 	b.wait = wait
 	return isNew
 }

@@ -12,29 +12,23 @@ const missingAfter = 3 * time.Second
 
 // initialCluster is what the nodes of CLUSTER_PEERS have reported, in the order of their names.
 type initialCluster struct {
-	members    []state.Member
-	missing    []string // the names of those that cannot be reached
-	firstToken uint64   // the highest FIRST_TOKEN; 0 if no node has one
-	needsInit  bool
+	members    []state.Member // all of them; a missing one has ID 0
+	missing    []string       // the names of those that cannot be reached
+	firstToken uint64         // the highest FIRST_TOKEN; 0 if no node has one
+	needsInit  bool           // at least one node requires an operator's order
 }
 
-// canBeForced reports whether enough nodes are there for a forced order. A quorum alone is too few: a node forgets
-// in a crash that it has backed a bid, and could then form a second quorum with two missing nodes.
-func (c *initialCluster) canBeForced() bool {
-	return len(c.missing) <= 1 && 2*len(c.missing) < len(c.members)
-}
-
-// surveyPeers collects the answers of the other nodes of CLUSTER_PEERS. It returns nil if one of them forbids a
-// bootstrap, with the reason, or if the answers are not in yet.
-func (l *links) surveyPeers() (_ *initialCluster, refusal string) {
+// surveyPeers collects the answers of the other nodes of CLUSTER_PEERS. It returns a wait instead if a node forbids a
+// bootstrap, or if the answers are not in yet.
+func (l *links) surveyPeers() (*initialCluster, *bootstrapWait) {
 	n := l.node
 	for _, p := range l.known {
 		if l.infoOf(p).hasMember(n.id) {
-			return nil, "" // another node has already bootstrapped a cluster that includes this one
+			return nil, &bootstrapWait{kind: waitInProgress} // another node has already bootstrapped a cluster that includes this one
 		}
 	}
 	if why := n.whyNoBootstrap(); why != "" {
-		return nil, why
+		return nil, &bootstrapWait{kind: waitRefused, reason: why}
 	}
 	initial := &initialCluster{firstToken: n.cfg.FirstToken, needsInit: n.cfg.needsInit()}
 	for _, p := range sortedByName(n.cfg.Peers) {
@@ -44,29 +38,33 @@ func (l *links) surveyPeers() (_ *initialCluster, refusal string) {
 		}
 		other := l.known[p.Name]
 		info := l.infoOf(other)
-		if why := n.refusalBy(p, &info.hello, other.failures != 0); why != "" {
-			return nil, why
+		isSilent := other.failures != 0
+		if why := n.refusalBy(p, &info.hello, isSilent); why != "" {
+			return nil, &bootstrapWait{kind: waitRefused, reason: why}
 		}
+		hasAnswered := info.ID != 0
 		switch {
-		case other.failures == 0 && info.ID != 0:
+		case hasAnswered && !isSilent:
 			initial.members = append(initial.members, state.Member{Name: p.Name, ID: info.ID, Peer: p.Addr, Client: info.Client})
 			initial.firstToken = max(initial.firstToken, info.FirstToken)
 			initial.needsInit = initial.needsInit || info.AwaitsInit
 		case time.Since(other.lastAnswer) < missingAfter:
-			return nil, ""
+			return nil, &bootstrapWait{kind: waitInProgress}
 		default:
 			initial.missing = append(initial.missing, p.Name)
 			initial.members = append(initial.members, state.Member{Name: p.Name, Peer: p.Addr})
 		}
 	}
-	return initial, ""
+	return initial, nil
 }
 
 // refusalBy returns why the last answer from a peer's address forbids a bootstrap, or "". If that peer has fallen
 // silent, its data still counts, but its settings do not.
 func (n *Node) refusalBy(p Peer, h *hello, isSilent bool) string {
 	switch {
-	case h.ID == 0, isSilent && h.Cluster != n.cfg.Cluster:
+	case h.ID == 0: // it has never answered
+		return ""
+	case isSilent && h.Cluster != n.cfg.Cluster:
 		return ""
 	case h.Cluster != n.cfg.Cluster:
 		return fmt.Sprintf("CLUSTER_NAME=%q, but node %s is of cluster %q", n.cfg.Cluster, p.Name, h.Cluster)
@@ -92,6 +90,7 @@ func (n *Node) whyNoBootstrap() string {
 	return n.noBootstrap
 }
 
+// hasData returns the reason to refuse a bootstrap beside a node with data.
 func hasData(name string) string {
 	return "node " + name + " has the data of a cluster; this node waits for its leader: start the nodes that have data, " +
 		"or see docs/operating/recover.md"
