@@ -267,3 +267,15 @@ func TestClient_5_4_KeepBeyondMaxHoldIsRefused(t *testing.T) {
 		}
 	})
 }
+
+// A hold with Keep needs both extensions and its keep time. If it can have neither, its error names the keep time.
+func TestClient_8_2_KeepWithoutMaxHold(t *testing.T) {
+	inVirtualTime(t, nil, func(r *rig) {
+		r.srv.MaxHold(0)
+		work := func(context.Context, *client.Ticket) error { return nil }
+		err := r.client.Hold(r.ctx, "k", work, client.Keep(time.Hour))
+		if _, ok := errors.AsType[*client.MaxHoldError](err); !ok {
+			t.Errorf("error is %v, want a MaxHoldError", err)
+		}
+	})
+}
