@@ -11,7 +11,8 @@ import (
 
 // Several nodes may get the order to bootstrap at once, and must not write different first snapshots. So a node bids
 // first, with a random number in its hellos, and writes only once every node that is to vote backs that bid. A node
-// backs one bid at a time, until the bidder itself withdraws it. A node learns of a bid only by asking the bidder.
+// backs one bid at a time, until the bidder itself withdraws it.
+// A node learns of a bid only by asking the bidder, so it backs none of a node that it cannot reach.
 
 const (
 	noBid    = 0               // in place of a bid's number, in bootstrapState and in a hello
@@ -23,22 +24,11 @@ const (
 func (l *links) updateBids(wantsToBid bool) uint64 {
 	state := &l.node.bootstrap
 	bid, backs := state.currentBids()
-	var rival *peerInfo // the first other bidder that still answers
-	for _, name := range slices.Sorted(maps.Keys(l.known)) {
-		p := l.known[name]
-		info := l.infoOf(p)
-		peerHasData := info.ID != 0 && !info.Empty
-		switch {
-		case backs != noBid && peerHasData: // the backed bid may have succeeded, so nothing changes
-			return noBid
-		case info.Bid == noBid:
-			continue
-		case info.Bid == backs: // keep backing it, even if the bidder is unreachable: it may have written its snapshot
-			return noBid
-		case rival == nil && p.failures == 0:
-			rival = info
-		}
+	peers := l.node.peers.Load()
+	if backs != noBid && l.mustKeepBacking(peers, backs) {
+		return noBid // the stored bids stay as they are
 	}
+	rival := l.firstRival(peers)
 	precedesRivals := rival == nil || l.node.cfg.Node < rival.Node
 	switch {
 	case wantsToBid && precedesRivals:
@@ -54,6 +44,31 @@ func (l *links) updateBids(wantsToBid bool) uint64 {
 	}
 	state.setBids(bid, backs)
 	return bid
+}
+
+// mustKeepBacking reports whether the backed bid may have succeeded, or still can: a peer has data, or has not withdrawn
+// that bid. This holds for an unreachable bidder too, which may have written its snapshot.
+func (l *links) mustKeepBacking(peers *peerTable, backs uint64) bool {
+	for _, p := range l.known {
+		info := peers.named(p.member.Name)
+		peerHasData := info.ID != 0 && !info.Empty
+		if peerHasData || info.Bid == backs {
+			return true
+		}
+	}
+	return false
+}
+
+// firstRival returns the first other bidder by name that still answers, or nil.
+func (l *links) firstRival(peers *peerTable) *peerInfo {
+	for _, name := range slices.Sorted(maps.Keys(l.known)) {
+		p := l.known[name]
+		info := peers.named(p.member.Name)
+		if info.Bid != noBid && p.failures == 0 {
+			return info
+		}
+	}
+	return nil
 }
 
 // checkBacking returns a wait unless this node has a bid, and all other voters back it.

@@ -13,7 +13,7 @@ import (
 )
 
 // Empty nodes cannot know whether they are new or have lost their data, so they wait for an operator's order to
-// bootstrap: `ticketing cluster init`.
+// bootstrap: `ticketing cluster init`. Only a cluster that no other host can use needs none.
 
 // initOrder is the strongest order among a node's calls of Init in progress.
 type initOrder uint8
@@ -61,7 +61,7 @@ func (n *Node) Init(ctx context.Context, force bool) error {
 
 func (n *Node) whyNotInitialized() error {
 	switch wait := n.bootstrap.currentWait(); {
-	case n.startPosition.Index != 0 || n.wasReady.Load(): // its data is not that of a bootstrap in progress
+	case n.startPosition.Index != 0 || n.wasReady.Load(): // it has started with data, or has served before
 		return fmt.Errorf("node %s has the data of a cluster, which does not serve (%s): start its other members, "+
 			"or see docs/operating/recover.md", n.cfg.Node, n.whyNotReady())
 	case len(n.view.Load().Members) != 0:

@@ -38,7 +38,7 @@ func (c *Config) checkBootstrap(k *storage.Contents) (noBootstrap string, err er
 			}
 			return "", errors.New(why + "; if the cluster exists already, set CLUSTER_JOIN=true instead; " +
 				"if that state was imported before, or no client relies on it, empty the directory instead")
-		case c.FirstToken == 0: // by setting it, the operator says that the imported data is lost
+		case c.FirstToken == 0: // without FIRST_TOKEN, assume that other nodes still have the imported data
 			noBootstrap = fmt.Sprintf("%s was imported into a cluster, and %s does not have its data: "+
 				"start the nodes that have it; if all data is lost, set FIRST_TOKEN here", dir, c.Dir)
 		}
