@@ -6,7 +6,7 @@ _reports.py starts that thread, and steps in if it cannot start.
 
 The warning should come first, because `on_lost` may exit the process. But a blocked log handler must not leave the work
 running without its lock. So the report's thread first starts a *backup* thread, which tells if the warning takes too
-long. Only if the backup cannot start is the work told before the warning.
+long. If the backup cannot start, the report's thread tells first, and warns afterwards.
 """
 
 import os
@@ -65,10 +65,10 @@ class LossReport:
     def _run(self) -> None:
         if not self._wait_until(self.due_at):
             return
-        if self._warn is None or self._tell is None:  # a lone step can block no other, so it needs no backup
+        if self._warn is None or self._tell is None:  # a lone step needs no backup, and the absent one does nothing
             self._warn_then_tell()
             return
-        has_backup = self._try_start_backup()  # here, because on the caller of try_start it would delay other reports
+        has_backup = self._try_start_backup()  # from this thread, so that other reports do not wait for it
         if has_backup:
             self._warn_then_tell()
         else:
