@@ -8,11 +8,11 @@ import java.util.concurrent.locks.LockSupport;
  * The part of an {@link Event} that puts threads to sleep and wakes them.
  *
  * <p>A CountDownLatch allocates a node for each waiter, but a caller must be able to wait while the heap is full. So
- * one waiter parks in a field, which needs no memory. Most events have no other waiter; any others use the queue.
+ * the first waiter only parks, which needs no memory. Most events have no other waiter; any others use the queue.
  */
 abstract class Latch implements ForkJoinPool.ManagedBlocker {
   private final CountDownLatch queue = new CountDownLatch(1); // its count is 0 once the latch is set
-  private volatile Thread parked; // null while the field is free
+  private volatile Thread firstWaiter; // null while there is none
 
   final boolean isSet() {
     return queue.getCount() == 0;
@@ -21,33 +21,33 @@ abstract class Latch implements ForkJoinPool.ManagedBlocker {
   /** Sets the latch for good, and wakes all waiters. */
   final void wake() {
     queue.countDown();
-    LockSupport.unpark(parked);
+    LockSupport.unpark(firstWaiter);
   }
 
   /** Returns when the latch is set or the thread is interrupted, and leaves the interrupt flag set. */
   final void sleepUntilSetOrInterrupted() {
-    if (tryClaimField()) {
-      sleepInField();
+    if (tryBecomeFirstWaiter()) {
+      parkAsFirstWaiter();
     } else {
       sleepInQueue();
     }
   }
 
-  private synchronized boolean tryClaimField() {
-    if (parked != null) {
+  private synchronized boolean tryBecomeFirstWaiter() {
+    if (firstWaiter != null) {
       return false;
     }
-    parked = Thread.currentThread();
+    firstWaiter = Thread.currentThread();
     return true;
   }
 
-  private void sleepInField() {
+  private void parkAsFirstWaiter() {
     try {
       while (!Thread.currentThread().isInterrupted() && !isSet()) {
         LockSupport.park(this);
       }
     } finally {
-      parked = null;
+      firstWaiter = null;
     }
   }
 
@@ -67,6 +67,6 @@ abstract class Latch implements ForkJoinPool.ManagedBlocker {
 
   @Override
   public final boolean isReleasable() {
-    return queue.getCount() == 0; // isSet would take one more frame, and the stack may be short
+    return queue.getCount() == 0; // isSet would take one more frame, and the stack may be nearly full
   }
 }
