@@ -4,16 +4,16 @@ import type { ConnectionOptions } from "node:tls";
 /**
  * The change from older TLS options to newer ones. Both are fixed, and each renewal begins another rollover.
  *
- * A server gets the newer options first. After each refusal it gets the other ones, until any server accepts a
- * connection. The older ones are kept even after a server has accepted the newer, because the next node may not trust
- * their CA yet.
+ * A server gets the newer options first, and after each refusal the other ones. Once any server accepts a connection,
+ * every address starts with the newer ones again. The older ones are kept even after a server has accepted the newer,
+ * because the next node may not trust their CA yet.
  */
 export class Rollover {
   readonly #older: ConnectionOptions;
   readonly #newer: ConnectionOptions;
-  /** Each address alternates by itself. With one switch for two addresses, each would always get the same options. */
+  /** Each address alternates by itself. They are tried in turn, so a shared switch would flip in step with them. */
   readonly #addressesOnOlder = new Set<string>();
-  /** The older options of the next rollover. */
+  /** What a server has accepted last, at first the older options. The next rollover falls back to it. */
   #lastAccepted: ConnectionOptions;
 
   /** Before the first renewal, there is nothing else to choose. */
@@ -36,7 +36,7 @@ export class Rollover {
     return this.#newer;
   }
 
-  get isNewerRefused(): boolean {
+  get isAnyAddressOnOlder(): boolean {
     return this.#addressesOnOlder.size > 0;
   }
 
@@ -45,7 +45,7 @@ export class Rollover {
   }
 
   handleAccepted(options: ConnectionOptions): void {
-    if (options !== this.#newer && this.isNewerRefused) {
+    if (options !== this.#newer && this.isAnyAddressOnOlder) {
       const message = "the server refuses the new client certificate; using the last accepted one";
       process.emitWarning(message, "TicketingWarning");
     }

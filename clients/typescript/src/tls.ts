@@ -33,7 +33,8 @@ export class Tls {
 
   /** Call the function, and wait briefly for it. Return undefined if there is none. */
   refresh(): Promise<void> | undefined {
-    return this.#source?.refresh(this.#rollover?.isNewerRefused ?? false);
+    const wasRefused = this.#rollover?.isAnyAddressOnOlder ?? false; // then a slow function gets more time
+    return this.#source?.refresh(wasRefused);
   }
 
   /** Return the options for a new connection, or undefined for plaintext. Call it after refresh. */
@@ -74,7 +75,7 @@ function isSameIdentity(a: Identity, b: Identity): boolean {
   return a.secureContext === b.secureContext && isDeepStrictEqual(a, b);
 }
 
-/** Other objects, such as a Buffer, a URL or a SecureContext, have none of the options, and would mean the public CAs. */
+/** Other objects, such as a Buffer, a URL or a SecureContext, have no options, so Node.js would trust the public CAs. */
 function isOptions(value: unknown): value is ConnectionOptions {
   return Object.prototype.toString.call(value) === "[object Object]" && !("context" in (value as object));
 }
@@ -88,7 +89,7 @@ function wrongTypeError(tls: unknown): TypeError {
   );
 }
 
-/** Throw for what Node.js would take without an error: an empty file, or a certificate that is not valid now. */
+/** Refuse what Node.js accepts in silence: an empty file, or a certificate that is not valid now. */
 function checkRenewed({ cert, key, pfx, secureContext }: Identity): void {
   if (pfx?.length || secureContext) return;
   if (!cert?.length || !key?.length) throw new TypeError(`${NAME} gives no certificate or no key`);
