@@ -12,7 +12,7 @@ import (
 // Several nodes may get the order to bootstrap at once, and must not write different first snapshots. So a node bids
 // first, with a random number in its hellos, and writes only once every node that is to vote backs that bid. A node
 // backs one bid at a time, until the bidder itself withdraws it.
-// A node learns of a bid only by asking the bidder, so it backs none of a node that it cannot reach.
+// A node learns of a bid only by asking the bidder, so it does not begin to back one that it cannot reach.
 
 const (
 	noBid    = 0               // in place of a bid's number, in bootstrapState and in a hello
