@@ -25,9 +25,9 @@ class EventTest {
     first.get();
   }
 
-  /** Only the waiter in the field needs no memory. */
+  /** Only the first waiter needs no memory. */
   @Test
-  void anInterruptedWaiterLeavesTheFieldToTheNext() throws Exception {
+  void anInterruptedWaiterLeavesItsPlaceToTheNext() throws Exception {
     Task<Void> first = startWaiter(this::await);
     first.thread.interrupt();
     assertInstanceOf(InterruptedException.class, first.failure());
@@ -54,10 +54,14 @@ class EventTest {
   void anUninterruptibleWaitSleepsAgainAndKeepsTheInterrupt() throws Exception {
     Task<Boolean> waiter = startWaiter(() -> {
       event.awaitUninterruptibly();
+      assertTrue(event.isSet(), "the wait has ended before the event");
       return Thread.interrupted();
     });
     waiter.thread.interrupt();
     while (waiter.thread.isInterrupted()) { // a wait that left the flag set would spin
+      Thread.sleep(1);
+    }
+    while (waiter.thread.isAlive() && waiter.thread.getState() != Thread.State.WAITING) {
       Thread.sleep(1);
     }
     event.set();
