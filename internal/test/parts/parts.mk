@@ -33,7 +33,7 @@ SCRIPTS = $(wildcard .ci/* clients/*.sh cluster/core/*/*.sh deploy/*/*.sh releas
 # stand still beside other programs.
 NICE = nice -n 4
 # On a slow machine, a package may take longer than the 10 minutes that Go allows.
-TEST = test $(TEST_JSON) -vet=off -toolexec="$(NICE)" -timeout=30m
+TEST = test $(TEST_JSON) -vet=off -toolexec="$(NICE)" -timeout=50m
 
 # The race detector needs a C compiler, and all dependencies once more, which is quicker without DWARF.
 RACE = $(if $(shell command -v gcc),CGO_ENABLED=1 go $(TEST) -race -gcflags=all=-dwarf=false,go $(TEST))
