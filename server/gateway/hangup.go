@@ -90,7 +90,7 @@ func (g *Gateway) watchCaller(ctx context.Context, w http.ResponseWriter, r *htt
 	}
 	var mu sync.Mutex
 	var next *time.Timer
-	var discarded bool
+	var flooded bool
 	mu.Lock()
 	defer mu.Unlock()
 	next = time.AfterFunc(interval(), func() {
@@ -99,7 +99,10 @@ func (g *Gateway) watchCaller(ctx context.Context, w http.ResponseWriter, r *htt
 		if ctx.Err() != nil {
 			return
 		}
-		discarded = discardExcess(r) || discarded
+		// After a flood, even a small rest can fill the buffer, because the kernel frees merged segments only as a whole.
+		if flooded = flooded || unread(r) > maxPipelined; flooded {
+			discardInput(r)
+		}
 		if hungUp(r) {
 			cancel()
 		} else {
@@ -111,19 +114,21 @@ func (g *Gateway) watchCaller(ctx context.Context, w http.ResponseWriter, r *htt
 		defer mu.Unlock()
 		cancel()
 		next.Stop()
-		if discarded {
+		if flooded {
 			w.Header().Set("Connection", "close") // so the caller sends its pipelined requests again
 		}
 	}
 }
 
-// discardExcess drops the unread input of a connection if it exceeds maxPipelined, and reports whether it did.
-func discardExcess(r *http.Request) (discarded bool) {
+// unread returns how many bytes wait in the socket of a request.
+func unread(r *http.Request) (n int) {
+	_ = onSocket(r, func(fd int) { n = sys.Unread(fd) }) // hungUp reports a closed connection
+	return n
+}
+
+// discardInput drops the bytes that wait in the socket of a request.
+func discardInput(r *http.Request) {
 	_ = onSocket(r, func(fd int) { // hungUp reports a closed connection
-		if sys.Unread(fd) <= maxPipelined {
-			return
-		}
-		discarded = true
 		const reads = 256 // 256 × 16 KiB is Linux's largest send buffer
 		buf := make([]byte, maxPipelined)
 		for range reads {
@@ -132,5 +137,4 @@ func discardExcess(r *http.Request) (discarded bool) {
 			}
 		}
 	})
-	return discarded
 }

@@ -7,9 +7,11 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"net/http/httptest"
 	"strings"
 	"testing"
 
+	"ticketing.example/internal/base/connlimit"
 	"ticketing.example/internal/test/servertest"
 )
 
@@ -84,4 +86,31 @@ func TestPresentCallerStaysWhateverItSent(t *testing.T) {
 			}
 		}
 	})
+}
+
+// The kernel frees merged segments only as a whole. So a small rest of a flood can fill the buffer, and keep a FIN out.
+func TestRestOfAFloodIsDiscarded(t *testing.T) {
+	ln, err := Listen("127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer ln.Close()
+	sender := dialWith(t, ln.Addr().String(), "")
+	conn, err := ln.Accept()
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer conn.Close()
+	r := httptest.NewRequestWithContext(connlimit.ConnContext(t.Context(), conn), "POST", "/", nil)
+	_, stop := new(Gateway).watchCaller(t.Context(), httptest.NewRecorder(), r)
+	defer stop()
+
+	for _, size := range []int{maxPipelined + 1, 1} {
+		if _, err := sender.Write(make([]byte, size)); err != nil {
+			t.Fatal(err)
+		}
+		if !servertest.Until(func() bool { return unread(r) == 0 }) {
+			t.Fatalf("%d of %d bytes stay unread, want 0", unread(r), size)
+		}
+	}
 }
