@@ -6,6 +6,7 @@ import (
 	"io"
 	"log/slog"
 	"net"
+	"net/http"
 	"os"
 	"strings"
 	"sync"
@@ -29,6 +30,21 @@ func logOnLoop(t *testing.T, addr string) {
 	}
 	t.Cleanup(func() { c.Close() })
 	_ = tls.Client(c, &tls.Config{ServerName: "ticketing"}).Handshake()
+}
+
+// overfillLog makes a node log more than the 1 MiB that it buffers. It uses requests, because signals can merge.
+func overfillLog(t *testing.T, admin string) {
+	const bytesPerReload = 180 // at least
+	operator := &http.Client{Timeout: servertest.Timeout}
+	defer operator.CloseIdleConnections()
+	for i := range 1 << 20 / bytesPerReload {
+		resp, err := operator.Post("http://"+admin+"/reload", "application/json", strings.NewReader("{}"))
+		if err != nil || resp.StatusCode != http.StatusOK {
+			t.Fatalf("reload %d: %+v, %v", i, resp, err)
+		}
+		io.Copy(io.Discard, resp.Body)
+		resp.Body.Close()
+	}
 }
 
 func TestFullPipeStallsNothing(t *testing.T) {
@@ -57,15 +73,12 @@ func TestFullPipeStallsNothing(t *testing.T) {
 	defer p.Kill()
 	p.Admin = admin
 	logOnLoop(t, addr)
-	if !servertest.Until(func() bool {
-		for range 1000 {
-			_ = p.Signal(syscall.SIGHUP) // logs a line
-			_ = unix.Nanosleep(&unix.Timespec{Nsec: 1}, nil)
-		}
-		m, _ := p.ReadMetrics()
-		return m["ticketing_log_dropped_lines_total"] > 0
-	}) {
-		t.Error("no dropped line is counted")
+	overfillLog(t, admin)
+	if m, err := p.ReadMetrics(); m["ticketing_log_dropped_lines_total"] == 0 {
+		t.Errorf("no dropped line is counted (%v)", err)
+	}
+	if err := p.Signal(syscall.SIGHUP); err != nil { // logs a line
+		t.Fatal(err)
 	}
 	servertest.Run(t, 0, "acquire", "key", "--addr="+addr)
 	if err := p.Stop(waitTimeout); err != nil {
