@@ -14,6 +14,7 @@ import (
 	"sync"
 	"syscall"
 	"testing"
+	"time"
 
 	"ticketing.example/internal/test/manual"
 	"ticketing.example/internal/test/need"
@@ -179,20 +180,17 @@ func (d depositService) start(t *testing.T, dir string, env []string) bank {
 	cmd.Dir = dir
 	cmd.Env = slices.Concat(os.Environ(), env, []string{"HOST=" + host, "PORT=" + port, fmt.Sprint("POOL_SIZE=", bankPoolSize)})
 	job := servertest.StartJob(t, cmd)
-	listens := func() bool {
-		conn, err := net.Dial("tcp", addr)
-		if err == nil {
+	for { // without a deadline of its own, because Spring takes minutes to start on a loaded machine
+		if conn, err := net.Dial("tcp", addr); err == nil {
 			conn.Close()
-		}
-		return err == nil
-	}
-	for range 3 { // a framework starts slowly on a loaded machine
-		if servertest.Until(listens) {
 			return bank{t, addr, job}
 		}
+		select {
+		case <-job.Ended:
+			t.Fatalf("the service has ended before it listened: %v", cmd.ProcessState)
+		case <-time.After(100 * time.Millisecond):
+		}
 	}
-	t.Fatal("the service does not start")
-	return bank{}
 }
 
 func buildSpring(t *testing.T, dir string) {
