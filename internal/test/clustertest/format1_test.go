@@ -1,6 +1,7 @@
 package clustertest
 
 import (
+	"errors"
 	"fmt"
 	"net"
 	"os"
@@ -8,7 +9,9 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"syscall"
 	"testing"
+	"time"
 
 	"ticketing.example/internal/test/servertest"
 )
@@ -17,14 +20,8 @@ import (
 // entries, until SIGKILL. n3 is a snapshot behind. The logs of the others add, promote and remove a member n4.
 func newFormat1Cluster(t *testing.T) *servertest.Cluster {
 	const network = "127.251.1." // the data has the peers' addresses, so tests take turns there
+	awaitTurn(t, network+"1:5299")
 	c := servertest.NewCluster(t, 3, fmt.Sprintf("CLUSTER_PEERS=n1=%s1:5290,n2=%[1]s2:5290,n3=%[1]s3:5290", network))
-	c.Until("no other test uses the addresses", func() bool {
-		reservation, err := net.Listen("tcp", network+"1:5299")
-		if err == nil {
-			t.Cleanup(func() { reservation.Close() })
-		}
-		return err == nil
-	})
 	for i, n := range c.Nodes {
 		n.Host = fmt.Sprint(network, i+1)
 	}
@@ -32,6 +29,21 @@ func newFormat1Cluster(t *testing.T) *servertest.Cluster {
 		t.Fatalf("%v: %s", err, out)
 	}
 	return c
+}
+
+// awaitTurn occupies addr until the test ends. It has no deadline, because it waits for whole tests of any process.
+func awaitTurn(t *testing.T, addr string) {
+	for {
+		reservation, err := net.Listen("tcp", addr)
+		if err == nil {
+			t.Cleanup(func() { reservation.Close() })
+			return
+		}
+		if !errors.Is(err, syscall.EADDRINUSE) {
+			t.Fatal(err)
+		}
+		time.Sleep(10 * time.Millisecond)
+	}
 }
 
 // A cluster starts on data in the first storage format, and keeps its locks and members through further crashes.
