@@ -102,8 +102,9 @@ race: ## the tests within one process, and fuzz seeds, with the race detector an
 	@command -v gcc >/dev/null || .ci/skip "the race detector: gcc is not installed"
 	TEST_ALL=1 $(RACE) -tags debug -p 4 -skip '^TestMildFaults$$' $(or $(PKG),$(RACED))
 
-system: ## the tests that run the built program; most of them wait, so many run at once
-	TEST_ALL=1 go $(TEST) -p 5 $(addprefix ./,$(SYSTEM))
+# Each package runs many tests at once, most of which wait. With more than three packages, they miss their deadlines on two slow processors.
+system: ## the tests that run the built program
+	TEST_ALL=1 go $(TEST) -p 3 $(addprefix ./,$(SYSTEM))
 
 guard: ## how ticketing lock stops its command; runs alone, because the guard has only 375 ms after a lost lock
 	TEST_ALL=1 go $(TEST) ./cmd/ticketing/guard
