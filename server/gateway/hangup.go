@@ -75,8 +75,7 @@ const (
 	hangupCheckInterval  = 100 * time.Millisecond
 	hangupCheckPerWaiter = 250 * time.Microsecond
 
-	// maxPipelined is how many unread bytes may follow a waiting request. It is far below a socket's buffer
-	// size, because a FIN cannot arrive while the buffer is full.
+	// maxPipelined is the most unread bytes that are kept behind a waiting request.
 	maxPipelined = 16 << 10
 )
 
@@ -90,7 +89,7 @@ func (g *Gateway) watchCaller(ctx context.Context, w http.ResponseWriter, r *htt
 	}
 	var mu sync.Mutex
 	var next *time.Timer
-	var flooded bool
+	var flooded, discarded bool
 	mu.Lock()
 	defer mu.Unlock()
 	next = time.AfterFunc(interval(), func() {
@@ -99,9 +98,12 @@ func (g *Gateway) watchCaller(ctx context.Context, w http.ResponseWriter, r *htt
 		if ctx.Err() != nil {
 			return
 		}
-		// After a flood, even a small rest can fill the buffer, because the kernel frees merged segments only as a whole.
-		if flooded = flooded || unread(r) > maxPipelined; flooded {
+		if flooded {
 			discardInput(r)
+			discarded = true
+		} else {
+			// Discarding begins at the next check. Until then net/http can finish its read of a TLS record.
+			flooded = isFlooded(r)
 		}
 		if hungUp(r) {
 			cancel()
@@ -114,16 +116,20 @@ func (g *Gateway) watchCaller(ctx context.Context, w http.ResponseWriter, r *htt
 		defer mu.Unlock()
 		cancel()
 		next.Stop()
-		if flooded {
+		if discarded {
 			w.Header().Set("Connection", "close") // so the caller sends its pipelined requests again
 		}
 	}
 }
 
-// unread returns how many bytes wait in the socket of a request.
-func unread(r *http.Request) (n int) {
-	_ = onSocket(r, func(fd int) { n = sys.Unread(fd) }) // hungUp reports a closed connection
-	return n
+// isFlooded reports whether unread input may keep a FIN out, which cannot arrive while the socket's buffer is full.
+// Even a few bytes can fill it, because the kernel frees merged segments only as a whole.
+func isFlooded(r *http.Request) (flooded bool) {
+	_ = onSocket(r, func(fd int) { // hungUp reports a closed connection
+		unread := sys.Unread(fd)
+		flooded = unread > maxPipelined || unread > 0 && sys.ReceiveBufferHalfFull(fd)
+	})
+	return flooded
 }
 
 // discardInput drops the bytes that wait in the socket of a request.

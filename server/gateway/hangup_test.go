@@ -12,6 +12,7 @@ import (
 	"testing"
 
 	"ticketing.example/internal/base/connlimit"
+	"ticketing.example/internal/base/sys"
 	"ticketing.example/internal/test/servertest"
 )
 
@@ -69,7 +70,8 @@ func TestGoneCallerLeavesWhateverItSent(t *testing.T) {
 
 func TestPresentCallerStaysWhateverItSent(t *testing.T) {
 	eachTransport(t, func(t *testing.T, s *servertest.Server, c *caller, wait func(key, behind string) (net.Conn, uint64)) {
-		for key, behind := range map[string]string{"pipelined": "\r\n" + pipelined, "flood": strings.Repeat(flood, 16)} {
+		nearLimit := "\r\n" + strings.Repeat(pipelined, 16_000/len(pipelined))
+		for key, behind := range map[string]string{"pipelined": nearLimit, "flood": strings.Repeat(flood, 16)} {
 			conn, token := wait(key, behind)
 			gone, _ := wait(key+"-gone", "\r\n") // this waiter's removal shows that the callers were checked
 			gone.Close()
@@ -88,8 +90,14 @@ func TestPresentCallerStaysWhateverItSent(t *testing.T) {
 	})
 }
 
-// The kernel frees merged segments only as a whole. So a small rest of a flood can fill the buffer, and keep a FIN out.
-func TestRestOfAFloodIsDiscarded(t *testing.T) {
+// watchedSocket is a connection whose request waits.
+type watchedSocket struct {
+	t        *testing.T
+	sender   net.Conn
+	receiver *net.TCPConn
+}
+
+func newWatchedSocket(t *testing.T) watchedSocket {
 	ln, err := Listen("127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -100,17 +108,40 @@ func TestRestOfAFloodIsDiscarded(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer conn.Close()
+	t.Cleanup(func() { conn.Close() })
 	r := httptest.NewRequestWithContext(connlimit.ConnContext(t.Context(), conn), "POST", "/", nil)
 	_, stop := new(Gateway).watchCaller(t.Context(), httptest.NewRecorder(), r)
-	defer stop()
+	t.Cleanup(stop)
+	return watchedSocket{t, sender, conn.(*net.TCPConn)}
+}
 
-	for _, size := range []int{maxPipelined + 1, 1} {
-		if _, err := sender.Write(make([]byte, size)); err != nil {
-			t.Fatal(err)
-		}
-		if !servertest.Until(func() bool { return unread(r) == 0 }) {
-			t.Fatalf("%d of %d bytes stay unread, want 0", unread(r), size)
-		}
+func (s watchedSocket) wantDiscarded(size int) {
+	s.t.Helper()
+	raw, err := s.receiver.SyscallConn()
+	if err == nil {
+		_, err = s.sender.Write(make([]byte, size))
 	}
+	if err != nil {
+		s.t.Fatal(err)
+	}
+	var unread int
+	if !servertest.Until(func() bool {
+		return raw.Control(func(fd uintptr) { unread = sys.Unread(int(fd)) }) == nil && unread == 0
+	}) {
+		s.t.Fatalf("%d of %d bytes stay unread, want 0", unread, size)
+	}
+}
+
+func TestRemainderOfAFloodIsDiscarded(t *testing.T) {
+	s := newWatchedSocket(t)
+	s.wantDiscarded(maxPipelined + 1)
+	s.wantDiscarded(1)
+}
+
+func TestFewBytesThatFillTheBufferAreDiscarded(t *testing.T) {
+	s := newWatchedSocket(t)
+	if err := s.receiver.SetReadBuffer(maxPipelined / 2); err != nil { // Linux doubles it
+		t.Fatal(err)
+	}
+	s.wantDiscarded(maxPipelined * 3 / 4)
 }
