@@ -75,7 +75,8 @@ const (
 	hangupCheckInterval  = 100 * time.Millisecond
 	hangupCheckPerWaiter = 250 * time.Microsecond
 
-	// maxPipelined is the most unread bytes that are kept behind a waiting request.
+	// maxPipelined is how many unread bytes may follow a waiting request. It is far below a socket's buffer
+	// size, because a FIN cannot arrive while the buffer is full.
 	maxPipelined = 16 << 10
 )
 
@@ -89,7 +90,7 @@ func (g *Gateway) watchCaller(ctx context.Context, w http.ResponseWriter, r *htt
 	}
 	var mu sync.Mutex
 	var next *time.Timer
-	var flooded, discarded bool
+	var drain floodDrain
 	mu.Lock()
 	defer mu.Unlock()
 	next = time.AfterFunc(interval(), func() {
@@ -98,13 +99,7 @@ func (g *Gateway) watchCaller(ctx context.Context, w http.ResponseWriter, r *htt
 		if ctx.Err() != nil {
 			return
 		}
-		if flooded {
-			discardInput(r)
-			discarded = true
-		} else {
-			// Discarding begins at the next check. Until then net/http can finish its read of a TLS record.
-			flooded = isFlooded(r)
-		}
+		_ = onSocket(r, drain.check) // hungUp reports a closed connection
 		if hungUp(r) {
 			cancel()
 		} else {
@@ -116,31 +111,30 @@ func (g *Gateway) watchCaller(ctx context.Context, w http.ResponseWriter, r *htt
 		defer mu.Unlock()
 		cancel()
 		next.Stop()
-		if discarded {
+		if drain.discarded {
 			w.Header().Set("Connection", "close") // so the caller sends its pipelined requests again
 		}
 	}
 }
 
-// isFlooded reports whether unread input may keep a FIN out, which cannot arrive while the socket's buffer is full.
-// Even a few bytes can fill it, because the kernel frees merged segments only as a whole.
-func isFlooded(r *http.Request) (flooded bool) {
-	_ = onSocket(r, func(fd int) { // hungUp reports a closed connection
-		unread := sys.Unread(fd)
-		flooded = unread > maxPipelined || unread > 0 && sys.ReceiveBufferHalfFull(fd)
-	})
-	return flooded
+// floodDrain discards a connection's input once more than maxPipelined bytes have been unread.
+type floodDrain struct {
+	flooded, discarded bool
 }
 
-// discardInput drops the bytes that wait in the socket of a request.
-func discardInput(r *http.Request) {
-	_ = onSocket(r, func(fd int) { // hungUp reports a closed connection
-		const reads = 256 // 256 × 16 KiB is Linux's largest send buffer
-		buf := make([]byte, maxPipelined)
-		for range reads {
-			if !sys.ReadNow(fd, buf) {
-				return
-			}
+// check only notes a new flood, so that net/http can finish reading a TLS record before bytes go missing.
+// Later checks discard even a few bytes. Those can fill the buffer, because the kernel frees merged segments only as a whole.
+func (d *floodDrain) check(fd int) {
+	if !d.flooded {
+		d.flooded = sys.Unread(fd) > maxPipelined
+		return
+	}
+	d.discarded = true
+	const reads = 256 // 256 × 16 KiB is Linux's largest send buffer
+	buf := make([]byte, maxPipelined)
+	for range reads {
+		if !sys.ReadNow(fd, buf) {
+			return
 		}
-	})
+	}
 }

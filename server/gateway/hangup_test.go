@@ -7,11 +7,10 @@ import (
 	"io"
 	"net"
 	"net/http"
-	"net/http/httptest"
 	"strings"
+	"syscall"
 	"testing"
 
-	"ticketing.example/internal/base/connlimit"
 	"ticketing.example/internal/base/sys"
 	"ticketing.example/internal/test/servertest"
 )
@@ -90,58 +89,32 @@ func TestPresentCallerStaysWhateverItSent(t *testing.T) {
 	})
 }
 
-// watchedSocket is a connection whose request waits.
-type watchedSocket struct {
-	t        *testing.T
-	sender   net.Conn
-	receiver *net.TCPConn
-}
-
-func newWatchedSocket(t *testing.T) watchedSocket {
-	ln, err := Listen("127.0.0.1:0")
+func TestFloodIsDiscardedFromTheSecondCheckOn(t *testing.T) {
+	pair, err := syscall.Socketpair(syscall.AF_UNIX, syscall.SOCK_STREAM|syscall.SOCK_NONBLOCK|syscall.SOCK_CLOEXEC, 0)
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer ln.Close()
-	sender := dialWith(t, ln.Addr().String(), "")
-	conn, err := ln.Accept()
-	if err != nil {
-		t.Fatal(err)
+	sender, receiver := pair[0], pair[1]
+	defer syscall.Close(sender)
+	defer syscall.Close(receiver)
+	var drain floodDrain
+	for _, step := range []struct {
+		name         string
+		sent, unread int
+		discarded    bool
+	}{
+		{"at the limit", maxPipelined, maxPipelined, false},
+		{"still at the limit", 0, maxPipelined, false},
+		{"first check of a flood", 1, maxPipelined + 1, false},
+		{"second check", 0, 0, true},
+		{"a remainder", 1, 0, true},
+	} {
+		if n, err := syscall.Write(sender, make([]byte, step.sent)); n != step.sent {
+			t.Fatalf("%s: sent %d of %d bytes: %v", step.name, n, step.sent, err)
+		}
+		drain.check(receiver)
+		if unread := sys.Unread(receiver); unread != step.unread || drain.discarded != step.discarded {
+			t.Fatalf("%s: %d bytes unread, discarded %t; want %d, %t", step.name, unread, drain.discarded, step.unread, step.discarded)
+		}
 	}
-	t.Cleanup(func() { conn.Close() })
-	r := httptest.NewRequestWithContext(connlimit.ConnContext(t.Context(), conn), "POST", "/", nil)
-	_, stop := new(Gateway).watchCaller(t.Context(), httptest.NewRecorder(), r)
-	t.Cleanup(stop)
-	return watchedSocket{t, sender, conn.(*net.TCPConn)}
-}
-
-func (s watchedSocket) wantDiscarded(size int) {
-	s.t.Helper()
-	raw, err := s.receiver.SyscallConn()
-	if err == nil {
-		_, err = s.sender.Write(make([]byte, size))
-	}
-	if err != nil {
-		s.t.Fatal(err)
-	}
-	var unread int
-	if !servertest.Until(func() bool {
-		return raw.Control(func(fd uintptr) { unread = sys.Unread(int(fd)) }) == nil && unread == 0
-	}) {
-		s.t.Fatalf("%d of %d bytes stay unread, want 0", unread, size)
-	}
-}
-
-func TestRemainderOfAFloodIsDiscarded(t *testing.T) {
-	s := newWatchedSocket(t)
-	s.wantDiscarded(maxPipelined + 1)
-	s.wantDiscarded(1)
-}
-
-func TestFewBytesThatFillTheBufferAreDiscarded(t *testing.T) {
-	s := newWatchedSocket(t)
-	if err := s.receiver.SetReadBuffer(maxPipelined / 2); err != nil { // Linux doubles it
-		t.Fatal(err)
-	}
-	s.wantDiscarded(maxPipelined * 3 / 4)
 }

@@ -139,14 +139,6 @@ func Unread(fd int) int {
 	return n
 }
 
-// ReceiveBufferHalfFull reports whether a socket's input occupies over half of its buffer, or false on error.
-// From there on, TCP may close its window.
-func ReceiveBufferHalfFull(fd int) bool {
-	used, usedErr := unix.GetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_MEMINFO) // its first field
-	size, sizeErr := unix.GetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_RCVBUF)
-	return usedErr == nil && sizeErr == nil && used > size/2
-}
-
 // ReadNow reads from a socket that does not block, and reports whether there was input.
 func ReadNow(fd int, b []byte) bool {
 	n, _ := unix.Read(fd, b)
