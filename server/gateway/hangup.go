@@ -122,7 +122,7 @@ type floodDrain struct {
 	flooded, discarded bool
 }
 
-// check only notes a new flood, so that net/http can finish reading a TLS record before bytes go missing.
+// check discards nothing when it first finds a flood, so that net/http can finish reading a TLS record before bytes go missing.
 // Later checks discard even a few bytes. Those can fill the buffer, because the kernel frees merged segments only as a whole.
 func (d *floodDrain) check(fd int) {
 	if !d.flooded {

@@ -108,6 +108,7 @@ func TestFloodIsDiscardedFromTheSecondCheckOn(t *testing.T) {
 		{"first check of a flood", 1, maxPipelined + 1, false},
 		{"second check", 0, 0, true},
 		{"a remainder", 1, 0, true},
+		{"more than one read", 4 * maxPipelined, 0, true},
 	} {
 		if n, err := syscall.Write(sender, make([]byte, step.sent)); n != step.sent {
 			t.Fatalf("%s: sent %d of %d bytes: %v", step.name, n, step.sent, err)
