@@ -15,7 +15,7 @@ import (
 // client by the keep-alive of a dialer with Go's defaults.
 const (
 	ServerTimeout = 60 * time.Second
-	clientTimeout = 150 * time.Second
+	ClientTimeout = 150 * time.Second
 )
 
 type packet struct {
@@ -114,7 +114,7 @@ func (c *Conn) Drop() {
 	c.net.mu.Lock()
 	defer c.net.mu.Unlock()
 	c.muted, c.peer.muted = true, true
-	time.AfterFunc(clientTimeout, c.timeOut)
+	time.AfterFunc(ClientTimeout, c.timeOut)
 	time.AfterFunc(ServerTimeout, c.peer.timeOut)
 }
 

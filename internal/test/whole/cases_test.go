@@ -185,6 +185,36 @@ func TestDroppedConnectionKeepsNoOtherClientOut(t *testing.T) {
 	})
 }
 
+// A client finds out that an idle connection was dropped when it uses it, which can be long after the server has
+// given it up. That costs a lease of 1 s its lock, which the checker must excuse, and a longer lease nothing.
+func TestRenewalMeetsAConnectionThatWasDroppedLongAgo(t *testing.T) {
+	for lease, wantLoss := range map[time.Duration]bool{sec: true, 10 * sec: false} {
+		script(t, func(m *mix) { m.sessions = 2 }, func(w *world) {
+			c, other := w.newCaller("c", otherUser), w.newCaller("other", otherUser)
+			jobs := []func(){other.begin("own/brief", sec), other.begin("own/busy", simnet.ClientTimeout), c.begin("own/brief", ms)}
+			c.begin("own/beside", ms)() // opens a second connection
+			w.drop(c.connections()[1])
+			time.Sleep(simnet.ClientTimeout - 20*sec)
+
+			err := c.Hold(context.Background(), "own/job", func(held context.Context, _ *client.Ticket) error {
+				jobs = append(jobs, c.begin("own/busy", ms)) // waits on the first connection, so renewals take the second
+				select {
+				case <-held.Done():
+					w.judgeLoss(&claim{Claim: history.Claim{Key: "own/job"}, who: "c", lease: lease}, context.Cause(held))
+				case <-time.After(15 * sec):
+				}
+				return held.Err()
+			}, client.Lease(lease))
+			if (err != nil) != wantLoss {
+				w.wrong("with a lease of %v, Hold has returned %v, want a loss: %v", lease, err, wantLoss)
+			}
+			for _, succeeds := range jobs {
+				succeeds()
+			}
+		})
+	}
+}
+
 // A full server evicts a dropped connection to admit the next one. While a waiter keeps that one in use,
 // the server refuses the third connection that would take over the old channel.
 func TestTakeoverOfAnEvictedConnectionIsNotRepeated(t *testing.T) {

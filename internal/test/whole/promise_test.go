@@ -13,6 +13,7 @@ import (
 
 	"ticketing.example/client"
 	"ticketing.example/internal/test/chaos/history"
+	"ticketing.example/internal/test/simnet"
 )
 
 // The numbers of "Mild faults" in docs/guide/guarantees.md.
@@ -130,8 +131,7 @@ func (w *world) later(check func()) {
 
 // judgeLoss checks that a job has lost its lock only to a fault that is not mild for its lease.
 func (w *world) judgeLoss(c *claim, why error) {
-	lost, dropped := w.now(), false
-	w.locked(func() { dropped = lost < w.dropped })
+	lost, dropped := w.now(), w.mayHaveDropped(simnet.ClientTimeout)
 	w.trace("%s loses %s: %v", c.who, c.Key, why)
 	w.later(func() {
 		outage := w.longestOutage(lost.Add(-c.lease-outageGap), lost)

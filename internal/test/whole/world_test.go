@@ -54,7 +54,7 @@ type world struct {
 	finalChecks []func() // checks that need to know all outages
 	struck      int
 	crashed     history.Instant // a single node, last
-	dropped     history.Instant // until then, the server may keep a connection that its client has given up
+	dropped     history.Instant // when a connection was last dropped
 }
 
 // events is the trace of a run.
@@ -274,9 +274,7 @@ func (w *world) wantAllConnections() {
 // wantNoGhosts fails if the server has more waiters than there are callers, for two seconds.
 func (w *world) wantNoGhosts() {
 	for range 10 {
-		var dropped history.Instant
-		w.locked(func() { dropped = w.dropped })
-		if w.now() < dropped || w.used("waiters") <= int(w.asking.Load()) {
+		if w.mayHaveDropped(simnet.ServerTimeout) || w.used("waiters") <= int(w.asking.Load()) {
 			return
 		}
 		time.Sleep(200 * ms)
