@@ -46,10 +46,10 @@ func (c *child) killIfOnlySleeps() bool {
 	return true
 }
 
-// isIdleSleep reports whether an entry is an orphaned sleep without children, and neither a daemon nor another user's.
+// isIdleSleep reports whether a child of the guard is a sleep without children, and neither a daemon nor another user's.
 func isIdleSleep(view procView, entry int) bool {
 	pid := view.pidOf(entry)
-	if pid == 0 || classifySleep(view, entry) != orphanedSleep {
+	if pid == 0 || !runsSleep(entry) {
 		return false
 	}
 	if !isInGuardsSession(pid) || isOfAnotherUser(entry) {
@@ -58,37 +58,16 @@ func isIdleSleep(view procView, entry int) bool {
 	return len(readChildren(entry)) == 0 // this comes last, because a process can fork until it becomes a sleep
 }
 
-// sleepKind says whether a descendant is an orphaned sleep.
-type sleepKind uint8
-
-const (
-	noOrphanedSleep sleepKind = iota
-	orphanedSleep
-	// maybeOrphanedSleep is an orphan called sleep that is starting or exiting, and so has no arguments. It may be a
-	// script, so it is not killed early. It may be a sleep that was just killed, so it does not fail the job.
-	maybeOrphanedSleep
-)
-
-// classifySleep checks the arguments as well as the name, because a user's script may be called sleep. The first
-// argument of a script is its interpreter.
-func classifySleep(view procView, entry int) sleepKind {
+// runsSleep checks the first argument as well as the name. That of a script called sleep is its interpreter, and a
+// zombie has none.
+func runsSleep(entry int) bool {
 	if readName(entry) != "sleep" { // first, because reading the arguments of a worker that hangs would block the guard
-		return noOrphanedSleep
-	}
-	if s, _ := readProcess(entry); s.parent != view.self {
-		return noOrphanedSleep
+		return false
 	}
 	arguments, _ := os.ReadFile(procPath(entry, "cmdline"))
 	program, rest, _ := strings.Cut(string(arguments), "\x00")
-	switch {
-	case len(arguments) == 0:
-		return maybeOrphanedSleep
-	case filepath.Base(program) == "sleep":
-		return orphanedSleep
-	case strings.HasPrefix(rest, "--coreutils-prog-shebang=sleep\x00"): // in Red Hat's images, sleep is a script for coreutils
-		return orphanedSleep
-	}
-	return noOrphanedSleep
+	isCoreutilsScript := strings.HasPrefix(rest, "--coreutils-prog-shebang=sleep\x00") // as in Red Hat's images
+	return filepath.Base(program) == "sleep" || isCoreutilsScript
 }
 
 func isInGuardsSession(pid int) bool {

@@ -65,11 +65,11 @@ func TestLockDoesNotWaitForTheSleepOfRedHat(t *testing.T) {
 	}
 }
 
-func TestAScriptCalledSleepIsAWorker(t *testing.T) {
+// Under an emulator such as QEMU, the arguments of a sleep begin with the emulator's path.
+func TestAnOrphanedSleepFailsNoJobWhateverItsArguments(t *testing.T) {
 	t.Parallel()
-	sleep := writeSleep(t, "#!/bin/sh\nread line <\"$0.fifo\"\n") // it has no child, which would be a worker itself
-	const script = `mkfifo "$0.fifo"; "$0" & until grep -aq ^/bin/sh /proc/$!/cmdline; do sleep 0.01; done; echo ready`
-	lockUp(t, servertest.Start(t), []string{"--linger=100ms"}, "sh", "-c", script, sleep).Exits(exitOverran)
+	const script = `(exec -a /usr/bin/qemu sleep 600) & until grep -aq ^/usr/bin/qemu /proc/$!/cmdline; do sleep 0.01; done; echo ready`
+	lockUp(t, servertest.Start(t), []string{"--linger=100ms"}, "bash", "-c", script).Exits(0)
 }
 
 // Only an orphan is known to hold nobody up.

@@ -52,14 +52,16 @@ func isOfAnotherUser(entry int) bool {
 }
 
 func (d descendant) isWorker(entry int) bool {
-	kind := classifySleep(readProcView(), entry) // first, so that Getsid notices a sleep that is gone by now
+	// The name is read first, so that Getsid notices a sleep that has exited meanwhile. Unlike in runsSleep, the
+	// arguments do not count: under an emulator, those of a real sleep look like a script's.
+	isOrphanedSleep := readName(entry) == "sleep" && d.stat.parent == readProcView().self
 	own, _ := unix.Getsid(0)
 	session, err := unix.Getsid(d.pid)
 	isDaemon := err == nil && session != own
 	if isDaemon || err == syscall.ESRCH {
 		return false
 	}
-	return kind == noOrphanedSleep
+	return !isOrphanedSleep
 }
 
 // endDetector finds out when the job has been over for a second, while other descendants linger. A stop signal within
