@@ -77,7 +77,8 @@ function isSameIdentity(a: Identity, b: Identity): boolean {
 
 /** Other objects, such as a Buffer, a URL or a SecureContext, have no options, so Node.js would trust the public CAs. */
 function isOptions(value: unknown): value is ConnectionOptions {
-  return Object.prototype.toString.call(value) === "[object Object]" && !("context" in (value as object));
+  const tag = Object.prototype.toString.call(value);
+  return (tag === "[object Object]" || tag === "[object Module]") && !("context" in (value as object));
 }
 
 /** The message names only the type, because the value may be a private key. */

@@ -58,10 +58,12 @@ test("a tls of another type is refused, and the error does not show it", () => {
   }
 });
 
-test("every tls that the types allow is accepted, and only false and undefined mean plaintext", () => {
+test("every tls that the types allow is accepted, and only false and undefined mean plaintext", async () => {
   for (const tls of [false, undefined]) assert.equal(new Tls(tls).pick("a:1"), undefined);
   const inherited = Object.create({ servername: "s" }) as ConnectionOptions;
-  for (const tls of [true, {}, Object.create(null) as ConnectionOptions, inherited, files("a")]) {
+  const source = 'data:text/javascript,export const servername = "s";';
+  const imported = (await import(source)) as ConnectionOptions;
+  for (const tls of [true, {}, Object.create(null) as ConnectionOptions, inherited, imported, files("a")]) {
     assert.ok(new Tls(tls).pick("a:1")?.secureContext, inspect(tls));
   }
 });
