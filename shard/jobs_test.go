@@ -3,7 +3,6 @@ package shard
 // A shard tells a job whether it may skip its work, and knows how each run has ended. observed_test.go has the rig.
 
 import (
-	"fmt"
 	"slices"
 	"testing"
 	"time"
@@ -355,41 +354,23 @@ func TestShortRunsOfAKeyThatIsNotListed(t *testing.T) {
 	}
 }
 
-// A leader that was frozen reads old requests, and sees old leases expire, after its successor has seen later runs.
-func TestARunIsAVerdictOnlyOnceItIsCommitted(t *testing.T) {
-	for name, c := range map[string]struct {
-		end              func(*jobStory)
-		unfinished, lost int
-	}{
-		"expired":      {func(j *jobStory) { j.advance(time.Minute) }, 1, 1},
-		"released":     {func(j *jobStory) { j.end(ByRelease) }, 1, 0},
-		"kept":         {(*jobStory).keep, 0, 0},
-		"kept for 0 s": {func(j *jobStory) { j.end(ByKeep) }, 0, 0},
-		"keep is over": {func(j *jobStory) { j.keep(); j.advance(time.Hour) }, 0, 0},
-	} {
-		for _, isCommitted := range []bool{true, false} {
-			t.Run(fmt.Sprintf("%s, committed %v", name, isCommitted), func(t *testing.T) {
-				j := &jobStory{observedNode: newObservedNode(), t: t}
-				s := j.shardOf([]byte("a"))
-				s.journal = &journal{}
-				j.isJob = true
-				j.begin("a")
-				s.Confirm(j.now, s.Grants())
-				c.end(j)
-				j.wantUnfinishedRuns(0)
-				wantEqual(t, "the times before the commit", j.lastRuns(), LastRuns{})
-
-				unfinished, lost := c.unfinished, c.lost
-				if !isCommitted {
-					s.Abandon(j.now)
-					unfinished, lost = 0, 0
-				}
-				s.ConfirmRuns(s.PendingRuns())
-				j.wantUnfinishedRuns(unfinished)
-				wantEqual(t, "the number of lost locks", int(j.totals().Lost), lost)
-				wantEqual(t, "whether an unfinished run has its time", j.lastRuns().Unfinished != 0, unfinished > 0)
-				wantEqual(t, "whether a kept run has its time", j.lastRuns().Kept != 0, isCommitted && c.unfinished == 0)
-			})
+func TestAnExpiryIsAVerdictOnlyOnceItIsCommitted(t *testing.T) {
+	for _, isCommitted := range []bool{true, false} {
+		j := &jobStory{observedNode: newObservedNode(), t: t}
+		s := j.shardOf([]byte("a"))
+		s.journal = &journal{}
+		j.isJob = true
+		j.begin("a")
+		s.Confirm(j.now, s.Grants())
+		j.advance(time.Minute)
+		j.wantUnfinishedRuns(0)
+		want := 1
+		if !isCommitted {
+			s.Abandon(j.now)
+			want = 0
 		}
+		s.ConfirmRuns(s.UnfinishedRuns())
+		j.wantUnfinishedRuns(want)
+		wantEqual(t, "the number of lost locks", int(j.totals().Lost), want)
 	}
 }

@@ -15,60 +15,50 @@ type LastRuns struct{ Kept, Unfinished lease.Instant }
 // LastRuns returns the live times, in the order of Config.Groups.All; read them on the shard's goroutine.
 func (s *Shard) LastRuns() []LastRuns { return s.lastRuns }
 
-// forListedKeys calls f with the times of each of the keys that is listed.
-func (s *Shard) forListedKeys(keys []byte, f func(*LastRuns)) {
-	if s.groups == nil {
-		return
-	}
-	for key := range bytes.SplitSeq(keys, []byte{' '}) {
-		if group := s.groups.Index(key); s.shortHolds[group].isListed(key) {
-			f(&s.lastRuns[group])
-		}
-	}
-}
-
-// pendingRun has all that is reported of a run, so that the report can outlive the entry.
-type pendingRun struct {
-	Note
-	isCounted bool      // its key group has counted the hold already
-	kept      *LastRuns // if set, the run was kept, and only Note.At is reported, to this key
-}
-
-// stampKept sets the time of the last kept run for each of the keys that is listed, and reports whether any is.
+// stampRun sets the time of the last run for each of the keys that is listed, and reports whether any is.
 //
 // A kept run is stamped at its keep, when it is restored, and at its end, because a node can die before it is scraped.
-func (s *Shard) stampKept(at lease.Instant, keys []byte) (isListed bool) {
-	s.forListedKeys(keys, func(times *LastRuns) {
+func (s *Shard) stampRun(at lease.Instant, keys []byte, isKept bool) (isListed bool) {
+	if s.groups == nil {
+		return false
+	}
+	for key := range bytes.SplitSeq(keys, []byte{' '}) {
+		group := s.groups.Index(key)
+		if !s.shortHolds[group].isListed(key) {
+			continue
+		}
 		isListed = true
-		s.submitRun(pendingRun{Note: Note{At: at}, kept: times})
-	})
+		if isKept {
+			s.lastRuns[group].Kept = at
+		} else {
+			s.lastRuns[group].Unfinished = at
+		}
+	}
 	return isListed
 }
 
+// unfinishedRun has all that is reported of an unfinished run, so that the report can outlive the entry.
+type unfinishedRun struct {
+	Note
+	isCounted bool // its key group has counted the hold already
+}
+
 // endUnfinished reports a run that has ended without a keep.
-func (s *Shard) endUnfinished(n Note, e *entry) {
-	n.Unfinished = true
-	s.submitRun(pendingRun{Note: n, isCounted: e.flags&counted != 0})
-}
-
-// submitRun reports a run, in a cluster only once it is committed.
 //
-// A leader that was frozen reads old releases and keeps, and sees leases expire that their holders are renewing at its
-// successor. Their times would be later than those of the successor's runs. A leader that has been replaced commits nothing.
-func (s *Shard) submitRun(run pendingRun) {
-	if s.journal == nil {
-		s.reportRun(&run)
+// A leader that was frozen sees leases expire that their holders are renewing at its successor. So in a cluster, an end
+// that the holder has not asked for is reported only once it is committed. A leader that has been replaced commits nothing.
+func (s *Shard) endUnfinished(n Note, e *entry) {
+	run := unfinishedRun{Note: n, isCounted: e.flags&counted != 0}
+	run.Unfinished = true
+	if s.journal == nil || n.Ending == ByRelease {
+		s.reportUnfinished(&run)
 		return
 	}
-	run.Keys = bytes.Clone(run.Keys)
-	s.journal.runs.Push(run)
+	run.Keys = bytes.Clone(n.Keys)
+	s.journal.unfinished.Push(run)
 }
 
-func (s *Shard) reportRun(run *pendingRun) {
-	if run.kept != nil {
-		run.kept.Kept = run.At
-		return
-	}
+func (s *Shard) reportUnfinished(run *unfinishedRun) {
 	if s.groups != nil {
 		first, _, _ := bytes.Cut(run.Keys, []byte{' '})
 		c := &s.groupCounters[s.groups.Index(first)]
@@ -77,21 +67,21 @@ func (s *Shard) reportRun(run *pendingRun) {
 			countHold(c, false, run.Ending == ByExpiry, run.Waited, run.Held)
 		}
 	}
-	s.forListedKeys(run.Keys, func(times *LastRuns) { times.Unfinished = run.At })
+	s.stampRun(run.At, run.Keys, false)
 	if s.observer != nil {
 		s.observer.Observe(run.Note)
 	}
 }
 
-// PendingRuns returns how many runs have had to wait for a commit so far.
-func (s *Shard) PendingRuns() uint64 {
-	return s.journal.reportedRuns + uint64(s.journal.runs.Len())
+// UnfinishedRuns returns how many unfinished runs have had to wait for a commit so far.
+func (s *Shard) UnfinishedRuns() uint64 {
+	return s.journal.reportedRuns + uint64(s.journal.unfinished.Len())
 }
 
-// ConfirmRuns tells the shard that the records are committed which it had when PendingRuns returned upTo.
+// ConfirmRuns tells the shard that the records are committed which it had when UnfinishedRuns returned upTo.
 func (s *Shard) ConfirmRuns(upTo uint64) {
 	for j := s.journal; j.reportedRuns < upTo; j.reportedRuns++ {
-		run := j.runs.Pop()
-		s.reportRun(&run)
+		run := j.unfinished.Pop()
+		s.reportUnfinished(&run)
 	}
 }
