@@ -333,6 +333,45 @@ func TestHowARunEnds(t *testing.T) {
 	}
 }
 
+// A leader that was frozen reads the end of a run after its successor has seen later ones.
+func TestARunHasTheTimeOfItsGrant(t *testing.T) {
+	for name, end := range map[string]func(*jobStory){
+		"released":     func(j *jobStory) { j.end(ByRelease) },
+		"expired":      func(j *jobStory) { j.advance(time.Hour) },
+		"kept":         (*jobStory).keep,
+		"kept for 0 s": func(j *jobStory) { j.end(ByKeep) },
+		"keep is over": func(j *jobStory) { j.keep(); j.advance(time.Hour) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			forEachKindOfJob(t, func(j *jobStory) {
+				granted := j.now
+				j.advance(5 * time.Second)
+				end(j)
+				wantEqual(j.t, "the time of the run", max(j.lastRuns().Kept, j.lastRuns().Unfinished), granted)
+			})
+		})
+	}
+}
+
+// A set reserves its first key while it waits for the next, on which other runs may begin meanwhile.
+func TestTheRunOfASetThatHasWaitedIsLaterThanThoseBeforeIt(t *testing.T) {
+	j := &jobStory{observedNode: newObservedNode(), t: t}
+	j.isJob = true
+	j.begin("b")
+	next := j.acquire("b", oneHolder, time.Minute)
+	set := j.acquire("a b", oneHolder, time.Minute)
+	for _, successor := range []*Attempt{next, set} {
+		j.advance(time.Second)
+		j.end(ByRelease)
+		j.wantOutcome("the successor", successor, Granted)
+		j.runner, j.token = successor, j.lastToken()
+	}
+	granted := j.now
+	j.advance(time.Second)
+	j.keep()
+	wantEqual(t, "the time of the set's run", j.lastRuns().Kept, granted)
+}
+
 // The node that saw the keep may have died before it was scraped.
 func TestARestoredKeepHasItsTimeAtOnce(t *testing.T) {
 	forEachKindOfJob(t, func(j *jobStory) {

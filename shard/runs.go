@@ -9,7 +9,8 @@ import (
 // A run is a hold that says how a job has ended (jobs.go): it was kept, or it is unfinished, which means that it has
 // ended with the flag running. This file reports runs to the history and to the counters of key groups.
 
-// LastRuns has the times at which a shard last saw a run of a listed key, one that equals an entry of KEY_GROUPS. 0 means never.
+// LastRuns has the grant times of the last runs that a shard has seen of a listed key, one that equals an entry of KEY_GROUPS.
+// 0 means never. Their ends would not tell their order: a leader that was frozen reads an end after its successor has seen later runs.
 type LastRuns struct{ Kept, Unfinished lease.Instant }
 
 // LastRuns returns the live times, in the order of Config.Groups.All; read them on the shard's goroutine.
@@ -18,7 +19,7 @@ func (s *Shard) LastRuns() []LastRuns { return s.lastRuns }
 // stampRun sets the time of the last run for each of the keys that is listed, and reports whether any is.
 //
 // A kept run is stamped at its keep, when it is restored, and at its end, because a node can die before it is scraped.
-func (s *Shard) stampRun(at lease.Instant, keys []byte, isKept bool) (isListed bool) {
+func (s *Shard) stampRun(granted lease.Instant, keys []byte, isKept bool) (isListed bool) {
 	if s.groups == nil {
 		return false
 	}
@@ -29,9 +30,9 @@ func (s *Shard) stampRun(at lease.Instant, keys []byte, isKept bool) (isListed b
 		}
 		isListed = true
 		if isKept {
-			s.lastRuns[group].Kept = at
+			s.lastRuns[group].Kept = granted
 		} else {
-			s.lastRuns[group].Unfinished = at
+			s.lastRuns[group].Unfinished = granted
 		}
 	}
 	return isListed
@@ -67,7 +68,7 @@ func (s *Shard) reportUnfinished(run *unfinishedRun) {
 			countHold(c, false, run.Ending == ByExpiry, run.Waited, run.Held)
 		}
 	}
-	s.stampRun(run.At, run.Keys, false)
+	s.stampRun(run.At.Add(-run.Held), run.Keys, false)
 	if s.observer != nil {
 		s.observer.Observe(run.Note)
 	}

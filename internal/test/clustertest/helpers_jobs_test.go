@@ -106,13 +106,16 @@ func awaitProblems(t *testing.T, s *servertest.Server, want ...string) {
 }
 
 // wantAlert checks what TicketingJobUnfinished compares.
-func wantAlert(t *testing.T, s *servertest.Server, key string, want bool) {
+func wantAlert(t *testing.T, key string, want bool, servers ...*servertest.Server) {
 	t.Helper()
-	metrics := s.Metrics()
-	last := func(result string) float64 {
-		return metrics[fmt.Sprintf("ticketing_group_last_run_timestamp_seconds{group=%q,result=%q}", key, result)]
+	const series = "ticketing_group_last_run_timestamp_seconds{group=%q,result=%q}"
+	var unfinished, kept float64
+	for _, s := range servers {
+		metrics := s.Metrics()
+		unfinished = max(unfinished, metrics[fmt.Sprintf(series, key, "unfinished")])
+		kept = max(kept, metrics[fmt.Sprintf(series, key, "kept")])
 	}
-	if got := last("unfinished") > last("kept"); got != want {
-		t.Errorf("the last unfinished run of %s is at %v, and the last kept one at %v; want the first to be later: %v", key, last("unfinished"), last("kept"), want)
+	if got := unfinished > kept; got != want {
+		t.Errorf("the last unfinished run of %s is at %v, and the last kept one at %v; want the first to be later: %v", key, unfinished, kept, want)
 	}
 }

@@ -1,6 +1,7 @@
 package clustertest
 
 import (
+	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
@@ -30,11 +31,11 @@ func TestJobThatHasNoRecordedSuccessRaisesAnAlarm(t *testing.T) {
 	awaitProblems(t, s, "not_kept job")
 	hosts.run("job --keep=0s", "true", 0)
 	awaitProblems(t, s, "not_kept job")
-	wantAlert(t, s, "job", true)
+	wantAlert(t, "job", true, s)
 
 	hosts.run("job", "true", 0)
 	awaitProblems(t, s)
-	wantAlert(t, s, "job", false)
+	wantAlert(t, "job", false, s)
 	s = restartGracefully(s)
 	awaitCommandOutput(t, s, "history job", `\nbefore \d{4}-.* kept `)
 	awaitCommandOutput(t, s, "keys free job", "is free")
@@ -42,7 +43,7 @@ func TestJobThatHasNoRecordedSuccessRaisesAnAlarm(t *testing.T) {
 	s = restartGracefully(s)
 	hosts.run("job", "exit 1", 1)
 	awaitProblems(t, s, "not_kept job")
-	wantAlert(t, s, "job", true)
+	wantAlert(t, "job", true, s)
 
 	hosts.run("unlisted", "exit 1", 1)
 	awaitCommandOutput(t, s, "history unlisted", "released without a keep")
@@ -64,7 +65,7 @@ func TestJobThatOutlastsItsKeepTime(t *testing.T) {
 		awaitProblems(t, s, "not_kept job")
 		hosts.run("job --keep=1s", "sleep 1.1", 0)
 		awaitProblems(t, s)
-		wantAlert(t, s, "job", false)
+		wantAlert(t, "job", false, s)
 	}
 }
 
@@ -92,7 +93,7 @@ func TestNextCallerTakesOverFromADeadRunner(t *testing.T) {
 		hosts.wantRun(job, true)
 	}
 	awaitCommandOutput(t, s, "history job", `(?s) kept .* expired without a keep `)
-	wantAlert(t, s, "job", false)
+	wantAlert(t, "job", false, s)
 }
 
 // The server knows the runner's connection only from a renewal.
@@ -114,7 +115,7 @@ func TestClusterReportsADeadRunner(t *testing.T) {
 	leader := c.StartAll().Server
 	newCron(t, joinClientAddrs(c)).startRunner("job --lease=5s").kill()
 	awaitProblems(t, leader, "not_kept job", "locks_lost job")
-	wantAlert(t, leader, "job", true)
+	wantAlert(t, "job", true, leader)
 }
 
 func TestStopSignalEndsADoubt(t *testing.T) {
@@ -195,6 +196,33 @@ func TestFrozenLeaderGivesNoVerdict(t *testing.T) {
 		}
 		return true
 	})
+}
+
+// When it wakes up, the former leader reads the end of a run that has been followed by another at its successor.
+func TestFrozenLeaderDoesNotOverruleALaterRun(t *testing.T) {
+	t.Parallel()
+	for first, second := range map[int]int{0: 1, 1: 0} {
+		t.Run(fmt.Sprintf("exit %d, then %d", first, second), func(t *testing.T) {
+			t.Parallel()
+			c := servertest.NewCluster(t, 3, "KEY_GROUPS=job", maxHoldOneDay)
+			frozen := c.StartAll()
+			hosts := newCron(t, joinClientAddrs(c))
+			runner := hosts.startRunner("job --keep=1s")
+			servertest.Pause(t, frozen.Pid())
+			runner.endWork(first)
+			runner.AwaitExit()
+			hosts.run("job --wait=60s", fmt.Sprint("exit ", second), second)
+			frozen.Signal(syscall.SIGCONT)
+			c.AwaitLeader()
+			time.Sleep(time.Second) // nothing shows whether it has read the old request
+
+			var servers []*servertest.Server
+			for _, n := range c.Nodes {
+				servers = append(servers, n.Server)
+			}
+			wantAlert(t, "job", second != 0, servers...)
+		})
+	}
 }
 
 func TestJobsWithTheLastRelease(t *testing.T) {
