@@ -46,8 +46,13 @@ func (j *jobStory) begin(keys string) {
 
 // failOver replaces the node by one that has restored the run.
 func (j *jobStory) failOver(left time.Duration, isKept bool) {
-	r := Restored{Keys: []byte(j.held), Token: j.token, Lease: left}
+	r := Restored{Lease: left}
 	r.Terms.Kept = isKept
+	j.restore(r)
+}
+
+func (j *jobStory) restore(r Restored) {
+	r.Keys, r.Token = []byte(j.held), j.token
 	j.observedNode = newObservedNode()
 	j.isJob = true
 	j.shards[0].budgets.Tokens.Reset(j.token)
@@ -375,8 +380,10 @@ func TestTheRunOfASetThatHasWaitedIsLaterThanThoseBeforeIt(t *testing.T) {
 // The node that saw the keep may have died before it was scraped.
 func TestARestoredKeepHasItsTimeAtOnce(t *testing.T) {
 	forEachKindOfJob(t, func(j *jobStory) {
-		j.failOver(time.Hour, true)
-		wantEqual(j.t, "the time of the last kept run", j.lastRuns().Kept, j.now)
+		r := Restored{Lease: time.Hour, Elapsed: time.Minute}
+		r.Terms.Kept = true
+		j.restore(r)
+		wantEqual(j.t, "the time of the last kept run", j.lastRuns().Kept, j.now.Add(-time.Minute))
 	})
 }
 

@@ -115,7 +115,7 @@ func wantAlert(t *testing.T, key string, want bool, servers ...*servertest.Serve
 		unfinished = max(unfinished, metrics[fmt.Sprintf(series, key, "unfinished")])
 		kept = max(kept, metrics[fmt.Sprintf(series, key, "kept")])
 	}
-	if got := unfinished > kept; got != want {
-		t.Errorf("the last unfinished run of %s is at %v, and the last kept one at %v; want the first to be later: %v", key, unfinished, kept, want)
+	if got := unfinished > 0 && unfinished >= kept; got != want {
+		t.Errorf("the last unfinished run of %s is at %v, and the last kept one at %v; want an alert: %v", key, unfinished, kept, want)
 	}
 }
