@@ -199,6 +199,7 @@ func TestLockSurvivesARotation(t *testing.T) {
 	holder := lock("echo ready; sleep 15")
 	holder.AwaitStdout(0, "ready\n")
 	waiter := lock("true")
+	s.AwaitMetric("ticketing_waiters", 1) // a command that starts during a write would find the file empty
 	for _, step := range []string{"old\nnew\n", "new\nold\n", "new\n"} {
 		write(step)
 		servertest.StartJob(t, servertest.ClientCommand(s, nil, "reload")).Exits(0)
