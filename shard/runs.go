@@ -18,7 +18,8 @@ func (s *Shard) LastRuns() []LastRuns { return s.lastRuns }
 
 // stampRun sets the time of the last run for each of the keys that is listed, and reports whether any is.
 //
-// A kept run is stamped at its keep, when it is restored, and at its end, because a node can die before it is scraped.
+// A kept run is stamped at its keep, and when it is restored, because a node can die before it is scraped. It is also
+// stamped at its end, because a keep of 0 s is no extension.
 func (s *Shard) stampRun(granted lease.Instant, keys []byte, isKept bool) (isListed bool) {
 	if s.groups == nil {
 		return false
