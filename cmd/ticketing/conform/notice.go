@@ -1,9 +1,14 @@
 package conform
 
-import "time"
+import (
+	"slices"
+	"time"
 
-// noticeCases test how long before the end of its last lease a job's work is told to stop, when the server's
-// MAX_HOLD ends the lock.
+	"ticketing.example/client/scripted"
+	"ticketing.example/codec"
+)
+
+// noticeCases test how long before the end of its last lease a job's work is told to stop.
 var noticeCases = []Case{
 	noticeCase("before MAX_HOLD, a leader has a third of its lease to stop",
 		notice{form: formLead, lease: 3, maxHold: 15, want: 1}),
@@ -16,6 +21,10 @@ var noticeCases = []Case{
 	// The server's clock gains a second during the term, so it refuses the renewal that the client takes for the last.
 	noticeCase("a leader has its notice although the server refuses the last renewal",
 		notice{form: formLead, lease: 6, maxHold: 13, clockGain: 1, want: 1.3}),
+	workerNoticeCase("a worker's keys expire 3 ms earlier for each key of its list, and are renewed that much sooner",
+		workerNotice{keys: 250, lease: 12, wantExtra: 0.75}),
+	workerNoticeCase("a worker's extra margin is at most a tenth of its lease",
+		workerNotice{keys: maxSpreadKeys, lease: 9, wantExtra: 0.9}),
 }
 
 // noticeTolerance allows for transit and polling. It is below the difference between any two notices that a
@@ -61,6 +70,45 @@ func noticeCase(name string, n notice) Case {
 				return
 			}
 			r.tolerateStall(func() { j.end(stepStop, j.outcome(stepStop, false)) })
+		},
+	}
+}
+
+// workerNotice describes a worker whose renewals get no answer.
+type workerNotice struct {
+	keys      int // in its list
+	lease     seconds
+	wantExtra seconds // beyond the usual margin
+}
+
+func workerNoticeCase(name string, n workerNotice) Case {
+	const usualMargin = 500 * time.Millisecond
+	return Case{
+		Name: name,
+		Rule: "client-rules.md §14.13",
+		Why:  "In an outage, all steps must stop at once, and the last would run beside the next owner's.",
+		run: func(r *run) {
+			const key = "s/0"
+			g := r.newGroup()
+			w := r.startSpread(request{Keys: numberedKeys("s/", n.keys), Interval: longInterval}, n.lease)
+			g.awaitFrames(codec.OpExtend, key, 3)
+			g.answerWith(func(scripted.Frame) scripted.Order { return scripted.Silent() })
+
+			renewals := slices.DeleteFunc(g.server.Frames(), func(f scripted.Frame) bool { return f.Op != codec.OpExtend || f.Key != key })
+			interval, wantInterval := renewals[2].At.Sub(renewals[1].At), n.lease.duration()/3-n.wantExtra.duration()
+			if (interval - wantInterval).Abs() > noticeTolerance {
+				r.failSlow("two renewals were %v apart, want %v", interval, wantInterval)
+			}
+
+			r.untilWithin(restTimeout, "the worker gives the key up", func() bool {
+				time.Sleep(50 * time.Millisecond)
+				return !slices.Contains(w.leading(), key)
+			})
+			gaveUpAt := time.Now()
+			r.until("the lease expires", func() bool { return g.server.Held(key) == 0 })
+			if got, want := time.Since(gaveUpAt), usualMargin+n.wantExtra.duration(); (got - want).Abs() > noticeTolerance {
+				r.failSlow("the worker gave the key up %v before it was free, want %v", got, want)
+			}
 		},
 	}
 }

@@ -31,9 +31,10 @@ class AsyncCandidate(BaseCandidate, AsyncCampaigner):
         name: str | None,
         slots: int | None,
         logs_loss: bool = True,
+        list_size: int = 0,
     ) -> None:
         runner = client._runner
-        super().__init__(runner, key, work, interval, lease, name, slots, logs_loss)
+        super().__init__(runner, key, work, interval, lease, name, slots, logs_loss, list_size)
         self._client = client
         self._work = work
         self._worker: asyncio.Task[object] | None = None  # runs the steps of the latest term

@@ -58,7 +58,7 @@ final class LeadTerm {
   private static Ticket elect(Engine engine, String key, Options options) throws InterruptedException {
     while (true) {
       try {
-        return Wait.toLead(engine, key, options).run();
+        return Wait.toLead(engine, key, options, 0).run();
       } catch (NotGrantedException | UnavailableException | IndeterminateException retryable) {
         engine.sleep(SECOND / 4);
       }
