@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"ticketing.example/internal/config/keygroup"
+	"ticketing.example/lease"
 )
 
 // jobStory is a run of a job, and the callers that find one of its keys held.
@@ -375,6 +376,18 @@ func TestTheRunOfASetThatHasWaitedIsLaterThanThoseBeforeIt(t *testing.T) {
 	j.advance(time.Second)
 	j.keep()
 	wantEqual(t, "the time of the set's run", j.lastRuns().Kept, granted)
+}
+
+func TestTheEndOfAnEarlierKeepLeavesTheTimeOfALaterOne(t *testing.T) {
+	j := &jobStory{observedNode: newObservedNode(), t: t}
+	var granted lease.Instant
+	for range 2 {
+		j.runner, granted = j.acquire("a", 2, noWait), j.now
+		j.token = j.lastToken()
+		j.keep()
+		j.advance(40 * time.Second) // the second time, the first keep ends
+	}
+	wantEqual(t, "the time of the last kept run", j.lastRuns().Kept, granted)
 }
 
 // The node that saw the keep may have died before it was scraped.

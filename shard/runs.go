@@ -30,10 +30,12 @@ func (s *Shard) stampRun(granted lease.Instant, keys []byte, isKept bool) (isLis
 			continue
 		}
 		isListed = true
+		last := &s.lastRuns[group].Unfinished
 		if isKept {
-			s.lastRuns[group].Kept = granted
-		} else {
-			s.lastRuns[group].Unfinished = granted
+			last = &s.lastRuns[group].Kept
+		}
+		if *last == 0 || granted > *last { // the keeps of a semaphore end in any order; a restored grant can be negative
+			*last = granted
 		}
 	}
 	return isListed
