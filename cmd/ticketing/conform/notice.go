@@ -2,6 +2,7 @@ package conform
 
 import (
 	"slices"
+	"strings"
 	"time"
 
 	"ticketing.example/client/scripted"
@@ -18,13 +19,15 @@ var noticeCases = []Case{
 		notice{form: formLead, lease: 10, maxHold: 10, want: 0.5}),
 	noticeCase("hold has the usual notice before MAX_HOLD",
 		notice{form: formHold, lease: 9, maxHold: 10, want: 0.5}),
+	noticeCase("a candidate that belongs to no worker has no extra margin",
+		notice{form: formCandidate, lease: 10, maxHold: 10, want: 0.5}),
 	// The server's clock gains a second during the term, so it refuses the renewal that the client takes for the last.
 	noticeCase("a leader has its notice although the server refuses the last renewal",
 		notice{form: formLead, lease: 6, maxHold: 13, clockGain: 1, want: 1.3}),
 	workerNoticeCase("a worker's keys expire 3 ms earlier for each key of its list, and are renewed that much sooner",
 		workerNotice{keys: 250, lease: 12, wantExtra: 0.75}),
 	workerNoticeCase("a worker's extra margin is at most a tenth of its lease",
-		workerNotice{keys: maxSpreadKeys, lease: 9, wantExtra: 0.9}),
+		workerNotice{keys: 500, lease: 8, wantExtra: 0.8}),
 }
 
 // noticeTolerance allows for transit and polling. It is below the difference between any two notices that a
@@ -90,12 +93,19 @@ func workerNoticeCase(name string, n workerNotice) Case {
 		run: func(r *run) {
 			const key = "s/0"
 			g := r.newGroup()
+			// Only one key is granted, so that the case does not measure how fast the others stop.
+			g.answerWith(func(f scripted.Frame) scripted.Order {
+				if f.Op == codec.OpAcquire && f.Key != key && !strings.HasPrefix(f.Key, key+"/") {
+					return scripted.Silent()
+				}
+				return scripted.Honest()
+			})
 			w := r.startSpread(request{Keys: numberedKeys("s/", n.keys), Interval: longInterval}, n.lease)
-			g.awaitFrames(codec.OpExtend, key, 3)
+			g.awaitFrames(codec.OpExtend, key, 2)
 			g.answerWith(func(scripted.Frame) scripted.Order { return scripted.Silent() })
 
 			renewals := slices.DeleteFunc(g.server.Frames(), func(f scripted.Frame) bool { return f.Op != codec.OpExtend || f.Key != key })
-			interval, wantInterval := renewals[2].At.Sub(renewals[1].At), n.lease.duration()/3-n.wantExtra.duration()
+			interval, wantInterval := renewals[1].At.Sub(renewals[0].At), n.lease.duration()/3-n.wantExtra.duration()
 			if (interval - wantInterval).Abs() > noticeTolerance {
 				r.failSlow("two renewals were %v apart, want %v", interval, wantInterval)
 			}
