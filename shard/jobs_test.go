@@ -378,6 +378,16 @@ func TestTheRunOfASetThatHasWaitedIsLaterThanThoseBeforeIt(t *testing.T) {
 	wantEqual(t, "the time of the set's run", j.lastRuns().Kept, granted)
 }
 
+func TestASecondUnfinishedRunHasItsOwnTime(t *testing.T) {
+	forEachKindOfJob(t, func(j *jobStory) {
+		j.end(ByRelease)
+		j.advance(time.Second)
+		j.begin(j.held)
+		j.end(ByRelease)
+		wantEqual(j.t, "the time of the last unfinished run", j.lastRuns().Unfinished, j.now)
+	})
+}
+
 func TestTheEndOfAnEarlierKeepLeavesTheTimeOfALaterOne(t *testing.T) {
 	j := &jobStory{observedNode: newObservedNode(), t: t}
 	var granted lease.Instant
@@ -393,10 +403,11 @@ func TestTheEndOfAnEarlierKeepLeavesTheTimeOfALaterOne(t *testing.T) {
 // The node that saw the keep may have died before it was scraped.
 func TestARestoredKeepHasItsTimeAtOnce(t *testing.T) {
 	forEachKindOfJob(t, func(j *jobStory) {
-		r := Restored{Lease: time.Hour, Elapsed: time.Minute}
+		age := time.Duration(j.now) + time.Minute // the grant is older than this process's clock
+		r := Restored{Lease: age + time.Hour, Elapsed: age}
 		r.Terms.Kept = true
 		j.restore(r)
-		wantEqual(j.t, "the time of the last kept run", j.lastRuns().Kept, j.now.Add(-time.Minute))
+		wantEqual(j.t, "the time of the last kept run", j.lastRuns().Kept, j.now.Add(-age))
 	})
 }
 
