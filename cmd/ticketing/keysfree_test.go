@@ -140,7 +140,7 @@ func TestFreeOfASetInThePausePrintsACommandForEachKey(t *testing.T) {
 		for i := range keysPerSet {
 			keys = append(keys, fmt.Sprint(set, "/", i))
 		}
-		ticket, err := holder.AcquireSet(t.Context(), keys, 0)
+		ticket, err := holder.AcquireSet(t.Context(), keys, 0, client.Lease(250*time.Second)) // the pause lasts as long
 		if err != nil {
 			t.Fatal(err)
 		}
