@@ -95,3 +95,19 @@ func TestMailbox(t *testing.T) {
 		t.Fatalf("%d wakes left", len(firsts))
 	}
 }
+
+// An operator's question is a task. If it overtook the mail about a freed set, it would find a key still reserved.
+func TestTaskRunsAfterEarlierMail(t *testing.T) {
+	here, there := newUnstartedLoops(t)
+	if !here.srv.budgets.Releases.TryTake() {
+		t.Fatal("the lane is full")
+	}
+	here.outbox(there.idx).add(&sampleRelease)
+	here.postOutboxes(true)
+	answered := false
+	there.do(func() { answered = !here.mail.empty() })
+	there.thread.Load().serveWoken(there)
+	if !answered {
+		t.Error("the task has found no answer to the mail, want the mail served first")
+	}
+}

@@ -14,10 +14,7 @@ import (
 	"ticketing.example/loop"
 )
 
-const (
-	lookTimeout  = 3 * time.Second // for learning what has become of the keys of a freed hold
-	lookInterval = 5 * time.Millisecond
-)
+const lookTimeout = 3 * time.Second // for learning what has become of the keys of a freed hold
 
 // handleFree frees a key, if the fencing token that the operator has seen still holds it.
 func (s *Server) handleFree(w http.ResponseWriter, r *http.Request) {
@@ -79,7 +76,7 @@ func (s *Server) whyNotFreed(ctx context.Context, request *api.FreeKey) string {
 // to its next waiter, or stays locked (shard.Free). An operator who mistakes the first for the second frees it again,
 // and takes it from a live holder.
 func (s *Server) describeFreedKey(ctx context.Context, key string, freed *loop.Lock) api.FreedKey {
-	now, held, err := s.lookAfterFree(ctx, key, freed)
+	now, _, held, err := s.source.Lock(ctx, key, 0)
 	result := api.FreedKey{Key: key}
 	holder := cmp.Or(s.holderName(now.Name, now.Connection), "a client")
 	switch {
@@ -107,17 +104,4 @@ func (s *Server) describeFreedKey(ctx context.Context, key string, freed *loop.L
 			api.ForgottenHolders, now.Token, when)
 	}
 	return result
-}
-
-// lookAfterFree returns the state of a key once its loop has heard of the free. Until then, a key of a set is reserved.
-func (s *Server) lookAfterFree(ctx context.Context, key string, freed *loop.Lock) (loop.Lock, bool, error) {
-	for ctx.Err() == nil {
-		now, _, held, err := s.source.Lock(ctx, key, 0)
-		isLeftOver := now.Reserved && slices.Equal(now.Set, freed.Set)
-		if !isLeftOver {
-			return now, held, err
-		}
-		time.Sleep(lookInterval)
-	}
-	return loop.Lock{}, false, ctx.Err()
 }
