@@ -97,6 +97,23 @@ func TestFreeInThePausePrintsTheCommandForTheUnknownHolder(t *testing.T) {
 	wantMatch(t, paste(exitFailure), `nothing was freed`)
 }
 
+// A set is granted a moment after it has reserved its last key. So the output must not claim that it still waits.
+func TestFreeInThePauseForAWaitingSet(t *testing.T) {
+	t.Parallel()
+	s := start(t, []string{"STATE_DIR=" + servertest.StateDir(t)})
+	servertest.Run(t, exitOK, "acquire", "forgotten", "--lease=250s", "--addr="+s.Client)
+	s.CrashHost()
+	s = s.Restart()
+	job := queueGatedJob(t, s, "--also=last --atomic --wait=200s --name=next")
+	const reserved = "is now reserved by next, which gets it once it has all keys of its set"
+	s.AwaitMetric("ticketing_waiters", 1)
+	wantMatch(t, servertest.Run(t, exitOK, "keys", "free", "k", "--admin-addr="+s.Admin), `(?m)^k `+reserved+`$`)
+	s.AwaitMetric("ticketing_waiters", 1)
+	wantMatch(t, servertest.Run(t, exitOK, "keys", "free", "last", "--admin-addr="+s.Admin), `(?m)^last (`+reserved+`|is now held by next, .*)$`)
+	job.finish(0)
+	job.Exits(exitOK)
+}
+
 func TestFreeOfAnUnknownHolderWithoutAWaiterFails(t *testing.T) {
 	t.Parallel()
 	s := start(t, []string{"STATE_DIR=" + servertest.StateDir(t)})
