@@ -15,8 +15,8 @@ type Locator interface {
 //   - Mail from one shard to another keeps its order.
 //   - Mail is sent after the log records and changes (TakeChanges) that precede it. Otherwise the log could
 //     grant a key ahead of its release.
-//   - Mail is sent before the sender's answers, and is received before later requests, also an operator's. So a client
-//     that has seen a set released or refused never finds a key still reserved by it.
+//   - Mail is sent before the sender's answers, and is received before later requests, including an operator's. So a
+//     client that has seen a set released or refused never finds a key still reserved by it.
 type Mail struct {
 	To      int // the Config.Index of the receiver
 	part    *part

@@ -84,7 +84,7 @@ func (s *Server) describeFreedKey(ctx context.Context, key string, freed *loop.L
 		result.Outcome = "may have a new holder, or stay locked: look it up before you free it again"
 	case !held:
 		result.Outcome = "has no known holder now, but " + api.ForgottenHolders
-	case now.Reserved: // also for a moment after the set's last key, so it may not be waiting
+	case now.Reserved: // also for a moment after the set has reserved its last key, when it no longer waits
 		result.Outcome = fmt.Sprintf("is now reserved by %s, which gets it once it has all keys of its set", escapeLabel(holder))
 	case isGranted(&now) && now.Holders > 1:
 		result.Outcome = fmt.Sprintf("is now held by %s and %d more", escapeLabel(holder), now.Holders-1)
