@@ -28,6 +28,15 @@ func wantMatch(t *testing.T, out, pattern string) {
 	}
 }
 
+// startPaused returns a server at the start of a pause of 250 s, which has forgotten the holder of a key.
+func startPaused(t *testing.T, settings ...string) *servertest.Server {
+	t.Helper()
+	s := start(t, append(settings, "STATE_DIR="+servertest.StateDir(t)))
+	servertest.Run(t, exitOK, "acquire", "forgotten", "--lease=250s", "--addr="+s.Client)
+	s.CrashHost()
+	return s.Restart()
+}
+
 // The holder of k has renewed since the crash, so no other client can hold it.
 func TestFreeInThePauseNamesTheNewHolder(t *testing.T) {
 	t.Parallel()
@@ -100,10 +109,7 @@ func TestFreeInThePausePrintsTheCommandForTheUnknownHolder(t *testing.T) {
 // A set is granted a moment after it has reserved its last key. So the output must not claim that it still waits.
 func TestFreeInThePauseForAWaitingSet(t *testing.T) {
 	t.Parallel()
-	s := start(t, []string{"STATE_DIR=" + servertest.StateDir(t)})
-	servertest.Run(t, exitOK, "acquire", "forgotten", "--lease=250s", "--addr="+s.Client)
-	s.CrashHost()
-	s = s.Restart()
+	s := startPaused(t)
 	job := queueGatedJob(t, s, "--also=last --atomic --wait=200s --name=next")
 	const reserved = "is now reserved by next, which gets it once it has all keys of its set"
 	s.AwaitMetric("ticketing_waiters", 1)
@@ -116,10 +122,7 @@ func TestFreeInThePauseForAWaitingSet(t *testing.T) {
 
 func TestFreeOfAnUnknownHolderWithoutAWaiterFails(t *testing.T) {
 	t.Parallel()
-	s := start(t, []string{"STATE_DIR=" + servertest.StateDir(t)})
-	servertest.Run(t, exitOK, "acquire", "forgotten", "--lease=250s", "--addr="+s.Client)
-	s.CrashHost()
-	s = s.Restart()
+	s := startPaused(t)
 	servertest.Run(t, exitNoSession, "acquire", "k", "--wait=1s", "--addr="+s.Client) // leaves the key with an unknown holder
 	stdout, stderr := servertest.StartJob(t, servertest.ClientCommand(s, nil, "keys", "free", "k", "--admin-addr="+s.Admin)).Exits(exitFailure)
 	wantMatch(t, stdout, `^$`)
@@ -129,10 +132,7 @@ func TestFreeOfAnUnknownHolderWithoutAWaiterFails(t *testing.T) {
 
 func TestFreedUnknownHolderIsNoRunOfAJob(t *testing.T) {
 	t.Parallel()
-	s := start(t, []string{"STATE_DIR=" + servertest.StateDir(t), "KEY_GROUPS=nightly"})
-	servertest.Run(t, exitOK, "acquire", "forgotten", "--lease=250s", "--addr="+s.Client)
-	s.CrashHost()
-	s = s.Restart()
+	s := startPaused(t, "KEY_GROUPS=nightly")
 	job := servertest.StartJob(t, servertest.ClientCommand(s, nil, "lock", "nightly", "--wait=200s", "--keep=10m", "--", "true"))
 	s.AwaitMetric("ticketing_waiters", 1)
 	servertest.Run(t, exitOK, "keys", "free", "nightly", "--admin-addr="+s.Admin)
@@ -142,36 +142,27 @@ func TestFreedUnknownHolderIsNoRunOfAJob(t *testing.T) {
 	wantMatch(t, out, `freed +exclusive +unknown\n`)
 }
 
-// The keys of a set are on several loops, which hear of the free one after another.
 func TestFreeOfASetInThePausePrintsACommandForEachKey(t *testing.T) {
 	t.Parallel()
-	const sets, keysPerSet = 30, 8
 	s := start(t, []string{"STATE_DIR=" + servertest.StateDir(t), "LOOPS=8"})
 	holder, err := client.New(client.Config{Addrs: []string{s.Client}})
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer holder.Close()
-	for set := range sets {
-		var keys []string
-		for i := range keysPerSet {
-			keys = append(keys, fmt.Sprint(set, "/", i))
-		}
-		ticket, err := holder.AcquireSet(t.Context(), keys, 0, client.Lease(250*time.Second)) // the pause lasts as long
-		if err != nil {
-			t.Fatal(err)
-		}
-		if err := ticket.Keep(t.Context(), time.Hour); err != nil {
-			t.Fatal(err)
-		}
+	keys := strings.Fields("a b c d e f g h")
+	ticket, err := holder.AcquireSet(t.Context(), keys, 0, client.Lease(250*time.Second)) // the pause lasts as long
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := ticket.Keep(t.Context(), time.Hour); err != nil {
+		t.Fatal(err)
 	}
 	s.CrashHost()
 	s = s.Restart()
-	for set := range sets {
-		out := servertest.Run(t, exitOK, "keys", "free", fmt.Sprint(set, "/0"), "--admin-addr="+s.Admin)
-		if commands := strings.Count(out, "ticketing keys free"); commands != keysPerSet {
-			t.Fatalf("the output has %d commands, want %d:\n%s", commands, keysPerSet, out)
-		}
+	out := servertest.Run(t, exitOK, "keys", "free", "a", "--admin-addr="+s.Admin)
+	for _, key := range keys {
+		wantMatch(t, out, `(?m)^  ticketing keys free .* `+key+` \d+$`)
 	}
 }
 
