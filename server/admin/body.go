@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"bytes"
 	"encoding/json/jsontext"
 	"encoding/json/v2"
 	"errors"
@@ -27,17 +28,39 @@ func decodeChange(w http.ResponseWriter, r *http.Request, body any, required ...
 	return true
 }
 
-// readChange decodes the JSON body of a POST request into a struct. It needs version 2 of package json. The first
-// ignores case, lets the last duplicate win and replaces bad Unicode, so it could free other keys than the caller meant.
+// readChange decodes the JSON body of a POST request into a struct.
 func readChange(r *http.Request, into any, required ...string) error {
+	body, err := readBody(r)
+	if err != nil {
+		return err
+	}
+	return parseChange(body, into, required...)
+}
+
+// readEmptyChange checks the body of a change that has no members: it must be blank, or an empty object.
+func readEmptyChange(r *http.Request) error {
+	body, err := readBody(r)
+	if err != nil || len(bytes.TrimSpace(body)) == 0 {
+		return err
+	}
+	return parseChange(body, &struct{}{})
+}
+
+func readBody(r *http.Request) ([]byte, error) {
 	body, err := io.ReadAll(io.LimitReader(r.Body, maxChangeBytes+1))
 	if err != nil {
-		return fmt.Errorf("reading the body: %w", err)
+		return nil, fmt.Errorf("reading the body: %w", err)
 	}
 	if len(body) > maxChangeBytes {
-		return fmt.Errorf("the body has more than %d bytes", maxChangeBytes)
+		return nil, fmt.Errorf("the body has more than %d bytes", maxChangeBytes)
 	}
-	err = json.Unmarshal(body, into, json.RejectUnknownMembers(true))
+	return body, nil
+}
+
+// parseChange needs version 2 of package json. The first ignores case, lets the last duplicate win and replaces bad
+// Unicode, so it could free other keys than the caller meant.
+func parseChange(body []byte, into any, required ...string) error {
+	err := json.Unmarshal(body, into, json.RejectUnknownMembers(true))
 	if syntax, ok := errors.AsType[*jsontext.SyntacticError](err); ok {
 		return explainSyntax(syntax, body)
 	}
@@ -81,6 +104,8 @@ func explainMeaning(err *json.SemanticError, into any) error {
 	switch {
 	case err.JSONPointer == "":
 		return errNotOneObject
+	case err.Err == json.ErrUnknownName && len(memberNames(into)) == 0:
+		return fmt.Errorf("%q is unknown: the object must be empty", member)
 	case err.Err == json.ErrUnknownName:
 		return fmt.Errorf("%q is unknown: must be one of %s", member, strings.Join(memberNames(into), ", "))
 	}

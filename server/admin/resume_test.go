@@ -154,6 +154,36 @@ func TestFreeingNothingTellsOfForgottenHolders(t *testing.T) {
 	}
 }
 
+// The pause is one for all keys, so a body that names a key must not cancel it.
+func TestResumeTakesNoMembers(t *testing.T) {
+	for body, wantError := range map[string]string{
+		``:             "",
+		"\n":           "",
+		`{}`:           "",
+		`{"key": "a"}`: `"key" is unknown: the object must be empty`,
+		`["a"]`:        "the body must be one JSON object",
+		`"a"`:          "the body must be one JSON object",
+		`{`:            "the body must be one JSON object: unexpected EOF, at byte 1",
+	} {
+		source := paused()
+		url, _ := listen(t, newServer(t, source))
+		code, answer := post(t, url, "/resume", body)
+		wantCode, wantResumes := http.StatusOK, int64(1)
+		if wantError != "" {
+			wantCode, wantResumes = http.StatusBadRequest, 0
+		}
+		if code != wantCode {
+			t.Errorf("body %q: status is %d, want %d", body, code, wantCode)
+		}
+		if answer.Error != wantError {
+			t.Errorf("body %q: the error is %q, want %q", body, answer.Error, wantError)
+		}
+		if got := source.resumed.Load(); got != wantResumes {
+			t.Errorf("body %q: the server was resumed %d times, want %d", body, got, wantResumes)
+		}
+	}
+}
+
 // A pause is ended from the node's own machine, or with the admin token.
 func TestWhoMayResume(t *testing.T) {
 	for name, c := range map[string]struct {
