@@ -200,7 +200,7 @@ func fits(dir, manifest string) error {
 }
 
 // released is the commit of the last release whose installations the manifests must update.
-const released = "42c2f71b"
+const released = "a58b1645"
 
 // source returns a file of the repository as it is in a commit, or with "" as it is now.
 func source(t *testing.T, commit, path string) string {

@@ -5,7 +5,7 @@ set -euo pipefail
 cd "$(dirname "$0")/.."
 
 last_tag=$(git tag --merged HEAD^ --sort=version:refname | grep -Ex 'v[0-9]+(\.[0-9]+){2}' | tail -n 1) || :
-from=${FROM:-${last_tag:-42c2f71b}} # 0.20.0 has no tag
+from=${FROM:-${last_tag:-a58b1645}} # 0.21.0 has no tag
 commit=$(git rev-parse --quiet --verify "$from^{commit}") || { echo "$from is not in this clone: git fetch --unshallow" >&2; exit 1; }
 [ "$commit" != "$(git rev-parse HEAD)" ] || { echo "$from is HEAD: set FROM to an earlier version" >&2; exit 2; }
 

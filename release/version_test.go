@@ -43,7 +43,7 @@ func TestPackageVersion(t *testing.T) {
 	if says := output(t, exec.Command(program(t), "version")); !strings.HasPrefix(says, "ticketing v"+strings.Replace(version, "~", "-", 1)+"\n") {
 		t.Errorf("the package has the version %s, and its program says: %s", version, says)
 	}
-	output(t, exec.Command("dpkg", "--compare-versions", version, "gt", "0.20.0"))
+	output(t, exec.Command("dpkg", "--compare-versions", version, "gt", "0.21.0"))
 	if version != next && !strings.HasPrefix(version, next+"~") {
 		t.Errorf("the package has the version %s, want %s or a prerelease of it", version, next)
 	}

@@ -14,7 +14,7 @@
 
   <properties>
     <!-- The version of every artifact. -->
-    <revision>0.21.0</revision>
+    <revision>0.22.0</revision>
     <maven.compiler.release>25</maven.compiler.release>
     <project.build.sourceEncoding>UTF-8</project.build.sourceEncoding>
   </properties>

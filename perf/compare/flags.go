@@ -57,7 +57,7 @@ func (f *flags) validate() error {
 	}
 	if f.before != "" {
 		if _, err := exec.LookPath(f.before); err != nil {
-			return fmt.Errorf("-before: must be a program's path, such as ./ticketing-0.20.0: %w", err)
+			return fmt.Errorf("-before: must be a program's path, such as ./ticketing-0.21.0: %w", err)
 		}
 	}
 	return nil

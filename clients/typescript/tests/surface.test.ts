@@ -16,6 +16,7 @@ type LockOptions = NamedOptions & { budgetMs: number } & Optional<Terms>;
 type HoldTerms = Optional<{ waitMs: number; limit: number; shared: boolean; keepMs: number }>;
 type HoldOptions = NamedOptions & HoldTerms;
 type CandidateOptions = NamedOptions & Optional<{ intervalMs: number }>;
+type SpreadOptions = Omit<CandidateOptions, "slots">;
 type Work<A, T> = (held: A) => T | PromiseLike<T>;
 
 interface Ticket extends AsyncDisposable {
@@ -45,6 +46,13 @@ interface Candidate extends AsyncDisposable {
   close: () => Promise<void>;
 }
 
+interface Spread extends AsyncDisposable {
+  readonly leading: string[];
+  stop: () => void;
+  wait: () => Promise<void>;
+  close: () => Promise<void>;
+}
+
 interface Client extends AsyncDisposable {
   hold: {
     <T>(key: string | readonly string[], work: Work<Ticket, T>): Promise<T>;
@@ -61,6 +69,10 @@ interface Client extends AsyncDisposable {
     (key: string, work: Work<Ticket, unknown>): Candidate;
     (key: string, options: CandidateOptions, work: Work<Ticket, unknown>): Candidate;
   };
+  spread: {
+    (keys: readonly string[], work: Work<Ticket, unknown>): Spread;
+    (keys: readonly string[], options: SpreadOptions, work: Work<Ticket, unknown>): Spread;
+  };
   lead: <T>(key: string, options: NamedOptions, work: Work<Ticket, T>) => Promise<T>;
   maxHoldMs: () => Promise<number>;
   release: (key: string | readonly string[], token: bigint) => Promise<void>;
@@ -74,6 +86,7 @@ api.Client satisfies new (
 api.Client.fromEnv satisfies (options?: FromEnvOptions) => Client;
 api.Ticket.prototype satisfies Ticket;
 api.Candidate.prototype satisfies Candidate;
+api.Spread.prototype satisfies Spread;
 api.key satisfies (text: string) => string;
 ((ticket) => ticket.key) satisfies api.Work<string>;
 
@@ -86,6 +99,7 @@ export type OptionNames = [
   Pick<api.KeyInfo, keyof KeyInfo>,
   Pick<api.LeadOptions, keyof NamedOptions>,
   Pick<api.LockOptions, keyof LockOptions>,
+  Pick<api.SpreadOptions, keyof SpreadOptions>,
 ];
 
 test("the released errors keep their base classes", () => {

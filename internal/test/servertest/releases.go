@@ -11,12 +11,15 @@ import (
 )
 
 // LastRelease is the release that this version works beside.
-const LastRelease = "0.20.0"
+const LastRelease = "0.21.0"
 
 // releases are the commits of the programs that tests run. The early ones write the directories of cluster prepare that
 // must still open. Their certificates expire, so an archive cannot replace them. 0.19.0 has no slots, and its
-// cluster apply bootstraps without --init.
-var releases = map[string]string{LastRelease: "42c2f71b", "0.19.0": "a4dbbb03", "0.4.0": "96eb693", "0.5.0": "15a41184", "0.6.0": "f1a12b96"}
+// cluster apply bootstraps without --init. 0.20.0 has another format of the page of holds.
+var releases = map[string]string{
+	LastRelease: "a58b1645", "0.20.0": "42c2f71b", "0.19.0": "a4dbbb03",
+	"0.4.0": "96eb693", "0.5.0": "15a41184", "0.6.0": "f1a12b96",
+}
 
 // ReleasedProgram returns the program of one of the releases. It builds it from the git history, once per clone.
 func ReleasedProgram(t testing.TB, version string) string {
