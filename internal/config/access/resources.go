@@ -46,7 +46,7 @@ var Resources = []Resource{
 	{Name: "the queue of a key", Shared: true, Divided: "`MAX_WAITERS` is for all users of that key"},
 	{Name: "handshakes", Shared: true, Divided: "the user is not known yet. They count against `MAX_CONNECTIONS` for up to 10 s"},
 	{Name: "CPU, disk and tokens", Shared: true, Divided: "connections are read in turn, and one commit serves all"},
-	{Name: "the page of holds", Shared: true, Divided: "if the holds of all users exceed its room, a crash of the process pauses all grants"},
+	{Name: "the list of locks", Shared: true, Divided: "if the holds of all users exceed its room, a crash of the process pauses all grants"},
 	{Name: "the pause after a crash", Shared: true, Divided: "the longest lease of any user sets its length, up to 250 s"},
 	{Name: "closed connections", Shared: true, Divided: "the last 16,384 that were granted a key, and 1,024 others, are remembered, only to show operators an address and a user"},
 
