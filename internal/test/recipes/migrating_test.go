@@ -25,7 +25,7 @@ func TestSwitchFromRedis(t *testing.T) {
 	servertest.StartJob(t, exec.Command("redis-server", "--port", "0", "--unixsocket", socket, "--save", "")).
 		AwaitStdout(0, "eady to accept connections")
 	s := servertest.Start(t, "MAX_HOLD=24h")
-	example := section(t, "migrating.md", "Whether and how to switch", "python")
+	example := section(t, "migrating.md", "How to switch", "python")
 	cmd := exec.Command(filepath.Join(dir, "env/bin/python"), "-Bc", string(harness), s.Client, socket, example)
 	cmd.Env = append(os.Environ(), "PYTHONPATH="+pythonClient)
 	if stdout, _ := servertest.StartJob(t, cmd).Exits(0); strings.TrimSpace(stdout) != "worked alone" {
