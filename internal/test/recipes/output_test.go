@@ -129,12 +129,10 @@ func TestOutputOfARecovery(t *testing.T) {
 	health.output = strings.Replace(health.output, "\n", "\n...\n", 1) // a busy or full machine adds findings
 	health.await(t, n1.Server)
 	servertest.StartJob(t, shell(n1.Server, mayStop)).Exits(1)
-	status := examples(t, page, "Recover a cluster")[0]
-	status.await(t, n1.Server, ignored...)
 
 	n2.Kill()
 	lost := manual.Blocks(t, page, "Lost quorum", "text")
-	example{status.command, "...\n" + lost[0]}.await(t, n1.Server)
+	example{health.command, "...\n" + lost[0]}.await(t, n1.Server)
 
 	n1.Kill()
 	inData := strings.NewReplacer("/var/lib/ticketing", n1.Data)

@@ -1,6 +1,7 @@
 package recipes
 
 import (
+	"maps"
 	"os/exec"
 	"regexp"
 	"strconv"
@@ -40,7 +41,7 @@ const (
 	firewall = "add table inet test; add chain inet test in { type filter hook input priority 0; }; add rule inet test in ip daddr 127.0.0.9 drop"
 )
 
-// mistakes has a row for each message that the page quotes.
+// mistakes has a row for each message that the page quotes, and for those of selfExplanatory.
 var mistakes = map[string]mistake{
 	"could not connect to any server":             {"", stopped + tryLock},
 	"no server could be reached in time":          {"", stopped + python(`with client.hold("k", wait=1): pass`)},
@@ -91,6 +92,13 @@ var mistakes = map[string]mistake{
 	"requires the admin token":          {"ADMIN_TOKEN_FILE=$DIR/secret ADMIN_REQUIRE_TOKEN=true", "ticketing keys"},
 }
 
+// selfExplanatory has messages that need no entry on the page, each with its exit code or with "".
+var selfExplanatory = map[string]string{
+	"needs a path, but has the contents of a PEM file": "2",
+	"add the name to ADMIN_HOSTS":                      "14",
+	"asking the server at":                             "",
+}
+
 // needsHosts is the message that TestANewHostWithItsOwnFirewall in package hoststest provokes.
 const needsHosts = "no other member reaches its peer port"
 
@@ -136,6 +144,7 @@ func TestTroubleshooting(t *testing.T) {
 		t.Errorf("the page does not quote %q", needsHosts)
 	}
 	delete(messages, needsHosts)
+	maps.Copy(messages, selfExplanatory)
 	need.Tool(t, "python3")
 	need.Tool(t, "nft")
 	need.Tool(t, "unshare")
@@ -161,7 +170,7 @@ func TestTroubleshooting(t *testing.T) {
 				printed, exit := m.run(t)
 				asQuoted := strings.Contains(printed, message) && (code == "" || code == strconv.Itoa(exit))
 				if !asQuoted {
-					t.Logf("exit code %d, and the page says %q: %s", exit, code, printed)
+					t.Logf("exit code is %d, want %q; output: %s", exit, code, printed)
 				}
 				return asQuoted
 			})
