@@ -75,12 +75,13 @@ type report struct {
 	Level      int   `json:"level"`      // open: 2 if it also has level 2 of the extensions, and the calls hold and inspect
 
 	// open
-	Jobs        bool     `json:"jobs"`        // the driver has the requests job and step
-	Differences []string `json:"differences"` // permitted deviations from the rules for jobs (client-rules.md §9.8)
-	Candidates  bool     `json:"candidates"`  // a job may have the form candidate
-	Slots       bool     `json:"slots"`       // the client has slots, and the driver the request and the step slot
-	Spread      bool     `json:"spread"`      // a job may have the form spread
-	FirstDial   bool     `json:"first_dial"`  // the client's first dial has a short limit (client-rules.md §4)
+	Jobs        bool     `json:"jobs"`         // the driver has the requests job and step
+	Differences []string `json:"differences"`  // permitted deviations from the rules for jobs (client-rules.md §9.8)
+	TicketClose bool     `json:"ticket_close"` // a ticket can be closed as a resource, and the driver has the step close
+	Candidates  bool     `json:"candidates"`   // a job may have the form candidate
+	Slots       bool     `json:"slots"`        // the client has slots, and the driver the request and the step slot
+	Spread      bool     `json:"spread"`       // a job may have the form spread
+	FirstDial   bool     `json:"first_dial"`   // the client's first dial has a short limit (client-rules.md §4)
 
 	Certificates        bool `json:"certificates"`         // open takes a client certificate, and the client follows its renewals
 	CertificateFallback bool `json:"certificate_fallback"` // the client also survives one that is not valid now, or refused

@@ -120,6 +120,7 @@ const (
 	stepLook    = "look" // report the ticket's state
 	stepKeep    = "keep"
 	stepRelease = "release"
+	stepClose   = "close" // leave a scope that owns the ticket as a resource
 	stepSleep   = "sleep"
 	stepHold    = "hold" // start a nested job
 	stepReturn  = "return"

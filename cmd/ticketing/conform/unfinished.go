@@ -88,6 +88,41 @@ var unfinishedCases = []Case{
 		},
 	},
 	{
+		Name: "work that closes its ticket is kept only if it succeeds, and its release still frees the key",
+		Rule: "client-rules.md §9.3",
+		Why:  "A close cannot see how the work ends. Other hosts would skip a failed job, or repeat a finished one.",
+		run: func(r *run) {
+			closes := r.openReporting(request{Addresses: []string{unreachable}}).TicketClose
+			closed := func(f form, q request) *job {
+				j := r.newJob(f)
+				j.begin(q, 30)
+				if closes {
+					j.wantStep(request{Step: stepClose}, done)
+				}
+				return j
+			}
+			for i, q := range []request{{}, {Shared: true}} {
+				j := closed(scheduledForms[i], q)
+				j.checkTicket()
+				j.end(stepFail, workFailed)
+				j.wantOneRelease(false)
+
+				j = closed(scheduledForms[i], q)
+				j.end(stepReturn, done)
+				j.wantKept("k")
+			}
+
+			rateLimit := closed(formHoldKeep, request{Limit: new(2)})
+			rateLimit.end(stepReturn, done)
+			rateLimit.wantKept("k")
+
+			released := closed(formHoldKeep, request{})
+			released.wantStep(request{Step: stepRelease}, done)
+			released.wantOneRelease(false)
+			released.end(stepReturn, done)
+		},
+	},
+	{
 		Name: "a job whose keep time is over does not release a key that its work may have kept",
 		Rule: "client-rules.md §9.3",
 		Why:  "The job would run again within the time that its work has asked for.",
@@ -166,5 +201,15 @@ func (j *job) wantRefusal(q request) {
 	j.want(notExecuted)
 	if n := len(j.server.Frames()); n > 0 {
 		j.r.fail("%s: %d requests were sent, want none", j.what, n)
+	}
+}
+
+// wantKept requires that a keep, and no release, has ended the job's hold of key.
+func (j *job) wantKept(key string) {
+	if n := len(j.sentOf(stepRelease)); n > 0 {
+		j.r.fail("%s: %d releases were sent, want none", j.what, n)
+	}
+	if len(j.sentOf(stepKeep)) == 0 || j.server.Held(key) == 0 {
+		j.r.fail("%s: the key is not kept, want it kept", j.what)
 	}
 }

@@ -99,7 +99,8 @@ public final class Driver {
         open(q);
         return Map.ofEntries(entry("extensions", true), entry("level", 2), entry("jobs", true),
             entry("candidates", true), entry("certificates", true), entry("certificate_fallback", true),
-            entry("first_dial", true), entry("slots", true), entry("spread", true), entry("differences", DIFFERENCES));
+            entry("first_dial", true), entry("slots", true), entry("spread", true), entry("ticket_close", true),
+            entry("differences", DIFFERENCES));
       }
       case "acquire" -> {
         return granted(id, client.acquire(keys, time(q, "budget"), options(q)));

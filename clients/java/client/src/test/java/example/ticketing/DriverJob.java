@@ -111,6 +111,7 @@ final class DriverJob {
       case "keep" -> ticket.keepFor(Driver.time(step, "keep"));
       case "cancel" -> candidate.join().stop();
       case "release" -> ticket.release();
+      case "close" -> ticket.close();
       case "hold" -> client.hold(Driver.texts(step, "keys"), Driver.options(step), inner -> { });
       default -> sleep(System.nanoTime() + Driver.time(step, "wait").toNanos());
     }
