@@ -68,6 +68,7 @@ interface Report {
   token?: string;
   message?: string;
   jobs?: boolean;
+  ticket_close?: boolean;
   candidates?: boolean;
   spread?: boolean;
   leading?: string[];
@@ -151,6 +152,7 @@ async function control(request: Request): Promise<Report> {
     extensions: true,
     level: 2,
     jobs: true,
+    ticket_close: true,
     candidates: true,
     spread: true,
     slots: true,
@@ -209,6 +211,7 @@ async function take(step: Request, ticket: Ticket): Promise<Report> {
   if (step.step === "slot") return { result: "ok", slot: ticket.slot };
   if (step.step === "keep") await ticket.keep(step.keep! * 1000);
   if (step.step === "release") await ticket.release();
+  if (step.step === "close") await ticket[Symbol.asyncDispose]();
   if (step.step === "cancel") candidates.get(step.call)!.stop();
   if (step.step === "sleep") await sleep(step.wait! * 1000);
   if (step.step === "hold") await client.hold(step.keys!, { waitMs: step.wait! * 1000 }, () => {});
