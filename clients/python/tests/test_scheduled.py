@@ -1,4 +1,4 @@
-"""How Python's ways to stop a program end the doubt and the keep of a scheduled job (client-rules.md §13).
+"""A scheduled job (client-rules.md §13) under Python's ways to stop a program, and to wrap a method.
 
 The conformance kit has the rest. Each lease here outlasts the test's patience, so a wait for its end fails the test.
 """
@@ -22,7 +22,7 @@ from .server import Server
 
 PATIENCE = 60  # seconds
 PRELUDE = """
-import asyncio, signal, sys, time
+import asyncio, contextlib, contextvars, signal, sys, time
 from ticketing import *
 signal.signal(signal.SIGINT, signal.default_int_handler)  # a shell's background job inherits SIG_IGN
 client = Client(sys.argv[1])
@@ -185,6 +185,129 @@ class CancellationTest(ServerTest, unittest.IsolatedAsyncioTestCase):
             await job
         self.server.process.send_signal(signal.SIGCONT)
         await asyncio.to_thread(self.until, "kept", True)
+
+
+class WrappedHoldTest(ServerTest):
+    """A subclass wraps hold, as for tracing. Each program prints whether its work has run."""
+
+    THREADS = """
+class Traced(Client):
+    @contextlib.contextmanager
+    def hold(self, key, **options):
+        with super().hold(key.lower(), **options) as ticket:
+            yield ticket
+
+print(Traced(sys.argv[1]).try_hold("K", lambda ticket: None, keep=600))
+"""
+    ASYNCIO = """
+class Traced(AsyncClient):
+    @contextlib.asynccontextmanager
+    async def hold(self, key, **options):
+        async with super().hold(key.lower(), **options) as ticket:
+            yield ticket
+
+async def main():
+    async with Traced(sys.argv[1]) as client:
+        print(await client.try_hold("K", lambda ticket: asyncio.sleep(0), keep=600))
+
+asyncio.run(main())
+"""
+
+    def test_try_hold_takes_over_from_a_dead_runner(self) -> None:
+        for program in self.THREADS, self.ASYNCIO:
+            with self.subTest(program):
+                self.start_server()
+                runner = self.start_runner("""
+with client.hold("k", keep=600, lease=250) as ticket:
+    pause()
+    print(ticket.token, flush=True)
+    pause()
+""")
+                assert runner.stdout is not None
+                print(file=runner.stdin, flush=True)
+                token = int(runner.stdout.readline())
+                runner.kill()
+                self.until("disconnected", True)
+                child = self.start(program)
+                self.until("waiters", 1)
+                self.other.release("k", token)
+                self.assertEqual(child.communicate(timeout=PATIENCE), ("True\n", ""))
+
+    def test_no_other_hold_takes_over(self) -> None:
+        """Neither one in the work, nor in a context that was copied during the wait, nor after a skip."""
+        self.start_server()
+        self.kill_a_runner()
+        child = self.start("""
+def time_out():
+    with contextlib.suppress(WaitTimeoutError), client.hold("k", keep=600, wait=0):
+        sys.exit("the key was granted")
+    print("timed out")
+
+class Traced(Client):
+    def hold(self, key, **options):
+        self.context = contextvars.copy_context()
+        return super().hold(key, **options)
+
+traced = Traced(sys.argv[1])
+for ran in True, False:
+    assert traced.try_hold("other", lambda ticket: time_out(), keep=600) is ran
+    traced.context.run(time_out)
+    time_out()
+""")
+        self.assertEqual(child.communicate(timeout=PATIENCE), ("timed out\n" * 5, ""))
+
+
+class ExitTest(ServerTest):
+    """The work exits the program, or raises what click and typer turn into an exit."""
+
+    PROGRAM = """
+class Exit(RuntimeError):
+    def __init__(self, code):
+        self.exit_code = code
+
+def work(ticket):
+    {work}
+
+async def async_work(ticket):
+    {async_work}
+
+async def main():
+    async with AsyncClient(sys.argv[1]) as client:
+        await client.try_hold("k", async_work, {options})
+
+try:
+    {call}
+except Exit as error:
+    sys.exit(error.exit_code)
+"""
+
+    def check(self, work: str, *, options: str = "keep=600", code: int = 0, logs: bool, kept: bool = False) -> None:
+        for call in f"client.try_hold('k', work, {options})", "asyncio.run(main())":
+            with self.subTest(work=work, options=options, call=call):
+                self.start_server()
+                async_work = work.replace("ticket.", "await ticket.")
+                child = self.start(self.PROGRAM.format(work=work, async_work=async_work, options=options, call=call))
+                stderr = child.communicate(timeout=PATIENCE)[1]
+                self.assertEqual(child.returncode, code, stderr)
+                one_error = r"the job 'k' .* unfinished, and another host may repeat it; if the work was complete, .*\n"
+                self.assertRegex(stderr, rf"\A{one_error if logs else ''}\Z")
+                self.assertEqual(self.other.inspect("k").holders, int(kept))
+
+    def test_an_exit_with_0_is_logged_and_stays_unfinished(self) -> None:
+        for work in "sys.exit()", "sys.exit(0)", "raise Exit(0)":
+            self.check(work, logs=True)
+
+    def test_a_failure_speaks_for_itself(self) -> None:
+        for work in "sys.exit(3)", "raise Exit(3)":
+            self.check(work, code=3, logs=False)
+
+    def test_work_that_has_ended_its_ticket_may_exit(self) -> None:
+        self.check("ticket.keep(600); sys.exit()", logs=False, kept=True)
+        self.check("ticket.release(); sys.exit()", logs=False)
+
+    def test_work_that_is_no_scheduled_job_may_exit(self) -> None:
+        for options in "keep=0", "keep=600, limit=2":
+            self.check("sys.exit()", options=options, logs=False)
 
 
 class RoundsTest(unittest.TestCase):
