@@ -12,8 +12,8 @@ from typing import Any, Self
 
 from . import _stop_signals
 from ._aio_runner import AsyncRunner
+from ._base_runner import BaseRunner
 from ._cancellation import Cancellation
-from ._process import BaseRunner
 from ._runner import Runner
 from ._spawn import start_thread
 from ._sync import Alarm

@@ -5,13 +5,13 @@ from abc import abstractmethod
 from collections.abc import Callable, Iterable
 
 from ._balancer import Balancer
+from ._base_runner import BaseRunner
 from ._campaigner import Campaigner
 from ._candidacy import BaseCandidate, check_interval
 from ._clock import clock
 from ._deal import Group
 from ._inputs import SECOND, Duration
 from ._log import guarded_logging, log
-from ._process import BaseRunner
 from ._terms import lead_terms
 from ._ticket import BaseTicket
 from ._work import check_takes_ticket
