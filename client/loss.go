@@ -89,7 +89,7 @@ func (t *Ticket) expiryCause() error {
 func (t *Ticket) RenewalErr() error {
 	t.mu.Lock()
 	loss, renewalErr := t.loss, t.renewalErr
-	renewing := t.renews && t.state == ticketHeld
+	renewing := t.isRenewingLocked()
 	t.mu.Unlock()
 	switch {
 	case loss != nil || !renewing:
