@@ -94,7 +94,7 @@ const jobs = new Map<number, () => Promise<Report>>();
 
 const candidates = new Map<number, Candidate>();
 /** The jobs of the form spread, each with the token of each key's latest step, and the keys whose steps fail. */
-const workers = new Map<number, { spread: Spread; tokens: Map<string, string>; failing: string[] }>();
+const workers = new Map<number, { spread: Spread; tokens: Map<string, string>; failing: string[]; delayMs: number }>();
 /** The warnings since the last candidate or worker began. */
 let log: string[] = [];
 process.on("warning", (warning) => log.push(warning.message));
@@ -276,11 +276,14 @@ async function runWorker(request: Request): Promise<Report> {
   const intervalMs = request.interval && request.interval * 1000;
   const options = { ...given(terms(request)), name: request.name, intervalMs, signal: cancel.signal };
   const tokens = new Map<string, string>();
-  const spread = client.spread(request.keys ?? [], options, ({ key, token }) => {
+  const spread = client.spread(request.keys ?? [], options, async ({ key, token }) => {
     tokens.set(key, String(token));
-    if (workers.get(request.id)!.failing.includes(key)) throw new Error("failed");
+    const { failing, delayMs } = workers.get(request.id)!;
+    if (!failing.includes(key)) return;
+    await sleep(delayMs);
+    throw new Error("failed");
   });
-  workers.set(request.id, { spread, tokens, failing: [] });
+  workers.set(request.id, { spread, tokens, failing: [], delayMs: 0 });
   await spread.wait();
   return { result: "ok" };
 }
@@ -292,6 +295,7 @@ async function callWorker(request: Request): Promise<Report> {
       return { result: "ok", leading: worker.spread.leading, tokens: Object.fromEntries(worker.tokens), log };
     case "fail":
       worker.failing = request.keys ?? [];
+      worker.delayMs = request.wait! * 1000;
       return { result: "ok" };
     case "close_candidate":
       await worker.spread.close();

@@ -63,6 +63,7 @@ func Cases() []Case {
 		doubtCases,
 		successCases,
 		spreadCases,
+		failingWorkerCases,
 	)
 	for i := range all {
 		all[i].Number = i + 1

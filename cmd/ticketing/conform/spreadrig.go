@@ -18,6 +18,7 @@ import (
 
 const (
 	logLeaving = "fails for all keys" // part of the warning of a worker that leaves its group
+	idleName   = "idle"               // the holder name of the members of addIdleMembers
 
 	// restTimeout bounds the wait for a group to come to rest. That takes 5 s on an idle machine, plus a short lease.
 	restTimeout = 3 * defaultTimeout
@@ -55,8 +56,11 @@ func (w *spreadJob) status() report {
 func (w *spreadJob) leading() []string { return w.status().Leading }
 
 // failOn makes the work fail for exactly these keys.
-func (w *spreadJob) failOn(keys ...string) {
-	w.r.dispatch(request{Do: "fail", Call: w.id, Keys: keys}, "fail").want(done)
+func (w *spreadJob) failOn(keys ...string) { w.failSlowlyOn(0, keys...) }
+
+// failSlowlyOn is failOn with steps that take that long before they fail.
+func (w *spreadJob) failSlowlyOn(took seconds, keys ...string) {
+	w.r.dispatch(request{Do: "fail", Call: w.id, Keys: keys, Wait: &took}, "fail").want(done)
 }
 
 func (w *spreadJob) close() {
@@ -242,7 +246,7 @@ func (g *group) newClient(name string, dial dialFunc) *client.Client {
 
 // addIdleMembers holds n slots of a group's key, without any seat or key.
 func (g *group) addIdleMembers(groupKey string, n int) (slots []*client.Ticket) {
-	c := g.newClient("idle", g.server.DialContext)
+	c := g.newClient(idleName, g.server.DialContext)
 	for range n {
 		slot, err := c.Acquire(context.Background(), groupKey, 0, client.Slots(codec.MaxSlots), client.Lease(codec.MaxLease*time.Second))
 		g.r.check(err)

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strconv"
 	"sync"
+	"time"
 
 	"ticketing.example/client"
 )
@@ -17,6 +18,7 @@ type worker struct {
 	mu      sync.Mutex
 	tokens  map[string]string // the token of each key's latest step
 	failing []string          // the keys whose steps fail
+	delay   time.Duration     // how long a failing step takes
 }
 
 // startWorker starts the job q as a worker. It reports when the worker has ended.
@@ -41,9 +43,11 @@ func (d *driver) startWorker(ctx context.Context, q *request) {
 
 func (w *worker) step(_ context.Context, t *client.Ticket) error {
 	w.mu.Lock()
-	defer w.mu.Unlock()
 	w.tokens[t.Key()] = strconv.FormatUint(t.Token(), 10)
-	if slices.Contains(w.failing, t.Key()) {
+	fails, delay := slices.Contains(w.failing, t.Key()), w.delay
+	w.mu.Unlock()
+	if fails {
+		time.Sleep(delay)
 		return errWork
 	}
 	return nil
@@ -62,7 +66,7 @@ func (d *driver) callWorker(w *worker, q *request) report {
 	case "fail":
 		w.mu.Lock()
 		defer w.mu.Unlock()
-		w.failing = q.Keys
+		w.failing, w.delay = q.Keys, duration(*q.Wait)
 		return report{Result: "ok"}
 	case "close_candidate":
 		return outcome(w.Close())

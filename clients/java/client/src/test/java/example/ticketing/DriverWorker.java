@@ -1,6 +1,7 @@
 package example.ticketing;
 
 import com.google.gson.JsonObject;
+import java.time.Duration;
 import java.util.List;
 import java.util.Map;
 import java.util.concurrent.CompletableFuture;
@@ -12,6 +13,7 @@ final class DriverWorker {
   private final CompletableFuture<Spread> spread = new CompletableFuture<>();
   private final Map<String, String> tokens = new ConcurrentHashMap<>(); // the token of each key's latest step
   private volatile List<String> failing = List.of(); // the keys whose steps fail
+  private volatile Duration delay = Duration.ZERO; // how long a failing step takes
   private volatile Log log; // since the worker began
 
   DriverWorker(TicketingClient client) {
@@ -36,7 +38,10 @@ final class DriverWorker {
       case "status" -> {
         return Map.of("leading", spread.join().leading(), "tokens", Map.copyOf(tokens), "log", log.messages());
       }
-      case "fail" -> failing = Driver.texts(q, "keys");
+      case "fail" -> {
+        delay = Driver.time(q, "wait");
+        failing = Driver.texts(q, "keys");
+      }
       case "cancel" -> spread.join().stop();
       case "close_candidate" -> spread.join().close();
       default -> {
@@ -46,9 +51,10 @@ final class DriverWorker {
     return Map.of();
   }
 
-  private void step(Ticket ticket) {
+  private void step(Ticket ticket) throws InterruptedException {
     tokens.put(ticket.key(), Long.toString(ticket.token()));
     if (failing.contains(ticket.key())) {
+      Thread.sleep(delay);
       throw new IllegalStateException("failed");
     }
   }
