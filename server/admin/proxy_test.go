@@ -50,7 +50,7 @@ func TestDashboardBehindALogin(t *testing.T) {
 		{"a form of another site", "POST", changes + "keys/free", "sesame", otherSite, "text/plain", 415, needsJSON},
 		{"a preflight of another site", "OPTIONS", changes + "keys/free", "sesame", otherSite, "", 405, ""},
 		{"the dashboard's change", "POST", changes + "keys/free", "sesame", strings.TrimSuffix(changes, "/locks/"), "application/json", 200, ""},
-		{"a script", "POST", changes + "resume", "sesame", "", "application/x-www-form-urlencoded", 200, ""},
+		{"a script", "POST", changes + "keys/free", "sesame", "", "application/x-www-form-urlencoded", 200, ""},
 	} {
 		r, err := http.NewRequestWithContext(t.Context(), c.method, c.url, strings.NewReader(free))
 		if err != nil {
