@@ -1,11 +1,14 @@
 package shard
 
 // A hold released within a second is short. It is noted in the operators' history only if KEY_GROUPS lists its exact
-// key, here "a" and "b". Each such key has a ration of notes.
+// key, here "a" and "b", or has it in an election. Each group has a ration of notes.
 
 import (
+	"strconv"
 	"testing"
 	"time"
+
+	"ticketing.example/internal/config/keygroup"
 )
 
 // ration is how many short holds of one key are noted in a minute.
@@ -70,6 +73,18 @@ func TestShortHoldsAreRationedByKey(t *testing.T) {
 		wantEqual(t, "the number of notes for one of 10 holds a minute", notesFor(1, "a"), 1)
 		o.advance(time.Minute / ration)
 	}
+}
+
+func TestShortTermsOfAnElectionShareOneRation(t *testing.T) {
+	var notes noteCounter
+	groups := keygroup.NewTable(keygroup.Group{Prefix: "shard/", Leader: true})
+	s := New(Config{MaxWaiters: 1, Budgets: NewBudgets(10, 10), Loops: 1, Observer: &notes, Groups: groups}, start)
+	for i := range 2 * ration {
+		a := Attempt{Key: []byte("shard/" + strconv.Itoa(i)), LeaseSeconds: 30}
+		_, token := s.Acquire(start, &a)
+		s.releaseKey(start, a.Key, a.Hash, token)
+	}
+	wantEqual(t, "the number of notes", notes, ration)
 }
 
 // noteCounter is an Observer that does not allocate.
