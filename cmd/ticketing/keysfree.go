@@ -15,7 +15,6 @@ import (
 	"ticketing.example/cmd/ticketing/prepare"
 	"ticketing.example/codec"
 	"ticketing.example/internal/api"
-	"ticketing.example/internal/base/printable"
 	"ticketing.example/internal/config/credentials"
 	"ticketing.example/internal/config/setting"
 )
@@ -93,7 +92,7 @@ func (c *freeKeyCmd) writeFreed(out io.Writer, held *api.Key, freed *api.Freed, 
 		result = "freed " + what
 	}
 	var text strings.Builder
-	fmt.Fprintf(&text, "%s; it was held by %s, token %d, for %s\n", result, holderName(held.Name, held.Holder), held.Token, printable.Seconds(held.HeldSeconds))
+	fmt.Fprintf(&text, "%s; it was held by %s, token %d, for %s\n", result, holderName(held.Name, held.Holder), held.Token, heldTime(held))
 	if held.User != "" {
 		fmt.Fprintln(&text, "user:", oneLine(held.User))
 	}

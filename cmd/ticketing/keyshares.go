@@ -36,7 +36,7 @@ func writeShares(out io.Writer, exact *api.Keys) {
 			if s.Mode == k.Mode { // the first line has it
 				s.Mode = api.Mode{}
 			}
-			row(cmp.Or(slotText(&s), "-"), s.Token, printable.Seconds(s.HeldSeconds), printable.Seconds(s.LeftSeconds),
+			row(cmp.Or(slotText(&s), "-"), s.Token, heldTime(&s), printable.Seconds(s.LeftSeconds),
 				userCell(s.User), holderName(s.Name, s.Holder)+formatTags(&s))
 		}
 	})

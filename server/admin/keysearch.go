@@ -11,6 +11,7 @@ import (
 	"strings"
 	"time"
 
+	"ticketing.example/internal/api"
 	"ticketing.example/internal/base/printable"
 	"ticketing.example/loop"
 )
@@ -141,8 +142,27 @@ func (s *Server) matchesSearch(k *keySearch, hold *loop.Lock) bool {
 	if k.search == "" || containsShown(string(hold.Key), k.search) {
 		return true
 	}
-	return containsShown(hold.Name, k.search) || containsShown(hold.User, k.search) ||
-		containsShown(s.holderName("", hold.Connection), k.search)
+	if containsShown(hold.Name, k.search) || containsShown(hold.User, k.search) {
+		return true
+	}
+	if strings.Contains(k.search, " ") { // a single word, such as "at", would match the description of every holder
+		return s.descriptionContains(hold, k.search)
+	}
+	return containsShown(s.holderName("", hold.Connection), k.search)
+}
+
+// descriptionContains reports whether a holder, as the views print it, contains part. A description that was copied while
+// the holder was connected still finds it afterwards.
+func (s *Server) descriptionContains(hold *loop.Lock, part string) bool {
+	c := s.client(hold.Connection)
+	if c == nil {
+		return false
+	}
+	if containsShown(api.DescribeClient(hold.Name, c), part) {
+		return true
+	}
+	c.Ended = time.Time{}
+	return containsShown(api.DescribeClient(hold.Name, c), part)
 }
 
 // containsShown reports whether text contains part, as it is or as it is shown with escapes. part is in lower case.

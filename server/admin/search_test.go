@@ -54,3 +54,11 @@ func TestPanelPointsToTheMatchesInABrowser(t *testing.T) {
 		`Held by .* \| `,
 		`#gpu \| Held by web-7 train.* \| `)
 }
+
+func TestPanelOfAnUnrelatedKeyHasNoMatchesInABrowser(t *testing.T) {
+	wantReading(t, newServer(t, soundSource("gpu")), "?search=gp#other", `
+	  await shown("#keys button");
+	  await loaded("one-holder");
+	  note(seen("one-holder"), seen("one-matches"));`,
+		`Nobody holds this key. \| `)
+}

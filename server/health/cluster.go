@@ -5,7 +5,7 @@ import (
 	"fmt"
 
 	"ticketing.example/internal/api"
-	"ticketing.example/internal/base/printable"
+	"ticketing.example/internal/base/timeconv"
 )
 
 // This file has the rules about the cluster as a whole.
@@ -59,7 +59,7 @@ func (j *judge) checkCluster() {
 	}
 	if c.PauseSeconds > 0 {
 		j.add(paused, api.Critical, nil, "no key is granted for %s, because clients may hold locks from before the recovery; "+
-			api.PauseAdvice, printable.Seconds(c.PauseSeconds))
+			api.PauseAdvice, api.FormatPause(timeconv.FromSeconds(c.PauseSeconds)))
 	}
 	for _, m := range j.members {
 		switch {

@@ -203,6 +203,16 @@ func stepped(t time.Time, by time.Duration) time.Time {
 	return t
 }
 
+func TestASkipIsAWaitButNoTimeout(t *testing.T) {
+	r := newRecorder(1)
+	r.note(1, "job", shard.Note{Ending: shard.ByTimeout, Waited: 30 * time.Second, Skipped: true})
+	r.note(2, "job", shard.Note{Ending: shard.ByTimeout, Waited: time.Second})
+	want := []api.TopKey{{Key: "job", WaitedSeconds: 31, Timeouts: 1}}
+	if got := r.Top(at(3), Query{Limit: 10}).Keys; !slices.Equal(got, want) {
+		t.Errorf("the top keys are %+v, want %+v", got, want)
+	}
+}
+
 func TestTopCoversAnHourAcrossAStepOfTheClock(t *testing.T) {
 	for _, step := range []time.Duration{3 * time.Hour, -3 * time.Hour} {
 		begun := time.Now()

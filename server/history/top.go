@@ -25,13 +25,14 @@ type minute struct {
 const notableWait = time.Second
 
 // topRow returns what a record (one event of the history) adds to the sums. Waits below notableWait do not count
-// unless they timed out, because the shard reports their total separately, in ShortWaits notes.
+// unless they timed out, because the shard reports their total separately, in ShortWaits notes. A job's skip is a
+// wait, but no timeout.
 func (r *record) topRow(key string) (row api.TopKey, counts bool) {
 	row = api.TopKey{Key: key, WaitedSeconds: r.waited.Seconds()}
-	switch r.ending {
-	case shard.ByTimeout:
+	switch {
+	case r.ending == shard.ByTimeout && !r.skipped:
 		row.Timeouts = 1
-	case shard.WaitCancelled:
+	case r.ending == shard.WaitCancelled:
 		row.Canceled = 1
 	}
 	return row, row.Timeouts > 0 || r.waited >= notableWait
