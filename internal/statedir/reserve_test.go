@@ -100,9 +100,9 @@ func TestNoNeededBlockIsGivenUp(t *testing.T) {
 				next += len(more)
 				if err = d.Update(plan, 0, more); err == nil {
 					held = append(held, more...)
-				} else if isDiskFull(err) && random.IntN(2) == 0 {
+				} else if IsDiskFull(err) && random.IntN(2) == 0 {
 					err = d.Update(plan, 0, released(more))
-				} else if isDiskFull(err) {
+				} else if IsDiskFull(err) {
 					step, err = "crash", nil
 				}
 			case "release":
