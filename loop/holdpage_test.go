@@ -351,3 +351,27 @@ func mustCopyFile(t *testing.T, from, to string) {
 		t.Fatal(err)
 	}
 }
+
+// Few kernels have quotas on tmpfs, so the test supplies the error of the start.
+func TestThePageIsCreatedOnceTheQuotaHasRoom(t *testing.T) {
+	var logged logBuffer
+	runtimeDir := filepath.Join(newRuntimeDir(t), "later")
+	r := newPageRig(t, func(c *Config) {
+		c.State.RuntimeDir = runtimeDir
+		c.Logger = slog.New(slog.NewTextHandler(&logged, nil))
+	})
+	awaitTrue(t, "the server has given up on a page", func() bool { return strings.Contains(logged.text(), crashWouldPause) })
+	need.Require(t, os.Mkdir(runtimeDir, 0o700))
+	p := r.srv.persister
+	p.pageErr.Store(new(error(&os.PathError{Op: "write", Path: runtimeDir, Err: syscall.EDQUOT})))
+
+	ctx, cancel := context.WithCancel(t.Context())
+	var watcher sync.WaitGroup
+	defer watcher.Wait()
+	defer cancel()
+	watcher.Go(func() { p.watchPage(ctx); cancel() })
+	awaitTrue(t, "there is a page, or no more retry", func() bool { return p.page.Load() != nil || ctx.Err() != nil })
+	if p.page.Load() == nil {
+		t.Errorf("the server has no page (%v), want one", *p.pageErr.Load())
+	}
+}
