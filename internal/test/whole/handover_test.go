@@ -321,9 +321,13 @@ func (w *world) passWaitingGrants(dial func() *rawClient, wait uint8, follower f
 		}
 		time.Sleep(100 * ms)
 	}
-	if isProbe := codec.Op(follower("k")[0]) == codec.OpRelease; isProbe {
-		for range tokens {
+	isProbe := codec.Op(follower("k")[0]) == codec.OpRelease
+	for range tokens {
+		if isProbe {
 			c.await(codec.OpNotHeld)
+		} else { // the cancel ends the hold, so its grant is refused
+			c.await(codec.OpBusy)
+			c.await(codec.OpCancelled)
 		}
 	}
 	c.awaitAfter(codec.OpGranted, ordinary.release("ordinary", token), 0)
