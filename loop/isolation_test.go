@@ -18,6 +18,7 @@ var isolationCases = map[string]func(*testing.T){
 	"connections":                        wantConnectionsIsolated,
 	"acquires in flight":                 func(t *testing.T) { wantBudgetIsolated(t, acquirePermit) },
 	"releases in flight":                 func(t *testing.T) { wantBudgetIsolated(t, releasePermit) },
+	"unread outcomes of waits":           wantBurstsIsolated,
 	"client ids":                         wantClientIDsIsolated,
 	"tables by token":                    wantTokensIsolated,
 }

@@ -41,6 +41,7 @@ var Resources = []Resource{
 	{Name: "connections", Divided: "by `max_connections`", gaps: connectionGaps},
 	{Name: "acquires in flight", Divided: "per user, served in turn"},
 	{Name: "releases in flight", Divided: "per user, served in turn; extensions, cancels and inspects count too"},
+	{Name: "unread outcomes of waits", Divided: "beyond 64 MiB in all, the user with the most loses connections"},
 	{Name: "client ids", Divided: "per user, and with them channels and cancels"},
 	{Name: "tables by token", Divided: "by key, so a token of another user's key means nothing"},
 	{Name: "the queue of a key", Shared: true, Divided: "`MAX_WAITERS` is for all users of that key"},
