@@ -71,7 +71,7 @@ func (m *machine) awaitHealthy(container string) {
 	})
 }
 
-// The commands of the manual start one server, which has a health check and keeps its locks in a volume.
+// The commands of the manual start one server, which has a health check, and keeps its locks through a restart and a crash.
 func TestPodmanImage(t *testing.T) {
 	m := bootPodman(t)
 	steps := codeBlocks(t, source(t, "", "docs/operating/install.md"), "## Container", "sh")[1]
@@ -82,6 +82,19 @@ func TestPodmanImage(t *testing.T) {
 	m.awaitHealthy("ticketing")
 	if out := m.run("docker", "exec", "ticketing", "/ticketing", "inspect", "nightly"); !strings.Contains(out, "keeper") {
 		t.Errorf("the lock is lost: %s", out)
+	}
+
+	// A lease this short is not on the disk, so only the mount at /dev/shm keeps it, and prevents the pause.
+	m.run("docker", "exec", "ticketing", "/ticketing", "acquire", "short", "--lease=250s", "--name=holder")
+	m.run("docker", "kill", "ticketing")
+	m.run("docker", "wait", "ticketing")
+	m.run("docker", "start", "ticketing")
+	m.awaitHealthy("ticketing")
+	if out := m.run("docker", "exec", "ticketing", "/ticketing", "inspect", "short"); !strings.Contains(out, `held by "holder"`) {
+		t.Errorf("after a crash, inspect says %q, want the key held by holder", out)
+	}
+	if out, err := m.try("docker", "exec", "ticketing", "/ticketing", "acquire", "other", "--wait=0s"); err != nil {
+		t.Errorf("after a crash, a free key is not granted at once: %v\n%s", err, out)
 	}
 }
 
