@@ -8,7 +8,7 @@ site=$(realpath "$1")
 cd "$(dirname "$0")/../.."
 tools=$PWD/bin/manual-tools
 version=$(cat release/VERSION)
-mdbook_version=0.5.2
+mdbook_version=0.5.4
 
 missing() {
 	echo "The manual needs $1" >&2
@@ -17,7 +17,7 @@ missing() {
 
 git ls-files --error-unmatch README.md >/dev/null 2>&1 || missing "Git and a clone, to tell which files belong to it."
 [ "$(mdbook --version 2>/dev/null)" = "mdbook v$mdbook_version" ] ||
-	missing "mdBook $mdbook_version: cargo install --locked mdbook@$mdbook_version, or conda install -c conda-forge mdbook=$mdbook_version"
+	missing "mdBook $mdbook_version: cargo install --locked mdbook@$mdbook_version"
 python3 -c 'import ensurepip, sys; sys.exit(sys.version_info < (3, 15))' 2>/dev/null ||
 	missing "Python 3.15 or newer, with venv."
 command -v npm >/dev/null || missing "Node.js 26 or newer, with npm."
