@@ -15,10 +15,10 @@ import (
 
 // Facts are observations of the cluster that the configuration directory stores for later runs.
 type Facts struct {
-	Bootstrapped bool
-	Removals     []Removal        // removals that are still pending
-	Kept         []string         // members whose removal is cancelled
-	Members      []replica.Member // wanted members that have joined; the stored facts of others stay unchanged
+	Bootstrapped      bool
+	Removals          []Removal        // removals that are still pending
+	CancelledRemovals []string         // members whose removal is cancelled
+	Members           []replica.Member // wanted members that have joined; the stored facts of others stay unchanged
 }
 
 // Learn returns the facts as they are now. They must be stored before the next step, so that a
@@ -27,45 +27,45 @@ func Learn(w Wanted, a Actual) Facts {
 	s := newPlanner(w, a)
 	facts := Facts{Bootstrapped: s.Bootstrapped, Removals: s.pendingRemovals()}
 	for _, n := range w.Nodes {
-		if m := s.member(n.Name); s.viewIsCurrent && m != nil && m.ID != "" && !s.isLeaving(n.Name) {
+		if m := s.member(n.Name); s.viewIsCurrent && m != nil && m.ID != "" && !s.hasPendingRemoval(n.Name) {
 			facts.Members = append(facts.Members, *m)
 			if slices.ContainsFunc(w.Removals, func(r Removal) bool { return r.Name == n.Name && (r.ID == "" || r.ID == m.ID) }) {
-				facts.Kept = append(facts.Kept, n.Name)
+				facts.CancelledRemovals = append(facts.CancelledRemovals, n.Name)
 			}
 		}
 	}
 	return facts
 }
 
-// targetState says whether the member that a Removal refers to is still in the cluster. The name alone does
+// removalProgress says whether the member that a Removal refers to is still in the cluster. The name alone does
 // not tell, because a replacement may reuse it.
-type targetState int
+type removalProgress int
 
 const (
-	targetUnknown targetState = iota
-	targetPresent
-	targetGone
+	removalUnknown removalProgress = iota
+	removalDue
+	removalOver
 )
 
-// targetOf returns the state of the member that r removes. It identifies the member by its ID if possible, and
+// progressOf returns the state of the member that r removes. It identifies the member by its ID if possible, and
 // otherwise by the data on its host or by its peer address. successor is the wanted node of the same name. If the
-// operator has re-added the member itself (mayStay), the removal is cancelled, which counts as targetGone.
-func (s *planner) targetOf(r Removal) targetState {
+// operator has re-added the member itself (mayStay), the removal is cancelled, which counts as removalOver.
+func (s *planner) progressOf(r Removal) removalProgress {
 	m := s.member(r.Name)
 	successor := s.wanted(r.Name)
 	host := s.state(r.Name) // nil without a successor
 	mayStay := successor != nil && successor.MayStay && m != nil && m.ID == r.ID
-	presentIf := func(same bool) targetState {
+	presentIf := func(same bool) removalProgress {
 		if same {
-			return targetPresent
+			return removalDue
 		}
-		return targetGone
+		return removalOver
 	}
 	switch {
 	case !s.viewIsCurrent:
-		return targetUnknown
+		return removalUnknown
 	case m == nil:
-		return targetGone
+		return removalOver
 	case r.ID != "" && m.ID != "" && !mayStay:
 		// Both IDs are known. Otherwise the member was never seen or has not joined, or a recovery has cleared its ID.
 		return presentIf(m.ID == r.ID)
@@ -74,28 +74,28 @@ func (s *planner) targetOf(r Removal) targetState {
 		return presentIf(m.Peer == r.Peer)
 	case m.ID != "" && host.Unreachable == "":
 		// The successor's host answers. If it has the listed member's data, that member is the successor.
-		return presentIf(!s.isSameMember(*successor))
+		return presentIf(!s.isListedMember(*successor))
 	case m.ID != "" && m.Peer == successor.Peer:
 		// The listed member has the successor's address, and that host, which alone could tell, does not answer.
-		return targetUnknown
+		return removalUnknown
 	}
 	// Only the address is left to compare: a member at the successor's address is the successor.
 	return presentIf(m.Peer != successor.Peer)
 }
 
-// isSameMember reports whether a node is the cluster's member of its name. A stopped node at another
+// isListedMember reports whether a node is the cluster's member of its name. A stopped node at another
 // address may have a copy of the member's data, which must never vote.
-func (s *planner) isSameMember(n Node) bool {
+func (s *planner) isListedMember(n Node) bool {
 	m, state := s.member(n.Name), s.state(n.Name)
 	hasItsData := m != nil && m.ID == state.MemberID
 	return hasItsData && (m.Peer == n.Peer || state.Running)
 }
 
 func (s *planner) pendingRemovals() []Removal {
-	return slices.DeleteFunc(slices.Clone(s.Removals), func(r Removal) bool { return s.targetOf(r) == targetGone })
+	return slices.DeleteFunc(slices.Clone(s.Removals), func(r Removal) bool { return s.progressOf(r) == removalOver })
 }
 
-func (s *planner) isLeaving(name string) bool {
+func (s *planner) hasPendingRemoval(name string) bool {
 	return slices.ContainsFunc(s.pendingRemovals(), func(r Removal) bool { return r.Name == name })
 }
 
@@ -108,12 +108,12 @@ const (
 func (s *planner) startBlocker(n Node) string {
 	state, m := s.state(n.Name), s.member(n.Name)
 	isOtherDisk := m == nil || m.ID != state.MemberID
-	mayBeCopy := s.isLeaving(n.Name) && !s.isSameMember(n)
+	mayBeCopy := s.hasPendingRemoval(n.Name) && !s.isListedMember(n)
 	needsEmptying := state.HasData && (isOtherDisk || mayBeCopy)
 	switch {
 	case needsEmptying && s.viewIsCurrent:
 		return "its data is not that of a member: stop it, and move the contents of its data directory away; see " + seeMembers
-	case s.isLeaving(n.Name) && (s.viewIsCurrent || !state.HasData):
+	case s.hasPendingRemoval(n.Name) && (s.viewIsCurrent || !state.HasData):
 		return "the member that it replaces is not removed yet"
 	case n.Expired != "" && state.Running:
 		return n.Expired + " has expired: run ticketing cluster prepare --renew, or replace your own certificate"
@@ -198,15 +198,15 @@ func (s *planner) isWorkingVoter(m *replica.Member) bool {
 func (s *planner) joiningNodes() []Node {
 	return slices.DeleteFunc(slices.Clone(s.Wanted.Nodes), func(n Node) bool {
 		m := s.member(n.Name)
-		hasVote := m != nil && m.Voter && !s.isLeaving(n.Name)
+		hasVote := m != nil && m.Voter && !s.hasPendingRemoval(n.Name)
 		return n.InitialMembers != nil || hasVote && s.hasJoined(m)
 	})
 }
 
-// blocksJoin reports whether n can join only after removal r, because it needs that member's name or address,
+// mustPrecedeJoin reports whether n can join only after removal r, because it needs that member's name or address,
 // or the cluster is full.
-func (s *planner) blocksJoin(r Removal, n Node) bool {
-	if s.targetOf(r) != targetPresent {
+func (s *planner) mustPrecedeJoin(r Removal, n Node) bool {
+	if s.progressOf(r) != removalDue {
 		return false
 	}
 	return r.Name == n.Name || s.member(r.Name).Peer == n.Peer || s.lacksCapacity(n)
@@ -221,8 +221,8 @@ func (s *planner) lacksCapacity(n Node) bool {
 	return s.member(n.Name) == nil && (taken >= clusterstate.MaxMembers || lacksSlot)
 }
 
-func (s *planner) awaitsRemoval(n Node) bool {
-	return slices.ContainsFunc(s.Removals, func(r Removal) bool { return s.blocksJoin(r, n) })
+func (s *planner) joinsAfterARemoval(n Node) bool {
+	return slices.ContainsFunc(s.Removals, func(r Removal) bool { return s.mustPrecedeJoin(r, n) })
 }
 
 // removalBlocker returns why a working voter must stay for now, or "" if it may be removed. It may be removed
@@ -232,17 +232,17 @@ func (s *planner) removalBlocker(r Removal) string {
 	joiningNodes := s.joiningNodes()
 	for _, n := range joiningNodes {
 		state := s.state(n.Name)
-		hasOtherData := state.HasData && !s.isSameMember(n)
+		hasOtherData := state.HasData && !s.isListedMember(n)
 		switch {
 		case !state.isUsable() || hasOtherData || n.Expired != "":
 			return "it still works, and its replacement cannot be installed: " + n.Name
-		case s.awaitsRemoval(n) && state.Isolated:
+		case s.joinsAfterARemoval(n) && state.Isolated:
 			return "it still works, and " + n.Name + " reaches no member's peer port"
-		case !s.awaitsRemoval(n):
+		case !s.joinsAfterARemoval(n):
 			return "it still works, and " + n.Name + " has not joined yet"
 		}
 	}
-	if len(joiningNodes) > 0 && !slices.ContainsFunc(joiningNodes, func(n Node) bool { return s.blocksJoin(r, n) }) {
+	if len(joiningNodes) > 0 && !slices.ContainsFunc(joiningNodes, func(n Node) bool { return s.mustPrecedeJoin(r, n) }) {
 		return "it still works, and " + joiningNodes[0].Name + " has not joined yet"
 	}
 	return ""
@@ -257,7 +257,7 @@ func (s *planner) changeMembers() []Step {
 	var lost, added, working []Step
 	for _, r := range s.Removals {
 		switch m := s.member(r.Name); {
-		case s.targetOf(r) != targetPresent:
+		case s.progressOf(r) != removalDue:
 		case !s.isWorkingVoter(m):
 			lost = append(lost, Step{Action: Remove, Member: Member{Name: m.Name, ID: m.ID}})
 		case s.removalBlocker(r) == "":
@@ -267,7 +267,7 @@ func (s *planner) changeMembers() []Step {
 	for _, n := range s.joiningNodes() {
 		state := s.state(n.Name)
 		canStart := state.isUsable() && !state.HasData
-		if canStart && s.member(n.Name) == nil && !s.awaitsRemoval(n) {
+		if canStart && s.member(n.Name) == nil && !s.joinsAfterARemoval(n) {
 			added = append(added, Step{Action: Add, Member: Member{Name: n.Name, Peer: n.Peer, Client: n.Client}})
 		}
 	}
@@ -289,7 +289,7 @@ func (s *planner) unlistedMembers() (names []string) {
 		return nil
 	}
 	for _, m := range s.view.Members {
-		if s.wanted(m.Name) == nil && !s.isLeaving(m.Name) {
+		if s.wanted(m.Name) == nil && !s.hasPendingRemoval(m.Name) {
 			names = append(names, m.Name)
 		}
 	}

@@ -18,11 +18,11 @@ func TestAnOutdatedNodeDecidesNothing(t *testing.T) {
 		w.status.Members[2].ID = "second"
 		w.replace("new:1", "second")
 		w.stop(c.stopped)
-		want := targetPresent
+		want := removalDue
 		if c.stopped != "" {
-			want = targetUnknown
+			want = removalUnknown
 		}
-		if got := newPlanner(w.Wanted, w.Actual).targetOf(w.Removals[0]); got != want {
+		if got := newPlanner(w.Wanted, w.Actual).progressOf(w.Removals[0]); got != want {
 			t.Errorf("%s: %v, want %v", name, got, want)
 		}
 	}
@@ -55,8 +55,8 @@ func TestARemovalIsKeptUntilItIsDone(t *testing.T) {
 	if got, want := after.Members[2].ID, "second"; got != want {
 		t.Errorf("after the replacement joins, the third member's ID is %q, want %q", got, want)
 	}
-	if after.Kept != nil {
-		t.Errorf("after the replacement joins, the cancelled removals are %q, want nil", after.Kept)
+	if after.CancelledRemovals != nil {
+		t.Errorf("after the replacement joins, the cancelled removals are %q, want nil", after.CancelledRemovals)
 	}
 	w.cutOff("n1 n2 n3")
 	if facts := Learn(w.Wanted, w.Actual); len(facts.Removals) != 1 {

@@ -63,7 +63,7 @@ func (s *planner) hasReadyWitness(m *replica.Member) bool {
 func (s *planner) mayHaveWitness(m *replica.Member) bool {
 	return slices.ContainsFunc(s.Wanted.Nodes, func(n Node) bool {
 		_, canTell := s.healthSeenBy(n.Name, m)
-		stays := s.member(n.Name) != nil && !s.isLeaving(n.Name)
+		stays := s.member(n.Name) != nil && !s.hasPendingRemoval(n.Name)
 		return canTell || stays && n.Name != m.Name
 	})
 }
