@@ -28,7 +28,7 @@ func TestDebugBuildCatchesProgrammingErrors(t *testing.T) {
 			s := l.slots[0].session
 			defer func(state state, wire codec.Wire) {
 				p = recover()
-				s.state, s.parser, s.inFlight, s.awaitingDisk, s.parked, s.doubt = state, wire, 0, 0, 0, noDoubt
+				s.state, s.parser, s.inFlight, s.awaitingDisk, s.parked, s.interruption = state, wire, 0, 0, 0, uninterrupted
 			}(s.state, s.parser)
 			mistake(s)
 			return nil

@@ -16,7 +16,7 @@ import (
 
 const (
 	maxFreedAtOnce   = 50_000 // keys, so that a request stays within its timeout
-	freedPerCursor   = 10_000 // keys of a request with a cursor: a lost answer leaves only these in doubt
+	freedPerCursor   = 10_000 // keys of a request with a cursor: a lost answer leaves only their fate unknown
 	freePreview      = 20     // holds listed in a response
 	maxHoldersListed = 1000   // names whose holds a response counts
 

@@ -136,16 +136,16 @@ func TestAFloodOfShortRunsSparesListedKeys(t *testing.T) {
 func TestAFloodOfOneListedKeySparesTheVerdicts(t *testing.T) {
 	unfinished, kept := shard.Note{Short: true, Unfinished: true}, shard.Note{Short: true, Kept: true, Ending: shard.ByKeep}
 	for name, c := range map[string]struct {
-		flood         shard.Note
-		after         []shard.Note
-		wantUnkept    bool
-		wantIsInDoubt bool
+		flood          shard.Note
+		after          []shard.Note
+		wantUnfinished bool
+		wantGap        bool
 	}{
-		"failures":                  {flood: unfinished, wantUnkept: true},
+		"failures":                  {flood: unfinished, wantUnfinished: true},
 		"successes":                 {flood: kept},
 		"failures, then a success":  {flood: unfinished, after: []shard.Note{kept}},
-		"successes, then a failure": {flood: kept, after: []shard.Note{unfinished}, wantUnkept: true},
-		"the last run is dropped":   {flood: kept, after: []shard.Note{unfinished, kept}, wantUnkept: true, wantIsInDoubt: true},
+		"successes, then a failure": {flood: kept, after: []shard.Note{unfinished}, wantUnfinished: true},
+		"the last run is dropped":   {flood: kept, after: []shard.Note{unfinished, kept}, wantUnfinished: true, wantGap: true},
 	} {
 		r := newListingRecorder()
 		var now time.Time
@@ -167,11 +167,11 @@ func TestAFloodOfOneListedKeySparesTheVerdicts(t *testing.T) {
 				t.Fatalf("%s: the other job has %+v, want its run of %v, and none missing since %v", name, other, now, start)
 			}
 			job := runs[0]
-			if got := job.Latest.Unkept; got != c.wantUnkept {
-				t.Errorf("%s: the latest run is unfinished: %t, want %t", name, got, c.wantUnkept)
+			if got := job.Latest.Unfinished; got != c.wantUnfinished {
+				t.Errorf("%s: the latest run is unfinished: %t, want %t", name, got, c.wantUnfinished)
 			}
-			if got := job.Since.After(job.Latest.Time); got != c.wantIsInDoubt {
-				t.Errorf("%s: a later run may be missing: %t, want %t", name, got, c.wantIsInDoubt)
+			if got := job.Since.After(job.Latest.Time); got != c.wantGap {
+				t.Errorf("%s: a later run may be missing: %t, want %t", name, got, c.wantGap)
 			}
 		}
 	}

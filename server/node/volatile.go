@@ -65,6 +65,6 @@ func (c *Config) volatility() replica.Volatility {
 const imageMark = "/.ticketing-image"
 
 func isInOurImage() bool {
-	found, _ := files.Exists(imageMark) // in doubt, the directory counts as persistent
+	found, _ := files.Exists(imageMark) // after an error, the directory counts as persistent
 	return found
 }
