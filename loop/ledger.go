@@ -4,6 +4,8 @@ import (
 	"encoding/binary"
 
 	"github.com/valyala/bytebufferpool"
+
+	"ticketing.example/codec"
 )
 
 // The output of a session is a buffer of encoded frames. Its ledger records the length of each frame, and
@@ -11,7 +13,7 @@ import (
 // unsent after a partial write, and to release the grants that a closed connection never received (§3.10).
 //
 // The ledger is encoded as bytes, so that it can use the same buffer pool as the frames. An item is size(2)
-// kind(1), followed for a grant by token(8) keysLen(2) keys.
+// kind(1), followed for a grant by token(8) keysLen(2) keys. The keys are as in the frame, with the mask of several permits.
 
 type itemKind uint8
 
@@ -52,14 +54,15 @@ func cutItem(ledger []byte) (it ledgerItem, rest []byte) {
 }
 
 // unsentGrants calls f for each grant whose frame has not been written completely.
-func (o *output) unsentGrants(f func(keys []byte, token uint64)) {
+func (o *output) unsentGrants(f func(keys []byte, permits codec.Permits, token uint64)) {
 	if o.ledger == nil {
 		return
 	}
 	for it, rest := (ledgerItem{}), o.ledger.B; len(rest) > 0; {
 		it, rest = cutItem(rest)
 		if it.kind == grantItem {
-			f(it.keys, it.token)
+			keys, permits := codec.CutPermits(it.keys)
+			f(keys, permits, it.token)
 		}
 	}
 }

@@ -171,7 +171,7 @@ func TestOutputDropsOnlyFullySentFrames(t *testing.T) {
 			first++
 		}
 		var unsent []uint64
-		o.unsentGrants(func(_ []byte, token uint64) { unsent = append(unsent, token) })
+		o.unsentGrants(func(_ []byte, _ codec.Permits, token uint64) { unsent = append(unsent, token) })
 		if !slices.Equal(unsent, []uint64{1, 2, 3, 4, 5}[first:]) {
 			t.Fatalf("%d sent: grants %v count as unsent", sent, unsent)
 		}
