@@ -33,10 +33,11 @@ type Conn struct {
 	// without a secret, and only at first. Reader goroutine only.
 	mayAnswerGreeting bool
 
-	extended bool                     // the server accepts the hellos, in which a client identifies itself
-	noSlots  bool                     // see Server.NoSlots
-	noJobs   bool                     // see Server.NoJobs
-	client   [codec.ClientIDSize]byte // client id from the hello; guarded by table.mu
+	extended  bool                     // the server accepts the hellos, in which a client identifies itself
+	noSlots   bool                     // see Server.NoSlots
+	noJobs    bool                     // see Server.NoJobs
+	noPermits bool                     // see Server.NoPermits
+	client    [codec.ClientIDSize]byte // client id from the hello; guarded by table.mu
 
 	user    string
 	channel *channel // nil before the second hello; set under table.mu
@@ -258,7 +259,7 @@ func (c *Conn) consume(r *codec.Command, n int) (f Frame, takesOrder bool) {
 		return Frame{}, false
 	case c.mayAnswerGreeting && auth.HasOpenResponse(c.in):
 		c.parser.Dialect = codec.Undecided
-	case r.WantsSlot && c.noSlots, needsJobs(r) && c.noJobs:
+	case r.WantsSlot && c.noSlots, needsJobs(r) && c.noJobs, r.Permits != 0 && c.noPermits:
 		c.Cut()
 	case r.Verb != codec.VerbNone:
 		f, takesOrder = c.frame(op, r), true
@@ -271,7 +272,10 @@ func (c *Conn) consume(r *codec.Command, n int) (f Frame, takesOrder bool) {
 func needsJobs(r *codec.Command) bool { return r.IsJob || r.Verb == codec.VerbRelease && r.Keep }
 
 func (c *Conn) frame(op codec.Op, r *codec.Command) Frame {
-	f := Frame{Conn: c.id, At: time.Now(), Op: op, ID: r.ID, Key: string(r.Keys), Keep: r.Keep, Name: c.name}
+	f := Frame{Conn: c.id, At: time.Now(), Op: op, ID: r.ID, Key: codec.JoinPermits(string(r.Keys), r.Permits), Keep: r.Keep, Name: c.name}
+	if r.Permits != 0 {
+		f.Permits = r.Permits.Count()
+	}
 	waitSeconds := (r.WaitMillis + 999) / 1000
 	switch r.Verb {
 	case codec.VerbAcquire:
@@ -327,6 +331,8 @@ func (c *Conn) hello(text []byte) {
 		welcome = append(welcome[:revisionAt], '\n')
 	} else if c.noJobs {
 		welcome = append(welcome[:revisionAt], "+1\n"...)
+	} else if c.noPermits {
+		welcome = append(welcome[:revisionAt], "+2\n"...)
 	}
 	c.Send(welcome)
 }

@@ -61,13 +61,15 @@ func (t *table) inspect(c *Conn, f Frame, send func([]byte)) {
 			found.Waiters++
 			continue
 		}
-		found.Holders++
 		found.Limit, found.LargestLimit = max(a.Limit, 1), max(a.Limit, 1)
 		found.LeftMillis = max(found.LeftMillis, uint64(max(0, time.Until(a.ends).Milliseconds())))
 		found.Own = found.Own || a.conn != nil && a.conn.client == c.client
 		found.Disconnected = a.orphan || t.isAbandoned(a, conns)
-		if a.Name != "" && found.Holders <= codec.MaxInspected {
-			found.Names = append(found.Names, a.Name)
+		for range a.holds() {
+			found.Holders++
+			if a.Name != "" && found.Holders <= codec.MaxInspected {
+				found.Names = append(found.Names, a.Name)
+			}
 		}
 	}
 	send(answer(codec.StatusInspected, Frame{ID: f.ID, Key: string(codec.AppendInspection(nil, &found))}))

@@ -21,7 +21,7 @@ type Frame struct {
 	Lease   uint8  // seconds; acquire only
 	Seconds uint32 // lease extension only
 	ID      uint64 // owner of an acquire, token of a release or an extension
-	Key     string // the key, or several separated by spaces
+	Key     string // the key, or several separated by spaces, or a key with the mask of several permits (E15)
 
 	// These come with the protocol extensions, whose acquires (Q, W) and extend (X) have Op OpAcquire and OpExtend.
 	LongWait uint32 // full wait in seconds; Wait is capped at 255
@@ -36,6 +36,7 @@ type Frame struct {
 	Slot      bool          // the acquire asks for a slot, or the extension says that its hold has one
 	Job       bool          // the acquire or the extension is that of a job (E14). A keep of 0 s has Op OpRelease, and Keep
 	Again     bool          // the job's last attempt was doubted
+	Permits   int           // how many permits the frame is about, if it is several; else 0
 	Renew     bool          // the extension must not shorten the lease
 	Channel   uint32        // a connection number that survives reconnects
 }
@@ -53,6 +54,7 @@ type Server struct {
 	extended  bool
 	noSlots   bool
 	noJobs    bool
+	noPermits bool
 	user      string
 	dials     []dialOrder
 	frames    []Frame
@@ -127,6 +129,14 @@ func (s *Server) NoJobs() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.noJobs = true
+}
+
+// NoPermits makes new connections act like those of a server that grants one permit at a time: they announce only slots
+// and jobs, and close at a frame about several permits.
+func (s *Server) NoPermits() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.noPermits = true
 }
 
 func (s *Server) setExtended(extended bool) {
@@ -217,7 +227,7 @@ func (s *Server) Accept(conn net.Conn) bool {
 	c := &Conn{
 		srv: s, conn: conn, id: len(s.conns) + 1,
 		otherwise: s.otherwise, secrets: s.secrets, greeting: s.greeting, extended: s.extended, user: s.user,
-		noSlots: s.noSlots, noJobs: s.noJobs || s.noSlots,
+		noSlots: s.noSlots, noJobs: s.noJobs || s.noSlots, noPermits: s.noPermits || s.noJobs || s.noSlots,
 		wake:      make(chan struct{}, 1),
 		closingCh: make(chan struct{}), readerDone: make(chan struct{}),
 	}

@@ -27,7 +27,8 @@ type attempt struct {
 	Frame
 	conn    *Conn // nil if created by Server.Hold
 	send    func([]byte)
-	token   uint64 // 0 while the attempt waits
+	token   uint64        // 0 while the attempt waits
+	mask    codec.Permits // of a grant of several permits
 	granted time.Time
 	timer   *time.Timer // fires when the wait times out or, after the grant, the lease expires
 	ends    time.Time   // when timer fires
@@ -36,7 +37,19 @@ type attempt struct {
 	isDead  bool // created by Server.HoldDeadJob
 }
 
-func (f Frame) keys() []string { return strings.Split(f.Key, " ") }
+func (f Frame) keys() []string {
+	keys, _ := codec.CutPermits(f.Key)
+	return strings.Split(keys, " ")
+}
+
+// holds returns how many of a key's places an attempt takes.
+func (a *attempt) holds() int { return max(1, a.Permits) }
+
+// grantedText returns what the frames about a's hold have in place of keys.
+func (a *attempt) grantedText() string {
+	keys, _ := codec.CutPermits(a.Key)
+	return codec.JoinPermits(keys, a.mask)
+}
 
 // defaultMaxHold is the default of a real server.
 const defaultMaxHold = 24 * time.Hour
@@ -65,15 +78,17 @@ func (t *table) acquire(c *Conn, f Frame, send func([]byte)) {
 	}
 }
 
-// maybeGrant grants a's keys if, in each queue, only holders with a's Limit are ahead of it, and fewer than
-// that limit. The lease starts now (§3.5).
+// maybeGrant grants a's keys if, in each queue, only holders with a's Limit are ahead of it, and leave room
+// for it. The lease starts now (§3.5).
 func (t *table) maybeGrant(a *attempt) bool {
 	for _, key := range a.keys() {
-		for i, ahead := range t.queues[key] {
+		holds := a.holds()
+		for _, ahead := range t.queues[key] {
 			if ahead == a {
 				break
 			}
-			if ahead.token == 0 || ahead.Limit != a.Limit || i+1 >= int(a.Limit) {
+			holds += ahead.holds()
+			if ahead.token == 0 || ahead.Limit != a.Limit || holds > int(a.Limit) {
 				return false
 			}
 		}
@@ -81,20 +96,46 @@ func (t *table) maybeGrant(a *attempt) bool {
 	for _, key := range a.keys() {
 		t.grants[key]++
 	}
+	t.issueTokens(a)
+	a.granted = time.Now()
+	t.endAfter(a, time.Duration(a.Lease)*time.Second)
+	a.send(codec.AppendGranted(nil, a.token, a.ID, a.grantedText()))
+	return true
+}
+
+// issueTokens gives a its token and, for several permits, its mask.
+func (t *table) issueTokens(a *attempt) {
+	if a.Permits == 0 {
+		a.token = t.nextFreeToken(a)
+		return
+	}
+	t.token++
+	ticket := t.token
+	for range a.Permits {
+		a.mask |= 1 << (t.nextFreeToken(a) - ticket - 1)
+	}
+	a.token = ticket
+}
+
+// nextFreeToken skips the tokens that would give a the slot of a holder.
+func (t *table) nextFreeToken(a *attempt) uint64 {
 	t.token++
 	for a.Slot && t.isSlotTaken(a) {
 		t.token++
 	}
-	a.token, a.granted = t.token, time.Now()
-	t.endAfter(a, time.Duration(a.Lease)*time.Second)
-	a.send(codec.AppendGranted(nil, a.token, a.ID, a.Key))
-	return true
+	return t.token
 }
 
-// isSlotTaken reports whether the last token would give a the slot of a holder.
 func (t *table) isSlotTaken(a *attempt) bool {
 	slots := uint64(a.Limit)
-	return slices.ContainsFunc(t.queues[a.Key], func(h *attempt) bool { return h.token != 0 && h.token%slots == t.token%slots })
+	for _, h := range t.queues[a.keys()[0]] {
+		for token := range h.mask.Tokens(h.token) {
+			if h.token != 0 && token%slots == t.token%slots {
+				return true
+			}
+		}
+	}
+	return false
 }
 
 func (t *table) endAfter(a *attempt, d time.Duration) {
@@ -150,10 +191,10 @@ func (t *table) remove(all ...*attempt) {
 	}
 }
 
-// find returns a matching attempt with the keys of f, or nil.
+// find returns a matching attempt on the first key of f, or nil.
 func (t *table) find(f Frame, match func(*attempt) bool) *attempt {
 	for _, a := range t.queues[f.keys()[0]] {
-		if a.Key == f.Key && match(a) {
+		if match(a) {
 			return a
 		}
 	}
@@ -161,7 +202,7 @@ func (t *table) find(f Frame, match func(*attempt) bool) *attempt {
 }
 
 func (t *table) holder(f Frame) *attempt {
-	return t.find(f, func(a *attempt) bool { return a.token != 0 && a.token == f.ID })
+	return t.find(f, func(a *attempt) bool { return a.token != 0 && a.token == f.ID && a.grantedText() == f.Key })
 }
 
 func (t *table) release(f Frame, send func([]byte)) {
@@ -206,7 +247,8 @@ func (t *table) extend(c *Conn, f Frame, send func([]byte)) {
 func (t *table) cancel(c *Conn, f Frame, send func([]byte)) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if a := t.find(f, func(a *attempt) bool { return a.ID == f.ID && a.conn != nil && a.conn.client == c.client }); a != nil {
+	isOwn := func(a *attempt) bool { return a.conn != nil && a.conn.client == c.client }
+	if a := t.find(f, func(a *attempt) bool { return a.ID == f.ID && a.Key == f.Key && isOwn(a) }); a != nil {
 		t.end(a)
 	}
 	send(answer(codec.StatusCancelled, f))
