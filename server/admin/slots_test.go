@@ -220,3 +220,13 @@ func TestAnInheritedHoldHasNoWaitInABrowser(t *testing.T) {
 	s.history.Observe(0, time.Now(), shard.Note{Keys: []byte("gpu"), Name: "job", Ending: shard.ByOperator, Inherited: true})
 	wantReading(t, s, "/#gpu", `note((await shown("#timeline [data-label=waited]")).textContent);`, `–`)
 }
+
+func TestAWaiterForSeveralPermitsInABrowser(t *testing.T) {
+	source := soundSource("gpu")
+	source.locks[0].Waiters = 2
+	source.queue = []loop.Waiting{{Name: "large", Limit: 8, ExtraPermits: 2}, {Name: "small", Limit: 8}}
+	wantReading(t, newServer(t, source), "#gpu", `
+	  await shown("#queue tr");
+	  for (const row of byId("queue").rows) note(row.firstChild.textContent);`,
+		`1\. large \[limit 8\] \[wants 3 permits\]`, `2\. small \[limit 8\]`)
+}

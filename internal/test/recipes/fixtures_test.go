@@ -49,11 +49,10 @@ var pageTests = map[string]struct {
 		blocks: []block{
 			{"clients/python/README.md", "Testing your program", "py"},
 			{"docs/guide/leader-election.md", "APScheduler", "python"},
-			{"docs/guide/recipes.md", "Several permits at once", "python"},
 			{"docs/guide/recipes.md", "Traces", "python"},
 		},
 		file: "test_recipes.py", tool: "python3",
-		run: `PYTHONPATH="$CLONE/clients/python/src" env/bin/python -B -m pytest test_recipes.py`, passed: " 11 passed",
+		run: `PYTHONPATH="$CLONE/clients/python/src" env/bin/python -B -m pytest test_recipes.py`, passed: " 9 passed",
 	},
 }
 

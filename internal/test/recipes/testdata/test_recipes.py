@@ -6,11 +6,10 @@ import os
 import signal
 import time
 from collections.abc import Callable, Iterator
-from concurrent.futures import ProcessPoolExecutor, ThreadPoolExecutor
+from concurrent.futures import ProcessPoolExecutor
 from contextlib import nullcontext
 from datetime import datetime
 from pathlib import Path
-from types import SimpleNamespace
 
 from apscheduler.schedulers import background
 from opentelemetry.sdk.trace import TracerProvider
@@ -37,39 +36,6 @@ def pool() -> Iterator[ProcessPoolExecutor]:
 
 def test_forked_pool_outlives_the_fixture(pool: ProcessPoolExecutor, locks: ticketing.Client) -> None:
     assert pool.submit(locks.max_hold).result() == 24 * 3600
-
-
-def test_permits(locks):
-    global client
-    client, holders = locks, []
-
-    def work():
-        holders.append(locks.inspect("gpu").holders)
-
-    with ThreadPoolExecutor(6) as threads:
-        list(threads.map(lambda _: with_permits(3, work), range(30), timeout=120))
-    assert len(holders) == 30 and set(holders) <= {3, 4}
-
-
-def test_permit_is_lost_during_the_wait(locks: ticketing.Client) -> None:
-    global client
-    tickets, runs = [], []
-
-    @contextmanager
-    def hold(key: str, **options: int):
-        with locks.hold(key, **options) as ticket:
-            tickets.append(ticket)
-            yield ticket
-
-    client = SimpleNamespace(hold=hold)
-    with ThreadPoolExecutor(1) as thread:
-        with locks.hold("gpu", limit=4), locks.hold("gpu", limit=4), locks.hold("gpu", limit=4):
-            job = thread.submit(with_permits, 3, lambda: runs.append(1))
-            until(lambda: len(tickets) == 2)  # the gate and one permit
-            locks.release("gpu", tickets[1].token)  # as an operator would
-            until(lambda: not tickets[1].held)
-        assert isinstance(job.exception(60), ticketing.LeaseExpiredError)
-    assert not runs
 
 
 schedulers: list[background.BackgroundScheduler] = []
