@@ -219,7 +219,7 @@ func blocks(section, language string) (all []string) {
 // wholeProgram wraps a Go recipe, which is the body of a function, in a main package.
 func wholeProgram(body string) string {
 	imports := ""
-	for _, pkg := range []string{"errors", "net/http", "strconv", "time"} {
+	for _, pkg := range []string{"errors", "net/http", "os", "strconv", "time"} {
 		if regexp.MustCompile(`\b` + filepath.Base(pkg) + `\.[A-Z]`).MatchString(body) {
 			imports += fmt.Sprintf("import %q\n", pkg)
 		}
