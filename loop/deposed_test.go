@@ -561,3 +561,15 @@ func TestClusterMaxKeys(t *testing.T) {
 		t.Fatalf("%d keys are not allowed on a single node", cfg.MaxKeys)
 	}
 }
+
+// The verdict on a job relies on it: another leader may have recorded runs between two epochs.
+func TestLeaderSinceIsThatOfTheLastEpoch(t *testing.T) {
+	srv, log := startLeader(t, 1, nil)
+	first := srv.LeaderSince()
+	srv.Depose(1, log.withPendingDropped(""))
+	advanceClock(srv, time.Minute)
+	mustLead(t, srv, 2, 1)
+	if got := srv.LeaderSince().Sub(first); got < time.Minute {
+		t.Errorf("the second epoch has begun %v after the first, want at least a minute", got)
+	}
+}

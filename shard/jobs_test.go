@@ -339,6 +339,16 @@ func TestHowARunEnds(t *testing.T) {
 	}
 }
 
+func TestTheKeepOfAListedKeyIsNotedOnceWhenItBegins(t *testing.T) {
+	for keys, want := range map[string]int{"a": 1, "b c": 1, "a/1": 0, "c": 0} {
+		j := &jobStory{observedNode: newObservedNode(), t: t}
+		j.begin(keys)
+		j.keep()
+		j.renew()
+		wantEqual(t, "the number of notes for "+keys, len(j.begunKeeps), want)
+	}
+}
+
 // A leader that was frozen reads the end of a run after its successor has seen later ones.
 func TestARunHasTheTimeOfItsGrant(t *testing.T) {
 	for name, end := range map[string]func(*jobStory){

@@ -26,7 +26,8 @@ type observedNode struct {
 	// The notes so far.
 	cancelledWaits []string // as "NAME waited DURATION for KEY"
 	shortHolds     []string // their keys
-	notes          []Note   // all, without their keys
+	begunKeeps     []string // their keys
+	notes          []Note   // all others, without their keys
 }
 
 // observedLeaseSeconds is the lease that observedNode.acquire asks for.
@@ -45,6 +46,10 @@ func newObservedNode() *observedNode {
 }
 
 func (o *observedNode) Observe(n Note) {
+	if n.Ending == KeepBegun {
+		o.begunKeeps = append(o.begunKeeps, string(n.Keys))
+		return
+	}
 	if n.Short {
 		o.shortHolds = append(o.shortHolds, string(n.Keys))
 	}

@@ -39,6 +39,7 @@ func TestWhenAHolderIsSilent(t *testing.T) {
 		"a late renewal after a keep":      {extensions: []Extension{{Seconds: 60, Keep: true}, renewal(30)}, after: never},
 		"a job's grant":                    {isJob: true, after: 13 * time.Second},
 		"a job with a long lease":          {isJob: true, extensions: []Extension{renewal(240)}, after: 13 * time.Second},
+		"a job over HTTP after a failover": {isRestored: true, extensions: []Extension{{Attempt: Attempt{IsJob: true}, Seconds: 30}}, after: 13 * time.Second},
 		"a job's keep":                     {isJob: true, extensions: []Extension{{Seconds: 60, Keep: true}}, after: never},
 		"a failover":                       {isRestored: true, after: never},
 		"a renewal after a failover":       {isRestored: true, extensions: []Extension{renewal(30)}, after: 13 * time.Second},
@@ -58,6 +59,7 @@ func TestWhenAHolderIsSilent(t *testing.T) {
 					j.renew()
 				}
 				for _, x := range c.extensions {
+					j.runner.IsJob = c.isJob || x.IsJob
 					wantEqual(t, "the outcome of an extension", j.extendBy(x), Extended)
 				}
 				if c.after == never {

@@ -2,12 +2,14 @@ package admin
 
 import (
 	"fmt"
+	"net/netip"
 	"net/url"
 	"slices"
 	"testing"
 	"time"
 
 	"ticketing.example/internal/api"
+	"ticketing.example/internal/replica"
 	"ticketing.example/loop"
 	"ticketing.example/server/history"
 	"ticketing.example/shard"
@@ -89,7 +91,7 @@ func newServerWithDeadWorkers(t *testing.T) *Server {
 		source.locks[i].Silent = source.locks[i].Name == "w2"
 	}
 	source.locks[0].Silent, source.locks[0].Connection = true, 0 // not known to be a library
-	s.history = history.New(history.Config{Loops: 1}, time.Now().Add(-time.Hour))
+	s.history = history.New(history.Config{Loops: 1, Groups: s.groups}, time.Now().Add(-time.Hour))
 	for _, loss := range [][2]string{{"b", "w3"}, {"a", "w4"}, {"a", "w3"}, {"c", "w3"}, {"d", "w3"}, {"d", "w5"}} {
 		s.history.Observe(0, time.Now(), shard.Note{Keys: []byte(loss[0]), Name: loss[1], Ending: shard.ByExpiry})
 	}
@@ -99,6 +101,29 @@ func newServerWithDeadWorkers(t *testing.T) *Server {
 func TestEachDeadWorkerIsOneProblem(t *testing.T) {
 	want := []string{"silent () shard/2-2: 3, w2", "locks_lost () a: 4, w3", "locks_lost () d: 2, w5"}
 	if got := listProblems(t, newServerWithDeadWorkers(t)); !slices.Equal(got, want) {
+		t.Errorf("the problems are %q, want %q", got, want)
+	}
+}
+
+// clientsByID gives connections 1 and 3 one client, and makes 5 that of the HTTP API.
+type clientsByID struct{ *fakeSource }
+
+func (c clientsByID) Connection(number uint32) (loop.Connection, bool) {
+	one, known := c.fakeSource.Connection(number)
+	one.Client = replica.NewClient([16]byte{1}, "")
+	if number == 5 {
+		one.Addr = netip.AddrPortFrom(one.Addr.Addr(), 0)
+	}
+	return one, known
+}
+
+func TestASilentHolderIsAProcessOfALibrary(t *testing.T) {
+	s, source := newServerWithWorkers(t)
+	s.source = clientsByID{source}
+	for i := range source.locks {
+		source.locks[i].Silent = source.locks[i].Connection <= 5
+	}
+	if got, want := listProblems(t, s), []string{"silent () shard/1-1: 3, w1"}; !slices.Equal(got, want) {
 		t.Errorf("the problems are %q, want %q", got, want)
 	}
 }
@@ -113,7 +138,7 @@ func TestDeadWorkersInABrowser(t *testing.T) {
 	  note(seen("keys-about"), seen("by-holder"));
 	  (await shown("#by-holder button")).click();
 	  note(byId("search").value);`,
-		`holder silent \| shard/2-2 \| has not renewed 3 leases; the last expires in .* \| w2 as reports at 10.0.0.7:5`,
+		`holder silent \| shard/2-2 \| w2 has not renewed 3 leases; the last expires in .* \| w2 as reports at 10.0.0.7:5`,
 		`locks lost \| a \| 4 leases expired, on this key and 2 others \| last lost by w3`,
 		`locks lost \| d \| 2 leases expired \| last lost by w5`,
 		`Keys by holder: w11: 12 · w10: 11 · .* · w2: 3 · and 2 more holders`,

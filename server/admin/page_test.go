@@ -149,7 +149,7 @@ func TestSharesAndHistoryInABrowser(t *testing.T) {
 		source.locks = append(source.locks, loop.Lock{Key: []byte("pool"), Token: token + 1, Name: name, Limit: 3, Holders: 2, Granted: now})
 	}
 	s := newServer(t, source)
-	s.history = history.New(history.Config{Loops: 1}, now)
+	s.history = history.New(history.Config{Loops: 1, Groups: s.groups}, now)
 	s.history.Observe(0, now, shard.Note{Keys: []byte("pool"), Name: name, Waited: 3 * time.Second, Held: 7 * time.Second, Ending: shard.ByExpiry})
 	url, _ := listen(t, s)
 	dom := browse(t, url+"/#pool", "--dump-dom")
@@ -169,7 +169,7 @@ func TestKeptKeyInABrowser(t *testing.T) {
 	source := newFake()
 	source.locks = []loop.Lock{{Key: []byte("job"), Token: 1, Name: "host-1", Granted: time.Now(), Kept: true}}
 	s := newServer(t, source)
-	s.history = history.New(history.Config{Loops: 1}, time.Now())
+	s.history = history.New(history.Config{Loops: 1, Groups: s.groups}, time.Now())
 	url, _ := listen(t, s)
 	timeline := regexp.MustCompile(`<tbody id="timeline">.*?</tbody>`).FindString(browse(t, url+"/#job", "--dump-dom"))
 	if !strings.Contains(timeline, ">kept</td>") {

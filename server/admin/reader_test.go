@@ -366,7 +366,7 @@ func TestTimesHaveOneFormInABrowser(t *testing.T) {
 		return snap
 	}
 	s := newServer(t, source)
-	s.history = history.New(history.Config{Loops: 1}, at)
+	s.history = history.New(history.Config{Loops: 1, Groups: s.groups}, at)
 	s.certificateWarnings = func() []string {
 		return []string{"/tls/2026-01-31T06:00:00Z.pem expires at 2026-01-31T06:00:03Z: renew it"}
 	}

@@ -80,7 +80,7 @@ func TestAPossibleSlotIsOnlyInTheShares(t *testing.T) {
 	source.locks = poolHolders(4, 2)
 	source.locks[0].Slot.State = shard.PossibleSlot
 	s := newServer(t, source)
-	s.history = history.New(history.Config{Loops: 1}, time.Now())
+	s.history = history.New(history.Config{Loops: 1, Groups: s.groups}, time.Now())
 	s.history.Observe(0, time.Now(), shard.Note{Keys: []byte("gpu"), Name: "job", Limit: 4, Slot: source.locks[0].Slot, Ending: shard.ByExpiry})
 	for path, want := range map[string]int{"/keys?key=gpu": 1, "/keys?overview=true": 0, "/history/events?key=gpu": 0} {
 		_, body, _ := request(t, s, "GET", path)
@@ -120,7 +120,7 @@ func TestPoolInABrowser(t *testing.T) {
 	holders[0].Granted = time.Now().Add(-3 * time.Hour)
 	s, source := newServerWithGroups(t, holders...)
 	source.snap = soundSource().snap
-	s.history = history.New(history.Config{Loops: 1}, time.Now())
+	s.history = history.New(history.Config{Loops: 1, Groups: s.groups}, time.Now())
 	s.history.Observe(0, time.Now(), shard.Note{Keys: holders[0].Key, Name: "dead", Limit: 8, Slot: holders[2].Slot, Ending: shard.ByExpiry})
 	wantReading(t, s, "/#order/gpu", readShares+`
 	  await loaded("timeline", "keys", "problems");
@@ -149,7 +149,7 @@ func TestSlotsInDoubtInABrowser(t *testing.T) {
 	source.locks[0].Slot.State = shard.PossibleSlot
 	source.locks[2].Slot = shard.Slot{}
 	s := newServer(t, source)
-	s.history = history.New(history.Config{Loops: 1}, time.Now())
+	s.history = history.New(history.Config{Loops: 1, Groups: s.groups}, time.Now())
 	wantReading(t, s, "/#gpu", readShares+`
 	  await loaded("timeline", "keys");
 	  noteShares();
@@ -216,7 +216,7 @@ func TestAMovingPointerDoesNotHoldTheFreeSlotsInABrowser(t *testing.T) {
 
 func TestAnInheritedHoldHasNoWaitInABrowser(t *testing.T) {
 	s := newServer(t, soundSource())
-	s.history = history.New(history.Config{Loops: 1}, time.Now())
+	s.history = history.New(history.Config{Loops: 1, Groups: s.groups}, time.Now())
 	s.history.Observe(0, time.Now(), shard.Note{Keys: []byte("gpu"), Name: "job", Ending: shard.ByOperator, Inherited: true})
 	wantReading(t, s, "/#gpu", `note((await shown("#timeline [data-label=waited]")).textContent);`, `–`)
 }

@@ -75,6 +75,17 @@ func TestShortHoldsEvictNoOtherEvents(t *testing.T) {
 	r.check(t, Query{Prefix: "b/"}, maxEvents/2, 1)
 }
 
+func TestShortTermsEvictNoOtherEvents(t *testing.T) {
+	r := newRecorder(1)
+	r.cfg.Groups = keygroup.NewTable(keygroup.Group{Prefix: "shard/", Leader: true})
+	r.note(1, "other", longHold)
+	for i := range maxEvents {
+		r.note(2, fmt.Sprint("shard/", i), shortHold)
+	}
+	r.check(t, Query{Key: "other"}, 1, 2)
+	r.check(t, Query{Prefix: "shard/"}, maxShortRuns, 2)
+}
+
 func TestShortHoldIsLoggedLikeAnyRelease(t *testing.T) {
 	var log strings.Builder
 	r := newListingRecorder()
@@ -170,7 +181,7 @@ func TestAFloodOfOneListedKeySparesTheVerdicts(t *testing.T) {
 			if got := job.Latest.Unfinished; got != c.wantUnfinished {
 				t.Errorf("%s: the latest run is unfinished: %t, want %t", name, got, c.wantUnfinished)
 			}
-			if got := job.Since.After(job.Latest.Time); got != c.wantGap {
+			if got := job.MayLackRunAfter(job.Latest); got != c.wantGap {
 				t.Errorf("%s: a later run may be missing: %t, want %t", name, got, c.wantGap)
 			}
 		}

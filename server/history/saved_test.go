@@ -94,7 +94,27 @@ func TestADroppedRunIsStillMissingAfterARestart(t *testing.T) {
 		r.Observe(0, at(20), shard.Note{Keys: []byte("other")})
 	}
 	r.note(30, "job", keptRun)
-	r.restarted(t, 100).wantLatestRun(t, "web-2", 30)
+	if runs := r.restarted(t, 100).Runs([]string{"job"})[0]; !runs.MayLackRunAfter(runs.Latest) {
+		t.Errorf("the runs are %+v, want a gap after the latest", runs)
+	}
+}
+
+func TestAKeepIsSavedWhenItBegins(t *testing.T) {
+	var log strings.Builder
+	r := newListingRecorder()
+	r.note(10, "job", unfinishedRun)
+	r.cfg.Log = &log
+	r.note(20, "job", shard.Note{Name: "web-1", Waited: time.Second, Kept: true, Short: true, Ending: shard.KeepBegun})
+	if log.Len() != 0 {
+		t.Errorf("the log has %q, want no line before the end of the keep", &log)
+	}
+	if top := r.Top(at(20), Query{Limit: 1}).Keys; len(top) != 0 {
+		t.Errorf("the top keys are %+v, want none before the end of the keep", top)
+	}
+	r.check(t, Query{}, 1, 0)
+	r = r.restarted(t, 100)
+	r.wantLatestRun(t, "web-1", 0)
+	r.check(t, Query{}, 1, 100)
 }
 
 func TestRunsFromTheFutureAreIgnored(t *testing.T) {

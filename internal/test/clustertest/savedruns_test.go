@@ -66,6 +66,27 @@ func TestFailedJobStaysInViewAfterARestart(t *testing.T) {
 	wantAlert(t, "job", false, s)
 }
 
+// The pause covers a short keep, so only memory has its hold.
+func TestARebootDuringAKeepBringsNoAlarmBack(t *testing.T) {
+	t.Parallel()
+	s, hosts, file := startWithFailedJob(t)
+	hosts.run("job --keep=200s", "true", 0)
+	awaitFile(t, file, `"kept"`)
+	s.CrashHost()
+	s = s.Restart()
+	awaitCommandOutput(t, s, "history job", `^events: 1\n.*\n\nGRANTED`)
+	awaitProblems(t, s)
+	wantAlert(t, "job", false, s)
+}
+
+func TestUnchangedRunsAreNotSavedAgain(t *testing.T) {
+	t.Parallel()
+	s, _, file := startWithFailedJob(t)
+	need.Require(t, os.WriteFile(file, []byte("untouched"), 0o600))
+	stopGracefully(s)
+	awaitFile(t, file, "untouched")
+}
+
 func TestAlarmDoesNotReturnWhenAKeepEnds(t *testing.T) {
 	t.Parallel()
 	s, hosts, _ := startWithFailedJob(t)
