@@ -3,6 +3,7 @@ package loop
 import (
 	"bytes"
 	"cmp"
+	"net/netip"
 	"slices"
 	"sync"
 
@@ -26,10 +27,23 @@ type bursts struct {
 // burst is the account of one session's output. Writing size or isEvicted needs bursts.mu; only the session's loop
 // writes size.
 type burst struct {
-	user      string // empty if the client is no user of ACCESS_FILE
+	party     party
 	since     lease.Instant
 	size      int // the most bytes that the output has had since its last compaction
 	isEvicted bool
+}
+
+// party is a user of ACCESS_FILE or, for a client that is none, a host.
+type party struct {
+	user string
+	host netip.Addr
+}
+
+func partyOf(s *session) party {
+	if s.user != nil {
+		return party{user: s.user.Name}
+	}
+	return party{host: s.addr.Addr()}
 }
 
 // cost ranks bursts by memory and age. So a small burst outlasts a large one, and a client that keeps up outlasts
@@ -81,14 +95,14 @@ func (bs *bursts) enforceLimit(now lease.Instant, b *burst) (isEvicted bool) {
 	return b.isEvicted
 }
 
-// chooseVictim returns the costliest burst of the user whose bursts take the most memory.
+// chooseVictim returns the costliest burst of the party whose bursts take the most memory.
 func (bs *bursts) chooseVictim(now lease.Instant) *burst {
-	sizeOfUser := map[string]int{}
+	sizeOfParty := map[party]int{}
 	for _, b := range bs.all {
-		sizeOfUser[b.user] += b.size
+		sizeOfParty[b.party] += b.size
 	}
 	return slices.MaxFunc(bs.all, func(a, b *burst) int {
-		return cmp.Or(cmp.Compare(sizeOfUser[a.user], sizeOfUser[b.user]), cmp.Compare(a.cost(now), b.cost(now)))
+		return cmp.Or(cmp.Compare(sizeOfParty[a.party], sizeOfParty[b.party]), cmp.Compare(a.cost(now), b.cost(now)))
 	})
 }
 
@@ -102,10 +116,7 @@ func (l *loop) trackBurst(s *session) {
 		o.compact()
 		l.endBurst(o)
 	case o.burst == nil:
-		o.burst = &burst{since: l.now, size: o.size()}
-		if s.user != nil {
-			o.burst.user = s.user.Name
-		}
+		o.burst = &burst{party: partyOf(s), since: l.now, size: o.size()}
 		l.srv.bursts.add(o.burst)
 	case o.size() > o.burst.size:
 		l.srv.bursts.resize(o.burst, o.size())

@@ -1,11 +1,15 @@
 package loop
 
 import (
+	"net/netip"
 	"slices"
 	"testing"
 	"time"
 
+	"github.com/valyala/bytebufferpool"
+
 	"ticketing.example/codec"
+	"ticketing.example/internal/config/access"
 	"ticketing.example/internal/test/need"
 	"ticketing.example/lease"
 )
@@ -33,7 +37,7 @@ func TestWhichBurstsAreEvicted(t *testing.T) {
 		now := lease.Instant(0).Add(24 * time.Hour)
 		var bs bursts
 		for _, a := range c.bursts {
-			bs.add(&burst{user: a.user, size: a.size, since: now.Add(-a.age)})
+			bs.add(&burst{party: party{user: a.user}, size: a.size, since: now.Add(-a.age)})
 		}
 		all := slices.Clone(bs.all)
 		var evicted []int
@@ -52,6 +56,50 @@ func TestWhichBurstsAreEvicted(t *testing.T) {
 		if bs.total != 0 {
 			t.Errorf("%s: %d bytes are counted at the end, want 0", name, bs.total)
 		}
+	}
+}
+
+func TestClientsThatAreNoUsersCountByHost(t *testing.T) {
+	at := func(address string, user *access.User) party {
+		return partyOf(&session{addr: netip.MustParseAddrPort(address), user: user})
+	}
+	team := &access.User{Name: "team"}
+	for name, c := range map[string]struct {
+		a, b     party
+		wantSame bool
+	}{
+		"one host":            {at("10.0.0.1:1", nil), at("10.0.0.1:2", nil), true},
+		"two hosts":           {at("10.0.0.1:1", nil), at("10.0.0.2:1", nil), false},
+		"a user on two hosts": {at("10.0.0.1:1", team), at("10.0.0.2:1", team), true},
+	} {
+		if got := c.a == c.b; got != c.wantSame {
+			t.Errorf("%s: the two are one party: %v, want %v", name, got, c.wantSame)
+		}
+	}
+}
+
+func TestWhatABurstCounts(t *testing.T) {
+	l, _ := newUnstartedLoops(t)
+	withReplies := func(trusted bool) *session {
+		s := &session{trusted: trusted}
+		s.out.replies = maxDue + 1
+		s.out.frames = &bytebufferpool.ByteBuffer{B: make([]byte, 3000, 1<<20)}
+		s.out.ledger = &bytebufferpool.ByteBuffer{B: make([]byte, 2000)}
+		l.trackBurst(s)
+		return s
+	}
+	withReplies(true)
+	if got := burstBytes(l.srv); got != 0 {
+		t.Errorf("the HTTP API's connection counts with %d bytes, want 0", got)
+	}
+	s := withReplies(false)
+	if got := burstBytes(l.srv); got != 5000 {
+		t.Errorf("a burst counts with %d bytes, want 5000 for its frames and its ledger", got)
+	}
+	s.out.replies = maxDue
+	l.trackBurst(s)
+	if got := cap(s.out.frames.B); got >= 1<<20 {
+		t.Errorf("after the burst, its buffer has %d bytes, want a smaller one", got)
 	}
 }
 

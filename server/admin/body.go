@@ -84,6 +84,9 @@ func requireMembers(body []byte, names []string) error {
 			return fmt.Errorf("%q is required", name)
 		}
 	}
+	if members == nil { // the body is null
+		return errNotOneObject
+	}
 	return nil
 }
 

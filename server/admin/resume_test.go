@@ -160,6 +160,7 @@ func TestResumeTakesNoMembers(t *testing.T) {
 		``:             "",
 		"\n":           "",
 		`{}`:           "",
+		`null`:         "the body must be one JSON object",
 		`{"key": "a"}`: `"key" is unknown: the object must be empty`,
 		`["a"]`:        "the body must be one JSON object",
 		`"a"`:          "the body must be one JSON object",

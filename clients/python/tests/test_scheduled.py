@@ -297,6 +297,14 @@ except Exit as error:
         for work in "sys.exit()", "sys.exit(0)", "raise Exit(0)":
             self.check(work, logs=True)
 
+    def test_the_exit_of_a_forked_child_is_not_that_of_the_job(self) -> None:
+        self.start_server()
+        work = "import os, warnings; warnings.simplefilter('ignore'); os.wait() if os.fork() else sys.exit()"
+        call = "client.try_hold('k', work, keep=600)"
+        child = self.start(self.PROGRAM.format(work=work, async_work="pass", options="keep=600", call=call))
+        self.assertNotIn("unfinished", child.communicate(timeout=PATIENCE)[1])
+        self.assertTrue(self.other.inspect("k").kept)
+
     def test_a_failure_speaks_for_itself(self) -> None:
         for work in "sys.exit(3)", "raise Exit(3)":
             self.check(work, code=3, logs=False)
