@@ -213,7 +213,8 @@ func (t *Ticket) noteRenewal(n renewal, sentAt instant, err error) {
 	leaseEnd := sentAt.add(n.lease)
 	t.c.noteLease(leaseEnd)
 	// Ticket.Keep stops the renewals, and then waits for this reply. So it still counts, until Keep sets another expiry.
-	if t.isRenewingLocked() || t.expiry() == n.oldExpiry {
+	isExpiryUnchanged := t.expiry() == n.oldExpiry
+	if t.isRenewingLocked() || isExpiryUnchanged {
 		t.raiseExpiryLocked(leaseEnd)
 	}
 }

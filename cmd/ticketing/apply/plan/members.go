@@ -8,7 +8,8 @@ import (
 )
 
 // This file orders the membership changes. A voter that still works is removed only after the new nodes have joined,
-// unless one of them needs its name, its address or its room in the cluster. removals.go says which removals are due.
+// unless one of them needs its name, its address or its room in the cluster. removals.go says which removals are due,
+// and state.go has the planner.
 
 // changeMembers returns the next membership change, if any. It removes lost members first, so that they no
 // longer count towards the quorum, then adds nodes, and removes working voters last.

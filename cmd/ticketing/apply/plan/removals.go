@@ -8,7 +8,7 @@ import (
 
 // This file tells which removals are still to do. That is hard because a replacement can have the name and the address of
 // the member that it replaces, and must not be removed in its place. A *wanted* node is one that the configuration
-// directory lists, and a *listed* member one that the cluster does.
+// directory lists, and a *listed* member one that the cluster does. state.go has the planner, with its view of the cluster.
 
 // Facts are observations of the cluster that the configuration directory stores for later runs.
 type Facts struct {

@@ -27,7 +27,7 @@ func (s *planner) startBlocker(n Node) string {
 		return "the member that it replaces is not removed yet"
 	case n.Expired != "" && state.Running:
 		return n.Expired + " has expired: run ticketing cluster prepare --renew, or replace your own certificate"
-	case state.HasData, s.LocalOnly && state.Awaited:
+	case state.HasData, s.LocalOnly && state.Awaited: // Awaited: the cluster lists this node
 		return ""
 	}
 	return s.emptyStartBlocker(n)
