@@ -29,11 +29,12 @@ type panicker struct{}
 func (panicker) Helper()                           {}
 func (panicker) Fatalf(format string, args ...any) { panic(fmt.Sprintf(format, args...)) }
 
-// The simulation is strict enough to fail if the records of sets are replicated wrongly.
-func TestInjectedBugsWithSetsAreFound(t *testing.T) {
+// The simulation is strict enough to fail if the records of sets are replicated wrongly, or a permit is not renewed.
+func TestInjectedBugsAreFound(t *testing.T) {
 	for bug, want := range map[injectedBug]string{
 		mailBeforeRecords: "does not fit the state",
 		oneRecordPerKey:   "want the whole set",
+		firstPermitOnly:   "the inspection of",
 	} {
 		t.Run(string(bug), func(t *testing.T) {
 			defer func() {
