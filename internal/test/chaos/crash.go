@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"ticketing.example/client"
+	"ticketing.example/internal/clienthooks"
 	"ticketing.example/internal/test/chaos/history"
 )
 
@@ -40,6 +41,8 @@ var holdKinds = []holdKind{
 	{keys: []string{"a", "b", "c", "d", "e"}, holders: 1},
 	{keys: []string{"pool"}, holders: 2, options: []client.Option{client.Limit(2)}},
 	{keys: []string{"slots"}, holders: 3, options: []client.Option{client.Slots(3)}},
+	{keys: []string{"gpus"}, holders: 2, options: []client.Option{client.Slots(8), client.Permits(4)}},
+	{keys: []string{"imports"}, holders: 3, options: []client.Option{client.Limit(10), client.Permits(3)}, keep: true},
 	{keys: []string{"read"}, holders: 3, options: []client.Option{client.Shared()}},
 }
 
@@ -143,8 +146,10 @@ func (n *nemesis) checkSurvivors(ctx context.Context, m *node, tickets []*client
 		}
 	}
 	for _, t := range tickets {
-		if err := c.ReleaseSet(ctx, t.Keys(), t.Token()); err != nil {
-			n.lostInCrash("the release of %s returns %v", t.Key(), err)
+		for _, token := range clienthooks.Tokens(t) {
+			if err := c.ReleaseSet(ctx, t.Keys(), token); err != nil {
+				n.lostInCrash("the release of %s with token %d returns %v", t.Key(), token, err)
+			}
 		}
 	}
 	return nil

@@ -148,6 +148,9 @@ func (w *worker) attempt(ctx context.Context, op history.Op) *client.Ticket {
 	op.Return = w.load.clock.now()
 	if err == nil {
 		op.Outcome, op.Token, op.Ends = history.Granted, t.Token(), w.load.clock.at(t.Deadline())
+		if op.Slot {
+			op.Slots = t.Slots()
+		}
 	} else {
 		op.Outcome, op.Error = acquireOutcome(err), err.Error()
 	}

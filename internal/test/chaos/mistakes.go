@@ -103,6 +103,13 @@ var mistakes = []mistake{
 		Only:  []string{"transfer"},
 	},
 	{
+		Name: "an extension renews only the first of several permits",
+		Edits: []edit{{"loop/permits.go",
+			"if o := l.extend(x); o != shard.Extended {",
+			"if o := l.extend(x); true {"}},
+		Only: []string{"transfer"},
+	},
+	{
 		Name: "key sets: mail posted before records", RefusedByState: true,
 		Edits: []edit{{"loop/member.go", "m.submitTurn()\n",
 			"if m.loop.shard.HasWork() { m.loop.postShardMail(); time.Sleep(time.Millisecond) }\nm.submitTurn()\n"}},

@@ -8,16 +8,21 @@ import (
 	"fmt"
 	"net"
 	"net/netip"
+	"slices"
 	"strings"
 	"sync"
 	"time"
 
 	"ticketing.example/client"
 	"ticketing.example/codec"
+	"ticketing.example/internal/clienthooks"
 	"ticketing.example/internal/test/chaos/history"
 )
 
-const longestKeep = 300 * sec // so long that STATE_DIR stores the lease
+const (
+	longestKeep = 300 * sec // so long that STATE_DIR stores the lease
+	poolSize    = 4         // the limit of each semaphore
+)
 
 // caller is a process with one Go client.
 type caller struct {
@@ -88,13 +93,13 @@ func (w *world) newKey(prefix string) string { return fmt.Sprint(prefix, w.names
 // drawClaim returns any kind of hold on the few keys that all callers want.
 func (w *world) drawClaim(who string) *claim {
 	c := w.newClaim(who, "shared/"+pick(w, "a", "b", "c"))
-	switch w.intn(5) {
+	switch w.intn(6) {
 	case 0:
 		c.Key = pick(w, "shared/a shared/b", "shared/b shared/c")
-	case 1:
-		c.Key, c.Limit = "shared/pool", 2
-		c.Slot = !strings.HasSuffix(who, "1") // the others share the permits
-	case 2:
+	case 1, 2:
+		c.Key, c.Limit = "shared/pool", poolSize
+		c.wantsSlots = !strings.HasSuffix(who, "1") // the others share the permits
+	case 3:
 		c.Key, c.Limit = "shared/c", codec.LimitShared
 	}
 	return c
@@ -105,9 +110,16 @@ func (c *caller) contend(ctx context.Context, who string) {
 	w := c.w
 	j := job{claim: w.drawClaim(who), wait: pick(w, 0, sec, 5*sec, 60*sec, 600*sec), work: pick(w, 10*ms, 10*ms, sec, w.work)}
 	if w.intn(6) == 0 {
-		j.Slot = false
-		j.Key, j.Limit, j.wait, j.keep = fmt.Sprint("shared/cron", w.intn(4)), 1, 0, pick(w, sec, 20*sec, 20*sec, 100*sec, longestKeep)
+		if j.Limit == poolSize {
+			j.Key = "shared/cronpool"
+		} else {
+			j.Key, j.Limit = fmt.Sprint("shared/cron", w.intn(4)), 1
+		}
+		j.wait, j.keep = 0, pick(w, sec, 20*sec, 20*sec, 100*sec, longestKeep)
 		j.tries = w.intn(2) == 0
+	}
+	if j.Limit == poolSize {
+		j.Permits = pick(w, 1, 1, 2, 2, 3, poolSize)
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -141,10 +153,10 @@ type job struct {
 }
 
 func (j job) options() []client.Option {
-	options := []client.Option{client.Lease(j.lease), client.Wait(j.wait)}
+	options := []client.Option{client.Lease(j.lease), client.Wait(j.wait), client.Permits(max(1, j.Permits))}
 	if j.Limit == codec.LimitShared {
 		options = append(options, client.Shared())
-	} else if j.Slot {
+	} else if j.wantsSlots {
 		options = append(options, client.Slots(int(j.Limit)))
 	} else if j.Limit > 1 {
 		options = append(options, client.Limit(int(j.Limit)))
@@ -157,7 +169,7 @@ func (j job) options() []client.Option {
 
 func (c *caller) hold(ctx context.Context, j job) {
 	w, asked := c.w, c.w.now()
-	w.trace("%s asks for %s: limit %d, wait %v, lease %v, keep %v", j.who, j.Key, j.Limit, j.wait, j.lease, j.keep)
+	w.trace("%s asks for %s: limit %d, permits %d, wait %v, lease %v, keep %v", j.who, j.Key, j.Limit, j.Permits, j.wait, j.lease, j.keep)
 	w.asking.Add(1)
 	answered := sync.OnceFunc(func() { w.asking.Add(-1) })
 	defer answered()
@@ -166,7 +178,10 @@ func (c *caller) hold(ctx context.Context, j job) {
 	var lost bool
 	work := func(held context.Context, t *client.Ticket) error {
 		answered()
-		w.begin(j.claim, t.Token(), stopped)
+		if j.wantsSlots {
+			j.Slots = t.Slots()
+		}
+		w.begin(j.claim, t.Token(), clienthooks.Tokens(t), stopped)
 		w.wantLease(j.claim, w.at(t.Deadline()))
 		select {
 		case <-held.Done():
@@ -222,7 +237,7 @@ func (c *caller) acquireOnce(ctx context.Context, who string) {
 		}
 		return
 	}
-	w.begin(claim, t.Token(), nil)
+	w.begin(claim, t.Token(), clienthooks.Tokens(t), nil)
 	w.rely(claim, w.now())
 	w.wantLease(claim, w.at(t.Deadline()))
 	if w.intn(10) == 0 {
@@ -242,14 +257,16 @@ func (c *caller) acquireOnce(ctx context.Context, who string) {
 	}
 }
 
-// wantLease checks that the server keeps a key locked for as long as its caller was told: by the hold's
+// wantLease checks that the server keeps each permit for as long as its caller was told: by the hold's
 // lease, or by the pause after a crash, which covers the renewals that were not stored.
 func (w *world) wantLease(c *claim, told history.Instant) {
 	if p := w.leader(); p != nil {
-		lock, _, held, _ := p.srv.Lock(context.Background(), strings.Fields(c.Key)[0], 0)
-		lockedUntil := max(w.at(lock.Ends), w.at(p.srv.PausedUntil()))
-		if held && lock.Token == c.Token && lockedUntil < told {
-			w.wrong("%s: the lease of %s ends %v earlier than its caller was told", c.who, c.Key, time.Duration(told-lockedUntil))
+		locks, _ := p.srv.Holders(context.Background(), strings.Fields(c.Key)[0], poolSize)
+		for _, lock := range locks {
+			lockedUntil := max(w.at(lock.Ends), w.at(p.srv.PausedUntil()))
+			if slices.Contains(c.holds, lock.Token) && lockedUntil < told {
+				w.wrong("%s: the lease of %s ends %v earlier than its caller was told", c.who, c.Key, time.Duration(told-lockedUntil))
+			}
 		}
 	}
 }

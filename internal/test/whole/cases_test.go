@@ -103,7 +103,7 @@ func TestPauseGuardsAHoldThatIsRestoredWithAnOldExpiry(t *testing.T) {
 				if !held || lock.Token != ticket.Token() || !lock.Ends.Before(told) {
 					w.wrong("the script has missed its case: the holder was told %v, and the server has %+v", told, lock)
 				}
-				w.wantLease(&claim{Claim: history.Claim{Key: key, Token: ticket.Token()}, who: "holder"}, w.at(told))
+				w.wantLease(&claim{Claim: history.Claim{Key: key}, who: "holder", holds: []uint64{ticket.Token()}}, w.at(told))
 				_, err = waiter.Acquire(context.Background(), key, 0, client.Wait(2*lease))
 				must(err)
 				if early := time.Until(told); early > 0 {

@@ -92,7 +92,8 @@ type request struct {
 
 type response struct {
 	Token        uint64 `json:"token,string"`
-	ValidMillis  int64  `json:"valid_ms"`
+	Slot         int
+	ValidMillis  int64 `json:"valid_ms"`
 	Code, Detail string
 }
 
@@ -136,7 +137,7 @@ func (w *world) httpJob(ctx context.Context, who string) {
 		c = w.newClaim(who, w.newKey("own/"))
 	}
 	body := request{Keys: strings.Fields(c.Key), Lease: int(c.lease / sec), Wait: pick(w, 0, 5, 60), Shared: c.Limit == codec.LimitShared}
-	if c.Slot {
+	if c.wantsSlots {
 		body.Slots = c.Limit
 	} else if !body.Shared && len(body.Keys) == 1 {
 		body.Limit = c.Limit
@@ -157,7 +158,10 @@ func (w *world) httpJob(ctx context.Context, who string) {
 		}
 		return
 	}
-	w.begin(c, granted.Token, nil)
+	if c.wantsSlots {
+		c.Slots = []int{granted.Slot}
+	}
+	w.begin(c, granted.Token, []uint64{granted.Token}, nil)
 	body.Token, body.Wait = granted.Token, 0
 	until := asked.Add(granted.valid())
 	w.wantLease(c, until)

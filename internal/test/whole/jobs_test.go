@@ -26,7 +26,7 @@ func (w *world) noteKeep(j job, asked history.Instant) {
 	w.rely(j.claim, max(j.To, until))
 	w.later(func() {
 		for _, next := range w.claims {
-			isRepeat := next.Key == j.Key && next.Token > j.Token && next.From < until
+			isRepeat := j.Limit == 1 && next.Key == j.Key && next.Token > j.Token && next.From < until
 			if isRepeat && !j.freed {
 				w.wrong("%s ran %s again at %v, although %s had kept it until %v", next.who, j.Key, time.Duration(next.From), j.who, time.Duration(until))
 			}

@@ -28,19 +28,22 @@ const forever = history.Instant(math.MaxInt64)
 // claim is a hold as its caller was told it. Its fields are under world.mu once it has begun.
 type claim struct {
 	history.Claim
-	who     string
-	lease   time.Duration
-	stopped <-chan struct{} // closed when its job has ended; nil: it is not a job
-	freed   bool            // an operator has freed the key, which ends all promises
+	who        string
+	lease      time.Duration
+	wantsSlots bool
+	holds      []uint64        // the token of each permit
+	stopped    <-chan struct{} // closed when its job has ended; nil: it is not a job
+	freed      bool            // an operator has freed the key, which ends all promises
 }
 
 func (w *world) newClaim(who, key string) *claim {
 	return &claim{Claim: history.Claim{Key: key, Limit: 1, Told: []string{who}}, who: who, lease: pick(w, w.leases...)}
 }
 
-// begin notes a grant.
-func (w *world) begin(c *claim, token uint64, stopped <-chan struct{}) {
-	w.trace("%s holds %s under token %d", c.who, c.Key, token)
+// begin notes a grant. holds has the token of each permit.
+func (w *world) begin(c *claim, token uint64, holds []uint64, stopped <-chan struct{}) {
+	w.trace("%s holds %s under token %d: holds %v, slots %v", c.who, c.Key, token, holds, c.Slots)
+	c.holds = holds
 	w.locked(func() {
 		c.Token, c.From, c.To, c.stopped = token, w.now(), forever, stopped
 		w.claims = append(w.claims, c)

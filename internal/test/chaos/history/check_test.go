@@ -1,6 +1,7 @@
 package history
 
 import (
+	"reflect"
 	"slices"
 	"strings"
 	"testing"
@@ -143,7 +144,7 @@ func TestWindowIsNarrow(t *testing.T) {
 	if len(all) != 1 {
 		t.Fatalf("%d violations, want 1", len(all))
 	}
-	if got, want := all[0].Window, ops[clean:clean+2]; !slices.Equal(got, want) {
+	if got, want := all[0].Window, ops[clean:clean+2]; !reflect.DeepEqual(got, want) {
 		t.Errorf("the window is\n%v\nwant the two calls\n%v", &all[0], want)
 	}
 	if text := all[0].String(); !strings.Contains(text, `acquire "k"`) || !strings.Contains(text, "token 202") {

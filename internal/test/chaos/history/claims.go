@@ -11,7 +11,8 @@ import (
 type Claim struct {
 	Key      string // a set has spaces between its keys
 	Limit    uint16 // the holder limit, as in the protocol
-	Slot     bool   // the caller has asked for a slot
+	Permits  int    // how many permits of a semaphore it has; 0 means 1
+	Slots    []int  // its slots, if the caller has asked for any
 	Token    uint64
 	From, To Instant  // the interval in which the caller could rely on the lock
 	Denied   bool     // the caller was told "not held" within that interval
@@ -19,13 +20,18 @@ type Claim struct {
 }
 
 func (c *Claim) String() string {
-	return fmt.Sprintf("\n    %q limit %d token %d from %.3f to %.3f: %s", c.Key, c.Limit, c.Token, seconds(c.From), seconds(c.To), strings.Join(c.Told, "; "))
+	return fmt.Sprintf("\n    %q limit %d permits %d slots %v token %d from %.3f to %.3f: %s",
+		c.Key, c.Limit, max(1, c.Permits), c.Slots, c.Token, seconds(c.From), seconds(c.To), strings.Join(c.Told, "; "))
 }
 
-// Claims checks that claims never conflict, and that no holder was told "not held". Unlike
-// Intervals, it does not allow for the transit time of replies.
+// Claims checks that claims never conflict, that the tokens of each slot rise, and that no holder was told "not held".
+// Unlike Intervals, it does not allow for the transit time of replies.
 func Claims(claims []*Claim) (all []Violation) {
-	open := map[string][]*Claim{}
+	type slotOfKey struct {
+		key  string
+		slot int
+	}
+	open, lastOfSlot := map[string][]*Claim{}, map[slotOfKey]*Claim{}
 	for _, c := range slices.SortedFunc(slices.Values(claims), func(a, b *Claim) int { return cmp.Compare(a.From, b.From) }) {
 		if c.Denied {
 			all = append(all, newViolation("not held", nil, "a holder was told that it holds nothing:%v", c))
@@ -35,13 +41,21 @@ func Claims(claims []*Claim) (all []Violation) {
 		}
 		for key := range strings.FieldsSeq(c.Key) {
 			holders := append(slices.DeleteFunc(open[key], func(h *Claim) bool { return h.To <= c.From }), c)
-			if open[key] = holders; len(holders) > int(c.Limit) || holders[0].Limit != c.Limit {
+			open[key] = holders
+			permits := 0
+			for _, h := range holders {
+				permits += max(1, h.Permits)
+			}
+			if permits > int(c.Limit) || holders[0].Limit != c.Limit {
 				all = append(all, newViolation("claims", nil, "%q had conflicting holders: %v", key, holders))
 			}
-			sharesSlot := func(h *Claim) bool { return h != c && h.Slot && isSameSlot(h.Token, c.Token, c.Limit) }
-			if c.Slot && slices.ContainsFunc(holders, sharesSlot) {
-				all = append(all, newViolation("slots", nil, "a slot of %q had two holders: %v", key, holders))
+		}
+		for _, slot := range c.Slots {
+			id := slotOfKey{c.Key, slot}
+			if h := lastOfSlot[id]; h != nil && (h.To > c.From || h.Token >= c.Token) {
+				all = append(all, newViolation("slots", nil, "slot %d of %q had two holders, or a smaller token than before:%v%v", slot, c.Key, h, c))
 			}
+			lastOfSlot[id] = c
 		}
 	}
 	return all

@@ -4,7 +4,8 @@ import "slices"
 
 // Intervals checks mutual exclusion. A client holds a key from the grant's reply until it
 // sends the release, or until the lease may have expired. Holds of one key must not overlap,
-// unless they have the same limit and stay within it. Two of them must not have one slot.
+// unless they have the same limit and their permits stay within it. Two of them must not have one slot,
+// and the tokens of each slot must rise.
 //
 // A client counts its lease from the reply, so it overestimates the lease by the reply's
 // transit time. [Lateness] measures that excess, which only a fencing token covers. It is no
@@ -39,15 +40,23 @@ func overlaps(ops []*Op, b Bounds) (all []Violation) {
 	}
 	slices.SortStableFunc(holds, func(a, b hold) int { return int(min(1, max(-1, a.from-b.from))) })
 	var open []hold
+	lastOfSlot := map[int]hold{}
 	for _, c := range holds {
 		open = append(slices.DeleteFunc(open, func(h hold) bool { return h.to <= c.from }), c)
-		for _, h := range open[:len(open)-1] {
-			if h.grant.Slot && c.grant.Slot && isSameSlot(h.grant.Token, c.grant.Token, c.grant.Limit) {
-				all = append(all, newViolation("slots", []*Op{h.grant, c.grant}, "a slot of %q had two holders at %.6f", c.grant.Key, seconds(c.from)))
+		for _, slot := range c.grant.Slots {
+			h, wasHeld := lastOfSlot[slot]
+			if wasHeld && (h.to > c.from || h.grant.Token >= c.grant.Token) {
+				all = append(all, newViolation("slots", []*Op{h.grant, c.grant}, "slot %d of %q had two holders, or a smaller token than before, at %.6f",
+					slot, c.grant.Key, seconds(c.from)))
 			}
+			lastOfSlot[slot] = c
+		}
+		permits := 0
+		for _, h := range open {
+			permits += max(1, h.grant.Permits)
 		}
 		a := open[0]
-		if len(open) == 1 || a.grant.Limit == c.grant.Limit && len(open) <= int(c.grant.Limit) {
+		if len(open) == 1 || a.grant.Limit == c.grant.Limit && permits <= int(c.grant.Limit) {
 			continue
 		}
 		window := []*Op{a.grant, c.grant}
@@ -61,8 +70,6 @@ func overlaps(ops []*Op, b Bounds) (all []Violation) {
 	}
 	return all
 }
-
-func isSameSlot(a, b uint64, slots uint16) bool { return a%uint64(slots) == b%uint64(slots) }
 
 // firstReleases returns each token's earliest release that may have been executed.
 func firstReleases(ops []*Op) map[uint64]*Op {

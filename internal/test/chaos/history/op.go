@@ -66,7 +66,9 @@ type Op struct {
 	Kind     Kind
 	Key      string // a set has spaces between its keys
 	Limit    uint16 // an acquire's holder limit, as in the protocol; 0 means exclusive
-	Slot     bool   // the acquire asks for a slot
+	Permits  int    // how many permits of a semaphore an acquire asks for; 0 means 1
+	Slot     bool   // the acquire asks for slots
+	Slots    []int  // the slots that it was granted
 	Place    int    // an acquire's position in a pipelined write, from 1; 0 if sent alone
 	Token    uint64 // the token granted, released or extended; otherwise 0
 	Wait     uint8  // seconds
@@ -102,8 +104,11 @@ func (o *Op) String() string {
 		if o.Limit > 1 {
 			fmt.Fprintf(&b, " limit %d", o.Limit)
 		}
+		if o.Permits > 1 {
+			fmt.Fprintf(&b, " permits %d", o.Permits)
+		}
 		if o.Slot {
-			b.WriteString(" with a slot")
+			fmt.Fprintf(&b, " slots %v", o.Slots)
 		}
 		if o.Outcome == Granted {
 			fmt.Fprintf(&b, " token %d until %.6f", o.Token, seconds(o.Ends))
