@@ -29,6 +29,8 @@ export const [JOB, AGAIN] = [4, 8];
 export const [CANNOT_STORE, ABOVE_MAX_HOLD, DENIED, DOUBT] = [1, 2, 3, 4];
 /** The revisions from which a server has slots, and scheduled jobs. An older one closes the connection at their flags. */
 export const [SLOTS_REVISION, JOBS_REVISION] = [1, 2];
+/** The revision from which it grants several permits at once. An older one closes the connection at their mask. */
+export const PERMITS_REVISION = 3;
 /** The holder limit that means a read lock. */
 export const SHARED = 65535;
 

@@ -104,7 +104,7 @@ export class PausedError extends UnavailableError {
   }
 }
 
-/** The server lacks slots. Also the `cause` of a `HandshakeError` if it lacks the protocol extensions. */
+/** The server lacks slots or permits. Also the `cause` of a `HandshakeError` if it lacks the protocol extensions. */
 export class UnsupportedError extends NotExecutedError {
   static {
     identify(UnsupportedError, "UnsupportedError", "TICKETING_UNSUPPORTED");

@@ -1,4 +1,5 @@
 /** An index of the leases that the callers of one client hold. */
+import { bareKey } from "./permits.js";
 import type { Lease } from "./state.js";
 
 /** Maps each key to its leases. A lease on several keys (a set, joined by spaces) is listed under each. */
@@ -34,7 +35,7 @@ export class Holdings {
   }
 }
 
-/** Split a key set. The test makes the common case, a single key, much faster. */
+/** Split a key set, and drop a mask. The test makes the common case, a single key, much faster. */
 function keysOf(set: string): string[] {
-  return set.includes(" ") ? set.split(" ") : [set];
+  return set.includes(" ") ? bareKey(set).split(" ") : [set];
 }

@@ -18,6 +18,7 @@ import {
   UnavailableError,
   WaitTimeoutError,
 } from "./errors.js";
+import { bareKey } from "./permits.js";
 import { type Call, SECOND } from "./state.js";
 
 /** The pause before a keep is sent again that the server could not store. */
@@ -95,15 +96,20 @@ export function completeRefused(core: Completer, session: Connection, call: Call
       core.park(call, now + KEEP_RETRY_DELAY);
     }
   } else {
-    const key = JSON.stringify(codec.decodeText(call.key));
+    const key = JSON.stringify(codec.decodeText(bareKey(call.key)));
     const refusal =
       reason === codec.DENIED
         ? new DeniedError(`access to ${key} is denied for user ${JSON.stringify(session.user)}`)
         : new RefusedError(`the server refuses the request, with reason ${reason}`);
-    const doubtful = call.resent && (call.kind === "release" || (call.kind === "extend" && !call.renewedLease));
-    const text = `${refusal.message}; an earlier copy may have been executed`;
-    core.complete(call, doubtful ? new IndeterminateError(text, { cause: refusal }) : refusal);
+    refuse(core, call, refusal);
   }
+}
+
+/** Fail a call whose latest copy was not executed. An earlier copy of a release or a keep may have been. */
+export function refuse(core: Completer, call: Call, refusal: TicketingError): void {
+  const doubtful = call.resent && (call.kind === "release" || (call.kind === "extend" && !call.renewedLease));
+  const text = `${refusal.message}; an earlier copy may have been executed`;
+  core.complete(call, doubtful ? new IndeterminateError(text, { cause: refusal }) : refusal);
 }
 
 /** Handle an extension that was refused because it would exceed the server's MAX_HOLD. */

@@ -44,6 +44,7 @@ interface Request {
   name?: string;
   limit?: number;
   slots?: number;
+  permits?: number;
   shared?: boolean;
   long_wait?: number;
   keep?: number;
@@ -75,6 +76,9 @@ interface Report {
   tokens?: Record<string, string>;
   slots?: boolean;
   slot?: number;
+  permits?: boolean;
+  all_slots?: number[];
+  keys?: string[];
   certificates?: boolean;
   certificate_fallback?: boolean;
   first_dial?: boolean;
@@ -156,6 +160,7 @@ async function control(request: Request): Promise<Report> {
     candidates: true,
     spread: true,
     slots: true,
+    permits: true,
     certificates: true,
     certificate_fallback: true,
     first_dial: true,
@@ -172,6 +177,7 @@ function terms(request: Request): LockOptions & HoldOptions {
     extend: request.extend,
     limit: request.limit,
     slots: request.slots,
+    permits: request.permits,
     shared: request.shared,
     longWaitMs: request.long_wait && request.long_wait * 1000,
   };
@@ -184,7 +190,7 @@ function given(options: object): object {
 
 /** Report when the work has begun. */
 function hold(request: Request): Promise<Report> {
-  const { waitMs, leaseMs, keepMs, limit, slots, shared } = terms(request);
+  const { waitMs, leaseMs, keepMs, limit, slots, permits, shared } = terms(request);
   return new Promise((begun, refused) => {
     const work = (ticket: Ticket) =>
       new Promise<Report>((end) => {
@@ -197,7 +203,7 @@ function hold(request: Request): Promise<Report> {
       });
     const outcome: Promise<Report> = client.hold(
       request.keys!,
-      { waitMs, leaseMs, keepMs, limit, slots, shared, name: request.name },
+      { waitMs, leaseMs, keepMs, limit, slots, permits, shared, name: request.name },
       work,
     );
     outcome.catch(refused);
@@ -236,10 +242,10 @@ async function job(request: Request): Promise<Report> {
       await report(step, async () => ({ ...(await take(step, ticket)), run, told: told ? 1 : 0 }));
     }
   };
-  const { waitMs, leaseMs, keepMs, limit, slots, shared } = terms(request);
+  const { waitMs, leaseMs, keepMs, limit, slots, permits, shared } = terms(request);
   const { name } = request;
   const [key, options] = [request.keys![0]!, { leaseMs, signal: cancel.signal }];
-  const holdOptions = { ...options, waitMs, keepMs, limit, slots, shared, name };
+  const holdOptions = { ...options, waitMs, keepMs, limit, slots, permits, shared, name };
   try {
     if (request.form === "hold") await client.hold(request.keys!, holdOptions, work);
     if (request.form === "try_hold") {
@@ -254,7 +260,7 @@ async function job(request: Request): Promise<Report> {
       await candidates.get(request.id)!.wait();
     }
     if (request.form === "lead")
-      await client.lead(key, { ...given({ keepMs, limit, slots, shared }), ...options, name }, work);
+      await client.lead(key, { ...given({ keepMs, limit, slots, permits, shared }), ...options, name }, work);
     return { result: "ok" };
   } catch (error) {
     const kinds = {
@@ -337,6 +343,8 @@ async function call(request: Request): Promise<Report> {
       return { result: "released", confirmed: ticket?.releaseConfirmed ?? true };
     case "slot":
       return { result: "ok", slot: ticket!.slot };
+    case "slots":
+      return { result: "ok", all_slots: ticket!.slots, keys: ticket!.keys };
     case "held":
       return { result: ticket?.held ? "held" : "not_held" };
   }

@@ -114,7 +114,7 @@ test("wrong options are named", async () => {
 
 test("every call refuses an unknown option, and takes no lock", async () => {
   const begun = () => assert.fail("the work has begun");
-  const wrong = { permits: 4 } as object;
+  const wrong = { holders: 4 } as object;
   const calls = [
     () => client.hold("k", wrong, begun),
     () => client.tryHold("k", wrong, begun),
@@ -127,7 +127,7 @@ test("every call refuses an unknown option, and takes no lock", async () => {
   for (const call of calls) {
     await assert.rejects(
       async () => call(),
-      /InvalidInputError: unknown option permits: the options are \w+/,
+      /InvalidInputError: unknown option holders: the options are \w+/,
       `${call}`,
     );
   }
