@@ -17,6 +17,8 @@ final class Extension extends Call {
   long seconds;
   /** Once confirmed, the lease lasts at least until this instant, whichever copy was executed last. */
   long promisedUntil = Long.MAX_VALUE;
+  /** Whether the call has failed unsent, because MAX_HOLD leaves no time to ask for. */
+  boolean isAboveMaxHold;
   /** Whether the caller has asked for more than a second beyond MAX_HOLD. */
   boolean farAboveMaxHold;
   /** Whether a scheduled job's keep has failed because no time is left to ask for, so that one of 0 s must follow. */
@@ -27,7 +29,7 @@ final class Extension extends Call {
   private final long maxSeconds;
 
   private Extension(Lease lease, Wire.Mode mode, long until, long maxSeconds, long deadline) {
-    super('K', lease.token, lease.keys, deadline);
+    super('K', lease.token, lease.keys, lease.mask, deadline);
     forLiveTicket = true;
     this.lease = lease;
     this.mode = mode;
@@ -69,10 +71,11 @@ final class Extension extends Call {
     farAboveMaxHold = !renews && until > maxExpiry + SECOND;
     isTimeOver = reportsSuccess && (until <= now || seconds < 1 && until <= now + SECOND);
     if (seconds < 1 || shrinksUnasked || farAboveMaxHold || isTimeOver) {
+      isAboveMaxHold = true;
       throw aboveMaxHold(keys, server.maxHoldNanos);
     }
     promisedUntil = Math.min(promisedUntil, end);
-    return Wire.extend(id, seconds, lease.options.limit, mode, flagsFor(server), keys);
+    return Wire.extend(id, seconds, lease.options.limit, mode, flagsFor(server), text());
   }
 
   /** An older leader would close the connection at a flag. It extends the token, and so a slot, without it. */

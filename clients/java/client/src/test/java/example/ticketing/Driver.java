@@ -21,6 +21,7 @@ import java.util.Set;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CompletionException;
 import java.util.concurrent.ConcurrentHashMap;
+import java.util.function.Supplier;
 
 /** The driver for ticketing conform; see docs/guide/write-a-client.md. */
 public final class Driver {
@@ -97,10 +98,7 @@ public final class Driver {
     switch (text(q, "do")) {
       case "open" -> {
         open(q);
-        return Map.ofEntries(entry("extensions", true), entry("level", 2), entry("jobs", true),
-            entry("candidates", true), entry("certificates", true), entry("certificate_fallback", true),
-            entry("first_dial", true), entry("slots", true), entry("spread", true), entry("ticket_close", true),
-            entry("differences", DIFFERENCES));
+        return capabilities();
       }
       case "acquire" -> {
         return granted(id, client.acquire(keys, time(q, "budget"), options(q)));
@@ -137,6 +135,9 @@ public final class Driver {
       case "slot" -> {
         return slotOf(ticket);
       }
+      case "slots" -> {
+        return unlessRefused(() -> Map.of("all_slots", ticket.slots(), "keys", ticket.keys()));
+      }
       case "inspect" -> {
         Inspection found = client.inspect(keys.get(0));
         return Map.of("holders", found.holders(), "waiters", found.waiters(), "names", found.names());
@@ -150,9 +151,20 @@ public final class Driver {
     return Map.of();
   }
 
+  private static Map<String, Object> capabilities() {
+    return Map.ofEntries(entry("extensions", true), entry("level", 2), entry("jobs", true), entry("candidates", true),
+        entry("certificates", true), entry("certificate_fallback", true), entry("first_dial", true),
+        entry("slots", true), entry("permits", true), entry("spread", true), entry("ticket_close", true),
+        entry("differences", DIFFERENCES));
+  }
+
   static Map<String, Object> slotOf(Ticket ticket) {
+    return unlessRefused(() -> Map.of("slot", ticket.slot()));
+  }
+
+  private static Map<String, Object> unlessRefused(Supplier<Map<String, Object>> read) {
     try {
-      return Map.of("slot", ticket.slot());
+      return read.get();
     } catch (IllegalStateException e) {
       return Map.of("result", "not_executed", "message", e.toString());
     }
@@ -254,6 +266,7 @@ public final class Driver {
         case "interval" -> options.interval(time(q, field));
         case "limit" -> options.limit(q.get(field).getAsInt());
         case "slots" -> options.slots(q.get(field).getAsInt());
+        case "permits" -> options.permits(q.get(field).getAsInt());
         case "name" -> options.name(text(q, field));
         case "shared" -> options.shared();
         case "extend" -> options.autoExtend();

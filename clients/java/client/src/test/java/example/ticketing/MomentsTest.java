@@ -110,7 +110,7 @@ class MomentsTest extends Rig {
   void closedClientOpensNoConnectionToReleaseAGrant() {
     engine.close();
     engine.run(() -> {
-      engine.compensate(7, "k");
+      engine.compensate(7, "k", 0);
       assertFalse(engine.needsSession());
     });
   }

@@ -80,7 +80,7 @@ class SlotsTest extends Rig {
 
   @Test
   void theTokenIsUnsigned() {
-    assertEquals(5, LONG.slots(10).slotOf(Long.parseUnsignedLong("18446744073709551615"), "k"));
+    assertEquals(5, LONG.slots(10).slotOf(Long.parseUnsignedLong("18446744073709551615"), 0, "k"));
   }
 
   @Test
