@@ -24,7 +24,7 @@ run() {
 	shift
 	"$@" >"$log" 2>&1 || { grep -v '^ok ' "$log" || :; echo "failed: clients/$client, $name: $*"; exit 1; }
 	# The kit lets other drivers skip these cases.
-	! grep -E 'the driver does not support (jobs|candidates|slots|spread|a short first dial)' "$log" || exit 1
+	! grep -E 'the driver does not support (jobs|candidates|slots|permits|spread|a short first dial)' "$log" || exit 1
 	grep -o 'missing prerequisite: .*' "$log" || :
 }
 

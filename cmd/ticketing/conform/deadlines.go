@@ -38,12 +38,17 @@ func (p *halfCloseIgnoringConn) Close() error {
 
 // lateGrantServer returns a server that grants the first acquire, with token 77, when grant is called.
 func (r *run) lateGrantServer() (s *server, grant func()) {
+	return r.lateGrantServerWith(func(c *scripted.Conn, f scripted.Frame) { c.Send(codec.AppendGranted(nil, 77, f.ID, f.Key)) })
+}
+
+// lateGrantServerWith is lateGrantServer with the caller's answer.
+func (r *run) lateGrantServerWith(answer func(*scripted.Conn, scripted.Frame)) (s *server, grant func()) {
 	triggered := make(chan struct{})
 	s = r.server(ignoreHalfClose)
 	s.Otherwise(once(codec.OpAcquire, scripted.Func(func(c *scripted.Conn, f scripted.Frame) {
 		select {
 		case <-triggered:
-			c.Send(codec.AppendGranted(nil, 77, f.ID, f.Key))
+			answer(c, f)
 		case <-time.After(4 * defaultTimeout): // the case has already failed
 		}
 	})))

@@ -42,6 +42,7 @@ type request struct {
 	Name     string  `json:"name,omitempty"` // open, acquire, hold, job
 	Limit    *int    `json:"limit,omitempty"`
 	Slots    *int    `json:"slots,omitempty"`
+	Permits  *int    `json:"permits,omitempty"`
 	Shared   bool    `json:"shared,omitempty"`
 	LongWait seconds `json:"long_wait,omitempty"`
 
@@ -54,7 +55,7 @@ type request struct {
 
 	Interval *seconds `json:"interval,omitempty"` // job: the time between two calls of a candidate's work
 
-	Ticket int    `json:"ticket,omitempty"` // release, held, slot: the id of the acquire
+	Ticket int    `json:"ticket,omitempty"` // release, held, slot, slots: the id of the acquire
 	Token  string `json:"token,omitempty"`  // release by key and token
 	Call   int    `json:"call,omitempty"`   // cancel, status, close_candidate, fail: the id of the call
 }
@@ -70,6 +71,10 @@ type report struct {
 	Message string `json:"message"`
 	Slot    int    `json:"slot"` // slot
 
+	// slots
+	AllSlots []int    `json:"all_slots"`
+	Keys     []string `json:"keys"`
+
 	Confirmed  *bool `json:"confirmed"`  // released: the server confirmed the release
 	Extensions bool  `json:"extensions"` // open: the client supports the protocol extensions
 	Level      int   `json:"level"`      // open: 2 if it also has level 2 of the extensions, and the calls hold and inspect
@@ -80,6 +85,7 @@ type report struct {
 	TicketClose bool     `json:"ticket_close"` // a ticket can be closed as a resource, and the driver has the step close
 	Candidates  bool     `json:"candidates"`   // a job may have the form candidate
 	Slots       bool     `json:"slots"`        // the client has slots, and the driver the request and the step slot
+	Permits     bool     `json:"permits"`      // the client can take several permits, and the driver has the request slots
 	Spread      bool     `json:"spread"`       // a job may have the form spread
 	FirstDial   bool     `json:"first_dial"`   // the client's first dial has a short limit (client-rules.md §4)
 

@@ -64,6 +64,7 @@ func Cases() []Case {
 		successCases,
 		spreadCases,
 		failingWorkerCases,
+		permitCases,
 	)
 	for i := range all {
 		all[i].Number = i + 1

@@ -1,8 +1,10 @@
 package conform
 
 import (
+	"slices"
 	"strconv"
 
+	"ticketing.example/client/scripted"
 	"ticketing.example/codec"
 )
 
@@ -98,11 +100,7 @@ var slotCases = []Case{
 				r.fail("%d acquires were sent, want none", n)
 			}
 			r.slotOf(r.takeSlot("hold", 1), 1)
-			for _, c := range s.Conns() {
-				if c.Ended() {
-					r.fail("a connection has closed, want all to stay open")
-				}
-			}
+			r.wantAllOpen(s.Conns())
 		},
 	},
 	{
@@ -129,6 +127,13 @@ var slotCases = []Case{
 // openSlots opens a client, and skips the case unless the driver supports slots.
 func (r *run) openSlots(s *server) {
 	r.skipUnless(r.openReporting(request{Addresses: []string{s.addr}}).Slots, "slots")
+}
+
+// wantAllOpen requires that an older server has closed none of these connections at a frame that it does not know.
+func (r *run) wantAllOpen(conns []*scripted.Conn) {
+	if slices.ContainsFunc(conns, (*scripted.Conn).Ended) {
+		r.fail("a connection has closed, want all to stay open")
+	}
 }
 
 // takeSlot begins an acquire or a hold of the key k.

@@ -43,6 +43,7 @@ type request struct {
 	Name       string   `json:"name"`
 	Limit      *int     `json:"limit"`
 	Slots      *int     `json:"slots"`
+	Permits    *int     `json:"permits"`
 	Shared     bool     `json:"shared"`
 	LongWait   float64  `json:"long_wait"`
 	Form       string   `json:"form"`
@@ -61,6 +62,9 @@ type report struct {
 	Message     string   `json:"message,omitempty"`
 	Slot        int      `json:"slot"`
 	Slots       bool     `json:"slots,omitempty"`
+	AllSlots    []int    `json:"all_slots,omitempty"`
+	Keys        []string `json:"keys,omitempty"`
+	Permits     bool     `json:"permits,omitempty"`
 	Confirmed   bool     `json:"confirmed"`
 	Extensions  bool     `json:"extensions,omitempty"`
 	Level       int      `json:"level,omitempty"`
@@ -93,6 +97,7 @@ var capabilities = report{
 	Jobs:                true,
 	Candidates:          true,
 	Slots:               true,
+	Permits:             true,
 	Spread:              true,
 	Certificates:        true,
 	CertificateFallback: true,
@@ -242,6 +247,8 @@ func (d *driver) call(ctx context.Context, c *client.Client, q *request) report 
 		return report{Result: "released", Confirmed: true}
 	case q.Do == "slot":
 		return slotOf(ticket)
+	case q.Do == "slots":
+		return unlessRefused(func() report { return report{Result: "ok", AllSlots: ticket.Slots(), Keys: ticket.Keys()} })
 	case q.Do == "held" && ticket.Held():
 		return report{Result: "held"}
 	case q.Do == "held":
@@ -294,6 +301,9 @@ func (q *request) options() []client.Option {
 	if q.Slots != nil {
 		options = append(options, client.Slots(*q.Slots))
 	}
+	if q.Permits != nil {
+		options = append(options, client.Permits(*q.Permits))
+	}
 	if q.Name != "" {
 		options = append(options, client.Name(q.Name))
 	}
@@ -309,13 +319,18 @@ func (q *request) options() []client.Option {
 	return options
 }
 
-func slotOf(t *client.Ticket) (r report) {
+func slotOf(t *client.Ticket) report {
+	return unlessRefused(func() report { return report{Result: "ok", Slot: t.Slot()} })
+}
+
+// unlessRefused turns the panic of a ticket that has no such slots into a report.
+func unlessRefused(read func() report) (r report) {
 	defer func() {
 		if refusal := recover(); refusal != nil {
 			r = report{Result: "not_executed", Message: fmt.Sprint(refusal)}
 		}
 	}()
-	return report{Result: "ok", Slot: t.Slot()}
+	return read()
 }
 
 func duration(seconds float64) time.Duration { return time.Duration(seconds * float64(time.Second)) }
