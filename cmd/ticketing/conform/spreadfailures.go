@@ -26,11 +26,17 @@ var failingWorkerCases = []Case{
 		Rule: "client-rules.md §14.9",
 		Why:  "Behind a pool that cannot connect, with a timeout of 30 s, its share would stall for ever.",
 		run: func(r *run) {
+			const failsAfter = briefLease + 0.1
 			g := r.newGroup()
 			w, p := g.startWorker(briefLease), g.startPeer(shards, 30)
-			w.failSlowlyOn(briefLease+0.1, shards...)
+			w.failSlowlyOn(failsAfter, shards...)
 			w.awaitLog(logLeaving, shardsGroup)
 			g.awaitLeading(p, shards)
+			left := g.awaitNth(codec.OpRelease, shardsGroup, 1)
+			back := g.awaitNth(codec.OpAcquire, shardsGroup, 3) // the peer has joined too
+			if took := back.At.Sub(left.At); took < briefLease.duration()*7/4 {
+				r.failSlow("the absence has lasted %v, want twice the last failure's %v", took, failsAfter.duration())
+			}
 		},
 	},
 	{
@@ -119,6 +125,38 @@ var failingWorkerCases = []Case{
 			}
 		},
 	},
+	{
+		Name: "a worker that joins again does not prefer its last seat",
+		Rule: "client-rules.md §14.7",
+		Why:  "Workers that leave and join together would keep their shares, so a sound key would stay with a failing worker.",
+		run: func(r *run) {
+			// A random seat is the last one in 1 of 100 tries. The worker then leaves again, and has another try.
+			g, seats := r.newGroup(), seatKeys(shardsGroup, 100)
+			otherSeats := seats[1:]
+			g.addIdleMembers(shardsGroup, len(otherSeats))
+			g.showHeldUntilLeave(otherSeats)
+			g.startWorker(briefLease).failOn(shards...)
+			g.awaitNth(codec.OpRelease, shardsGroup, 1)
+			isHeld := func(seat string) bool { return g.server.Held(seat) != 0 }
+			r.untilWithin(restTimeout, "the worker holds another seat than "+seats[0], func() bool {
+				return slices.ContainsFunc(otherSeats, isHeld)
+			})
+		},
+	},
+}
+
+// showHeldUntilLeave answers that these seats have a holder, until a worker leaves the group.
+func (g *group) showHeldUntilLeave(seats []string) {
+	hasLeft := false
+	g.answerWith(func(f scripted.Frame) scripted.Order {
+		if f.Op == codec.OpRelease && f.Key == shardsGroup {
+			hasLeft = true
+		}
+		if f.Op == codec.OpInspect && !hasLeft && slices.Contains(seats, f.Key) {
+			return inspection(f, codec.Inspection{Holders: 1})
+		}
+		return scripted.Honest()
+	})
 }
 
 // denyInspectsAfterJoin lets the next worker learn nothing once it has asked to join, as if it had crashed then.
