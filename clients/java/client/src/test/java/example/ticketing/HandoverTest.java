@@ -102,6 +102,7 @@ class HandoverTest extends Rig {
     }
     long grace = step.interruptedAt.join() - heldAt;
     assertTrue(grace >= GRACE, "the interrupt has come after " + grace + " ns, want 3 s");
+    assertTrue(grace < 4 * GRACE, "the interrupt has come after " + grace + " ns, want about 3 s");
     Server.until(() -> second.leading().contains("k"));
   }
 
@@ -135,7 +136,37 @@ class HandoverTest extends Rig {
       long left = step.ticket.join().lease.expires() - interruptedAt;
       assertTrue(left <= 4 * SECOND / 3, "the interrupt has left " + left + " ns, want two thirds of the notice");
       assertTrue(left > 0, "the interrupt has come " + -left + " ns after the expiry, want it before");
+      assertSlackLeaves(4 * SECOND / 3, step.ticket.join().lease);
     }
+  }
+
+  /** The notice is 3 s, so the grace would last until 2 s are left. */
+  @ParameterizedTest
+  @EnumSource(names = {"STOP", "CLOSE"})
+  void aStopOrACloseCutsTheGraceBeforeMaxHoldShort(End end) {
+    try (Server brief = new Server("MAX_HOLD=30s")) {
+      Spread worker = brief.client().spread(List.of("k"), step.options(15), step);
+      assertFalse(step.toldByInterrupt.join(), "the interrupt has come before onLost");
+      cause(end, worker);
+      long left = step.ticket.join().lease.expires() - step.interruptedAt.join();
+      assertTrue(left > 2 * SECOND, "the interrupt has left " + left + " ns, want more than two thirds of the notice");
+    }
+  }
+
+  @Test
+  void withoutANoticeTheGraceLeavesTheUsualMargins() {
+    client.spread(List.of("k"), step.options(250), step);
+    assertSlackLeaves(503 * MILLISECOND, step.ticket.join().lease); // 3 ms are the extra margin for one key
+  }
+
+  /** Checks how long before the expiry the slack ends. A stall only widens the range that passes. */
+  private static void assertSlackLeaves(long want, Lease lease) {
+    long leftBefore = Math.max(0, lease.expires() - Clock.now());
+    long slack = lease.slack();
+    long leftAfter = Math.max(0, lease.expires() - Clock.now());
+    long least = leftAfter - slack;
+    long most = leftBefore - slack;
+    assertTrue(least <= want && want <= most, "the slack leaves " + least + " to " + most + " ns, want " + want);
   }
 
   /** Starts a second worker, and returns it once the step was told to give up its key. */
