@@ -52,11 +52,9 @@ func buildAllDrivers(t *testing.T) map[string][]string {
 	if err != nil {
 		t.Fatal(err)
 	}
-	python := func(client string) []string {
-		return []string{"env", "PYTHONPATH=" + clients + "/python/src", "python3", "-B", clients + "/python/tests/driver.py", client}
-	}
+	python := clients + "/python"
 	return map[string][]string{
-		"Go": {GoDriver(t)}, "asyncio": python("asyncio"), "threads": python("threads"),
+		"Go": {GoDriver(t)}, "asyncio": pythonDriver(python, "asyncio"), "threads": pythonDriver(python, "threads"),
 		"TypeScript": {"node", dir + "/build/tests/driver.js"},
 		// A JVM that cannot lock its file of performance counters warns on stdout, where the kit reads reports.
 		"Java": {"java", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-XX:-UsePerfData", "-cp", dir + "/classes:" + string(jars), "example.ticketing.Driver"},
@@ -81,4 +79,9 @@ func buildFaultyGoDriver(t *testing.T, file, right, wrong string) string {
 		}
 	}
 	return GoDriver(t, "-overlay="+overlay)
+}
+
+// pythonDriver returns the command of the driver for asyncio or threads. dir is a copy of clients/python.
+func pythonDriver(dir, client string) []string {
+	return []string{"env", "PYTHONPATH=" + dir + "/src", "python3", "-B", dir + "/tests/driver.py", client}
 }

@@ -133,11 +133,13 @@ func (g *realGroup) wantNoMove(event string, fault func()) {
 	g.t.Errorf("keys have moved after %s in each of %d tries, want none to", event, tries)
 }
 
-// Workers of all five clients share one group on a cluster. Each is killed or frozen once, and the leader is both.
+// Workers of all five clients, and one of the last release, share one group on a cluster. Each is killed or frozen,
+// and the leader is both.
 func TestMixedGroup(t *testing.T) {
 	need.Slow(t)
 	t.Parallel()
 	drivers := buildAllDrivers(t)
+	drivers["released"] = pythonDriver(servertest.ReleasedSource(t, servertest.LastRelease, "clients/python"), "threads")
 	cluster := servertest.NewCluster(t, 3, "MAX_HOLD=1h")
 	cluster.StartAll()
 	g := newRealGroup(t, cluster.ClientAddrs())
@@ -156,7 +158,7 @@ func TestMixedGroup(t *testing.T) {
 		g.killAndFreeze(drivers, "Java", "asyncio", "TypeScript")
 		leader := cluster.AwaitLeader()
 		servertest.Pause(t, leader.Pid()) // this failover meets the workers' faults
-		g.killAndFreeze(drivers, "TypeScript", "Go", "threads")
+		g.killAndFreeze(drivers, "TypeScript", "Go", "threads", "released")
 		leader.Signal(syscall.SIGCONT)
 
 		g.remove("Java").close()

@@ -24,19 +24,37 @@ var releases = map[string]string{
 // ReleasedProgram returns the program of one of the releases. It builds it from the git history, once per clone.
 func ReleasedProgram(t testing.TB, version string) string {
 	t.Helper()
-	root, err := moduleRoot()
-	if err != nil {
-		t.Fatal(err)
-	}
-	commit := releases[version]
-	if exec.Command(need.Tool(t, "git"), "-C", root, "cat-file", "-e", commit+"^{commit}").Run() != nil {
-		need.Missing(t, "release %s (%s) is not in this clone: git fetch --unshallow", version, commit)
-	}
+	root, commit := findRelease(t, version)
 	path := filepath.Join(root, "bin", "test", "ticketing-"+commit)
 	if err := buildCommit(root, commit, path, t.TempDir()); err != nil {
 		t.Fatalf("building release %s: %v", version, err)
 	}
 	return path
+}
+
+// ReleasedSource returns a temporary copy of a directory, such as clients/python, as one of the releases has it.
+func ReleasedSource(t testing.TB, version, dir string) string {
+	t.Helper()
+	root, commit := findRelease(t, version)
+	scratch := t.TempDir()
+	if err := extract(root, commit+":"+dir, scratch); err != nil {
+		t.Fatalf("extracting %s of release %s: %v", dir, version, err)
+	}
+	return scratch
+}
+
+// findRelease returns the root of this clone, and a release's commit in it.
+func findRelease(t testing.TB, version string) (root, commit string) {
+	t.Helper()
+	root, err := moduleRoot()
+	if err != nil {
+		t.Fatal(err)
+	}
+	commit = releases[version]
+	if exec.Command(need.Tool(t, "git"), "-C", root, "cat-file", "-e", commit+"^{commit}").Run() != nil {
+		need.Missing(t, "release %s (%s) is not in this clone: git fetch --unshallow", version, commit)
+	}
+	return root, commit
 }
 
 func buildCommit(root, commit, path, scratch string) error {
@@ -51,17 +69,29 @@ func buildCommit(root, commit, path, scratch string) error {
 	if _, err := os.Stat(path); err == nil {
 		return nil
 	}
-	archive := filepath.Join(scratch, "source.tar")
-	for _, step := range [][]string{
-		{"git", "-C", root, "archive", "-o", archive, commit},
-		{"tar", "-C", scratch, "-xf", archive},
-		{"go", "-C", scratch, "build", "-trimpath", "-buildvcs=false", "-o", path + ".new", "./cmd/ticketing"},
-	} {
-		cmd := exec.Command(step[0], step[1:]...)
-		cmd.Env = append(os.Environ(), "CGO_ENABLED=0")
-		if out, err := cmd.CombinedOutput(); err != nil {
-			return fmt.Errorf("%v: %w\n%s", step, err, out)
-		}
+	if err := extract(root, commit, scratch); err != nil {
+		return err
+	}
+	if err := runBuildStep("go", "-C", scratch, "build", "-trimpath", "-buildvcs=false", "-o", path+".new", "./cmd/ticketing"); err != nil {
+		return err
 	}
 	return os.Rename(path+".new", path)
+}
+
+// extract writes the files of a git tree to dir.
+func extract(root, tree, dir string) error {
+	archive := filepath.Join(dir, "source.tar")
+	if err := runBuildStep("git", "-C", root, "archive", "-o", archive, tree); err != nil {
+		return err
+	}
+	return runBuildStep("tar", "-C", dir, "-xf", archive)
+}
+
+func runBuildStep(argv ...string) error {
+	cmd := exec.Command(argv[0], argv[1:]...)
+	cmd.Env = append(os.Environ(), "CGO_ENABLED=0")
+	if out, err := cmd.CombinedOutput(); err != nil {
+		return fmt.Errorf("%v: %w\n%s", argv, err, out)
+	}
+	return nil
 }
