@@ -19,6 +19,12 @@ var twoShards = shards[:2]
 
 const twoShardsGroup = "s/0/workers-83066467"
 
+// loneKey is the only key of a list, and loneGroup its group's key.
+const (
+	loneKey   = "alone"
+	loneGroup = "alone/workers-facf8b54"
+)
+
 // failingWorkerCases test that workers which fail or crash leave no sound key without work.
 var failingWorkerCases = []Case{
 	{
@@ -115,9 +121,9 @@ var failingWorkerCases = []Case{
 			g := r.newGroup()
 			g.addIdleMembers(shardsGroup, 1)
 			g.startWorker(briefLease).failOn(shards...)
-			r.startSpread(request{Keys: []string{"alone"}}, briefLease).failOn("alone")
+			r.startSpread(request{Keys: []string{loneKey}}, briefLease).failOn(loneKey)
 			limit := briefLease.duration() * 7 / 4
-			if took := g.secondAbsence("alone/workers-facf8b54"); took > limit {
+			if took := g.secondAbsence(loneGroup); took > limit {
 				r.failSlow("the second absence from an empty group has lasted %v, want %v", took, briefLease.duration())
 			}
 			if took := g.secondAbsence(shardsGroup); took < limit {
@@ -143,6 +149,37 @@ var failingWorkerCases = []Case{
 			})
 		},
 	},
+	{
+		Name: "a worker that joins again keeps its seat until its keys have failed again",
+		Rule: "client-rules.md §14.9",
+		Why:  "Workers would take and leave a broken key's seat in turn, while sound keys have no owner.",
+		run: func(r *run) {
+			g, seat := r.newGroup(), seatKeys(loneGroup, 1)[0]
+			r.startSpread(request{Keys: []string{loneKey}}, briefLease).failOn(loneKey)
+			g.awaitNth(codec.OpRelease, loneGroup, 1)
+			g.denyKeys(seat) // its key fails after it has joined, but before it has a seat
+			g.awaitNth(codec.OpAcquire, loneGroup, 2)
+			g.awaitFrames(codec.OpAcquire, loneKey, 2)
+			g.denyKeys(seat, loneKey)
+			g.awaitFrames(codec.OpAcquire, loneKey, 1) // no further step can fail
+			g.denyKeys(loneKey)
+			r.untilWithin(restTimeout, "the worker holds "+seat, func() bool { return g.server.Held(seat) != 0 })
+			g.awaitFrames(codec.OpInspect, loneGroup, 2)
+			if leaves := g.server.count(codec.OpRelease, loneGroup); leaves != 1 {
+				r.failSlow("the worker has left %d times, want once", leaves)
+			}
+		},
+	},
+}
+
+// denyKeys denies the acquires and inspects of exactly these keys.
+func (g *group) denyKeys(keys ...string) {
+	g.answerWith(func(f scripted.Frame) scripted.Order {
+		if (f.Op == codec.OpAcquire || f.Op == codec.OpInspect) && slices.Contains(keys, f.Key) {
+			return denied
+		}
+		return scripted.Honest()
+	})
 }
 
 // showHeldUntilLeave answers that these seats have a holder, until a worker leaves the group.
