@@ -185,6 +185,17 @@ func TestResumeTakesNoMembers(t *testing.T) {
 	}
 }
 
+func TestResumeTakesNoQuery(t *testing.T) {
+	source := paused()
+	url, _ := listen(t, newServer(t, source))
+	if code, answer := post(t, url, "/resume?key=a", "{}"); code != http.StatusBadRequest {
+		t.Errorf("status is %d with the error %q, want 400", code, answer.Error)
+	}
+	if got := source.resumed.Load(); got != 0 {
+		t.Errorf("the server was resumed %d times, want never", got)
+	}
+}
+
 // A pause is ended from the node's own machine, or with the admin token.
 func TestWhoMayResume(t *testing.T) {
 	for name, c := range map[string]struct {
