@@ -29,14 +29,12 @@ func TestTokensOfPermits(t *testing.T) {
 		want   []uint64
 	}{
 		{0, 10, []uint64{10}},
+		{AskPermits(2), 0, []uint64{0}},
 		{AskPermits(2), 10, []uint64{11, 12}},
 		{1<<63 | 1<<2, 10, []uint64{13, 74}},
 	} {
 		if got := slices.Collect(c.mask.Tokens(c.ticket)); !slices.Equal(got, c.want) {
 			t.Errorf("the mask %x has the tokens %v, want %v", c.mask, got, c.want)
-		}
-		if got, want := c.mask.Last(c.ticket), slices.Max(c.want); got != want {
-			t.Errorf("the mask %x has the last token %d, want %d", c.mask, got, want)
 		}
 	}
 }

@@ -169,8 +169,8 @@ func wantClientIDsIsolated(t *testing.T) {
 func wantTokensIsolated(t *testing.T) {
 	l := startServer(t, withUsersAAndB(t, "")).loops[0]
 	all := []queuedAnswer{
-		{change: shard.Change{Token: 7, Keys: []byte("a/k"), Former: 900, Deadline: 800}},
-		{change: shard.Change{Token: 7, Keys: []byte("b/k"), Former: 100, Deadline: 700}},
+		{changes: []shard.Change{{Token: 7, Keys: []byte("a/k"), Former: 900, Deadline: 800}}},
+		{changes: []shard.Change{{Token: 7, Keys: []byte("b/k"), Former: 100, Deadline: 700}}},
 	}
 	if runOnLoop(l, func() bool { l.revertExtensions(all); return all[1].outcome != shard.NotStored }) {
 		t.Error("b is told of a lease that a crash would lose")

@@ -186,12 +186,107 @@ func TestAFullQuotaRefusesSeveralPermits(t *testing.T) {
 	awaitNoPermitsInUse(t, srv)
 }
 
-func TestARequestCountsOncePerPermitAgainstTheReleasesInFlight(t *testing.T) {
-	srv, log := startLeader(t, 1, allowExtensions)
+// The quota has room for the waiter only once all permits of the ticket before it are free.
+func TestAWaiterIsNotRefusedForPermitsThatAreAboutToBeFree(t *testing.T) {
+	for name, end := range map[string]func(*Server, *testClient, permitsGrant){
+		"release": func(_ *Server, p *testClient, g permitsGrant) { p.send(codec.AppendRelease(nil, g.token, g.text)) },
+		"cancel":  func(_ *Server, p *testClient, g permitsGrant) { p.send(codec.AppendCancel(nil, 2, g.text)) },
+		"expiry":  func(srv *Server, _ *testClient, _ permitsGrant) { advanceClock(srv, 201*time.Second) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			srv := startServer(t, withUsersAAndB(t, ""))
+			p, waiter := logInLevel2(t, srv, "a"), logInLevel2(t, srv, "a")
+			other := p.takePermits(1, "a/other", 4)
+			p.exchange(codec.AppendExtendWith(nil, other.token, 1000, 8, false, other.text), codec.OpExtended)
+			held := p.takePermits(2, "a/k", 6)
+			waiter.send(acquireFrame(3, 600, 8, askFor("a/k", 4)))
+			awaitWaiters(t, srv, 1)
+			end(srv, p, held)
+			waiter.wantPermits()
+		})
+	}
+}
+
+func TestTheLimitOnKeysRefusesSeveralPermits(t *testing.T) {
+	srv := startServer(t, func(c *Config) { c.MaxKeys = 100 }) // it closes at 90
 	p := dialLevel2(t, srv, "a")
-	p.send(acquireFrame(1, 0, 64, askFor("k", 64)))
-	p.send(codec.AppendCancel(nil, 2, askFor("k", 64)))
+	p.exchange(acquireFrame(1, 0, 64, askFor("many", 64)), codec.OpGranted)
+	p.exchange(acquireFrame(2, 0, 20, askFor("k", 10)), codec.OpGranted)
+	p.send(acquireFrame(3, 0, 20, askFor("k", 6)))
+	leaving := p.wantPermits()
+	p.exchange(acquireFrame(4, 0, 16, askFor("large", 11)), codec.OpBusy)
+	p.exchange(acquireFrame(5, 0, 16, askFor("fits", 8)), codec.OpGranted) // the refusal has not closed the admission
+
+	p.send(acquireFrame(6, 600, 20, askFor("k", 9)))
+	awaitWaiters(t, srv, 1)
+	p.exchange(codec.AppendRelease(nil, leaving.token, leaving.text), codec.OpReleased, codec.OpBusy)
+	p.exchange(acquireFrame(7, 0, 20, askFor("k", 8)), codec.OpGranted)
+}
+
+func TestPlainPermitsAvoidTheRemaindersOfSlots(t *testing.T) {
+	p := dialLevel2(t, startServer(t, nil), "a")
+	slot := p.exchange(codec.AppendAttempt(nil, &codec.Attempt{Owner: 1, LeaseSeconds: 200, Limit: 8, WantsSlot: true}, "k"), codec.OpGranted) % 8
+	for _, token := range p.takePermits(2, "k", 7).holds() {
+		if token%8 == slot {
+			t.Errorf("the plain permit %d has the remainder of the slot %d, want another", token, slot)
+		}
+	}
+}
+
+func TestARevertGivesEachPermitItsOwnLeaseBack(t *testing.T) {
+	path := newStateDir(t)
+	srv := startWithStateDir(t, path)
+	p := dialLevel2(t, srv, "a")
+	g := p.takePermits(1, "k", 3)
+	p.exchange(codec.AppendExtendWith(nil, g.holds()[0], 3000, 8, true, "k"), codec.OpExtended)
+	failDiskWrites(t, path)
+	p.send(codec.AppendExtendWith(nil, g.token, 6000, 8, true, g.text))
+	p.wantExtensionRefused(codec.RefusalUnavailable)
+	holds, _ := srv.Holders(t.Context(), "k", 3)
+	for i, want := range []time.Duration{3000 * time.Second, 200 * time.Second, 200 * time.Second} {
+		if left := time.Until(holds[i].Ends); left > want || left < want-replyTimeout {
+			t.Errorf("permit %d has %v left, want %v", i, left, want)
+		}
+	}
+}
+
+func TestTheLedgerHasAllPermitsOfAnUnsentGrant(t *testing.T) {
+	l, _ := newUnstartedLoops(t)
+	s := &session{state: open, parser: codec.Wire{Protocol: codec.Protocol1Extended, Level2: true}}
+	l.reply(s, &message{Command: codec.Command{Keys: []byte("k"), Token: 7, Permits: 0b101}}, codec.StatusGranted)
+	var got []permitsGrant
+	s.out.unsentGrants(func(key []byte, mask codec.Permits, token uint64) {
+		got = append(got, permitsGrant{token, codec.JoinPermits(string(key), mask)})
+	})
+	if want := []permitsGrant{{7, "k  5"}}; !slices.Equal(got, want) {
+		t.Errorf("the unsent grants are %v, want %v", got, want)
+	}
+}
+
+func TestAShutdownSavesNoPermitOfAnUnsentGrant(t *testing.T) {
+	l, _ := newUnstartedLoops(t)
+	m := message{Command: codec.Command{Verb: codec.VerbAcquire, Seconds: 200, Limit: 8, Permits: codec.AskPermits(3)}}
+	l = l.srv.loops[l.srv.address(&m, []byte("k"))]
+	l.now = l.srv.clock()
+	l.execute(&m)
+	l.queueAnswer(&queuedAnswer{message: m})
+	if got := l.srv.budgets.Keys.Used(); got != 3 {
+		t.Fatalf("%d holds exist before the shutdown, want 3", got)
+	}
+	l.srv.releaseUnsent()
+	if got := l.srv.budgets.Keys.Used(); got != 0 {
+		t.Errorf("%d holds would be saved, want none", got)
+	}
+}
+
+func TestARequestCountsOncePerPermitAgainstTheReleasesInFlight(t *testing.T) {
+	srv, log := startLeader(t, 1, func(c *Config) { c.Access = newPolicy(t, "", "a") })
+	p := logInLevel2(t, srv, "a")
+	p.send(acquireFrame(1, 0, 64, askFor("a/k", 64)))
+	p.send(codec.AppendCancel(nil, 2, askFor("a/k", 64)))
 	awaitTrue(t, "the cancel counts 64 times", func() bool { return srv.budgets.Releases.Used() == 64 })
+	user := &srv.access.rules.Load().tenants["a"].budgets[releasePermit]
+	awaitTrue(t, "the cancel counts 64 times against its user", func() bool { return user.used.Load() == 64 })
 	if got := srv.budgets.Acquires.Used(); got != 1 {
 		t.Errorf("the acquire counts %d times, want once", got)
 	}
@@ -200,6 +295,7 @@ func TestARequestCountsOncePerPermitAgainstTheReleasesInFlight(t *testing.T) {
 	p.wantReply(codec.OpCancelled)
 	p.exchange(codec.AppendRelease(nil, g.token, g.text), codec.OpReleased)
 	awaitNoKeys(t, srv)
+	awaitNoPermitsInUse(t, srv)
 }
 
 func TestSeveralPermitsAllocateNothing(t *testing.T) {

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"fmt"
+	"hash/maphash"
 	"log/slog"
 	"slices"
 	"sync"
@@ -64,7 +65,9 @@ func moveLoopsOften(c *Config) { c.Loops, c.MinThreads, c.MoveEvery = 4, 1, time
 // newUnstartedLoops returns two loops that do not run, so the caller can use their methods directly.
 func newUnstartedLoops(t testing.TB) (here, there *loop) {
 	t.Helper()
-	srv := &Server{cfg: Config{Loops: 2, MaxWaiters: 16}, budgets: shard.NewBudgets(1024, 1024), start: time.Now()}
+	srv := &Server{
+		cfg: Config{Loops: 2, MaxWaiters: 16}, budgets: shard.NewBudgets(1024, 1024), start: time.Now(), seed: maphash.MakeSeed(),
+	}
 	if err := srv.openLoops(); err != nil {
 		t.Fatal(err)
 	}

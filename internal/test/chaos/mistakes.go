@@ -105,8 +105,8 @@ var mistakes = []mistake{
 	{
 		Name: "an extension renews only the first of several permits",
 		Edits: []edit{{"loop/permits.go",
-			"if o := l.extend(x); o != shard.Extended {",
-			"if o := l.extend(x); true {"}},
+			"if o := l.shard.Extend(l.now, x); o != shard.Extended {",
+			"if o := l.shard.Extend(l.now, x); true {"}},
 		Only: []string{"transfer"},
 	},
 	{
