@@ -81,7 +81,7 @@ func TestClientsThatAreNoUsersCountByHost(t *testing.T) {
 func TestWhatABurstCounts(t *testing.T) {
 	l, _ := newUnstartedLoops(t)
 	withReplies := func(trusted bool) *session {
-		s := &session{trusted: trusted}
+		s := &session{trusted: trusted, addr: netip.MustParseAddrPort("10.0.0.1:1")}
 		s.out.replies = maxDue + 1
 		s.out.frames = &bytebufferpool.ByteBuffer{B: make([]byte, 3000, 1<<20)}
 		s.out.ledger = &bytebufferpool.ByteBuffer{B: make([]byte, 2000)}
@@ -95,6 +95,9 @@ func TestWhatABurstCounts(t *testing.T) {
 	s := withReplies(false)
 	if got := burstBytes(l.srv); got != 5000 {
 		t.Errorf("a burst counts with %d bytes, want 5000 for its frames and its ledger", got)
+	}
+	if got, want := s.out.burst.party, partyOf(s); got != want {
+		t.Errorf("the burst counts for %v, want %v", got, want)
 	}
 	s.out.replies = maxDue
 	l.trackBurst(s)

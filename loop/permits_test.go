@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"ticketing.example/codec"
+	"ticketing.example/shard"
 )
 
 // permitsGrant is a grant of several permits.
@@ -207,6 +208,53 @@ func TestAWaiterIsNotRefusedForPermitsThatAreAboutToBeFree(t *testing.T) {
 	}
 }
 
+func TestAWaiterIsNotRefusedForThePermitsOfAWithdrawnGrant(t *testing.T) {
+	dir := mustOpenState(t, newStateDir(t))
+	srv := startServer(t, func(c *Config) { withUsersAAndB(t, "")(c); c.State = dir })
+	var operator sync.WaitGroup
+	defer operator.Wait()
+	srv.persister.writeMu.Lock()
+	endWrite := sync.OnceFunc(srv.persister.writeMu.Unlock)
+	defer endWrite()
+	other, p, waiter := logInLevel2(t, srv, "a"), logInLevel2(t, srv, "a"), logInLevel2(t, srv, "a")
+	other.send(acquireFrame(1, 0, 8, askFor("a/other", 4)))
+	p.send(acquireFrame(2, 0, 8, askFor("a/k", 6)))
+	awaitHolders(t, waiter, "a/other", 4)
+	awaitHolders(t, waiter, "a/k", 6)
+	waiter.send(acquireFrame(3, 600, 8, askFor("a/k", 4)))
+	awaitWaiters(t, srv, 1)
+	holds, _ := srv.Holders(t.Context(), "a/k", 1)
+	operator.Go(func() { _, _ = srv.Free(context.Background(), "a/k", holds[0].Token) }) // its own answer may wait for the disk
+	p.wantReply(codec.OpBusy)
+	endWrite()
+	waiter.wantPermits()
+}
+
+// The loop does not run, so no sweep serves a waiter that the release has left behind.
+func TestAReleaseOfSeveralPermitsAnswersTheWaiterAtTheLimitOnKeys(t *testing.T) {
+	for asked, want := range map[int]shard.Outcome{5: shard.Granted, 6: shard.BusyKeys} {
+		l, _ := newUnstartedLoops(t)
+		l.srv.budgets.Keys = shard.NewAdmission(10) // it closes at 9
+		run := func(key string, c codec.Command) *message {
+			m := &message{Command: c}
+			l = l.srv.loops[l.srv.address(m, []byte(key))]
+			l.execute(m)
+			return m
+		}
+		ask := func(key string, n int) *message {
+			return run(key, codec.Command{Verb: codec.VerbAcquire, WaitMillis: 1000, Seconds: 200, Limit: 8, Permits: codec.AskPermits(n)})
+		}
+		ask("other", 3)
+		run("k", codec.Command{Verb: codec.VerbAcquire, Seconds: 200, Limit: 8})
+		leaving := ask("k", 4)
+		ask("k", asked)
+		run("k", codec.Command{Verb: codec.VerbRelease, Token: leaving.Token, Permits: leaving.Permits})
+		if got := l.shard.Events(); len(got) != 1 || got[0].Kind != want {
+			t.Errorf("the waiter for %d permits gets %+v, want %v", asked, got, want)
+		}
+	}
+}
+
 func TestTheLimitOnKeysRefusesSeveralPermits(t *testing.T) {
 	srv := startServer(t, func(c *Config) { c.MaxKeys = 100 }) // it closes at 90
 	p := dialLevel2(t, srv, "a")
@@ -248,6 +296,27 @@ func TestARevertGivesEachPermitItsOwnLeaseBack(t *testing.T) {
 			t.Errorf("permit %d has %v left, want %v", i, left, want)
 		}
 	}
+}
+
+func TestAFailedWriteRevertsSeveralExtensionsOfAllPermits(t *testing.T) {
+	path := newStateDir(t)
+	srv := startWithStateDir(t, path)
+	p := dialLevel2(t, srv, "a")
+	g := p.takePermits(1, "k", 3)
+	failDiskWrites(t, path)
+	srv.persister.writeMu.Lock()
+	endWrite := sync.OnceFunc(srv.persister.writeMu.Unlock)
+	defer endWrite()
+	p.send(codec.AppendExtendWith(nil, g.token, 3000, 8, true, g.text))
+	p.send(codec.AppendExtendWith(nil, g.token, 6000, 8, true, g.text))
+	awaitTrue(t, "both extensions wait for the disk", func() bool {
+		holds, _ := srv.Holders(t.Context(), "k", 1)
+		return len(holds) == 1 && time.Until(holds[0].Ends) > 3000*time.Second
+	})
+	endWrite()
+	p.wantExtensionRefused(codec.RefusalUnavailable)
+	p.wantExtensionRefused(codec.RefusalUnavailable)
+	wantLeasesLeft(t, srv, "k", 3, 200*time.Second)
 }
 
 func TestTheLedgerHasAllPermitsOfAnUnsentGrant(t *testing.T) {
