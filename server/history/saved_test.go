@@ -15,6 +15,7 @@ import (
 var (
 	keptRun       = shard.Note{Name: "web-1", Held: time.Second, Kept: true, Ending: shard.ByKeep}
 	unfinishedRun = shard.Note{Name: "web-2", Held: time.Second, Unfinished: true}
+	begunKeep     = shard.Note{Name: "web-1", Held: time.Second, Kept: true, Short: true, Ending: shard.KeepBegun}
 )
 
 // restarted returns the recorder of the next process, which starts at the given second.
@@ -115,6 +116,63 @@ func TestAKeepIsSavedWhenItBegins(t *testing.T) {
 	r = r.restarted(t, 100)
 	r.wantLatestRun(t, "web-1", 0)
 	r.check(t, Query{}, 1, 100)
+}
+
+func TestAClockThatIsSetBackDuringAKeepHidesNoRun(t *testing.T) {
+	r := newListingRecorder()
+	r.note(1000, "job", begunKeep)
+	r.note(20, "job", keptRun)
+	r.note(30, "job", unfinishedRun)
+	r.wantLatestRun(t, "web-2", 0)
+	r.restarted(t, 2000).check(t, Query{}, 2, 2000)
+}
+
+func TestTheBeginOfAKeepIsNoDroppedEvent(t *testing.T) {
+	r := newListingRecorder()
+	r.note(10, "job", unfinishedRun)
+	for range r.rings[0].items {
+		r.Observe(0, at(20), shard.Note{Keys: []byte("other")})
+	}
+	before := r.Dropped()
+	note := begunKeep
+	note.Keys = []byte("job")
+	r.Observe(0, at(30), note) // the ring is full
+	r.Observe(0, at(40), note) // it has had its turn
+	if got := r.Dropped() - before; got != 0 {
+		t.Errorf("%d events count as dropped, want 0", got)
+	}
+	if runs := r.Runs([]string{"job"})[0]; !runs.MayLackRunAfter(runs.Latest) {
+		t.Errorf("the runs are %+v, want a gap after the latest", runs)
+	}
+}
+
+func TestOnlyAnInheritedPlainLockLeavesAGap(t *testing.T) {
+	for name, c := range map[string]struct {
+		note    shard.Note
+		wantGap bool
+	}{
+		"a plain lock":     {shard.Note{Inherited: true}, true},
+		"a permit":         {shard.Note{Inherited: true, Limit: 2}, false},
+		"a canceled grant": {shard.Note{Inherited: true, Ending: shard.ByCancel}, false},
+	} {
+		r := newListingRecorder()
+		r.note(10, "job", keptRun)
+		r.note(20, "job", c.note)
+		runs := r.Runs([]string{"job"})[0]
+		if got := runs.MayLackRunAfter(runs.Latest); got != c.wantGap {
+			t.Errorf("%s: a later run may be missing: %t, want %t", name, got, c.wantGap)
+		}
+	}
+}
+
+func TestAGapFromTheFutureIsIgnored(t *testing.T) {
+	for _, gap := range []string{"kept_gap", "unfinished_gap"} {
+		r := newListingRecorder()
+		need.Require(t, r.LoadRuns([]byte(`{"format":1,"keys":{"job":{"`+gap+`":"2999-01-01T00:00:00Z"}}}`)))
+		if runs := r.Runs([]string{"job"})[0]; !runs.KeptGap.IsZero() || !runs.UnfinishedGap.IsZero() {
+			t.Errorf("%s: the runs are %+v, want no gap", gap, runs)
+		}
+	}
 }
 
 func TestRunsFromTheFutureAreIgnored(t *testing.T) {
