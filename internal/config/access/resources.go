@@ -40,7 +40,7 @@ var Resources = []Resource{
 	{Name: "waiters", Divided: "by the quota `waiters`", gaps: waiterGaps},
 	{Name: "connections", Divided: "by `max_connections`", gaps: connectionGaps},
 	{Name: "acquires in flight", Divided: "per user, served in turn"},
-	{Name: "releases in flight", Divided: "per user, served in turn; extensions, cancels and inspects count too"},
+	{Name: "releases in flight", Divided: "per user, served in turn; extensions, cancels and inspects count too, once for each permit of a semaphore"},
 	{Name: "unread outcomes of waits", Divided: "beyond 64 MiB in all, the user with the most loses connections"},
 	{Name: "client ids", Divided: "per user, and with them channels and cancels"},
 	{Name: "tables by token", Divided: "by key, so a token of another user's key means nothing"},
