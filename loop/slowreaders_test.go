@@ -8,7 +8,6 @@ import (
 
 	"ticketing.example/codec"
 	"ticketing.example/internal/test/need"
-	"ticketing.example/internal/test/servertest"
 )
 
 // longSetWait is how long the attempts of queueLongSets wait.
@@ -62,14 +61,11 @@ func wantBurstsIsolated(t *testing.T) {
 			return srv
 		},
 	} {
-		t.Run(name, func(t *testing.T) {
-			servertest.Conclusive(t, func() bool { return evictsOneSlowReader(t, start(t)) })
-		})
+		t.Run(name, func(t *testing.T) { wantOneSlowReaderEvicted(t, start(t)) })
 	}
 }
 
-// evictsOneSlowReader returns false if the machine was so slow that readTimeout may have passed.
-func evictsOneSlowReader(t *testing.T, srv *Server) (isConclusive bool) {
+func wantOneSlowReaderEvicted(t *testing.T, srv *Server) {
 	const slowWaits, lateWaits = 8000, 12000 // 16 and 24 MiB
 	for i := range 3 {
 		slow := logInLevel2(t, srv, "slow")
@@ -80,23 +76,35 @@ func evictsOneSlowReader(t *testing.T, srv *Server) (isConclusive bool) {
 	defer late.reset()
 	queueLongSets(t, srv, late, "late/", lateWaits)
 	advanceClock(srv, longSetWait)
-	begun := srv.clock()
 	evicted := func() uint64 { return srv.Snapshot(t.Context(), 0).sessionsEndedBy(EndSlowReader) }
-	awaitTrue(t, "the outcomes exceed the limit", func() bool { return unreadBytes(t, srv) > 68<<20 || evicted() > 0 })
+	awaitTrue(t, "the outcomes exceed the limit", func() bool {
+		restartReadTimeouts(srv)
+		return unreadBytes(t, srv) > 68<<20 || evicted() > 0
+	})
 	for range 3 {
 		awaitLoopsIdle(srv)
+		restartReadTimeouts(srv)
 		advanceClock(srv, readerCheckInterval)
 	}
 	awaitLoopsIdle(srv)
-	got := evicted()
-	if srv.clock().Sub(begun) >= readTimeout {
-		return false
-	}
-	if got != 1 {
+	if got := evicted(); got != 1 {
 		t.Errorf("%d slow readers are disconnected, want 1", got)
 	}
 	wantTimeouts(late, lateWaits)
-	return true
+}
+
+// restartReadTimeouts makes it look as if every client had read a little. A slow machine can take longer than readTimeout
+// to write the outcomes, and would then disconnect all readers.
+func restartReadTimeouts(srv *Server) {
+	for _, l := range srv.loops {
+		l.do(func() {
+			for _, s := range l.sockets {
+				if s != nil {
+					s.out.unacked = -1
+				}
+			}
+		})
+	}
 }
 
 func unreadBytes(t *testing.T, srv *Server) (total int) {
