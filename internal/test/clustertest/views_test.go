@@ -108,7 +108,8 @@ func TestHistoryOfAListedKeyAcrossLeaders(t *testing.T) {
 	}
 }
 
-// A hold that has not been renewed since a failover has no verdict, so the latest run is the one before it.
+// A hold that has not been renewed since a failover has no verdict, so the latest run is the one before it, and
+// the history says that it may lack a later one.
 func TestHistoryJudgesAJobAcrossLeaders(t *testing.T) {
 	t.Parallel()
 	c := servertest.NewCluster(t, 3, "KEY_GROUPS=job")
@@ -122,5 +123,6 @@ func TestHistoryJudgesAJobAcrossLeaders(t *testing.T) {
 	c.AwaitLeader()
 	servertest.Run(t, 0, "release", "job", token, addr)
 	awaitCommandOutput(t, second.Server, "history job",
-		`(?s)covered since [^\n]*\n\nGRANTED.*\nbefore .* released after a restart or failover +exclusive +host-2.*kept, then freed +exclusive +host-1`)
+		`(?s)on host-1, kept, then freed; the history cannot tell: a later run may be missing[^\n]*\n\n`+
+			`GRANTED.*\nbefore .* released after a restart or failover +exclusive +host-2.*kept, then freed +exclusive +host-1`)
 }
