@@ -78,12 +78,16 @@ func TestShortHoldsEvictNoOtherEvents(t *testing.T) {
 func TestShortTermsEvictNoOtherEvents(t *testing.T) {
 	r := newRecorder(1)
 	r.cfg.Groups = keygroup.NewTable(keygroup.Group{Prefix: "shard/", Leader: true})
+	shortFailure := shortHold
+	shortFailure.Unfinished = true
 	r.note(1, "other", longHold)
+	r.note(1, "job", shortFailure)
 	for i := range maxEvents {
 		r.note(2, fmt.Sprint("shard/", i), shortHold)
 	}
 	r.check(t, Query{Key: "other"}, 1, 2)
-	r.check(t, Query{Prefix: "shard/"}, maxShortRuns, 2)
+	r.check(t, Query{Key: "job"}, 1, 2)
+	r.check(t, Query{Prefix: "shard/"}, maxShortTerms, 2)
 }
 
 func TestShortHoldIsLoggedLikeAnyRelease(t *testing.T) {
