@@ -115,7 +115,18 @@ func TestAKeepIsSavedWhenItBegins(t *testing.T) {
 	r.check(t, Query{}, 1, 0)
 	r = r.restarted(t, 100)
 	r.wantLatestRun(t, "web-1", 0)
-	r.check(t, Query{}, 1, 100)
+}
+
+// The restored hold gives a begun keep its row, but a crash may have lost that hold.
+func TestASavedFailureHasNoRowIfTheLaterSuccessHasNone(t *testing.T) {
+	r := newListingRecorder()
+	r.note(10, "job", unfinishedRun)
+	r.note(20, "job", begunKeep)
+	r = r.restarted(t, 100)
+	r.check(t, Query{}, 0, 100)
+
+	r.note(110, "job", unfinishedRun)
+	r.restarted(t, 200).check(t, Query{}, 1, 200)
 }
 
 func TestAClockThatIsSetBackDuringAKeepHidesNoRun(t *testing.T) {

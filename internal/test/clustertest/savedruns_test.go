@@ -74,7 +74,7 @@ func TestARebootDuringAKeepBringsNoAlarmBack(t *testing.T) {
 	awaitFile(t, file, `"kept"`)
 	s.CrashHost()
 	s = s.Restart()
-	awaitCommandOutput(t, s, "history job", `^events: 1\n.*\n\nGRANTED`)
+	awaitCommandOutput(t, s, "history job", `^events: 0\n.*\nmost holds`) // no verdict, and not the earlier failure alone
 	awaitProblems(t, s)
 	wantAlert(t, "job", false, s)
 }
