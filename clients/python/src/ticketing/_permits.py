@@ -5,7 +5,8 @@ or a lease has that text in place of its key. An acquire's mask only counts the 
 """
 
 import re
-from typing import Any
+from collections.abc import Callable
+from functools import partial
 
 from ._errors import InvalidInputError
 
@@ -30,9 +31,10 @@ def check_permits(permits: int, limit: int | None, slots: int | None) -> int:
     return permits
 
 
-def permits_argument(permits: int) -> dict[str, Any]:
-    """Return what try_hold() passes to hold(). It omits the default, because an override may lack the parameter."""
-    return {} if type(permits) is int and permits == 1 else {"permits": permits}
+def with_permits[L](hold: Callable[..., L], permits: int) -> Callable[..., L]:
+    """Return the hold() that try_hold() calls. It omits the default, because an override may lack the parameter."""
+    is_default = type(permits) is int and permits == 1
+    return hold if is_default else partial(hold, permits=permits)
 
 
 def ask_permits(key: bytes, permits: int) -> bytes:

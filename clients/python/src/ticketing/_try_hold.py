@@ -4,7 +4,6 @@ try_hold() locks through the public hold(), which a subclass may override, and w
 argument nor that result can carry the request for a takeover. A context variable does.
 """
 
-from contextlib import suppress
 from contextvars import ContextVar
 from typing import Self
 
@@ -16,11 +15,9 @@ _current: ContextVar[TryHold | None] = ContextVar("ticketing.try_hold", default=
 class TryHold:
     """Encloses one call of try_hold(), and swallows the timeout that means a skip."""
 
-    def __init__(self) -> None:
+    def __enter__(self) -> Self:
         self.has_run = False
         self._is_acquiring = True  # not in the variable itself, because a copy of the context outlives the call
-
-    def __enter__(self) -> Self:
         self._token = _current.set(self)
         return self
 
@@ -30,8 +27,10 @@ class TryHold:
 
     def __exit__(self, kind: type[BaseException] | None, error: BaseException | None, trace: object) -> bool:
         self._is_acquiring = False
-        with suppress(ValueError):  # the garbage collector closes a coroutine in another context
+        try:  # noqa: SIM105 suppress costs more than the rest
             _current.reset(self._token)
+        except ValueError:  # the garbage collector closes a coroutine in another context
+            pass
         return not self.has_run and isinstance(error, WaitTimeoutError) and error._is_skip
 
 
