@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"ticketing.example/codec"
 	"ticketing.example/internal/api"
 	"ticketing.example/loop"
 )
@@ -68,6 +69,8 @@ func (s *Server) whyNotFreed(ctx context.Context, request *api.FreeKey) string {
 		return "the key's waiters get it once its quota has room"
 	case !s.source.PausedUntil().IsZero():
 		return "that token does not hold the key any more; but " + api.ForgottenHolders
+	case now.Holders > 1 && now.Limit != codec.LimitShared:
+		return "no permit of the key has that token: its hold has ended, or a job took several permits, which have their own tokens"
 	}
 	return "that token does not hold the key any more"
 }
