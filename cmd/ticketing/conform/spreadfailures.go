@@ -170,6 +170,26 @@ var failingWorkerCases = []Case{
 			}
 		},
 	},
+	{
+		Name: "a worker does not leave for failures that have ended more than a lease ago",
+		Rule: "client-rules.md §14.9",
+		Why:  "An endless step clears no failure. Its worker would leave hours later, when its share shrinks to that key.",
+		run: func(r *run) {
+			const overALease = int(briefLease) + 2 // tries or polls, which are a second apart
+			g, failed := r.newGroup(), twoShards[0]
+			g.server.Hold(twoShards[1], time.Hour) // so no step is sound
+			r.startSpread(request{Keys: twoShards}, briefLease).failOn(failed)
+			g.awaitNth(codec.OpRelease, failed, 1)
+			g.awaitFrames(codec.OpRelease, failed, overALease-1)
+			g.denyKeys(failed) // no further step can fail
+			g.awaitFrames(codec.OpInspect, twoShardsGroup, overALease)
+			g.addIdleMembers(twoShardsGroup, 1)
+			g.awaitFrames(codec.OpInspect, twoShardsGroup, 3)
+			if leaves := g.server.count(codec.OpRelease, twoShardsGroup); leaves != 0 {
+				r.failSlow("the worker has left %d times, want never", leaves)
+			}
+		},
+	},
 }
 
 // denyKeys denies the acquires and inspects of exactly these keys.
